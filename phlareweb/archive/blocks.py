@@ -1,4 +1,4 @@
-"""Finds the blocks of a bucket with the wanted profiles. ``ingest/storage/docs/block.md`` has their layout."""
+"""Lists the blocks in a bucket. Their layout is described in ``ingest/storage/docs/block.md``."""
 
 from __future__ import annotations
 
@@ -14,25 +14,25 @@ from phlareweb.archive.errors import ArchiveError, library
 from phlareweb.archive.location import BucketLocation
 
 META: Final = "meta.json"
-#: Versions of the meta that this program reads.
+#: The supported ``meta.json`` versions of profile blocks.
 _VERSIONS: Final = (1, 2, 3)
 _WITH_HISTOGRAMS: Final = 6
 _OF_METRICS: Final = (4, 5, _WITH_HISTOGRAMS)
-#: A meta in the folders of its tenant and its block. Deeper down, in a data directory without a bucket, lie the blocks
-#: that ingesters still have for themselves.
+#: Matches the ``meta.json`` of a block under its tenant's folder. Deeper paths are excluded: in a data directory
+#: without a bucket, they are the ingesters' local blocks.
 _PATH: Final = re.compile(r"([^/]+/){0,2}meta\.json|[^/]+/metrics/[^/]+/meta\.json")
-#: Metas that are read at once: each is a request to a bucket.
+#: The number of meta files that are read concurrently. Each is one request to the bucket.
 _AT_ONCE: Final = 16
 
 
 @dataclass(frozen=True, slots=True)
 class StoredBlock:
-    """A block as its meta describes it. ``max_time_ns`` is inclusive."""
+    """A block's metadata from ``meta.json``. ``max_time_ns`` is inclusive."""
 
     ulid: str
     tenant: str
     folder: str
-    level: int  #: 1 = from one ingester, with copies of what others have; above = compacted
+    level: int  #: 1 = written by one ingester, not deduplicated; higher = compacted
     min_time_ns: int
     max_time_ns: int
     profiles: int
@@ -44,14 +44,14 @@ class StoredBlock:
 
 @dataclass(frozen=True, slots=True)
 class BucketListing:
-    """Blocks in a bucket."""
+    """The readable blocks of a bucket, and the errors for the others."""
 
     blocks: tuple[StoredBlock, ...]
-    left_out: tuple[str, ...]  #: a sentence for each block that cannot be read
+    left_out: tuple[str, ...]  #: one message per unreadable block
 
 
 def find_blocks(place: BucketLocation) -> BucketListing:
-    """Read the meta of every block. Raises ArchiveError when the place cannot be read."""
+    """Read the metadata of every block. Raises ``ArchiveError`` if the bucket cannot be read."""
     fs = library("pyarrow.fs")
     try:
         entries = place.files.get_file_info(fs.FileSelector(place.folder, recursive=True))
@@ -68,7 +68,7 @@ def find_blocks(place: BucketLocation) -> BucketListing:
 
 
 def _read(place: BucketLocation, path: str) -> StoredBlock | str | None:
-    """Return a block, why it cannot be read, or None for one that has just been deleted."""
+    """Read one ``meta.json``. Return the block, an error message, or None if it was just deleted."""
     try:
         with place.files.open_input_stream(path) as stream:
             meta = json.loads(stream.read())
@@ -98,10 +98,10 @@ def _block(meta: Any, folder: str) -> StoredBlock:
 
 
 def overlapping(blocks: Iterable[StoredBlock]) -> set[str]:
-    """Return the ULIDs of blocks that share time with another one of their tenant, and so may share profiles.
+    """Return the ULIDs of blocks that overlap in time with another block of their tenant, and so may have duplicates.
 
-    Replicas do, and compacted blocks beside what they replaced. That is not left out by the ``sources`` of metas: an
-    upload that has not ended has some of its blocks in the bucket, and only their sources hold the rest.
+    This applies to replicas, and to compacted blocks and their sources. Sources cannot simply be skipped: while a
+    compaction is still uploading, only some of its output is in the bucket, and the rest exists only in the sources.
     """
     found: set[str] = set()
     by_tenant: dict[str, list[StoredBlock]] = {}

@@ -1,4 +1,4 @@
-"""Errors of an archive, in sentences for whoever opens one."""
+"""``ArchiveError``, and helpers that raise it with a user-facing message."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ class ArchiveError(Exception):
 
 
 def library(name: str) -> Any:
-    """Import a package that not everybody has. Raises ArchiveError with the command that installs it."""
+    """Import an optional package. If it is missing, raise ``ArchiveError`` with the command that installs it."""
     try:
         return import_module(name)
     except ModuleNotFoundError as error:
@@ -25,7 +25,7 @@ def library(name: str) -> Any:
 
 
 def utf8(value: str) -> str:
-    """Return a text that DuckDB can read. Raises ArchiveError for one with bytes of another encoding than UTF-8."""
+    """Return ``value`` unchanged. Raises ``ArchiveError`` if it is not valid UTF-8, which DuckDB requires."""
     try:
         value.encode()
     except UnicodeEncodeError as error:

@@ -1,4 +1,4 @@
-"""Place of an archive's blocks: a folder, or an S3 bucket that the variables of the server give access to."""
+"""Resolves the location of an archive: a local folder, or an S3 bucket that is accessed with the server's settings."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ S3 = "s3://"
 
 @dataclass(frozen=True, slots=True)
 class BucketLocation:
-    """A folder in a file system of Arrow, with a folder per tenant in it."""
+    """A folder in a PyArrow file system, with one subfolder per tenant."""
 
     files: Any
     folder: str
 
 
 def find_place(address: str | os.PathLike[str], variables: Mapping[str, str]) -> BucketLocation:
-    """Return the place of ``s3://bucket/prefix``, of a data directory or of a folder that is a bucket."""
+    """Resolve ``s3://bucket/prefix``, a data directory or a bucket folder to a location."""
     fs = library("pyarrow.fs")
     text = os.fspath(address)
     if text.startswith(S3):
@@ -34,13 +34,13 @@ def find_place(address: str | os.PathLike[str], variables: Mapping[str, str]) ->
     if not folder.is_dir():
         raise ArchiveError(f"There is no folder {folder}.")
     inside = folder / "bucket"
-    # A tenant may be called so as well: its folder has blocks in it.
+    # "bucket" could also be a tenant's name. In that case the folder contains blocks directly.
     is_data_dir = inside.is_dir() and next(inside.glob("*/meta.json"), None) is None
     return BucketLocation(fs.LocalFileSystem(), str(inside if is_data_dir else folder))
 
 
 def _s3_options(variables: Mapping[str, str]) -> dict[str, Any]:
-    """Return the options of Arrow's client. What is not set, it looks for where Amazon's own tools do."""
+    """Return the options for PyArrow's S3 client. Unset options fall back to the standard AWS configuration."""
     env = Variables(variables)
     endpoint = env.env_text("PHLARE_S3_ENDPOINT_URL")
     scheme, _, host = endpoint.rpartition("://")

@@ -1,4 +1,4 @@
-"""``phlareweb.open``: what a database has stored, as tables for notebooks. Reads only, and needs no server."""
+"""``phlareweb.open``: read-only access to stored data as tables, for notebooks. It needs no server."""
 
 from __future__ import annotations
 
@@ -19,25 +19,27 @@ from phlareweb.archive.tables import BlockSlice, dataset, stack_range
 
 @dataclass(frozen=True, slots=True)
 class ArchiveFilter:
-    """Profiles that an archive shows. None is all; times are Unix nanoseconds, ``until_ns`` is exclusive."""
+    """Selects the profiles of an archive. None matches all. Times are Unix nanoseconds; ``until_ns`` is exclusive."""
 
     tenant: str | None = None
     service: str | None = None
-    profile_type: str | None = None  #: whole, or the sample type in it, such as ``cpu``
+    profile_type: str | None = None  #: the full profile type, or just the sample type, such as ``cpu``
     since_ns: int | None = None
     until_ns: int | None = None
 
 
 class Archive:
-    """Stored profiles as views of DuckDB: ``profiles``, ``samples``, ``gauges``, ``stacks``, ``functions``, ``series``,
-    ``blocks`` and ``locations``; ``metrics`` and ``histograms`` have the samples of metrics. Replicas are deduplicated.
+    """Stored data as DuckDB views, with replicas deduplicated.
+
+    The views for profiles are ``profiles``, ``samples``, ``gauges``, ``stacks``, ``functions``, ``series``, ``blocks``
+    and ``locations``. The views for metrics are ``metrics`` and ``histograms``.
     """
 
     def __init__(self, place: BucketLocation, wanted: ArchiveFilter) -> None:
         duckdb = library("duckdb")
         found = find_blocks(place)
-        self.left_out = found.left_out  #: a sentence for each block that cannot be read
-        self.duckdb = duckdb.connect()  #: the connection, for all else that DuckDB can do
+        self.left_out = found.left_out  #: one message per unreadable block
+        self.duckdb = duckdb.connect()  #: the underlying connection
         try:
             _create(self.duckdb, place, wanted, [block for block in found.blocks if _can_match(block, wanted)])
         except BaseException as error:
@@ -47,25 +49,25 @@ class Archive:
             raise
 
     def sql(self, query: str) -> Any:
-        """Run a query and return a relation of DuckDB, which prints itself and has ``fetchall()`` and more."""
+        """Run a query and return a DuckDB relation, which can be printed or read with ``fetchall()``."""
         return self.duckdb.sql(utf8(query))
 
     def arrow(self, query: str) -> Any:
-        """Return a view or the result of a query as a table of Arrow."""
+        """Return a view or a query result as an Arrow table."""
         return self._relation(query).to_arrow_table()
 
     def pandas(self, query: str) -> Any:
-        """Return a view or the result of a query as a data frame of pandas."""
+        """Return a view or a query result as a pandas DataFrame."""
         library("pandas")
         return self._relation(query).df()
 
     def polars(self, query: str) -> Any:
-        """Return a view or the result of a query as a data frame of Polars."""
+        """Return a view or a query result as a Polars DataFrame."""
         library("polars")
         return self._relation(query).pl()
 
     def close(self) -> None:
-        """Let go of files and memory."""
+        """Close the DuckDB connection, releasing its files and memory."""
         self.duckdb.close()
 
     def __enter__(self) -> Archive:
@@ -87,11 +89,11 @@ def open_archive(
     since: datetime | str | None = None,
     until: datetime | str | None = None,
 ) -> Archive:
-    """Open the profiles in a data directory, a folder that is a bucket, or ``s3://bucket/prefix``.
+    """Open the profiles in a data directory, a bucket folder, or ``s3://bucket/prefix``.
 
-    ``profile_type`` is whole or the sample type alone, such as ``cpu``. Times are dates or texts such as
-    ``2026-12-20 08:00``, in UTC unless they say otherwise; ``until`` is exclusive. Only files that can match are read.
-    Raises ArchiveError.
+    ``profile_type`` is a full profile type or just the sample type, such as ``cpu``. Times are datetimes or strings
+    such as ``2026-12-20 08:00``, in UTC by default; ``until`` is exclusive. Only files that can match are read. Raises
+    ``ArchiveError`` if the archive cannot be opened.
     """
     wanted = ArchiveFilter(
         tenant,
@@ -101,16 +103,16 @@ def open_archive(
         None if until is None else _time_ns(until),
     )
     archive = Archive(find_place(address, os.environ), wanted)
-    for sentence in archive.left_out:
-        warnings.warn(sentence, stacklevel=2)
+    for message in archive.left_out:
+        warnings.warn(message, stacklevel=2)
     return archive
 
 
-def _time_ns(moment: datetime | str) -> int:
+def _time_ns(value: datetime | str) -> int:
     try:
-        read = datetime.fromisoformat(moment) if isinstance(moment, str) else moment
+        read = datetime.fromisoformat(value) if isinstance(value, str) else value
     except ValueError as error:
-        raise ArchiveError(f"{moment!r} is not a time: write it as 2026-12-20 08:00.") from error
+        raise ArchiveError(f"{value!r} is not a time: write it as 2026-12-20 08:00.") from error
     since_1970 = (read if read.tzinfo else read.replace(tzinfo=UTC)) - datetime(1970, 1, 1, tzinfo=UTC)
     return ((since_1970.days * 86_400 + since_1970.seconds) * 10**6 + since_1970.microseconds) * 1000
 
@@ -148,8 +150,9 @@ def _create(connection: Any, place: BucketLocation, wanted: ArchiveFilter, block
 def _register(
     connection: Any, place: BucketLocation, table: str, parts: Sequence[BlockSlice], names: tuple[str, str]
 ) -> bool:
-    """Make two tables of the files of blocks: of those that share no time with others, and of those that do. Returns
-    whether there are any of these.
+    """Register two tables: one for the blocks that overlap no other block in time, and one for the rest.
+
+    Returns whether any blocks overlap.
     """
     shared = overlapping(part.block for part in parts)
     for name, is_shared in zip(names, (False, True), strict=True):
@@ -159,7 +162,7 @@ def _register(
 
 
 def _create_metrics(connection: Any, place: BucketLocation, wanted: ArchiveFilter, parts: Sequence[BlockSlice]) -> None:
-    """Create the views of metrics, of which service and profile type choose none."""
+    """Create the metric views. The service and profile type filters do not apply to them."""
     inside = _in_range(wanted).replace("time_ns", "epoch_ns(time)")
     for view, table, select, some in (
         ("metrics", "samples", views.METRICS, parts),
@@ -186,13 +189,13 @@ def _create_blocks(connection: Any, parts: Sequence[BlockSlice]) -> None:
 
 
 def _in_range(wanted: ArchiveFilter) -> str:
-    """Return the condition on rows."""
+    """Return the SQL condition for the time range."""
     since = "true" if wanted.since_ns is None else f"time_ns >= {wanted.since_ns}"
     return since if wanted.until_ns is None else f"{since} AND time_ns < {wanted.until_ns}"
 
 
 def _chosen(wanted: ArchiveFilter) -> str:
-    """Return the condition on series."""
+    """Return the SQL condition for the service and profile type."""
     conditions = ["true"]
     if wanted.service is not None:
         conditions.append(f"service_name = {_quoted(wanted.service)}")
@@ -206,7 +209,7 @@ def _quoted(value: str) -> str:
 
 
 def _matching(connection: Any, parts: Sequence[BlockSlice]) -> list[BlockSlice]:
-    """Return the blocks that have chosen series, narrowed to the row groups of these."""
+    """Return the blocks that contain selected series, narrowed to the row groups of those series."""
     found = connection.execute("SELECT block, min(series_index), max(series_index) FROM series GROUP BY block")
     ranges = {number: (first, last) for number, first, last in found.fetchall()}
     return [

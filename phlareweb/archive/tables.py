@@ -1,4 +1,4 @@
-"""The files of blocks as tables of Arrow that DuckDB reads: only the columns and row groups that a query needs."""
+"""Exposes block files as Arrow datasets, from which DuckDB reads only the columns and row groups that it needs."""
 
 from __future__ import annotations
 
@@ -12,24 +12,24 @@ from phlareweb.archive.blocks import StoredBlock
 from phlareweb.archive.errors import library
 from phlareweb.archive.location import BucketLocation
 
-#: Files whose footers are read at once.
+#: The number of Parquet footers that are read concurrently.
 _AT_ONCE: Final = 16
 
 
 @dataclass(frozen=True, slots=True)
 class BlockSlice:
-    """Rows of one block: those with ``column`` from ``first`` to ``last``."""
+    """The rows of one block whose ``column`` is between ``first`` and ``last``."""
 
-    number: int  #: stands for the block in all tables
+    number: int  #: identifies the block in all tables
     block: StoredBlock
-    column: str = ""  #: none: all rows
+    column: str = ""  #: empty selects all rows
     first: int = 0
     last: int = 0
 
 
 @cache
 def schemas() -> Mapping[str, Any]:
-    """Return the columns of each file. Those that a block lacks are null there."""
+    """Return the schema of each file. Columns that a block lacks are read as null."""
     pa = library("pyarrow")
     lines = pa.struct([("function_id", pa.uint32()), ("line", pa.int64())])
     columns = {
@@ -72,7 +72,7 @@ def schemas() -> Mapping[str, Any]:
 
 
 def dataset(place: BucketLocation, table: str, parts: Sequence[BlockSlice]) -> Any:
-    """Return ``<table>.parquet`` of these blocks as one table, with the number of its block in each row."""
+    """Return the ``<table>.parquet`` files of these blocks as one dataset, with an added ``block`` column."""
     ds = library("pyarrow.dataset")
     parquet = ds.ParquetFileFormat()
 
@@ -89,9 +89,9 @@ def dataset(place: BucketLocation, table: str, parts: Sequence[BlockSlice]) -> A
 
 
 def stack_range(place: BucketLocation, part: BlockSlice) -> tuple[int, int] | None:
-    """Return the first and last row of the tree that the rows of ``part`` may need; None when the file does not tell.
+    """Return the range of stack ids that the rows of ``part`` may need, or None if the file has no statistics.
 
-    Stacks are numbered depth first. So what is above any of them lies behind the last beginning before the lowest.
+    Stacks are numbered depth first, so all their ancestors start at the last root node at or before the lowest id.
     """
     (rows,) = dataset(place, "profiles", [part]).get_fragments()
     bounds: list[tuple[int, int]] = []
@@ -105,7 +105,7 @@ def stack_range(place: BucketLocation, part: BlockSlice) -> tuple[int, int] | No
     if not bounds:
         return None
     lowest, highest = min(low for low, _ in bounds), max(high for _, high in bounds)
-    if lowest == 0:  # a sample without a stack, which says nothing of where the others begin
+    if lowest == 0:  # id 0 is the empty stack, which hides the real minimum
         return 1, highest
     ds = library("pyarrow.dataset")
     is_before = (ds.field("parent_id") == 0) & (ds.field("stack_id") <= lowest)

@@ -1,10 +1,10 @@
-"""The views of an archive, as SQL over the files of its blocks. A block is named by its number in all of them."""
+"""The SQL definitions of an archive's views over its block files. All views identify a block by its number."""
 
 from __future__ import annotations
 
 from typing import Final
 
-#: One row per profile and sample type. ``{rows}`` yields those of the files, each once.
+#: One row per profile and sample type. ``{rows}`` is a subquery for the deduplicated rows of the files.
 PROFILES: Final = """
 CREATE VIEW profiles AS
 SELECT s.tenant, s.service_name, s.profile_type, s.type, s.labels, make_timestamp_ns(p.time_ns) AS time, p.time_ns,
@@ -12,10 +12,10 @@ SELECT s.tenant, s.service_name, s.profile_type, s.type, s.labels, make_timestam
 FROM ({rows}) p JOIN series s USING (block, series_index)
 """
 
-#: Of blocks that share no time with others.
+#: Rows of blocks that overlap no other block in time.
 ALONE: Final = "SELECT * FROM alone_rows WHERE {range}"
 
-#: Of blocks that do: copies are told by their identity, and the block with the lowest number counts.
+#: Rows of overlapping blocks. Of several replicas of a profile, the one in the lowest-numbered block is used.
 SHARED: Final = """
 SELECT r.* FROM shared_rows r SEMI JOIN (
     SELECT min(block) AS block, arg_min(series_index, block) AS series_index, time_ns, profile_id
@@ -33,8 +33,8 @@ FROM series_file f JOIN blocks b USING (block)
 WHERE {chosen}
 """
 
-#: One row per gauge profile, with the time for which it holds. This is ``ingest.profiles.gauges`` in SQL, because an
-#: archive is read without NumPy; a test compares the two. Times are in nanoseconds.
+#: One row per gauge profile, with the duration for which its value applies, in nanoseconds. This reimplements
+#: ``ingest.profiles.gauges`` in SQL, because archives are read without NumPy. A test compares the two.
 GAUGES: Final = """
 CREATE VIEW gauges AS
 WITH measured AS (
@@ -84,7 +84,7 @@ END AS hold_ns
 FROM measured JOIN processes USING (tenant, labels) JOIN holds USING (tenant, process, time_ns)
 """
 
-#: One row per stack of a profile. In the files a sample without a span or trace has zeros where others have one.
+#: One row per stack of a profile. The files store a missing span or trace id as zeros, which become NULL.
 SAMPLES: Final = """
 CREATE VIEW samples AS
 SELECT * REPLACE (nullif(span_id, 0) AS span_id, nullif(trace_id, repeat('\\x00', 16)::BLOB) AS trace_id)
@@ -96,8 +96,8 @@ FROM (
 )
 """
 
-#: One row per sample of a metric. ``{distinct}`` is DISTINCT for blocks that may have copies. The NaN with
-#: the bits 0x7ff0000000000002 is no sample but says that the series ended.
+#: One row per metric sample. ``{distinct}`` is DISTINCT for blocks that may have duplicates. Staleness markers (the NaN
+#: 0x7ff0000000000002) are excluded.
 METRICS: Final = """
 SELECT {distinct} tenant, metric, labels, time, value
 FROM (
@@ -107,8 +107,8 @@ FROM (
 WHERE {range} AND CASE WHEN isnan(value) THEN value::BIT::UBIGINT <> 9218868437227405314 ELSE true END
 """
 
-#: One row per native histogram, with its buckets that are not empty. The key of a custom bucket (schema -53) is its
-#: upper bound; that of an exponential one is 2 ** 20 more than its index, and negative below zero.
+#: One row per native histogram, with its non-empty buckets. The key of a custom bucket (schema -53) is its upper bound.
+#: The key of an exponential bucket is its index plus 2 ** 20, negated for negative buckets.
 HISTOGRAMS: Final = """
 SELECT tenant, metric, labels, time, count, sum, list_sort(list_filter(list_append(
     list_transform(keys, lambda key, i: {{
@@ -131,10 +131,9 @@ FROM (
 )
 """
 
-#: The names of the functions of a stack from the root to the leaf. Stacks are a tree in the files, so each is its
-#: parent's and its own; a location has a function per inlined call, the innermost first. Code without a function is
-#: named as ``ingest.profiles.stacks.frame_name_kernels`` does for flame graphs. The root, which samples without a stack
-#: refer to, is no row of the files.
+#: The function names of each stack, from root to leaf. The files store stacks as a tree, so a stack is its parent's
+#: frames plus its own. A location has one function per inlined call, innermost first. Unsymbolized code is named as in
+#: ``ingest.profiles.stacks.frame_name_kernels``. The root, which empty stacks refer to, has no row in the files.
 STACKS: Final = """
 CREATE VIEW stacks AS
 WITH RECURSIVE

@@ -1,7 +1,7 @@
-"""Django's PostgreSQL with a bound on the connections of a process.
+"""Django's PostgreSQL backend, with a limit on the connections per process.
 
-A web process has some hundred threads that ask the database now and then; a connection each would use up what a server
-has. Requests, and threads that are about to wait for something else, give theirs back by closing it.
+A web process has hundreds of threads that occasionally query the database, and one connection each would exhaust the
+server's limit. A thread returns its connection to the pool by closing it, after a request or before a long wait.
 """
 
 from __future__ import annotations
@@ -17,25 +17,25 @@ from psycopg.pq import TransactionStatus
 
 from phlareweb.postgresql.pool import ConnectionPool, PoolTimeoutError
 
-#: How long a thread waits for one of the others to give its connection back; they need milliseconds.
+#: How long a thread waits for a free connection. Connections are normally in use for milliseconds.
 WAIT_SECONDS = 10.0
 
-_places: dict[tuple[str, ...], ConnectionPool] = {}
-# What a parent has open is no other process's to use.
-os.register_at_fork(after_in_child=_places.clear)
+_pools: dict[tuple[str, ...], ConnectionPool] = {}
+# A forked child must not use its parent's connections.
+os.register_at_fork(after_in_child=_pools.clear)
 
 
 class DatabaseWrapper(base.DatabaseWrapper):
-    """A thread's way to the database. ``MAX_CONNECTIONS`` of its settings bounds those of all threads."""
+    """A per-thread wrapper that takes connections from a shared pool of size ``MAX_CONNECTIONS``."""
 
     def get_new_connection(self, conn_params: dict[str, Any]) -> Any:
-        """Return a connection that another thread has given back, or a new one."""
-        places = self._shared()
-        if places is None:
+        """Return an idle connection from the pool, or open a new one."""
+        pool = self._shared()
+        if pool is None:
             return super().get_new_connection(conn_params)
         make = super().get_new_connection
         try:
-            return places.take(lambda: make(conn_params), _answers)
+            return pool.take(lambda: make(conn_params), _responds)
         except PoolTimeoutError:
             most = self.settings_dict["MAX_CONNECTIONS"]
             raise OperationalError(
@@ -44,23 +44,23 @@ class DatabaseWrapper(base.DatabaseWrapper):
             ) from None
 
     def _close(self) -> None:
-        places, connection = self._shared(), self.connection
-        if places is None or connection is None:
+        pool, connection = self._shared(), self.connection
+        if pool is None or connection is None:
             super()._close()
         else:
             is_idle = not connection.closed and connection.info.transaction_status is TransactionStatus.IDLE
-            places.give(connection, is_idle and connection.autocommit and not self.errors_occurred)
+            pool.give(connection, is_idle and connection.autocommit and not self.errors_occurred)
 
     def _shared(self) -> ConnectionPool | None:
-        """Return the places that share this database's connections; None where each is somebody's own."""
+        """Return this database's connection pool, or None if pooling is disabled."""
         most = self.settings_dict.get("MAX_CONNECTIONS")
         if self.alias == NO_DB_ALIAS or not most:
             return None
         key = tuple(str(self.settings_dict[name]) for name in ("HOST", "PORT", "NAME", "USER"))
-        return _places.get(key) or _places.setdefault(key, ConnectionPool(most, WAIT_SECONDS, time.monotonic))
+        return _pools.get(key) or _pools.setdefault(key, ConnectionPool(most, WAIT_SECONDS, time.monotonic))
 
 
-def _answers(connection: Any) -> bool:
+def _responds(connection: Any) -> bool:
     try:
         connection.execute("SELECT 1")
     except Error:

@@ -1,7 +1,7 @@
-"""Connections that threads of a process share, as many as are allowed.
+"""A bounded connection pool that the threads of a process share.
 
-Whoever needs a new connection makes it in its own thread, so that a server that is away is noticed by everybody at
-once, with the reason.
+Each caller opens new connections in its own thread, so if the server is unavailable, every caller gets the error
+directly.
 """
 
 from __future__ import annotations
@@ -12,38 +12,39 @@ from collections import deque
 from collections.abc import Callable
 from typing import Protocol
 
-#: Seconds after which a connection that nobody needed is closed.
+#: Connections that are idle for longer than this are closed.
 TTL_SECONDS = 60.0
-#: How often one who waits looks for connections of threads that ended without giving them back.
-_LOOK_SECONDS = 0.25
+#: How often a waiting thread checks for slots freed by threads that exited without returning their connection.
+_POLL_SECONDS = 0.25
 
 
 class Connection(Protocol):
-    """Interface of a connection."""
+    """The part of a connection's interface that the pool uses."""
 
     def close(self) -> None: ...
 
 
 class PoolTimeoutError(Exception):
-    """All connections stayed in use for as long as somebody waited."""
+    """No connection became available before the timeout."""
 
 
 class ConnectionPool:
-    """Lends connections, to who waits longest first; safe to share between threads."""
+    """A thread-safe connection pool of bounded size. Waiting threads are served first in, first out."""
 
     def __init__(self, most: int, wait_seconds: float, clock_seconds: Callable[[], float]) -> None:
         self._most = most
         self._wait_seconds = wait_seconds
         self._clock_seconds = clock_seconds
         self._lock = threading.Lock()
-        self._waiting: deque[threading.Condition] = deque()  #: one for each thread that wants a place, in their order
+        self._waiting: deque[threading.Condition] = deque()  #: one per waiting thread, in arrival order
         self._lent: weakref.WeakSet[Connection] = weakref.WeakSet()
-        self._idle: list[tuple[float, Connection]] = []  #: since when, the longest first
-        self._coming = 0  #: places of threads that are about to have a connection
+        self._idle: list[tuple[float, Connection]] = []  #: (idle since, connection), oldest first
+        self._reserved = 0  #: slots reserved by threads that are still connecting
 
     def take(self, make: Callable[[], Connection], is_usable: Callable[[Connection], bool]) -> Connection:
-        """Return a connection that was given back, or a new one. Raises PoolTimeoutError, and whatever
-        ``make`` raises.
+        """Return a usable idle connection, or a new one from ``make``.
+
+        Raises ``PoolTimeoutError`` if the pool stays full, and propagates errors from ``make``.
         """
         found = self._reserve()
         try:
@@ -56,11 +57,11 @@ class ConnectionPool:
             return connection
         finally:
             with self._lock:
-                self._coming -= 1
+                self._reserved -= 1
                 self._wake_next()
 
     def give(self, connection: Connection, is_reusable: bool) -> None:
-        """Take a connection back, and close those that nobody has needed for long."""
+        """Return a connection to the pool, and close those that have been idle too long."""
         now = self._clock_seconds()
         with self._lock:
             self._lent.discard(connection)
@@ -75,26 +76,26 @@ class ConnectionPool:
             one.close()
 
     def _reserve(self) -> Connection | None:
-        """Wait for a place; returns the connection that is idle there, if any."""
+        """Wait for a free slot and reserve it. Return an idle connection if there is one."""
         deadline = self._clock_seconds() + self._wait_seconds
         with self._lock:
             turn = threading.Condition(self._lock)
             self._waiting.append(turn)
             try:
-                # Whoever comes later waits too: a busy process would otherwise let one thread wait for ever.
-                while self._waiting[0] is not turn or not self._has_place():
+                # New arrivals queue too, so that no thread starves in a busy process.
+                while self._waiting[0] is not turn or not self._has_free_slot():
                     left_seconds = deadline - self._clock_seconds()
                     if left_seconds <= 0:
                         raise PoolTimeoutError
-                    turn.wait(min(left_seconds, _LOOK_SECONDS))
-                self._coming += 1
+                    turn.wait(min(left_seconds, _POLL_SECONDS))
+                self._reserved += 1
                 return self._idle.pop()[1] if self._idle else None
             finally:
                 self._waiting.remove(turn)
                 self._wake_next()
 
-    def _has_place(self) -> bool:
-        return bool(self._idle) or len(self._lent) + self._coming < self._most
+    def _has_free_slot(self) -> bool:
+        return bool(self._idle) or len(self._lent) + self._reserved < self._most
 
     def _wake_next(self) -> None:
         if self._waiting:

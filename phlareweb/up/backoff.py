@@ -1,4 +1,4 @@
-"""Pause before a process that died is started again."""
+"""The delay before a crashed process is restarted."""
 
 from __future__ import annotations
 
@@ -7,21 +7,21 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Backoff:
-    """Exponential pauses with jitter.
+    """Exponential backoff with jitter.
 
-    The pause after the n-th failure in a row is ``base * factor ** (n - 1)``, at most ``max``, made up to ``jitter``
-    longer by chance so that processes that died together do not come back together.
+    The delay after the n-th consecutive failure is ``base * factor ** (n - 1)``, capped at ``max``. A random fraction
+    of up to ``jitter`` is added, so that processes that crashed together do not restart together.
     """
 
     base_seconds: float = 0.5
     factor: float = 2.0
     max_seconds: float = 30.0
     jitter: float = 0.2
-    #: A process that lived this long is taken to be well: its next failure counts as the first.
+    #: After running this long, a process is considered stable and its failure count is reset.
     stable_after_seconds: float = 60.0
 
     def delay_seconds(self, failures: int, draw: float) -> float:
-        """Return the pause after ``failures`` >= 1 failures in a row; ``draw`` is a random number in [0, 1)."""
-        # The exponent is bounded before the power is taken: a process may fail for weeks.
+        """Return the delay after ``failures`` >= 1 consecutive failures. ``draw`` is a random number in [0, 1)."""
+        # Cap the exponent to avoid overflow, since a process may fail for weeks.
         pause = self.base_seconds * self.factor ** min(failures - 1, 64)
         return min(pause, self.max_seconds) * (1 + self.jitter * draw)

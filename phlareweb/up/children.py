@@ -1,4 +1,4 @@
-"""Child processes and their output: the part of the supervisor that touches the operating system."""
+"""The supervisor's operating system layer, which manages child processes and their output."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from typing import IO, Any
 
 from phlareweb.up.forks import ForkedProcess, Forks, bury_strangers, execute
 
-#: Bytes taken from one process at a time, so that a talkative one does not starve the others.
+#: Maximum bytes read from one process at a time, so that a noisy process does not starve the others.
 _READ_BYTES = 64 * 1024
 
 
 class Children:
-    """Starts, signals and reaps processes by name, and passes on what they write.
+    """Starts, signals and reaps processes by name, and forwards their output. Not thread-safe.
 
-    ``on_output(name, data)`` gets their output as it comes, ``on_output(name, b"")`` at its end. Single-threaded.
+    ``on_output(name, data)`` is called as output arrives, and with empty ``data`` at the end of the stream.
     """
 
     def __init__(self, work_dir: Path, on_output: Callable[[str, bytes], None], forks: Forks | None = None) -> None:
-        """``forks`` makes the processes that it can."""
+        """If ``forks`` is given, processes are forked from the fork server where possible."""
         self._work_dir = work_dir
         self._on_output = on_output
         self._forks = forks
@@ -45,21 +45,21 @@ class Children:
             return execute(command, environment, self._work_dir, inherited or None)
 
     def terminate(self, name: str) -> None:
-        """Ask a process to end."""
+        """Send SIGTERM to a process."""
         with contextlib.suppress(KeyError):
             self._running[name].terminate()
 
     def kill(self, name: str) -> None:
-        """End a process and everything in its session at once."""
+        """Send SIGKILL to a process and its process group."""
         with contextlib.suppress(KeyError, ProcessLookupError):
             os.killpg(self._running[name].pid, signal.SIGKILL)
 
     def wake_on(self, stream: Any) -> None:
-        """Let :meth:`wait` return when ``stream`` can be read; its content is thrown away."""
+        """Make :meth:`wait` return when ``stream`` is readable. Its content is discarded."""
         self._selector.register(stream, selectors.EVENT_READ, None)
 
     def wait(self, seconds: float) -> None:
-        """Wait until a process writes or the waker wakes, and pass the output on."""
+        """Wait up to ``seconds`` for output or a wake-up, and forward the output."""
         for key, _ in self._selector.select(seconds):
             data = b""
             with contextlib.suppress(BlockingIOError):
@@ -70,17 +70,17 @@ class Children:
                 self._selector.unregister(key.fileobj)
 
     def reap(self) -> list[tuple[str, int]]:
-        """Return the processes that ended since the last call, with their exit codes; nothing of theirs lives on."""
+        """Return the names and exit codes of processes that exited since the last call, and kill their descendants."""
         ended = [(name, code) for name, child in self._running.items() if (code := child.poll()) is not None]
         for name, _ in ended:
-            self.kill(name)  # a server's workers, should it have left any
+            self.kill(name)  # a server may have left workers behind
             self._drain(name, _stdout(self._running.pop(name)))
         if self._forks:
             bury_strangers({child.pid for child in self._running.values()})
         return ended
 
     def close(self) -> None:
-        """Kill whatever still runs."""
+        """Kill all remaining processes."""
         for name, child in list(self._running.items()):
             self.kill(name)
             child.wait()
@@ -89,7 +89,7 @@ class Children:
         self._selector.close()
 
     def _drain(self, name: str, stream: IO[bytes]) -> None:
-        """Pass on the last words of a process that ended."""
+        """Forward the remaining output of a process that has exited."""
         if not stream.closed:
             with contextlib.suppress(KeyError):
                 self._selector.unregister(stream)

@@ -1,4 +1,4 @@
-"""The output of all processes on one terminal: each line behind the name of its process, never two mixed."""
+"""Multiplexes the output of all processes onto one terminal, prefixing each line with its process name."""
 
 from __future__ import annotations
 
@@ -7,16 +7,16 @@ from dataclasses import dataclass, field
 
 from phlareweb.up.log_dedup import LogDeduplicator
 
-#: A line that is longer is cut in pieces: bounds what a process without line ends can make us hold.
+#: Longer lines are split, which bounds the buffer for a process that writes no newlines.
 MAX_LINE_BYTES = 64 * 1024
-#: ANSI colours given to the processes in turn; red is left for what goes wrong.
+#: ANSI colours that are assigned to processes in rotation. Red is reserved for errors.
 _COLOURS = (36, 32, 35, 34, 33, 96, 92, 95, 94, 93)
 _SUPERVISOR_COLOUR = 1
 
 
 @dataclass(slots=True)
 class Console:
-    """Writes prefixed lines through ``write``, which must write everything it is given."""
+    """Writes prefixed lines through ``write``, which must not do partial writes."""
 
     write: Callable[[bytes], object]
     names: Iterable[str]
@@ -33,14 +33,13 @@ class Console:
         self._prefixes = {name: self._prefix(name, _COLOURS[i % len(_COLOURS)]) for i, name in enumerate(names)}
 
     def say(self, text: str) -> None:
-        """Write a line of the supervisor's own."""
+        """Write a message from the supervisor itself."""
         self.write(self._prefix("up", _SUPERVISOR_COLOUR) + text.encode() + b"\n")
 
     def output(self, name: str, data: bytes) -> None:
-        """Take in what a process wrote; whole lines come out, the rest waits for its end, which is empty ``data``.
+        """Write the complete lines in a process's output, and buffer the rest. Empty ``data`` flushes the buffer.
 
-        Empty lines are left out: they only spread the lines of others apart. So are warnings that come again and again,
-        of which a line of the supervisor's tells.
+        Empty lines are dropped. Repeated warnings are suppressed and summarized periodically.
         """
         if not data:
             data = b"\n" if self._rests.get(name) else b""

@@ -1,7 +1,7 @@
-"""Ends a process that was forked: as any other, but without taking down what it shares with its parent.
+"""Exits a forked process cleanly, but without the interpreter's teardown.
 
-The interpreter frees each object before it ends. For code and kernels that the parent loaded, that takes a third of a
-second of a core, and copies the memory first.
+A normal exit frees every object. For the code and kernels inherited from the parent, that takes 0.3 s of CPU time and
+triggers copy-on-write of the shared memory.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ from collections.abc import Callable
 
 
 def run_and_end(run: Callable[[], object]) -> None:
-    """End this process with the code with which ``run`` exits; never returns.
+    """Call ``run``, then exit the process with its exit code. Never returns.
 
-    Waits for threads and runs exit handlers, as ``multiprocessing`` does for its processes. An exception and an exit
-    with a text are raised: the interpreter prints them.
+    Like ``multiprocessing``, this joins threads and runs exit handlers first. Exceptions, including a ``SystemExit``
+    with a message, propagate so that the interpreter prints them.
     """
     try:
         run()

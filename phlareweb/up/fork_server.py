@@ -1,12 +1,11 @@
-"""A process that has loaded what every role needs and forks into them: ``python -m phlareweb.up.fork_server SOCKET``.
+"""The fork server, which preloads shared code and forks the roles: ``python -m phlareweb.up.fork_server SOCKET``.
 
-Loading the libraries and the compiled kernels takes each process some seconds of a core. This one does it once, and
-what it forks shares the memory too. It loads the libraries at once and the site (:mod:`phlareweb.up.site`) as soon as
-the supervisor has sent the variables that all roles share.
+Loading the libraries and compiled kernels takes seconds of CPU time. The fork server does it once, and its forks share
+the memory. It loads the libraries immediately, and the site (:mod:`phlareweb.up.site`) once the supervisor has sent the
+shared environment variables.
 
-A process is forked twice and adopted by the supervisor, which has asked the kernel for such orphans. So it is a child
-of the supervisor like any other: its exit code, its signals, and its death with the supervisor need nothing of their
-own, and this process may end without harm to them.
+Each process is double-forked and reparented to the supervisor, which is a child subreaper. Exit codes, signals and the
+parent-death signal therefore work as for any other child, and the fork server can exit without affecting its forks.
 """
 
 from __future__ import annotations
@@ -30,8 +29,8 @@ from phlareweb.up.forks import LOADED, MAX_REQUEST_BYTES, ForkRequest
 from phlareweb.up.launch import die_with_parent
 from phlareweb.up.preload import rarely_collect
 
-#: What the roles import and what reads no settings meanwhile: the libraries, and the services behind the wiring. What
-#: describes the API loads ``django.test``.
+#: Modules that the roles need and that do not read settings on import. ``django.test`` is listed because the API schema
+#: generator imports it.
 PRELOADED = (
     "celery.apps.beat", "celery.apps.worker", "celery.bin.beat", "celery.bin.worker", "celery.concurrency.solo",
     "celery.concurrency.thread", "celery.fixups.django", "celery.worker.components", "celery.worker.consumer",
@@ -62,9 +61,9 @@ PRELOADED = (
 
 
 def serve(requests: socket.socket) -> ForkRequest | None:
-    """Answer each request with the id of the process forked for it, until the supervisor ends: None.
+    """Fork a process for each request, and reply with its pid.
 
-    Returns in each forked process as well, with its request.
+    Returns the request in each forked process. In the server itself, returns None when the supervisor exits.
     """
     is_warm = not kernel_cache.missing(kernel_cache.core_kernel_modules())
     if is_warm:
@@ -82,7 +81,7 @@ def serve(requests: socket.socket) -> ForkRequest | None:
         message, outputs, _, _ = socket.recv_fds(requests, MAX_REQUEST_BYTES, 1)
         if not message:
             return None
-        # On a first start more are compiled from fork to fork; those loaded here are memory that all share.
+        # On a first start, more kernels get compiled between forks. Load them here so that forks share them.
         if not is_warm and (missing := kernel_cache.missing(kernel_cache.core_kernel_modules())) != lacked:
             warm_up_compiled()
             gc.freeze()
@@ -98,7 +97,7 @@ def serve(requests: socket.socket) -> ForkRequest | None:
 
 
 def _fork_orphan() -> int:
-    """Fork a process whose parent has ended; returns its id, and 0 in itself."""
+    """Double-fork an orphan process. Return its pid in the caller, and 0 in the orphan."""
     reader, writer = os.pipe()
     between = os.fork()
     if between == 0:
@@ -109,17 +108,17 @@ def _fork_orphan() -> int:
             os._exit(0)
         os.close(reader)
         os.close(writer)
-        while os.getppid() == between:  # it ends within microseconds
+        while os.getppid() == between:  # the intermediate process exits within microseconds
             time.sleep(0.001)
         return 0
     os.close(writer)
     os.waitpid(between, 0)
-    with os.fdopen(reader, "rb") as answer:
-        return int(answer.read())
+    with os.fdopen(reader, "rb") as pipe:
+        return int(pipe.read())
 
 
 def _become_child(request: ForkRequest, output: int) -> None:
-    """Be what the supervisor's other children are: in a session of its own, heard, ended with it."""
+    """Set up a fork like the supervisor's other children: own session, piped output, parent-death signal."""
     os.setsid()
     os.dup2(output, 1)
     os.dup2(output, 2)
@@ -130,14 +129,14 @@ def _become_child(request: ForkRequest, output: int) -> None:
 
 
 def load() -> None:
-    """Import what the roles share."""
+    """Import the modules in ``PRELOADED``."""
     rarely_collect()
     for name in PRELOADED:
         import_module(name)
 
 
 def run(requests: socket.socket) -> None:
-    """Serve, and in a forked process run its module as ``python -m`` does."""
+    """Serve fork requests. In each forked process, run the requested module as ``python -m`` would."""
     request = serve(requests)
     if request is not None:
         setproctitle(" ".join(["phlareweb", request.module, *request.arguments]))

@@ -1,4 +1,4 @@
-"""The supervisor's side of :mod:`phlareweb.up.fork_server`: processes that are forked instead of started anew."""
+"""The supervisor's client for :mod:`phlareweb.up.fork_server`."""
 
 from __future__ import annotations
 
@@ -19,36 +19,36 @@ from phlareweb.home import HOME
 from phlareweb.up.launch import adopt_orphans, launcher
 
 FORK_SERVER = (sys.executable, "-m", "phlareweb.up.fork_server")
-#: What Python and malloc read once, when a program begins; a forked process has what its parent began with.
+#: Variables that Python and malloc only read at startup. A forked process inherits their effect from its parent.
 READ_AT_EXEC = {
     "PYTHONUNBUFFERED": "1",
-    # Threads that each get an arena of malloc's own make idle processes larger for nothing.
+    # Per-thread malloc arenas would only make idle processes larger.
     "MALLOC_ARENA_MAX": "2",
-    # Columns of heads come and go in megabytes. From maps of their own they go back to the machine at once; left to
-    # itself, malloc moves them to its heap after the first is freed, where the gaps stay.
+    # Head columns are megabytes in size, and mmapped memory returns to the OS as soon as it is freed. By default,
+    # malloc raises this threshold after the first free, and later columns fragment the heap.
     "MALLOC_MMAP_THRESHOLD_": str(512 * 1024),
     "MALLOC_TRIM_THRESHOLD_": str(4 * 1024 * 1024),
 }
-#: Two libraries would start threads, which no fork takes along: for linear algebra, and for an allocator not in use.
+#: Stop OpenBLAS and Arrow's unused jemalloc from starting threads, which would not survive a fork.
 SINGLE_THREADED = {"OPENBLAS_NUM_THREADS": "1", "JE_ARROW_MALLOC_CONF": "background_thread:false"}
-#: What a program reads once, while it is loaded. The library of metrics asks whether there is a folder for those of
-#: several processes, and only later which one.
+#: Variables that are read once during imports. At import, prometheus_client only checks whether
+#: PROMETHEUS_MULTIPROC_DIR is set; it reads the value later.
 WHILE_LOADING = {**READ_AT_EXEC, **SINGLE_THREADED, "PROMETHEUS_MULTIPROC_DIR": os.devnull}
-#: Says where compiled kernels are; whoever has loaded them looks nowhere else.
+#: The location of compiled kernels. A process cannot change it after loading them.
 _KERNELS = "NUMBA_CACHE_DIR"
-#: What the server says when it can fork.
+#: The message that the fork server sends when it is ready.
 LOADED = b"loaded"
-#: A fork takes milliseconds, the first one after kernels were compiled some seconds. Beyond it processes are started
-#: the long way.
+#: The timeout for a fork request, after which the process is started with exec instead. A fork normally takes
+#: milliseconds, but seconds after kernels were compiled.
 PATIENCE_SECONDS = 60.0
-#: Bytes of a request, most of them the variables that one role has of its own, and of an answer, a process id.
+#: The maximum sizes of a request (mostly the role's environment variables) and of a response (a pid).
 MAX_REQUEST_BYTES = 64 * 1024
-_ANSWER_BYTES = 64
+_RESPONSE_BYTES = 64
 
 
 @dataclass(frozen=True, slots=True)
 class ForkRequest:
-    """Description of a process to fork."""
+    """A request to fork a process that runs a module."""
 
     module: str
     arguments: Sequence[str]
@@ -56,17 +56,17 @@ class ForkRequest:
     parent: int  #: the supervisor's process id
 
     def encode(self) -> bytes:
-        """Return the message; :meth:`decode` reads it."""
+        """Serialize the request for :meth:`decode`."""
         return json.dumps(asdict(self)).encode()
 
     @classmethod
     def decode(cls, message: bytes) -> ForkRequest:
-        """Return the request of a message."""
+        """Parse a serialized request."""
         return cls(**json.loads(message))
 
 
 class ForkedProcess:
-    """A forked process: what the supervisor needs of ``subprocess.Popen``."""
+    """A handle for a forked process, with the subset of ``subprocess.Popen`` that the supervisor uses."""
 
     def __init__(self, pid: int, stdout: IO[bytes]) -> None:
         self.pid = pid
@@ -74,15 +74,15 @@ class ForkedProcess:
         self._code: int | None = None
 
     def poll(self) -> int | None:
-        """Return the exit code, minus the signal's number for one that was killed, or None while it runs."""
+        """Return the exit code, the negated signal number if the process was killed, or None if it is running."""
         return self._wait(os.WNOHANG)
 
     def wait(self) -> int | None:
-        """Wait for the end, and return the exit code."""
+        """Wait for the process to exit, and return its exit code."""
         return self._wait(0)
 
     def terminate(self) -> None:
-        """Ask it to end."""
+        """Send SIGTERM, unless the process has exited."""
         if self._code is None:
             os.kill(self.pid, signal.SIGTERM)
 
@@ -96,8 +96,9 @@ class ForkedProcess:
 def execute(
     command: Sequence[str], environment: Mapping[str, str], work_dir: Path, inherited: socket.socket | None = None
 ) -> subprocess.Popen[bytes]:
-    """Start a program that ends with this process, in a session of its own, so that a terminal's Ctrl-C does not reach
-    it. The number of a socket that it inherits is its last argument.
+    """Start a program that is killed when this process exits. It gets its own session, so Ctrl-C does not reach it.
+
+    The file descriptor of ``inherited`` is passed as the last argument.
     """
     return subprocess.Popen(
         [*launcher(), *command, *([str(inherited.fileno())] if inherited else [])],
@@ -112,7 +113,7 @@ def execute(
 
 
 class _PrestartedServer(NamedTuple):
-    """A fork server that nobody has asked for yet."""
+    """A fork server that was started early and is not in use yet."""
 
     process: subprocess.Popen[bytes]
     requests: socket.socket
@@ -123,7 +124,7 @@ _ahead: list[_PrestartedServer] = []
 
 
 def start_ahead() -> None:
-    """Start a fork server before the supervisor reads its settings, so that one loads while the other does."""
+    """Start a fork server early, so that it loads while the supervisor reads its settings."""
     if sys.platform == "linux":
         requests, theirs = _connection()
         environment = {**os.environ, **WHILE_LOADING}
@@ -132,22 +133,22 @@ def start_ahead() -> None:
 
 
 def end_ahead() -> None:
-    """End the fork server that was started ahead, if nobody has taken it."""
+    """Kill the prestarted fork server if it is unused."""
     while _ahead:
         process, requests, _ = _ahead.pop()
-        with requests, process:  # which waits for the end
+        with requests, process:  # leaving the block waits for the process
             process.kill()
 
 
 def _connection() -> tuple[socket.socket, socket.socket]:
-    """Return the supervisor's end and that of a fork server."""
+    """Return a socket pair: the supervisor's end and the fork server's end."""
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     ours.settimeout(PATIENCE_SECONDS)
     return ours, theirs
 
 
 class Forks:
-    """Asks the fork server, which the supervisor starts like any other process, for processes. Linux only."""
+    """Requests new processes from the fork server, which is supervised like any other process. Linux only."""
 
     def __init__(self) -> None:
         adopt_orphans()
@@ -156,7 +157,7 @@ class Forks:
         self._is_loaded = False
 
     def pass_socket(self, command: Sequence[str], environment: Mapping[str, str]) -> socket.socket | None:
-        """Return the socket that a new fork server has to inherit; None when the command is another."""
+        """Return the socket for a new fork server to inherit, or None if ``command`` is not the fork server."""
         if tuple(command) != FORK_SERVER:
             return None
         if self._requests is not None:
@@ -174,9 +175,9 @@ class Forks:
     def start(
         self, command: Sequence[str], environment: Mapping[str, str]
     ) -> ForkedProcess | subprocess.Popen[bytes] | None:
-        """Fork a process that runs ``python -m MODULE ...``; None for another command, or when no server can.
+        """Fork a process for a ``python -m MODULE ...`` command. Return None if the caller must execute it instead.
 
-        The server itself may have been started ahead.
+        For the fork server's own command, the prestarted server is returned if it is usable.
         """
         if tuple(command) == FORK_SERVER:
             return self._take_ahead(environment)
@@ -188,7 +189,7 @@ class Forks:
         try:
             socket.send_fds(self._requests, [request.encode()], [writer])
             pid = int(self._receive())
-        except (OSError, ValueError):  # it has ended, and is started again
+        except (OSError, ValueError):  # the fork server has exited and will be restarted
             os.close(reader)
             self._is_loaded = False
             return None
@@ -197,7 +198,7 @@ class Forks:
         return ForkedProcess(pid, open(reader, "rb", buffering=0))
 
     def _take_ahead(self, environment: Mapping[str, str]) -> subprocess.Popen[bytes] | None:
-        """Return the server that was started ahead, unless it looks for compiled kernels elsewhere."""
+        """Return the prestarted server, unless there is none or it uses a different kernel cache."""
         if not _ahead or _ahead[0].environment.get(_KERNELS) != environment.get(_KERNELS):
             end_ahead()
             return None
@@ -206,27 +207,27 @@ class Forks:
         return process
 
     def _begin(self, environment: Mapping[str, str], more: Mapping[str, str]) -> None:
-        """Give a new server the variables that its own lack of those that all processes share."""
+        """Send a new fork server the shared environment variables that it does not have yet."""
         self._environment, self._is_loaded = environment, False
         if self._requests is not None:
-            with contextlib.suppress(ConnectionError):  # it has ended, and is started again
+            with contextlib.suppress(ConnectionError):  # it has exited and will be restarted
                 self._requests.sendall(json.dumps(more).encode())
 
     def _receive(self) -> bytes:
-        """Return an answer; nothing when the server has ended."""
+        """Receive a response. It is empty if the fork server has exited."""
         try:
-            return self._requests.recv(_ANSWER_BYTES) if self._requests else b""
+            return self._requests.recv(_RESPONSE_BYTES) if self._requests else b""
         except OSError:
             return b""
 
 
 def _beyond(environment: Mapping[str, str], known: Mapping[str, str]) -> dict[str, str]:
-    """Return the variables that are not among the known ones, or have another value."""
+    """Return the variables in ``environment`` that are missing from ``known`` or have a different value."""
     return {name: value for name, value in environment.items() if known.get(name) != value}
 
 
 def bury_strangers(known: Collection[int]) -> None:
-    """Take leave of orphans that ended: the supervisor adopts all that its processes leave behind."""
+    """Reap exited orphans. As a subreaper, the supervisor adopts every process that its children leave behind."""
     while (ended := _next_ended()) is not None and ended not in known:
         os.waitpid(ended, os.WNOHANG)
 

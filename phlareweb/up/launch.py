@@ -1,8 +1,8 @@
-"""Starts a command that the kernel kills when the one who started it ends, however that ends.
+"""Starts a command that the kernel kills when its parent exits, for whatever reason.
 
-Run as ``python -I -S launch.py <parent's process id> <command> ...``: a few milliseconds of interpreter, then ``exec``.
-A ``preexec_fn`` would do the same inside the supervisor, where it is not safe beside threads. Imports the standard
-library only.
+Run as ``python -I -S launch.py <parent pid> <command> ...``, which takes a few milliseconds before the ``exec``. A
+``preexec_fn`` could do the same, but is not safe in a process with threads. This module only imports the standard
+library.
 """
 
 from __future__ import annotations
@@ -16,25 +16,25 @@ _PR_SET_PDEATHSIG, _PR_SET_CHILD_SUBREAPER = 1, 36
 
 
 def launcher() -> list[str]:
-    """Return the words before a command whose process is to end with the one that calls this."""
+    """Return a command prefix that makes a child process die with the calling process."""
     return [sys.executable, "-I", "-S", __file__, str(os.getpid())]
 
 
 def die_with_parent(parent: int) -> None:
-    """Have the kernel kill this process when process ``parent``, which started it, ends. Only Linux can.
+    """Make the kernel kill this process when ``parent`` exits. Linux only; the setting survives ``exec``.
 
-    Survives ``exec``. Not a polite signal: whoever lost the supervisor loses Redis in the same instant, and a crash is
-    what the write-ahead log is for.
+    The signal is SIGKILL, because Redis dies at the same time, which rules out a graceful shutdown. The WAL covers
+    crashes.
     """
     if sys.platform != "linux":
         return
     _prctl(_PR_SET_PDEATHSIG, int(signal.SIGKILL))
-    if os.getppid() != parent:  # it ended before the request was made
+    if os.getppid() != parent:  # the parent exited before prctl took effect
         os.kill(os.getpid(), signal.SIGKILL)
 
 
 def adopt_orphans() -> None:
-    """Have the kernel make this process the parent of every descendant that loses its own. Only Linux can."""
+    """Make this process a child subreaper, so that it adopts orphaned descendants. Linux only."""
     _prctl(_PR_SET_CHILD_SUBREAPER, 1)
 
 

@@ -1,16 +1,16 @@
-"""Warnings that many processes write again and again, such as while Redis is away: shown once, then counted."""
+"""Deduplicates repeated warnings, as during a Redis outage. The first is shown and the rest are counted."""
 
 from __future__ import annotations
 
 import re
 from dataclasses import dataclass
 
-#: How long a warning is counted before it is told how often it came.
+#: The interval between summaries of a repeated warning.
 WINDOW_SECONDS = 60.0
-#: Warnings counted at once; beyond it all are shown.
+#: Maximum number of distinct warnings tracked. Further ones are always shown.
 _MAX_SHAPES = 200
 _MAX_SUMMARY_CHARS = 160
-#: A line for people, as :mod:`phlareweb.logs` writes it: its time says nothing of what it is. Machines get every line.
+#: Matches a warning or error in the console format of :mod:`phlareweb.logs`. JSON logs are never deduplicated.
 _WARNING = re.compile(rb"[\d:.]+ (?:WARNING|ERROR) +(.+)", re.DOTALL)
 _NUMBERS = re.compile(rb"\d+")
 
@@ -23,13 +23,13 @@ class _Occurrences:
 
 
 class LogDeduplicator:
-    """Finds lines that are the same but for their numbers; the clock is a parameter."""
+    """Detects repeated log lines, ignoring the numbers in them."""
 
     def __init__(self) -> None:
         self._seen: dict[bytes, _Occurrences] = {}
 
     def is_new(self, line: bytes, now: float) -> bool:
-        """Return whether to show a line; a hidden one is counted."""
+        """Return whether to show a line. Suppressed lines are counted."""
         found = _WARNING.match(line)
         if found is None:
             return True
@@ -43,14 +43,14 @@ class LogDeduplicator:
         return True
 
     def summaries(self, now: float) -> list[str]:
-        """Return a sentence for each warning that came again in the time that is over now."""
+        """Return a summary for each repeated warning whose window has ended."""
         over = [shape for shape, seen in self._seen.items() if now - seen.since >= WINDOW_SECONDS]
-        sentences = []
+        messages = []
         for shape in over:
             seen = self._seen[shape]
             if not seen.more:
                 del self._seen[shape]
                 continue
-            sentences.append(f"{seen.more} more in {now - seen.since:.0f} s like: {seen.text}")
+            messages.append(f"{seen.more} more in {now - seen.since:.0f} s like: {seen.text}")
             seen.since, seen.more = now, 0
-        return sentences
+        return messages

@@ -1,18 +1,18 @@
-"""The supervisor's mind: which process to start, restart, stop or kill, decided without touching one.
+"""The supervisor's state machine, which decides when to start, restart, stop or kill each process. It does no I/O.
 
-Events go in (:meth:`Supervision.handle`), instructions come out; the clock and chance are parameters. The states::
+:meth:`Supervision.handle` turns events into instructions. Time and randomness are parameters. The states::
 
     WAITING -> STARTING -> READY -> STOPPING -> STOPPED
                   |          |
                   +--> BACKOFF (died) -> STARTING ...
-                  +--> RELOADING (its source changed) -> BACKOFF (of no time) -> STARTING ...
-                  +--> DONE (a task that ended well; one with a probe may have been READY before)
+                  +--> RELOADING (its source changed) -> BACKOFF (no delay) -> STARTING ...
+                  +--> DONE (a task that succeeded; one with a probe may have been READY before)
 
 Invariants:
 
 * a process starts only when every process of an earlier start stage is READY or DONE, so Redis comes first;
   ``overlaps_stages`` lets later ones begin sooner;
-* on stop, a process is told to end only when no process of an earlier stop stage lives, so that pushes stop before the
+* on stop, a process is terminated only when all processes of earlier stop stages have exited, so pushes stop before the
   ingesters that store them, and Redis ends last;
 * once stopping, nothing is started any more.
 """
@@ -26,7 +26,7 @@ from enum import StrEnum
 
 from phlareweb.up.backoff import Backoff
 
-#: Attempts a process gets to become ready for the first time; one that never was will not be by a sixth.
+#: A process that has never been ready is abandoned after this many attempts.
 FIRST_START_ATTEMPTS = 5
 
 
@@ -75,18 +75,18 @@ class Rules:
     name: str
     start_stage: int
     stop_stage: int
-    #: Ends by itself, once; a failure before it was ready ends everything. Otherwise it is a server that is restarted.
+    #: A task runs once, and its failure before it is ready stops everything. Other processes are restarted.
     is_task: bool = False
-    #: Whether it runs the project's code, and so is started again when that changes.
+    #: Whether the process runs project code, and so is restarted when that code changes.
     is_reloaded: bool = False
     stop_timeout_seconds: float = 10.0
-    #: So many start stages after its own do not wait for it.
+    #: The number of following start stages that do not wait for this process.
     overlaps_stages: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class Exited:
-    """A process ended. ``code`` is its exit status, or minus the number of the signal that killed it."""
+    """A process exited. ``code`` is its exit status, or the negated number of the signal that killed it."""
 
     name: str
     code: int
@@ -101,19 +101,19 @@ class BecameReady:
 
 @dataclass(frozen=True, slots=True)
 class SourceChanged:
-    """The project's code is another one; ``what`` names it."""
+    """A source file changed. ``what`` describes the change."""
 
     what: str
 
 
 @dataclass(frozen=True, slots=True)
 class StopRequested:
-    """Someone asked the supervisor to end."""
+    """The first stop signal was received: shut down gracefully."""
 
 
 @dataclass(frozen=True, slots=True)
 class KillRequested:
-    """Someone asked again: end now."""
+    """Another stop signal was received: kill all processes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,35 +133,35 @@ class Start:
 
 @dataclass(frozen=True, slots=True)
 class Terminate:
-    """Ask the process to end."""
+    """Send SIGTERM to the process."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class Kill:
-    """End the process and whatever it started."""
+    """Kill the process and its descendants."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class Print:
-    """Print a text for the operator."""
+    """Print a message for the operator."""
 
     text: str
 
 
 @dataclass(frozen=True, slots=True)
 class Announce:
-    """Everything is ready for the first time."""
+    """Announce that all processes are ready. This happens only once."""
 
 
 Instruction = Start | Terminate | Kill | Print | Announce
 
 
 class ProcessTransitionError(Exception):
-    """A process was to change in a way that :data:`ALLOWED` does not know."""
+    """A state transition that :data:`ALLOWED` does not permit."""
 
 
 @dataclass(slots=True)
@@ -183,7 +183,7 @@ class _Process:
 
 @dataclass(slots=True)
 class Supervision:
-    """The processes under supervision and what is going on with them."""
+    """The state machine for all supervised processes."""
 
     rules: Iterable[Rules]
     backoff: Backoff
@@ -198,7 +198,7 @@ class Supervision:
         self._processes = {rules.name: _Process(rules) for rules in self.rules}
 
     def handle(self, event: Event, now: float) -> list[Instruction]:
-        """Take in one event and return what is to be done, in order. ``now`` is monotonic seconds."""
+        """Process one event and return the resulting instructions in order. ``now`` is in monotonic seconds."""
         done: list[Instruction] = []
         match event:
             case Exited(name, code):
@@ -220,7 +220,7 @@ class Supervision:
 
     @property
     def is_finished(self) -> bool:
-        """Return whether the supervisor has nothing left to wait for."""
+        """Whether shutdown is complete."""
         return self.is_stopping and not any(process.state in _ALIVE for process in self._processes.values())
 
     def states(self) -> dict[str, ProcessState]:
@@ -261,7 +261,7 @@ class Supervision:
         yield Print(f"{name} {describe_exit(code)}; starting it again in {pause:.1f} s")
 
     def _reload(self, what: str, now: float) -> Iterator[Instruction]:
-        """Stop and start the processes that run the project's code; one that has failed tries again at once."""
+        """Restart the processes that run project code. Those in backoff are retried immediately."""
         ours = [process for process in self._processes.values() if process.rules.is_reloaded]
         running = [process for process in ours if process.state in (ProcessState.STARTING, ProcessState.READY)]
         yield Print(f"{what} changed; restarting {', '.join(process.rules.name for process in ours)}")
@@ -292,13 +292,13 @@ class Supervision:
         yield Print("stopping")
 
     def _continue_stop(self, now: float) -> Iterator[Instruction]:
-        """Stop the earliest stop stage that still lives, and kill those that took too long."""
+        """Terminate the earliest stop stage that has live processes, and kill those that exceed their timeout."""
         alive = [process for process in self._processes.values() if process.state in _ALIVE]
         stage = min((process.rules.stop_stage for process in alive), default=0)
         for process in alive:
             name = process.rules.name
             if process.state is ProcessState.RELOADING:
-                process.move(ProcessState.STOPPING)  # it was told to end already
+                process.move(ProcessState.STOPPING)  # it has already been sent SIGTERM
             elif process.state is not ProcessState.STOPPING:
                 if process.rules.stop_stage == stage:
                     process.move(ProcessState.STOPPING)
@@ -327,7 +327,7 @@ class Supervision:
 
     def _start_due(self, now: float) -> Iterator[Instruction]:
         processes = self._processes.values()
-        # After the first start a server that is away holds nothing back: the others wait for it by themselves.
+        # Only the first start is ordered. Later, processes handle an unavailable dependency themselves.
         awaited = [p.rules for p in processes if not p.was_ready and p.state not in _PASSED]
         stage = min((rules.start_stage + rules.overlaps_stages for rules in awaited), default=math.inf)
         for process in processes:
@@ -342,5 +342,5 @@ class Supervision:
 
 
 def describe_exit(code: int) -> str:
-    """Return the end of a process in words."""
+    """Describe an exit code for a message."""
     return f"was killed by signal {-code}" if code < 0 else f"ended with status {code}"

@@ -1,4 +1,4 @@
-"""Processes of ``up``, each with its command, environment, probe and place in the order of start and stop."""
+"""Defines the processes that ``up`` runs: their commands, environments, probes, and start and stop order."""
 
 from __future__ import annotations
 
@@ -11,22 +11,21 @@ from pathlib import Path
 from phlareweb.up.forks import FORK_SERVER, READ_AT_EXEC, SINGLE_THREADED
 from phlareweb.up.machine import Rules
 
-#: Migrating, compiling, collecting and starting Redis need nothing of each other; all others need them, but pages
-#: need no kernels. Periodic work and reads of the bucket begin when pushes can be taken: before, their processes would
-#: only slow the others down.
+#: Start stages. Migration, compilation, static files and Redis are independent and come first; the web server does not
+#: wait for compilation. Periodic work and bucket reads start last, so that they do not delay accepting pushes.
 _STAGE_PREPARE, _STAGE_PAGES, _STAGE_STORE, _STAGE_PERIODIC = range(4)
-#: Pushes end first, then periodic work, then the work on blocks; ingesters have to find Redis until they left the ring.
+#: Stop stages. Pushes stop first, then periodic work and block work. Redis must run until ingesters have left the ring.
 _STOP_WEB, _STOP_BEAT, _STOP_WORKER, _STOP_INGESTERS, _STOP_REDIS = range(5)
 
-#: Three more than requests under way get: see ``KILL_SECONDS`` of :mod:`phlareweb.web_main`.
+#: Three seconds more than ``KILL_SECONDS`` in :mod:`phlareweb.web_main`.
 WEB_STOP_SECONDS = 15.0
 WORKER_STOP_SECONDS = 30.0
-#: Beyond the time an ingester has to flush: to end its tasks and to leave the ring.
+#: Added to an ingester's flush timeout, for finishing its tasks and leaving the ring.
 INGESTER_STOP_MARGIN_SECONDS = 15.0
 
 
 class Probe(StrEnum):
-    """Check by which a started process is found ready."""
+    """The kind of readiness check for a process."""
 
     RUNS = "runs"
     REDIS = "redis"
@@ -37,36 +36,34 @@ class Probe(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """Options of the command line, and the settings the supervisor needs."""
+    """The command-line options and settings that the supervisor needs."""
 
     data_dir: Path
     bind: str
     port: int
-    grpc_port: int  #: 0 = gRPC is not served
+    grpc_port: int  #: 0 disables gRPC
     ingesters: int
     zones: int
     replication_factor: int
     web_workers: int
-    leave_timeout_seconds: float  #: the final sleep included
-    #: Command of the embedded Redis, or None when another one is configured.
+    leave_timeout_seconds: float  #: including the final sleep
+    #: The command for the embedded Redis, or None if an external one is configured.
     redis_command: tuple[str, ...] | None
-    #: Whether the catalogue has to be brought up to date, the kernels compiled and the static files collected. A
-    #: process of its own takes seconds to find that out, so the supervisor does.
+    #: Whether migration, kernel compilation and static file collection are needed. The supervisor checks this itself,
+    #: because a separate process would take seconds to find out.
     must_migrate: bool = True
     must_compile: bool = True
     must_collect: bool = True
-    #: Whether what runs a module of Python is forked from a process that has loaded the code.
+    #: Whether Python processes are forked from the fork server.
     can_fork: bool = False
-    #: Whether every process is profiled by ``phlareweb.agent`` and pushes what it does to this web server.
+    #: Whether every process runs ``phlareweb.agent`` and pushes its profiles to this server.
     profiles_itself: bool = False
     #: Whether tenants may have Alertmanagers.
     runs_alertmanagers: bool = False
 
     @property
     def is_zone_aware(self) -> bool:
-        """Return whether copies go to different zones. With fewer zones than copies, one copy a zone would
-        be too few.
-        """
+        """Whether replicas are placed in different zones, which needs at least as many zones as replicas."""
         return self.zones >= self.replication_factor
 
     def zone_of(self, number: int) -> str:
@@ -75,12 +72,12 @@ class Options:
 
     @property
     def metrics_dir(self) -> Path:
-        """Folder where all processes keep their metrics for ``/metrics`` to add up. Wiped at each start."""
+        """The folder for the per-process metric files that ``/metrics`` aggregates. It is cleared at each start."""
         return self.data_dir / "metrics"
 
     @property
     def run_dir(self) -> Path:
-        """Folder of the lock and of files for the processes."""
+        """The folder for the lock file and other runtime files."""
         return self.data_dir / "run"
 
     @property
@@ -90,7 +87,7 @@ class Options:
 
     @property
     def url(self) -> str:
-        """The address to open in a browser."""
+        """The URL to open in a browser."""
         host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(self.bind, self.bind)
         return f"http://[{host}]:{self.port}" if ":" in host else f"http://{host}:{self.port}"
 
@@ -102,12 +99,12 @@ class Process:
     rules: Rules
     command: tuple[str, ...]
     probe: Probe = Probe.RUNS
-    #: Variables of this process beyond those all share.
+    #: Environment variables in addition to the shared ones.
     environment: Mapping[str, str] = field(default_factory=dict)
 
 
 def plan(options: Options) -> list[Process]:
-    """Return the processes in the order they are shown."""
+    """Return the processes to run, in display order."""
     processes = [
         *([_fork_server()] if options.can_fork else []),
         *([_task("migrate", "migrate", "--verbosity", "0", "--skip-checks")] if options.must_migrate else []),
@@ -131,14 +128,14 @@ def _profiled(process: Process, options: Options) -> Process:
     profiled = {
         "PHLARE_AGENT_URL": options.url,
         "PHLARE_AGENT_APPLICATION": f"phlareweb-{role}",
-        # Pushes go around the middleware, and an ingester at rest is worth seeing as well.
+        # Do not wait for a first request: pushes bypass the middleware, and idle ingesters should be profiled too.
         "PHLARE_AGENT_START": "at-once",
     }
     return replace(process, environment={**process.environment, **profiled})
 
 
 def ring_environment(options: Options) -> dict[str, str]:
-    """Return the variables that whoever reads the ring needs as well."""
+    """Return the ring settings that every reader of the ring needs, including commands."""
     return {
         "PHLARE_REPLICATION_FACTOR": str(options.replication_factor),
         "PHLARE_RING_ZONE_AWARENESS_ENABLED": str(int(options.is_zone_aware)),
@@ -153,7 +150,7 @@ def shared_environment(options: Options) -> dict[str, str]:
         "PHLARE_BIND": options.bind,
         **ring_environment(options),
         "PROMETHEUS_MULTIPROC_DIR": str(options.metrics_dir),
-        # Web answers for all, and there is one version of it.
+        # The web server exports the metrics of all processes, and only one version of it runs.
         "PHLARE_METRICS_PORT": "0",
         "PHLARE_STATIC_SHARING_ENABLED": "0",
         **READ_AT_EXEC,
@@ -171,7 +168,7 @@ def _fork_server() -> Process:
 
 
 def _kernels() -> Process:
-    """The compiler: ready with the kernels of a first push and its flame graph; it goes on while the server serves."""
+    """The kernel compiler. It is ready once a push and a flame graph can be served, and continues in the background."""
     rules = Rules("kernels", _STAGE_PREPARE, _STOP_WEB, is_task=True, overlaps_stages=1)
     return Process(rules, (sys.executable, "manage.py", "compile_kernels", "--background"), Probe.KERNELS)
 
@@ -200,13 +197,13 @@ def _celery(*arguments: str) -> tuple[str, ...]:
 
 
 def _celery_worker(name: str, queues: str, *pool: str) -> tuple[str, ...]:
-    """A worker that talks to nobody but its queues: gossip, mingle and heartbeats have no reader here."""
+    """Return a Celery worker command. Gossip, mingle and heartbeats are disabled because nothing uses them."""
     quiet = ("--without-gossip", "--without-mingle", "--without-heartbeat")
     return _celery("worker", "-n", f"{name}@%h", "-Q", queues, *pool, *quiet)
 
 
 def _ingester(number: int, options: Options) -> Process:
-    """One ingester: a worker of a single process, because the heads live in its memory."""
+    """An ingester. It uses Celery's solo pool, because the heads are in the memory of one process."""
     name = f"ingester-{number}"
     timeout = options.leave_timeout_seconds + INGESTER_STOP_MARGIN_SECONDS
     return Process(

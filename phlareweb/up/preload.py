@@ -1,8 +1,8 @@
-"""Speeds up the loading of code by processes, prepared before any of it is imported. Imports nothing large.
+"""Speeds up imports for ``up`` and its processes. It runs before the other imports and loads nothing large.
 
-Python compiles a module when it is imported first and keeps the bytecode beside it. Where it may not, because the
-folder is read-only or ``PYTHONDONTWRITEBYTECODE`` is set, each of eight processes would compile 1600 modules at every
-start. The bytecode then goes into the data directory, or else into the user's cache.
+Python normally caches bytecode next to each module. If the folder is read-only or ``PYTHONDONTWRITEBYTECODE`` is set,
+each of eight processes would compile 1600 modules at every start. In that case the bytecode is cached in the data
+directory, or else in the user's cache.
 """
 
 from __future__ import annotations
@@ -17,25 +17,25 @@ from pathlib import Path
 
 from phlareweb.home import HOME
 
-#: Objects made until the garbage collector looks. Loading makes hundreds of thousands that stay, and going through them
-#: every 700, as is usual, takes a sixth of the time. What a process collects itself is worth a few megabytes.
+#: The garbage collector's allocation threshold. Imports create hundreds of thousands of long-lived objects, and with
+#: the default of 700, collections take a sixth of the import time. The higher threshold costs a few megabytes.
 LOADING_THRESHOLD = 50_000
-#: Each stands for everything that was installed with it.
+#: A sample of libraries whose bytecode is checked on behalf of all installed packages.
 _LIBRARIES = ("django", "celery", "numba", "pyarrow")
 
 
 def rarely_collect() -> None:
-    """Have the garbage collector look seldom while modules are loaded."""
+    """Raise the garbage collector's threshold to speed up imports."""
     gc.set_threshold(LOADING_THRESHOLD)
 
 
 def prepare(arguments: Sequence[str]) -> None:
-    """Make ``up``, if that is the command in ``arguments``, and the processes it starts load their code quickly."""
+    """If the command is ``up``, configure fast imports for it and its child processes."""
     if arguments[:1] != ["up"]:
         return
     rarely_collect()
     if data_dir := _option(arguments, "--data-dir"):
-        # Settings are read once; that of the command line would come too late for them.
+        # Settings are read once, before the command parses its options.
         os.environ["PHLARE_DATA_DIR"] = str(Path(data_dir).expanduser().absolute())
     sources = [*_project_files(), *_library_files()]
     if not sys.dont_write_bytecode and all(os.access(path.parent, os.W_OK) for path in sources):
@@ -50,7 +50,7 @@ def prepare(arguments: Sequence[str]) -> None:
 
 
 def is_compiled(source: Path) -> bool:
-    """Return whether Python finds bytecode of a module that belongs to its source."""
+    """Return whether a module has up-to-date cached bytecode."""
     try:
         with open(importlib.util.cache_from_source(source), "rb") as file:
             header = file.read(16)
@@ -59,13 +59,13 @@ def is_compiled(source: Path) -> bool:
         return False
     if header[:4] != importlib.util.MAGIC_NUMBER or len(header) < 16:
         return False
-    # Bytecode with flags is told apart by the source's content, not by its time; who made it so knows why.
+    # Non-zero flags mark hash-based bytecode, which is assumed to be current.
     times = [int(found.st_mtime) & 0xFFFFFFFF, found.st_size & 0xFFFFFFFF]
     return any(header[4:8]) or times == [int.from_bytes(header[at : at + 4], "little") for at in (8, 12)]
 
 
 def _option(arguments: Sequence[str], name: str) -> str:
-    """Return the value of an option as plainly written; the command itself understands all other ways."""
+    """Return the value of ``--name value`` or ``--name=value``. Abbreviations are left to the command's parser."""
     for argument, following in pairwise([*arguments, ""]):
         if argument == name:
             return following

@@ -1,4 +1,4 @@
-"""Checks whether a server that was started answers yet."""
+"""Readiness probes for the servers that ``up`` starts."""
 
 from __future__ import annotations
 
@@ -12,20 +12,20 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-#: Redis answers at once or not at all, and its probe holds up the supervisor.
+#: A short timeout, because a running Redis responds immediately and this probe blocks the supervisor.
 REDIS_SECONDS = 1.0
 REDIS_PORT = 6379
-#: A web server that is starting answers when it has loaded the kernels.
+#: A long timeout, because a starting web server only responds after loading the kernels.
 WEB_SECONDS = 30.0
-#: How often to ask for each process behind one port: the system chooses which of them answers.
-_LOOKS = 4
+#: Probe requests per web process. The processes share a port, and the kernel chooses which one responds.
+_REQUESTS_PER_PROCESS = 4
 
-#: Goes straight to the address: a proxy of the environment has no business with the machine itself.
+#: Ignores proxy environment variables, because the server is local.
 _opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 def redis_responds(socket_path: Path) -> bool:
-    """Return whether a Redis answers PING on ``socket_path``. Without the client library, which would cost 10 MB."""
+    """Return whether Redis responds to PING on ``socket_path``. This avoids the client library, which takes 10 MB."""
     try:
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
             connection.settimeout(REDIS_SECONDS)
@@ -37,7 +37,7 @@ def redis_responds(socket_path: Path) -> bool:
 
 
 def why_redis_is_unavailable(url: str) -> str | None:
-    """Return why nobody listens where a URL of Redis points to, or None. Its password is neither used nor told."""
+    """Return why connecting to a Redis URL fails, or None. The URL's password is neither used nor reported."""
     parts = urlsplit(url)
     try:
         if parts.scheme == "unix":
@@ -53,7 +53,7 @@ def why_redis_is_unavailable(url: str) -> str | None:
 
 
 def health_of(url: str) -> dict[str, Any] | None:
-    """Return the verdict of the web server at ``url``, from ``/api/v1/health``; None when it does not answer."""
+    """Return the ``/api/v1/health`` document of the server at ``url``, or None if it does not respond."""
     try:
         with _opener.open(f"{url}/api/v1/health", timeout=WEB_SECONDS) as response:
             found: dict[str, Any] = json.load(response)
@@ -63,36 +63,35 @@ def health_of(url: str) -> dict[str, Any] | None:
 
 
 def web_has_started(url: str, processes: int = 1) -> bool:
-    """Return whether the server at ``url`` waits for no other process that starts, whichever of so many processes
-    answers.
+    """Return whether the server at ``url`` has left the starting state, sampling each of its ``processes``.
 
-    What is broken is no reason to wait: the other processes may mend it, as by deleting what is too old.
+    An unhealthy server counts as started, because later processes may fix it, for example by deleting expired data.
     """
-    looks = _LOOKS * processes if processes > 1 else 1
-    return all((found := health_of(url)) is not None and found["state"] != "starting" for _ in range(looks))
+    requests = _REQUESTS_PER_PROCESS * processes if processes > 1 else 1
+    return all((found := health_of(url)) is not None and found["state"] != "starting" for _ in range(requests))
 
 
 class Background:
-    """Runs a slow probe on a thread of its own, one at a time, and gives its last answer meanwhile.
+    """Runs a slow probe on a background thread, one run at a time.
 
-    An answer counts once: the next call after it asks anew, since the server may have been started again.
+    Each result is returned only once. The next call starts a new run, because the server may have been restarted.
     """
 
     def __init__(self, probe: Callable[[], bool]) -> None:
         self._probe = probe
         self._thread: threading.Thread | None = None
-        self._answer = False
+        self._result = False
 
     def __call__(self) -> bool:
-        """Return whether the probe that has just ended succeeded; False while one runs."""
+        """Return the result of a finished probe, or False while it is still running."""
         if self._thread is None:
-            self._thread = threading.Thread(target=self._ask, name="probe", daemon=True)
+            self._thread = threading.Thread(target=self._run, name="probe", daemon=True)
             self._thread.start()
             return False
         if self._thread.is_alive():
             return False
         self._thread = None
-        return self._answer
+        return self._result
 
-    def _ask(self) -> None:
-        self._answer = self._probe()
+    def _run(self) -> None:
+        self._result = self._probe()

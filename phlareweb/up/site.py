@@ -1,6 +1,6 @@
-"""The site as every role has it: applications, addresses and tasks, loaded once and then forked into the roles.
+"""Loads the Django apps, URLs and tasks that all roles share, once, in the fork server.
 
-What roles differ in comes from variables of their own, so each reads the settings again.
+Roles differ in their environment variables, so each fork reloads the settings.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from django.urls import get_resolver
 from django.utils.module_loading import import_string
 from prometheus_client import REGISTRY
 
-#: Starts a profiler, which is a thread: no fork takes it along.
+#: This variable starts the profiler's thread, which would not survive a fork.
 _PROFILER = "PHLARE_AGENT_URL"
-#: What the roles import beyond the addresses of the site.
+#: Modules that the roles need in addition to the URL configuration.
 _PARTS = (
     "ingest.api.grpc_process",
     "ingest.api.push_application",
@@ -29,24 +29,24 @@ _PARTS = (
 
 
 def load() -> None:
-    """Load what reads settings while it is imported and does not depend on the role."""
+    """Set up Django, and import the modules that read settings on import but do not depend on the role."""
     profiler = os.environ.pop(_PROFILER, None)
     django.setup()
     for name in _PARTS:
         import_module(name)
     for name in settings.MIDDLEWARE:
         import_string(name)
-    get_resolver().reverse("explore")  # reads all addresses
+    get_resolver().reverse("explore")  # populates the URL resolver
     if profiler is not None:
         os.environ[_PROFILER] = profiler
-    # Every process has a file for each kind of metric; the one that nobody asks anything needs none.
+    # Remove the fork server's own metric files, because it never records any metrics.
     for file in Path(os.environ["PROMETHEUS_MULTIPROC_DIR"]).glob(f"*_{os.getpid()}.db"):
         file.unlink()
 
 
 def take_role() -> None:
-    """Be the process that the variables say, in a fork of the one that loaded the site."""
+    """Reload the settings in a forked process, so that it takes the role given by its environment."""
     module = reload(import_module(settings.SETTINGS_MODULE))
     settings._wrapped = Settings(module.__name__)
     apps.get_app_config("phlareweb_agent").ready()
-    list(REGISTRY.collect())  # so that metrics have files of this process from the beginning
+    list(REGISTRY.collect())  # creates this process's metric files up front

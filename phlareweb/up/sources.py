@@ -1,16 +1,16 @@
-"""Watches the project's source files for changes, and checks whether Python can read them."""
+"""Watches the project's source files for changes, and checks them for syntax errors."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-#: What a running process has read and keeps: modules, and templates, which are compiled once.
+#: File types that running processes cache: modules and compiled templates.
 _SUFFIXES = frozenset({".py", ".html"})
 
 
 class SourceWatch:
-    """Finds changed files by time and size, each change once."""
+    """Detects file changes by modification time and size. Each change is reported once."""
 
     def __init__(self, folders: Iterable[Path]) -> None:
         self._folders = list(folders)
@@ -28,13 +28,13 @@ class SourceWatch:
             if path.suffix in _SUFFIXES:
                 try:
                     found = path.stat()
-                except FileNotFoundError:  # an editor replaces it just now
+                except FileNotFoundError:  # an editor is replacing the file
                     continue
                 yield path, (found.st_mtime_ns, found.st_size)
 
 
 def syntax_problem(paths: Iterable[Path]) -> str | None:
-    """Return the place and reason of the first syntax error in some files; None when all are right, or are gone."""
+    """Return the location and message of the first syntax error in ``paths``, or None. Missing files are skipped."""
     for path in paths:
         if path.suffix == ".py" and path.exists():
             try:

@@ -1,4 +1,4 @@
-"""The supervisor: carries out what :mod:`phlareweb.up.machine` decides, in one thread."""
+"""The supervisor's single-threaded event loop, which executes the instructions of :mod:`phlareweb.up.machine`."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from phlareweb.up.machine import ProcessState, Supervision
 from phlareweb.up.plan import Probe, Process
 from phlareweb.up.sources import SourceWatch, syntax_problem
 
-#: Longest wait for something to happen while a process starts or ends, and while all is quiet.
+#: The poll intervals while a process is starting or stopping, and while all are stable.
 _BUSY_SECONDS, _QUIET_SECONDS = 0.1, 1.0
 
 
 class Supervisor:
-    """Runs a plan until it is told to stop. Single use."""
+    """Runs the planned processes until a stop signal arrives. An instance can only run once."""
 
     def __init__(
         self,
@@ -42,23 +42,23 @@ class Supervisor:
         self._probes = probes
         self._ready_text = ready_text
         self._sources = sources
-        #: Files that changed since the processes were last started; kept while one of them has a syntax error.
+        #: Files changed since the last restart. They accumulate while any of them has a syntax error.
         self._changed: list[Path] = []
         self._stop_signals = 0
         self._started_at = time.monotonic()
 
     def run(self) -> int:
-        """Run everything; returns the exit status once everything has ended."""
+        """Run until all processes have exited, and return the exit status."""
         with contextlib.closing(self._children), self._signals_wake_the_loop():
-            asked = 0
+            handled = 0
             self._handle(machine.Tick())
             while not self._supervision.is_finished:
                 self._children.wait(self._patience_seconds())
                 for name, code in self._children.reap():
                     self._handle(machine.Exited(name, code))
-                while asked < self._stop_signals:
-                    asked += 1
-                    self._handle(machine.StopRequested() if asked == 1 else machine.KillRequested())
+                while handled < self._stop_signals:
+                    handled += 1
+                    self._handle(machine.StopRequested() if handled == 1 else machine.KillRequested())
                 for name in self._newly_ready():
                     self._handle(machine.BecameReady(name))
                 self._reload_changed_sources()
@@ -81,7 +81,7 @@ class Supervisor:
                     self._console.say(f"{self._ready_text()} (after {time.monotonic() - self._started_at:.1f} s)")
 
     def _reload_changed_sources(self) -> None:
-        """Restart what runs the project's code after a change, unless it could not even be read."""
+        """Restart the processes after a source change, unless a changed file has a syntax error."""
         changed = self._sources.changed() if self._sources else []
         if not changed:
             return
@@ -94,7 +94,7 @@ class Supervisor:
         self._changed.clear()
 
     def _newly_ready(self) -> list[str]:
-        """Return the starting processes that pass their probe now. That a task runs does not make it ready."""
+        """Return the starting processes that now pass their probe. A task without a probe is never ready, only done."""
         starting = (self._plan[name] for name in self._supervision.names_in(ProcessState.STARTING))
         probed = (one for one in starting if not (one.rules.is_task and one.probe is Probe.RUNS))
         return [one.rules.name for one in probed if self._probes[one.probe]()]
@@ -109,7 +109,7 @@ class Supervisor:
 
     @contextlib.contextmanager
     def _signals_wake_the_loop(self) -> Iterator[None]:
-        """Count SIGINT and SIGTERM; have them and the end of a process (SIGCHLD) end the loop's wait at once."""
+        """Count SIGINT and SIGTERM, and make them and SIGCHLD wake the event loop."""
 
         def count(_number: int, _frame: object) -> None:
             self._stop_signals += 1

@@ -1,4 +1,4 @@
-"""Times as ISO 8601 has them, in lists and forms alike: they are UTC, and sort by eye."""
+"""ISO 8601 date and time formats for the admin's lists and forms. All times are UTC."""
 
 DATE_FORMAT = "Y-m-d"
 DATETIME_FORMAT = "Y-m-d H:i:s"

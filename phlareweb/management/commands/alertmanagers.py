@@ -23,18 +23,18 @@ from phlareweb.up.launch import launcher
 
 log = structlog.get_logger(__name__)
 
-_LOOK_SECONDS = 0.5
-_AWAY_SECONDS = 5.0
+_POLL_SECONDS = 0.5
+_RETRY_SECONDS = 5.0
 _REDIS_TIMEOUT_SECONDS = 2.0
 #: Unchanged delivery failures are written again after this time, because Redis may have restarted.
 _REPUBLISH_SECONDS = 10.0
 
 
 class Command(BaseCommand):
-    """Follows the database until it is told to end."""
+    """Runs the Alertmanagers that are configured in the database, until SIGINT or SIGTERM."""
 
     help = "Run the Alertmanagers of tenants, on one host of an installation. `up` does this by itself."
-    requires_system_checks = ("phlare",)  # all others load the whole web side
+    requires_system_checks = ("phlare",)  # the other checks import the whole web application
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         """Declare the options."""
@@ -45,7 +45,7 @@ class Command(BaseCommand):
         )
 
     def handle(self, *_args: Any, **options: Any) -> None:
-        """Keep the processes as the database says, and end them at the end."""
+        """Supervise the Alertmanager processes, and stop them on exit."""
         program = shutil.which(settings.INGEST.alertmanager_program)
         if program is None:
             raise CommandError("Set PHLARE_ALERTMANAGER_PROGRAM to a program, such as prometheus-alertmanager.")
@@ -65,17 +65,17 @@ class Command(BaseCommand):
 
 
 def _supervise(running: Alertmanagers, ending: threading.Event) -> None:
-    """Adjust the processes and publish their delivery failures until ``ending`` is set."""
+    """Reconcile the processes with the database, and publish their delivery failures, until ``ending`` is set."""
     timeout = _REDIS_TIMEOUT_SECONDS
     records = ReceiverRecords(redis_client(settings.REDIS_URL, timeout, timeout, **settings.REDIS_SOCKET_OPTIONS))
     published, due = running.failures(), 0.0
-    while not ending.wait(_LOOK_SECONDS):
+    while not ending.wait(_POLL_SECONDS):
         try:
             running.adjust()
         except UnavailableError as error:
             log.warning("alertmanagers_not_adjusted", problem=str(error))
-            ending.wait(_AWAY_SECONDS)
+            ending.wait(_RETRY_SECONDS)
         if (failures := running.failures()) != published or time.monotonic() >= due:
             published, due = failures, time.monotonic() + _REPUBLISH_SECONDS
-            with suppress(UnavailableError):  # other processes report an outage of Redis
+            with suppress(UnavailableError):  # other processes report Redis outages
                 records.publish_undelivered(failures)

@@ -1,4 +1,4 @@
-"""``manage.py collect_static``: static files under names that hold a digest of their content, and compressed."""
+"""``manage.py collect_static``: writes compressed, content-hashed copies of the static files."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from phlareweb import static_files
 
 
 class Command(BaseCommand):
-    """Collect the static files below the data directory. Nothing needs it; browsers then keep the files for good."""
+    """Collects the static files into the data directory. This is optional, but lets browsers cache them forever."""
 
     help = "Collect the static files into the data directory, compressed and with hashed names."
     requires_system_checks: list[str] = []

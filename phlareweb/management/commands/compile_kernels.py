@@ -1,4 +1,4 @@
-"""``manage.py compile_kernels``: compile every numeric kernel into the cache, so that no process has to later."""
+"""``manage.py compile_kernels``: compiles all numeric kernels ahead of time into the cache."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from django.utils.module_loading import import_string
 
 from ingest.jit import compilation, kernel_cache
 
-#: Below this a filled cache was only checked, which is not worth a line.
-_SILENT_SECONDS = 2.0
+#: Runs shorter than this print nothing, since they have only verified the cache.
+_QUIET_SECONDS = 2.0
 _BAR_WIDTH = 20
 _LOWEST_PRIORITY = 19
 
@@ -45,12 +45,12 @@ class Command(BaseCommand):
             self._compile_side_by_side(missing, started, options["background"])
         kernel_cache.remove_forgotten()
         took = time.monotonic() - started
-        if took > _SILENT_SECONDS:
+        if took > _QUIET_SECONDS:
             self.stdout.write(f"compiled [{'#' * _BAR_WIDTH}] in {took:.0f} s")
 
     def _compile_side_by_side(self, names: list[str], started: float, in_background: bool) -> None:
-        """Fill the cache with one process a core: the compiler uses one core only."""
-        # A module also compiles what it calls in others, unless that is in the cache: two processes would do the same.
+        """Compile in parallel with one process per core, because the compiler is single-threaded."""
+        # Compile in dependency order. A module also compiles its uncached callees, which would duplicate work.
         needs = kernel_cache.needs(names)
         order = TopologicalSorter(needs)
         order.prepare()
@@ -60,7 +60,7 @@ class Command(BaseCommand):
         ready: list[str] = []
         running: dict[Future[None], str] = {}
         spawn = multiprocessing.get_context("spawn")
-        # A compiler keeps most of what it makes, and all of it would be looked through for garbage again and again.
+        # Disable the garbage collector, which would repeatedly scan the compiler's long-lived objects.
         with ProcessPoolExecutor(cores, mp_context=spawn, initializer=gc.disable) as pool:
             for number in range(1, len(names) + 1):
                 ready = sorted([*ready, *order.get_ready()], key=urgency.__getitem__)
@@ -72,7 +72,7 @@ class Command(BaseCommand):
                 finished.result()
                 order.done(name)
                 awaited.discard(name)
-                if time.monotonic() - started > _SILENT_SECONDS:
+                if time.monotonic() - started > _QUIET_SECONDS:
                     done = number * _BAR_WIDTH // len(names)
                     bar = "#" * done + "." * (_BAR_WIDTH - done)
                     self.stdout.write(f"compiling [{bar}] {number}/{len(names)} {name}")
@@ -80,10 +80,10 @@ class Command(BaseCommand):
 
 
 def urgencies(needs: Mapping[str, set[str]]) -> dict[str, tuple[bool, bool, int, int]]:
-    """Return a key for each module by which the most urgent is the largest; ``needs`` are the modules that each calls.
+    """Return a sort key per module; the largest is compiled first. ``needs`` maps each module to those it calls.
 
-    What a first profile needs comes first, then the other core kernels, then those of formats. Within each, what most
-    others wait for, then the longest, which compile longest.
+    Modules needed for the first profile come first, then the other core kernels, then those for file formats. Ties go
+    to the module with the most dependents, then to the largest, which takes longest to compile.
     """
     first, core = compilation.first_kernel_modules(), kernel_cache.core_kernel_modules()
     return {
@@ -95,7 +95,7 @@ def urgencies(needs: Mapping[str, set[str]]) -> dict[str, tuple[bool, bool, int,
 def _compile(module: str, at_low_priority: bool) -> None:
     if at_low_priority:
         os.nice(_LOWEST_PRIORITY)
-    # By name, because it loads the compiler, which only the processes of the pool need.
+    # Imported lazily, because it loads the compiler, which only the pool's processes need.
     import_string("ingest.jit.decorators.warm_up_module")(module)
 
 

@@ -1,4 +1,4 @@
-"""``manage.py makemigrations``, which leaves texts out."""
+"""``manage.py makemigrations``, modified to ignore help texts, verbose names and choices."""
 
 from __future__ import annotations
 
@@ -8,6 +8,6 @@ from phlareweb.schema_changes import SchemaChanges
 
 
 class Command(makemigrations.Command):
-    """Make the migrations that changed models need."""
+    """Creates migrations for schema changes only."""
 
     autodetector = SchemaChanges

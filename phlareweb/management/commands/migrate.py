@@ -14,14 +14,14 @@ from phlareweb.schema_changes import SchemaChanges
 
 
 class Command(migrate.Command):
-    """Bring the database to the state of the models."""
+    """Applies migrations, then checks the database against the bucket."""
 
     autodetector = SchemaChanges
 
     def run_from_argv(self, argv: list[str]) -> None:
-        """Also compare the database with the bucket, before any query can use a catalogue that is out of date.
+        """Migrate, then compare the database with the bucket, so that no query uses a stale catalogue.
 
-        Only on the command line, since tests create databases as well.
+        The comparison only runs from the command line, not when tests create their databases.
         """
         try:
             had_identity_table, had_data = identity_records.is_migrated(), identity_records.has_data()
@@ -41,15 +41,15 @@ class Command(migrate.Command):
     def _compare(self, is_new: bool, is_upgrade: bool) -> None:
         bucket = blocks_bucket()
         pairing = identity_records.read_pairing(bucket)
-        if is_upgrade and pairing.bucket is not None:  # a copy from before this bucket's database was upgraded
+        if is_upgrade and pairing.bucket is not None:  # a database copy that predates the upgrade
             identity_records.update_database_identity(database_id=pairing.bucket.database_id)
-        # A bucket of a version without identities shows that it is an old one only by its blocks.
+        # A bucket from a version without identities can only be recognized as used by its blocks.
         is_replacement = (
             is_new and pairing.bucket is None and any(key.endswith("/meta.json") for key in bucket.list(""))
         )
         if not (is_replacement or pairing.is_behind):
             return
-        from ingest.wiring import installation  # loads the storage engine, which a usual start does not need
+        from ingest.wiring import installation  # loads the storage engine, which a normal start does not need
 
         if is_replacement:
             identity_records.update_database_identity(is_replacement=True)

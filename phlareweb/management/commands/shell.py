@@ -1,4 +1,4 @@
-"""``manage.py shell``: Django's shell, with the parts of the running database at hand."""
+"""``manage.py shell``: Django's shell, with the querier and the ring preloaded."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from ingest.wiring import processes
 
 
 class Command(shell.Command):
-    """Open a Python shell on the data directory of the settings."""
+    """Opens a Python shell on the configured data directory."""
 
     help = f"{shell.Command.help} It knows `querier`, `ring` and `settings` of the running database."
 
     def get_namespace(self, **options: Any) -> dict[str, Any]:
-        """Return the names of Django's shell and ours."""
+        """Add ``querier``, ``ring`` and ``settings`` to Django's shell namespace."""
         names: dict[str, Any] = super().get_namespace(**options)
         if options.get("no_imports"):
             return names

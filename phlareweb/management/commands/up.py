@@ -1,4 +1,4 @@
-"""``manage.py up``: the whole database on one machine, supervised in the foreground."""
+"""``manage.py up``: runs and supervises all server processes on one machine, in the foreground."""
 
 from __future__ import annotations
 
@@ -49,17 +49,17 @@ from ring.core.replication import RingRules
 
 MAX_INGESTERS = 64
 MAX_PORT = 65_535
-#: What ``--reload`` watches.
+#: The folders that ``--reload`` watches.
 SOURCE_FOLDERS = ("phlareweb", "ring", "ingest", "templates")
 
 
 class Command(BaseCommand):
-    """Start Redis, web server, ingesters, worker and scheduler, and keep them running."""
+    """Starts and supervises Redis, the web server, the ingesters, the worker and the scheduler."""
 
     help = "Start everything on this machine and keep it running until Ctrl-C."
-    #: Ours are run below, once the data directory is the right one; all would load the web side into the supervisor.
+    #: Our checks run in handle(), once the data directory is set. The others would import the whole web application.
     requires_system_checks: list[str] = []
-    #: Makes what asks the fork server for processes.
+    #: The factory for the fork server's client.
     forks: Callable[[], Forks] = Forks
 
     def add_arguments(self, parser: ArgumentParser) -> None:
@@ -101,9 +101,9 @@ class Command(BaseCommand):
             raise CommandError(why)
         options = _options(arguments)
         exposed = open_to_others(options.bind, settings.ACCESS_ENABLED)
-        if exposed is not None and options.bind != settings.BIND:  # else the check has said it
+        if exposed is not None and options.bind != settings.BIND:  # otherwise the system check has warned
             self.stdout.write(f"Warning: {exposed.message} {exposed.hint}")
-        for sentence in _given_up(options):
+        for sentence in _placement_warnings(options):
             self.stdout.write(f"Note: {sentence}")
         is_first_start = not (options.run_dir / "up.lock").exists()
         with _lock(options.run_dir):
@@ -144,14 +144,14 @@ class Command(BaseCommand):
 
 
 def _restart_on(data_dir: Path) -> None:
-    """Start this command again with ``data_dir`` in its settings, unless they have it: they are read only once."""
+    """Re-execute this command if ``data_dir`` differs from the settings, which are only read once."""
     if data_dir != settings.DATA_DIR:
         os.environ["PHLARE_DATA_DIR"] = str(data_dir)
         os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
 
 
 def _kernels_are_missing() -> bool:
-    """Return whether some kernels have to be compiled. Where no other folder can keep them, the data directory does."""
+    """Return whether any kernels need compiling. Without a writable cache folder, the data directory is used."""
     if kernel_cache.root() is None:
         os.environ["NUMBA_CACHE_DIR"] = str(settings.DATA_DIR / "run" / "kernels")
         kernel_cache.root.cache_clear()
@@ -159,7 +159,7 @@ def _kernels_are_missing() -> bool:
 
 
 def _options(arguments: dict[str, Any]) -> Options:
-    """Return the options, or refuse them with a sentence."""
+    """Validate the arguments and build the options. Raises ``CommandError`` for invalid values."""
     ingesters, zones, workers = arguments["ingesters"], arguments["zones"], arguments["web_workers"]
     factor = arguments["replication_factor"] or min(3, ingesters)
     if not 1 <= ingesters <= MAX_INGESTERS:
@@ -187,7 +187,7 @@ def _options(arguments: dict[str, Any]) -> Options:
         web_workers=workers,
         leave_timeout_seconds=settings.INGEST.leave_timeout_seconds + settings.RING.final_sleep_seconds,
         redis_command=_redis_command(settings.DATA_DIR) if settings.REDIS_IS_EMBEDDED else None,
-        # What is forked has the code that was loaded once, not that of a changed source.
+        # A forked process would run the preloaded code, not the changed source.
         can_fork=sys.platform == "linux" and not arguments["reload"],
         profiles_itself=arguments["profile_self"],
         runs_alertmanagers=bool(program),
@@ -197,8 +197,8 @@ def _options(arguments: dict[str, Any]) -> Options:
     )
 
 
-def _given_up(options: Options) -> list[str]:
-    """Return in sentences what these numbers give up. Raises CommandError for those with which no push can succeed."""
+def _placement_warnings(options: Options) -> list[str]:
+    """Return warnings about reduced fault tolerance. Raises ``CommandError`` if no push could succeed."""
     rules = RingRules(options.replication_factor, options.is_zone_aware)
     findings = placement_findings(rules, [options.zone_of(number) for number in range(options.ingesters)])
     if not options.is_zone_aware:
@@ -210,13 +210,13 @@ def _given_up(options: Options) -> list[str]:
 
 
 def _why_database_is_damaged() -> str | None:
-    """Return what is wrong with the file of SQLite and the commands that help, or None."""
+    """Check the SQLite file. Return a message with recovery instructions if it is corrupt, else None."""
     if connection.vendor != "sqlite":
         return None
     try:
         with connection.cursor() as cursor:
             [found] = cursor.execute("PRAGMA quick_check(1)").fetchone()
-    except OperationalError:  # it is locked, or cannot be opened: that is said where it is needed
+    except OperationalError:  # locked or cannot be opened; a later step reports that
         return None
     except DatabaseError as error:
         found = str(error)
@@ -233,9 +233,9 @@ def _why_database_is_damaged() -> str | None:
 
 
 def _must_migrate() -> bool:
-    """Return whether the database is behind the code or the bucket, or is unavailable: ``migrate`` then says why.
+    """Return whether the database is behind the code or the bucket, or is unavailable, which ``migrate`` reports.
 
-    A worker checks an S3 bucket instead, so that the start neither waits for S3 nor loads its client.
+    An S3 bucket is checked later by a worker, so that startup neither waits for S3 nor imports its client.
     """
     try:
         executor = MigrationExecutor(connection)
@@ -261,7 +261,7 @@ def _redis_command(data_dir: Path) -> tuple[str, ...]:
 
 @contextmanager
 def _lock(run_dir: Path) -> Iterator[None]:
-    """Hold the data directory for this process alone; the kernel lets go of it however the process ends."""
+    """Take an exclusive lock on the data directory. The kernel releases it however the process ends."""
     run_dir.mkdir(parents=True, exist_ok=True)
     with open(run_dir / "up.lock", "a+", encoding="ascii") as file:
         try:
@@ -279,8 +279,10 @@ def _lock(run_dir: Path) -> Iterator[None]:
 
 
 def _why_not_free(bind: str, port: int) -> str | None:
-    """Return why nobody can listen on a port, or None. Asked before: web processes share the gRPC port, and would with
-    those of another ``up``."""
+    """Return why a port cannot be bound, or None if it is free.
+
+    This is checked up front because web processes share the gRPC port, and would share it with another ``up`` too.
+    """
     try:
         family, kind, protocol, _, address = socket.getaddrinfo(bind, port, type=socket.SOCK_STREAM)[0]
         with socket.socket(family, kind, protocol) as probe:
@@ -292,9 +294,7 @@ def _why_not_free(bind: str, port: int) -> str | None:
 
 
 def _prepare_folders(options: Options) -> None:
-    """Make the folders that the processes expect. Metrics of earlier processes would be added up with those of the new
-    ones.
-    """
+    """Create the folders that the processes need, and delete old metric files, which would be added to the new ones."""
     shutil.rmtree(options.metrics_dir, ignore_errors=True)
     for folder in (options.metrics_dir, options.data_dir / "redis", redis_socket(options.data_dir).parent):
         folder.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -326,12 +326,12 @@ def _supervisor(processes: list[Process], options: Options, reloads: bool, forks
 
 
 def _has_first_kernels() -> bool:
-    """Return whether ingesters can start. Before the compiler has announced itself they would compile the rest too."""
+    """Return whether ingesters can start. The compiler must be running, or they would compile the rest themselves."""
     return not kernel_cache.missing(compilation.first_kernel_modules()) and compilation.is_under_way()
 
 
 def _ready_text(url: str) -> str:
-    """Return the text to print once all processes run; the log has the causes of problems."""
+    """Return the message to print once all processes are running."""
     health = probes.health_of(url)
     if health is None or health["pushes"] != "none":
         return f"phlareweb is ready at {url}"
@@ -339,7 +339,7 @@ def _ready_text(url: str) -> str:
 
 
 def _write_to_terminal(data: bytes) -> None:
-    """Write the output of the processes; a reader that went away must not take the database with it."""
+    """Write process output to stdout. A closed pipe must not stop the server."""
     try:
         sys.stdout.buffer.write(data)
         sys.stdout.buffer.flush()
