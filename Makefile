@@ -1,10 +1,10 @@
-# Everything a developer or an operator of one machine does. `make` alone lists the targets.
+# Targets for developers and for operators of a single machine. `make` without arguments lists them.
 
 PYTHON ?= python3
 VENV   := .venv
 BIN    := $(VENV)/bin
 ARGS   ?=
-# Tests that run at once: more than a small machine has cores, because tests of real servers mostly wait.
+# Parallel test workers: more than a small machine has cores, because tests of real servers mostly wait.
 JOBS   ?= 5
 PYTEST := $(BIN)/python -m pytest
 SIDE_BY_SIDE = -n $(JOBS) --dist loadgroup --no-loadscope-reorder
@@ -20,7 +20,7 @@ AS_ROOT ?=
 help:  ## List the targets
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-# Tests start hundreds of processes, and each compiles all code again where Python may not keep its bytecode.
+# Tests start hundreds of processes. Without a bytecode cache, each one would compile all modules again.
 test test-all test-external test-alone check lint kernels integration browser chaos chaos-hosts: export PYTHONDONTWRITEBYTECODE =
 
 up: $(VENV)/runtime.stamp $(VENV)/native.stamp  ## Start everything on this machine, e.g. make up ARGS="--port 4041"
@@ -51,10 +51,10 @@ test-all: kernels  ## Run the tests that make test leaves out; CONTRIBUTING.md l
 test-external: kernels  ## Run the unit and Django tests that need other programs, or the corpus
 	$(PYTEST) $(PER_CORE) -m external $(or $(ARGS),$(WITHOUT_SERVERS))
 
-# The files with tests that need room: to import all others takes each process longer than some of these tests.
+# The files with tests that need an idle machine. Collecting all other files would take longer than some of these tests.
 ALONE = $$(grep --recursive --files-with-matches --include='test_*.py' 'mark\.alone' $(1))
 
-# They mostly wait for time-outs: four at once still leave each other room.
+# These tests mostly wait for timeouts, so four can run in parallel without disturbing each other.
 test-alone: kernels  ## Run the tests that need room on the machine: lost hosts, full disks, memory
 	$(AS_ROOT) $(PYTEST) -n 4 --dist loadgroup --no-loadscope-reorder -m alone $(or $(ARGS),$(call ALONE,tests/integration))
 
@@ -69,7 +69,7 @@ lint: $(VENV)/dev.stamp  ## Run the checks that need no tests: format, lint, typ
 	$(BIN)/python manage.py check
 	$(BIN)/python manage.py makemigrations --check --dry-run
 
-# Tests that run at once would all compile the same.
+# Compile the kernels once; otherwise every parallel test worker would compile them.
 kernels: $(VENV)/dev.stamp
 	@$(BIN)/python manage.py compile_kernels
 
@@ -131,8 +131,8 @@ clean:  ## Remove caches and what the tools made; keeps data/ and the virtual en
 distclean: clean  ## Also remove the virtual environment
 	rm -rf $(VENV)
 
-# uv takes seconds for what takes pip minutes. It does not read pip's configuration: where that names an index, a proxy or
-# constraints, pip installs, as it does where there is no uv.
+# uv takes seconds where pip takes minutes, but it does not read pip's configuration. pip is used if that configuration
+# sets an index, a proxy or constraints, or if uv is unavailable.
 UV  := uv==0.13.15
 PIP := $(BIN)/python -m pip --disable-pip-version-check
 define INSTALL
@@ -144,13 +144,14 @@ install() { \
 }; install
 endef
 
-# The stamps hold a copy of the pins they were made from: only pins that differ are installed again, a fresh checkout's
-# new dates do not matter. Of the runtime's modules most are never imported: what is, Python compiles then. Tests do not
-# want that, because a warning is an error there, also one of others' code while it is compiled; some libraries hold
-# templates that are no Python, so what compileall returns says nothing. What no test imports is left out.
+# Each stamp is a copy of the pins it was built from, so only changed pins trigger an installation; the modification
+# times of a fresh checkout do not. The runtime environment is not precompiled, because most of its modules are never
+# imported. The test environment is, because tests treat warnings as errors, including those from compiling third-party
+# code. The exit status of compileall is ignored, because some libraries ship templates that are not valid Python.
+# Modules that no test imports are skipped.
 UNUSED := /(tests|mypyc?|pygments/lexers|moto/(?!core|s3|moto_server|utilities)\w+)/
 
-# The command phlare is a link to this folder: what is changed here is what runs.
+# An editable installation: the phlare command runs the code in this folder.
 $(VENV)/runtime.stamp: requirements.txt | $(VENV)/bin/pip
 	@cmp -s requirements.txt $@ || { \
 		echo "installing $$(grep -c == requirements.txt) packages and the command phlare into $(VENV)"; \
@@ -172,7 +173,7 @@ $(VENV)/dev.stamp: requirements-dev.txt $(VENV)/runtime.stamp | $(VENV)/native.s
 	@$(BIN)/python -W ignore -m compileall -qq -j 0 -x '$(UNUSED)' $(VENV)/lib || true
 	@cat requirements.txt requirements-dev.txt > $@
 
-# venv would install the same wheel and compile all of it, which takes longer than all other packages do.
+# Install pip without bytecode: venv would compile all of it, which takes longer than installing all other packages.
 PIP_WHEEL := import ensurepip, glob, sysconfig; \
 	folders = sysconfig.get_config_var("WHEEL_PKG_DIR"), f"{ensurepip.__path__[0]}/_bundled"; \
 	print(*[wheel for folder in folders for wheel in glob.glob(f"{folder}/pip-*.whl")][:1])

@@ -37,7 +37,7 @@ ENV DJANGO_SETTINGS_MODULE=phlareweb.settings \
 RUN useradd --uid 10001 --no-create-home --home-dir /var/lib/phlareweb --shell /usr/sbin/nologin phlareweb \
     && install -d -o phlareweb -g phlareweb -m 0700 /var/lib/phlareweb /var/cache/phlareweb
 USER 10001:10001
-# Of the data directory only the static files stay: each installation creates its own keys.
+# Only the static files stay in the data directory: each installation creates its own keys.
 RUN python manage.py compile_kernels && python manage.py collect_static \
     && find /var/lib/phlareweb -mindepth 1 -maxdepth 1 ! -name static -exec rm -rf {} +
 

@@ -1,12 +1,12 @@
-# A whole cluster of containers on one machine: what runs where on several, with the same commands and settings.
-#   cp deploy/compose/.env.example deploy/compose/.env, and fill it
+# A complete cluster on one machine, with the same roles, commands and settings as on several hosts.
+#   cp deploy/compose/.env.example deploy/compose/.env, and fill it in
 #   docker compose -f deploy/compose/compose.yaml up -d --build --wait
-# docs/deployment.md says what has to be equal everywhere and how to restart without rejecting a push.
+# docs/deployment.md lists the settings that must be the same everywhere, and how to restart without rejecting pushes.
 name: phlareweb
 
 x-phlareweb: &phlareweb
   image: phlareweb
-  # The service migrate builds it. An image of this name in a public registry is not ours.
+  # Built by the migrate service. An image with this name in a public registry is not ours.
   pull_policy: never
   restart: unless-stopped
   cap_drop: [ALL]
@@ -26,7 +26,7 @@ x-phlareweb: &phlareweb
     PHLARE_REPLICATION_FACTOR: "3"
     PHLARE_RING_ZONE_AWARENESS_ENABLED: "1"
     PHLARE_LEAVE_TIMEOUT_SECONDS: 1m
-    # /metrics and the checks of ingesters, worker and beat, for containers of this network.
+    # Exposes /metrics and the health checks of ingesters, worker and beat to this network.
     PHLARE_METRICS_BIND: 0.0.0.0
     PHLARE_METRICS_PORT: "4050"
   depends_on:
@@ -62,7 +62,7 @@ x-web: &web
 services:
   redis:
     image: valkey/valkey:8.1-alpine
-    # Keeps nothing on disk and never evicts: an evicted key would be a push lost in silence.
+    # No persistence and no eviction: an evicted key would silently lose a push.
     command: [valkey-server, --requirepass, "${REDIS_PASSWORD:?}", --save, "", --appendonly, "no", --maxmemory, 512mb,
       --maxmemory-policy, noeviction]
     environment: {REDISCLI_AUTH: "${REDIS_PASSWORD:?}"}
@@ -126,13 +126,13 @@ services:
       dockerfile: deploy/compose/Dockerfile
     pull_policy: build
     command: [python, manage.py, migrate, --skip-checks]
-    # On an empty database it looks for blocks in the bucket.
+    # With an empty database, the migration scans the bucket for existing blocks.
     depends_on:
       postgres: {condition: service_healthy}
       s3-bucket: {condition: service_completed_successfully}
     restart: "no"
 
-  # Two web servers. Put a balancer in front, as in deploy/nginx; pushes and queries may go to either.
+  # Two web servers. Put a load balancer in front, as in deploy/nginx; either one accepts pushes and queries.
   web-0:
     <<: *web
     ports: ["4040:4040", "4317:4317"]

@@ -1,4 +1,4 @@
-# Exactly one in a cluster. Two would only ask for periodic work twice, which does no harm.
+# Run exactly one per cluster. A second one would only schedule periodic tasks twice, which is harmless.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -23,7 +23,8 @@ spec:
           ports: [{containerPort: 4050, name: metrics}]
           readinessProbe: {httpGet: {path: /ready, port: metrics}, periodSeconds: 10, timeoutSeconds: 5}
           startupProbe: {httpGet: {path: /healthz, port: metrics}, periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 60}
-          # Fails when its loop stands although Redis answers. After an outage of Redis it reconnects within a minute.
+          # Fails if the main loop is stuck while Redis is reachable. After a Redis outage it reconnects within a
+          # minute.
           livenessProbe: {httpGet: {path: /healthz, port: metrics}, periodSeconds: 20, timeoutSeconds: 10, failureThreshold: 6}
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           resources: {requests: {cpu: 100m, memory: 128Mi}, limits: {memory: 256Mi}}

@@ -1,11 +1,11 @@
-# One StatefulSet a zone, so that a zone can be restarted as a whole and its pods keep names and disks. More ingesters are
-# more replicas, the same number in each zone.
+# One StatefulSet per zone, so that a zone can be restarted as a whole and its pods keep their names and disks. To add
+# ingesters, raise the number of replicas equally in all zones.
 apiVersion: v1
 kind: Service
 metadata:
   name: ingesters
 spec:
-  # Only for the pods' names: everything reaches an ingester through its queues.
+  # Only provides the pod names: all traffic reaches an ingester through its queues.
   clusterIP: None
   selector: {app: ingester}
 ---
@@ -14,7 +14,7 @@ kind: PodDisruptionBudget
 metadata:
   name: ingesters
 spec:
-  # Of all zones together: two copies of three have to be there.
+  # Across all zones: two of three replicas must be available.
   maxUnavailable: 1
   selector: {matchLabels: {app: ingester}}
 ---
@@ -27,7 +27,7 @@ spec:
   serviceName: ingesters
   replicas: 1
   podManagementPolicy: Parallel
-  # A new version would restart all zones at once; upgrade.sh deletes the pods of one zone after the other instead.
+  # A rolling update would restart all zones at once; upgrade.sh deletes the pods zone by zone instead.
   updateStrategy: {type: OnDelete}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector: {matchLabels: {app: ingester, zone: zone-a}}
@@ -61,8 +61,8 @@ spec:
             # ingester-zone-a-0 and so on: the same after every restart.
             - {name: PHLARE_INSTANCE_ID, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
           ports: [{containerPort: 4050, name: metrics}]
-          # No liveness probe: a process that cannot go on ends itself, one that replays a long log must not be killed,
-          # and a Redis that is away is not mended by killing ingesters.
+          # No liveness probe: the process exits on fatal errors, a long WAL replay must not be killed, and killing
+          # ingesters does not fix a Redis outage.
           readinessProbe: {httpGet: {path: /ready, port: metrics}, periodSeconds: 5, timeoutSeconds: 5}
           volumeMounts: [{name: data, mountPath: /var/lib/phlareweb}]
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
@@ -82,7 +82,7 @@ spec:
   serviceName: ingesters
   replicas: 1
   podManagementPolicy: Parallel
-  # A new version would restart all zones at once; upgrade.sh deletes the pods of one zone after the other instead.
+  # A rolling update would restart all zones at once; upgrade.sh deletes the pods zone by zone instead.
   updateStrategy: {type: OnDelete}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector: {matchLabels: {app: ingester, zone: zone-b}}
@@ -116,8 +116,8 @@ spec:
             # ingester-zone-b-0 and so on: the same after every restart.
             - {name: PHLARE_INSTANCE_ID, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
           ports: [{containerPort: 4050, name: metrics}]
-          # No liveness probe: a process that cannot go on ends itself, one that replays a long log must not be killed,
-          # and a Redis that is away is not mended by killing ingesters.
+          # No liveness probe: the process exits on fatal errors, a long WAL replay must not be killed, and killing
+          # ingesters does not fix a Redis outage.
           readinessProbe: {httpGet: {path: /ready, port: metrics}, periodSeconds: 5, timeoutSeconds: 5}
           volumeMounts: [{name: data, mountPath: /var/lib/phlareweb}]
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
@@ -137,7 +137,7 @@ spec:
   serviceName: ingesters
   replicas: 1
   podManagementPolicy: Parallel
-  # A new version would restart all zones at once; upgrade.sh deletes the pods of one zone after the other instead.
+  # A rolling update would restart all zones at once; upgrade.sh deletes the pods zone by zone instead.
   updateStrategy: {type: OnDelete}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector: {matchLabels: {app: ingester, zone: zone-c}}
@@ -171,8 +171,8 @@ spec:
             # ingester-zone-c-0 and so on: the same after every restart.
             - {name: PHLARE_INSTANCE_ID, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
           ports: [{containerPort: 4050, name: metrics}]
-          # No liveness probe: a process that cannot go on ends itself, one that replays a long log must not be killed,
-          # and a Redis that is away is not mended by killing ingesters.
+          # No liveness probe: the process exits on fatal errors, a long WAL replay must not be killed, and killing
+          # ingesters does not fix a Redis outage.
           readinessProbe: {httpGet: {path: /ready, port: metrics}, periodSeconds: 5, timeoutSeconds: 5}
           volumeMounts: [{name: data, mountPath: /var/lib/phlareweb}]
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}

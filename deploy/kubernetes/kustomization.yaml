@@ -1,6 +1,6 @@
-# kubectl apply -k deploy/kubernetes, from an overlay of your own that names the image, the addresses and the zones.
-# That installs; later changes go through upgrade.sh. The folders ingress and monitoring are optional components.
-# PostgreSQL and the bucket are not here: they outlive the cluster and are best somebody's whose work they are.
+# Install with kubectl apply -k, from an overlay that sets the image, the addresses and the zones. Apply later
+# changes with upgrade.sh. The folders ingress and monitoring are optional components. PostgreSQL and the bucket are not
+# included: they outlive the cluster and are best run as managed services.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: phlareweb

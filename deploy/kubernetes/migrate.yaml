@@ -1,4 +1,4 @@
-# Brings the catalogue up to date. A Job cannot be changed: upgrade.sh deletes it before it applies another version.
+# Migrates the catalogue. A Job is immutable, so upgrade.sh deletes it before applying a new version.
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -1,12 +1,13 @@
-# One Redis that keeps nothing on disk: when its pod moves, ingesters register again and senders repeat what was on its
-# way. The policy below lets nobody else reach it. With a managed Redis, leave this file out and change PHLARE_REDIS_URL.
+# A single Redis without persistence: when its pod moves, ingesters register again and clients retry their in-flight
+# pushes. The network policy below blocks all other clients. With a managed Redis, omit this file and change
+# PHLARE_REDIS_URL.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: redis
 spec:
   replicas: 1
-  # Never two: half of the processes would talk to each.
+  # Never run two at once: the processes would be split between them.
   strategy: {type: Recreate}
   selector: {matchLabels: {app: redis}}
   template:
@@ -23,7 +24,7 @@ spec:
           readinessProbe: {exec: {command: [valkey-cli, ping]}, periodSeconds: 5, timeoutSeconds: 3}
           livenessProbe: {exec: {command: [valkey-cli, ping]}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
-          # maxmemory and half of it again for connections and copies of what is being sent.
+          # maxmemory plus 50% for connections and output buffers.
           resources: {requests: {cpu: "1", memory: 1536Mi}, limits: {memory: 1536Mi}}
 ---
 apiVersion: v1

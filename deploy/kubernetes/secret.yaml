@@ -1,4 +1,4 @@
-# A template: put the values in by an overlay, or leave this file out and make the secret by what you keep secrets with.
+# A template: set the values in an overlay, or omit this file and create the Secret with your secret manager.
 apiVersion: v1
 kind: Secret
 metadata:

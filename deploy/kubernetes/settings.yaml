@@ -1,4 +1,4 @@
-# The same for every process. A change reaches those that are started after it: upgrade.sh restarts all.
+# Shared by all processes. A change takes effect on restart; upgrade.sh restarts all of them.
 apiVersion: v1
 kind: ConfigMap
 metadata:

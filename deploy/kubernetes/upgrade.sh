@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Applies a new version or new settings in the order that rejects no push: deploy/kubernetes/upgrade.sh OVERLAY
+# Applies a new version or new settings in an order that rejects no pushes: deploy/kubernetes/upgrade.sh OVERLAY
 # A plain "kubectl apply" would replace web first, whose requests older ingesters and workers may not understand.
 # It stops at the first step that fails, and can be run again.
 set -euo pipefail
 
 overlay=${1:?usage: upgrade.sh OVERLAY, the folder with your kustomization.yaml}
 namespace=${NAMESPACE:-phlareweb}
-# For each step. An ingester may replay its log, and compile kernels on a new kind of processor.
+# Timeout per step. An ingester may have to replay its WAL, and to compile kernels on a new processor model.
 patience=${PATIENCE_SECONDS:-900}
 
 kube() { kubectl --namespace "$namespace" "$@"; }
@@ -33,7 +33,7 @@ is_migrated() {
 
 is_observed() { [ "$(field "$1" .status.observedGeneration)" = "$(field "$1" .metadata.generation)" ]; }
 
-# Whether all ingesters of a StatefulSet are ready, and no push waits for one of them.
+# Whether all ingesters of a StatefulSet are ready and their push queues are empty.
 has_caught_up() {
     local name=${1#*/} replicas number ready queues
     replicas=$(field "$1" .spec.replicas) || return
@@ -45,7 +45,7 @@ has_caught_up() {
     done
 }
 
-# Changed settings alone leave a Deployment as it is.
+# A change of settings alone does not restart a Deployment.
 roll() {
     local before
     before=$(field "deployment/$1" .spec.template)
@@ -70,8 +70,8 @@ apply app=ingester
 for set in $sets; do
     await "Kubernetes has seen the change of $set" is_observed "$set"
 done
-# A zone that is down goes first: it may be waiting for this very change, and no other can be stopped meanwhile.
-# Strings, not arrays: before Bash 4.4, as on macOS, an empty array is an unset variable.
+# A zone that is down is upgraded first: it may need this change to start, and no other zone can be stopped meanwhile.
+# These are strings, not arrays: before Bash 4.4, as on macOS, an empty array counts as an unset variable.
 down="" up=""
 for set in $sets; do
     if [ "$(field "$set" .status.readyReplicas)" = "$(field "$set" .spec.replicas)" ]; then up+=" $set"; else down+=" $set"; fi

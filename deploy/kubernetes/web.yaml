@@ -21,7 +21,7 @@ spec:
       containers:
         - name: web
           image: phlareweb
-          # Raises its limit of open files as far as the node's container runtime lets it, and warns if that is too low.
+          # Raises its open file limit as far as the container runtime allows, and warns if that is too low.
           command: [python, -m, phlareweb.web_main, --host, 0.0.0.0, --port, "4040"]
           envFrom: [{configMapRef: {name: settings}}, {secretRef: {name: secrets}}]
           env:
@@ -31,10 +31,10 @@ spec:
           ports: [{containerPort: 4040, name: http}, {containerPort: 4317, name: grpc}]
           # Not ready until it has read the ring and loaded the kernels, which are compiled on a new kind of processor.
           readinessProbe: {httpGet: {path: /ready, port: http}, periodSeconds: 5, timeoutSeconds: 5}
-          # The others never ask /ready: a Redis that is away is not mended by killing web processes.
+          # The other probes do not use /ready: killing web processes does not fix a Redis outage.
           startupProbe: {httpGet: {path: /healthz, port: http}, periodSeconds: 5, timeoutSeconds: 30, failureThreshold: 60}
           livenessProbe: {httpGet: {path: /healthz, port: http}, periodSeconds: 10, timeoutSeconds: 10, failureThreshold: 6}
-          # The endpoint is taken out of the balancer while requests still come; then SIGTERM.
+          # Delays SIGTERM, because requests still arrive while the endpoint is removed from the load balancer.
           lifecycle: {preStop: {exec: {command: [sleep, "5"]}}}
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           resources: {requests: {cpu: "1", memory: 1Gi}, limits: {memory: 2Gi}}
@@ -47,7 +47,7 @@ spec:
   selector: {app: web}
   ports:
     - {port: 4040, targetPort: http, name: http}
-    # Connections stay for half an hour: for an even load let a proxy that knows gRPC divide the calls.
+    # Connections last half an hour. For an even load, balance the calls with a gRPC-aware proxy.
     - {port: 4317, targetPort: grpc, name: grpc, appProtocol: kubernetes.io/h2c}
 ---
 apiVersion: policy/v1

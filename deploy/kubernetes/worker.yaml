@@ -23,10 +23,11 @@ spec:
           ports: [{containerPort: 4050, name: metrics}]
           readinessProbe: {httpGet: {path: /ready, port: metrics}, periodSeconds: 10, timeoutSeconds: 5}
           startupProbe: {httpGet: {path: /healthz, port: metrics}, periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 60}
-          # Fails when its loop stands although Redis answers. After an outage of Redis it reconnects within a minute.
+          # Fails if the main loop is stuck while Redis is reachable. After a Redis outage it reconnects within a
+          # minute.
           livenessProbe: {httpGet: {path: /healthz, port: metrics}, periodSeconds: 20, timeoutSeconds: 10, failureThreshold: 6}
           volumeMounts: [{name: block-cache, mountPath: /var/lib/phlareweb}]
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           resources: {requests: {cpu: "1", memory: 1Gi}, limits: {memory: 2Gi}}
-      # Copies of blocks, 2 GiB at most, and what is being fetched.
+      # Cached blocks, at most 2 GiB, and downloads in progress.
       volumes: [{name: block-cache, emptyDir: {sizeLimit: 4Gi}}]

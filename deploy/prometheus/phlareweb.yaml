@@ -1,4 +1,4 @@
-# Rules for the server itself. docs/runbook.md has a section for each alert. They need no labels of the scraper, so the
+# Rules for the server itself. docs/runbook.md has a section for each alert. They use no target labels, so the
 # server can also evaluate them over its own metrics: manage.py rules load deploy/prometheus/phlareweb.yaml
 groups:
   - name: phlareweb-rates

@@ -1,10 +1,10 @@
-// The alerts page: what is pending or fires, who is told of it, and how each rule fares.
+// The alerts page: pending and firing alerts, their receivers, and the health of each rule.
 import { age, quantity } from './format.js';
 import { $, act, address, cell, element, getJson, refill } from './page.js';
 import { Poller } from './poller.js';
 import { since } from './server_clock.js';
 
-/** Fill a table: of each row its state, and what the other cells hold. */
+/** Fill a table. Each row consists of its state and the content of the other cells. */
 function fill(name, rows) {
   $(name).hidden = !rows.length;
   refill($(name).tBodies[0], ...rows.map(([state, ...cells]) => element('tr', {},
@@ -13,7 +13,9 @@ function fill(name, rows) {
 
 const ago = (time) => since(Date.parse(time));
 
-/** Say whether a group has missed a whole round; less is the wait for a worker's next look. */
+/**
+ * Report a lag only if a group has missed a whole interval; a shorter delay is just the wait for a worker's next poll.
+ */
 function lagText(groups) {
   const evaluated = groups.filter((group) => group.lag !== null);
   const late = evaluated.filter((group) => group.lag > Math.max(group.interval, 30)).sort((a, b) => b.lag - a.lag);

@@ -1,2 +1,2 @@
-// The first page is there without scripts, and says of when it is. Whoever comes back to it sees it as it is now.
+// The home page is rendered by the server and works without scripts. Reload it when its tab becomes visible again.
 document.addEventListener('visibilitychange', () => { if (!document.hidden) location.reload(); });

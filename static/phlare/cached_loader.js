@@ -1,9 +1,9 @@
-// A loader that requests the same data only once: each part of a page loads again only when its parameters change.
+// A loader that caches its last response, so that each part of a page reloads only when its parameters change.
 import { Loader } from './loader.js';
 import { getPartial, tenant, withParameters } from './page.js';
 
 export class CachedLoader extends Loader {
-  /** Load data, or return it if it was requested last. Undefined when the request was cancelled. */
+  /** Load data, or return the cached result if the request is the same as the last. Undefined if it was cancelled. */
   load(path, parameters) {
     const key = `${tenant()} ${withParameters(path, parameters)}`;
     if (key !== this.key) {
@@ -23,6 +23,6 @@ export class CachedLoader extends Loader {
     }
   }
 
-  /** Load again next time, even if nothing changed. */
+  /** Invalidate the cache, so that the next call loads again. */
   forget() { this.key = null; }
 }

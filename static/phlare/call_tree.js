@@ -1,18 +1,18 @@
-// The call tree: a tree table with the heaviest branches first. With an inverted graph it shows who called a function, and how
-// much of its self value came from there.
+// The call tree: a tree table with the heaviest branches first. For an inverted graph it shows the callers of a
+// function, and how much of its self value each one accounts for.
 import { matcher } from './flame_data.js';
 import { ROW, fillRow, functionGrid, functionRow } from './function_grid.js';
 import { element } from './page.js';
 import { VirtualList } from './virtual_list.js';
 
-const INDENT = 14; // pixels a level
+const INDENT = 14; // pixels per level
 const MOST_INDENT = 24; // levels of indentation
 const COLUMNS = ['Total', 'Self'], INVERTED_COLUMNS = ['Self by caller', 'Total'];
 const HOT = 0.5; // branches with at least this share of their parent are open initially
 
 export class CallTree {
   /**
-   * @param {HTMLElement} host is filled
+   * @param {HTMLElement} host the container
    * @param {object} callbacks
    * @param {(node: number, name: string) => void} [callbacks.onselect] a row was chosen by Enter or a double click
    */
@@ -70,7 +70,7 @@ export class CallTree {
     this.arrange(true);
   }
 
-  /** Mark the rows that match; an empty text ends it. */
+  /** Highlight the matching rows; an empty string clears the search. */
   search(text) {
     if (!text && !this.matches) return;
     this.matches = text ? matcher(text) : null;

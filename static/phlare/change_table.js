@@ -7,10 +7,10 @@ import { counted, exact } from './format.js';
 import { visible } from './frame_name.js';
 import { element, headCell } from './page.js';
 
-const ROWS = 50; // shown at first, and more each time
+const ROWS = 50; // initial rows, and rows added per click
 
 export class ChangeTable {
-  /** @param host has the table @param {(name: string) => void} onselect a function was chosen */
+  /** @param host contains the table @param {(name: string) => void} onselect a function was chosen */
   constructor(host, onselect) {
     Object.assign(this, { onselect, rows: [], sort: 'total', descending: true, limit: ROWS });
     this.options = { mode: 'share', only: 'all', q: '', runtimes: '', unit: '', totals: [0, 0], count: 0, judgement: null };
@@ -58,7 +58,7 @@ export class ChangeTable {
   /** Rows that pass the filters, in the order of the chosen column; changes are ordered by their size. */
   ordered() {
     const { only, q, runtimes, judgement } = this.options;
-    const isRuntime = runtimes || q ? () => false : runtimeAmong(this.rows.map(({ name }) => name)); // who searches finds them
+    const isRuntime = runtimes || q ? () => false : runtimeAmong(this.rows.map(({ name }) => name)); // a search includes runtime functions
     const isFound = matcher(q), matches = (name) => isFound(name) && (!isRuntime(name) || judgement?.isCause(name));
     const filtered = this.rows.filter((row) => matches(row.name) && (only === 'all' || this.changed(row, 'total').kind === only));
     const key = (row) => (this.sort in row ? row[this.sort] : Math.abs(this.changed(row, this.sort).change));

@@ -18,14 +18,14 @@ export function niceStep(value, unit = '') {
   return Math.min(nice * bases[at], bases[at + 1] ?? Infinity);
 }
 
-/** Distance of the labels of a value axis, and its ends, for values from `smallest`, 0 or less, to `largest`. */
+/** The tick step and the ends of a value axis, for values from `smallest` (0 or less) to `largest`. */
 export function valueAxis(largest, unit, wanted = 3, smallest = 0) {
   const most = largest || (smallest ? 0 : 1);
   const step = niceStep((most - smallest) / wanted, unit);
   return { step, top: Math.ceil(most / step) * step, bottom: Math.floor(smallest / step) * step };
 }
 
-/** Moments to label between two: round ones of the local time zone, at most `most` of them. */
+/** At most `most` tick timestamps in a range, at round times in the local time zone. */
 export function timeTicks(from, until, most) {
   const step = STEPS.find((one) => (until - from) / one <= most) ?? Math.ceil((until - from) / most / DAY) * DAY;
   const zone = (ms) => new Date(ms).getTimezoneOffset() * MINUTE;
@@ -37,15 +37,16 @@ export function timeTicks(from, until, most) {
   }
 }
 
-/** A label of the time axis as fine as the step asks; where a day begins, its date. */
+/** A time axis label with the precision that the step needs. Midnight is labelled with the date. */
 export function tickText(ms, step) {
   if (step >= DAY || new Date(ms).setHours(0, 0, 0, 0) === ms) return new Date(ms).toLocaleDateString([], { month: 'short', day: 'numeric' });
   return new Date(ms).toLocaleTimeString([], { hour: '2-digit', minute: '2-digit', ...(step < MINUTE ? { second: '2-digit' } : {}) });
 }
 
 /**
- * Lines on one set of moments. @param series [{timestamps_ms, values}]
- * @returns {times, values: a column for each line, 0 where it has no point, tops: the columns summed up line by line}
+ * Align series on common timestamps.
+ * @param series [{timestamps_ms, values}]
+ * @returns {times, values: one column per series, 0 where it has no point, tops: the cumulative sums of the columns}
  */
 export function layOut(series) {
   const times = [...new Set(series.flatMap((one) => one.timestamps_ms))].sort((a, b) => a - b);
@@ -60,7 +61,7 @@ export function layOut(series) {
   return { times, values, tops };
 }
 
-/** Index of the bar that covers a moment: bars end at their times and are `step` wide; -1 = there is none. */
+/** Index of the bar that covers a timestamp, or -1. Bars end at their timestamps and are `step` wide. */
 export const barAt = (times, step, ms) => times.findIndex((time) => time - step < ms && ms <= time);
 
 /** Sum, largest value and share of each line, largest sum first. @returns [{index, sum, largest, share}] */

@@ -6,8 +6,8 @@ const MOST = 50;
 
 export class Completion {
   /**
-   * `input` is a combobox and `list` its listbox. `read(label)` returns a promise of the names of labels, '', or of a label's values; each is asked
-   * for once until the field is left.
+   * `input` is a combobox and `list` its listbox. `read(label)` resolves with the values of a label, or with the label
+   * names if `label` is ''. Results are cached until the field loses focus.
    */
   constructor(input, list, read) {
     Object.assign(this, { input, list, read, offered: [], active: -1, at: null, lists: new Map() });

@@ -1,5 +1,5 @@
-// The comparison that the diff page opens with: two halves of the recent data of the service and profile type that the
-// explore page opens with as well.
+// The default comparison of the diff page: two halves of the recent data of the service and profile type that the
+// explore page also opens with.
 import { pointsAfter, preferredType, queryOf, serviceOf, servicesOf, typesOf } from './explore_data.js';
 import { getPartial } from './page.js';
 import { moment, rangeText, resolve } from './time_range.js';
@@ -9,10 +9,10 @@ const WINDOWS = [['1h', 'the last hour'], ['24h', 'the last 24 hours']];
 const MAX_SERVICES = 5; // to try per time range
 
 /**
- * Halve a range so that both halves have values.
- * @param points [[Unix ms, value], ...] in order; each is of the `stepMs` up to its time
- * @returns {from, cut, until, even}: the parts are from–cut and what follows until `until`. `even`: they are the halves of
- *   all of the range, else of what there is. Null when there are no two points with a value.
+ * Split a range so that both halves have values.
+ * @param points [[Unix ms, value], ...] in order; each covers the `stepMs` before its timestamp
+ * @returns {from, cut, until, even}: the halves are from–cut and cut–until. `even` is true if they halve the whole
+ * range, false if they halve only the part with data. Null if fewer than two points have a value.
  */
 export function halves(points, stepMs, { from, until }) {
   const times = points.filter(([, value]) => value > 0).map(([time]) => time);
@@ -23,7 +23,7 @@ export function halves(points, stepMs, { from, until }) {
   return { from: Math.max(from, times[0] - stepMs), cut: times[Math.ceil(times.length / 2) - 1], until: Math.min(until, last), even: false };
 }
 
-/** The halves as a state of the page; relative times where they are the halves of the last hour. */
+/** The page state for the halves. Times are relative if these are the halves of the last hour. */
 function stateOf({ from, cut, until, even }, back, query, type) {
   if (even && back === '1h') return { type, left_query: query, right_query: query };
   const times = { left_from: from, left_until: cut, right_from: cut + 1, right_until: until, from, until };
@@ -36,7 +36,7 @@ function sentence({ from, cut, until, even }, period, service) {
     : `Comparing two halves of the available data${what}: ${rangeText({ from, until: cut })} and ${rangeText({ from: cut, until })}.`;
 }
 
-/** The halves of one window, or of the one step in which all of its profiles are: that is asked about more finely. */
+/** The halves of one window. If all its profiles are in one step, that step is queried again at a finer resolution. */
 async function halvesOf(range, parameters, signal) {
   const { series, step_ms: step } = await getPartial('/api/v1/timeline', { ...range, ...parameters }, signal);
   const points = pointsAfter(series, range.from).flatMap((line) => line.timestamps_ms.map((time, at) => [time, line.values[at]]));
@@ -46,7 +46,7 @@ async function halvesOf(range, parameters, signal) {
   return halvesOf({ from: only[0] - step, until: only[0] }, parameters, signal);
 }
 
-/** Compare the halves of a range for one query: those of its data, where there is enough. @returns as defaultComparison */
+/** Compare the two halves of a query's data in a range, if there is enough data. @returns as defaultComparison */
 export async function comparisonIn({ query, type, from, until }, nowMs, signal) {
   const range = resolve({ from, until }, nowMs), middle = Math.floor((range.from + range.until) / 2);
   const found = await halvesOf(range, { query, profile_type: type }, signal) ?? { ...range, cut: middle, even: true };
@@ -56,7 +56,7 @@ export async function comparisonIn({ query, type, from, until }, nowMs, signal) 
 
 /**
  * Choose a comparison that has profiles on both sides.
- * @returns {state, notice}: values for the page's state and a sentence that describes it; null when there is none.
+ * @returns {state, notice}: values for the page's state and a notice that describes it; null when there is none.
  */
 export async function defaultComparison(nowMs, signal) {
   for (const [back, period] of WINDOWS) {

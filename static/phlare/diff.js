@@ -28,7 +28,7 @@ const FAR_MS = 12 * 3600_000;
 const DEFAULTS = {
   type: '', left_query: '{}', left_from: 'now-1h', left_until: 'now-30m', right_query: '{}', right_from: 'now-30m', right_until: 'now',
   from: 'now-1h', until: 'now', sync: '', ...VIEW_DEFAULTS, ...ALL_ORIGINS,
-  query: '', // of a link from the explore page: halves of its range are compared
+  query: '', // set by links from the explore page: the halves of its range are compared
 };
 /** Parameters of which at least one is set if the URL defines a comparison. */
 const COMPARED = ['type', ...FIELDS];
@@ -56,13 +56,13 @@ const timeline = new DiffTimeline($('timeline'), {
 });
 const loaders = { types: new Loader($('view'), { what: 'Loading profile types', skeleton: null }), view: new Loader($('view'), { what: 'Comparing', skeleton: null }), timeline: new Loader($('timeline'), { what: 'Loading the timeline', skeleton: null }), table: new Loader($('view').querySelector('.diff-table'), { what: 'Loading functions', skeleton: null }) };
 
-/** The times of a state as fixed ones: what is chosen on the timeline, or shared, is compared with the same however late it is. */
+/** Resolve the relative times of a state, so that a timeline selection or shared link does not drift with the clock. */
 function timesOf(values) {
   const moment = fixed(values, Date.now());
   return Object.fromEntries(TIMES.map((name) => [name, moment[name]]));
 }
 
-/** A link to what is shown, with some values changed. */
+/** A link to the current view, with some values changed. */
 const linkTo = (changes) => location.origin + state.link({ ...timesOf(current ?? state.values), ...changes });
 
 const dragged = () => form.elements.dragged.value;
@@ -105,10 +105,10 @@ function fillForm(shown = state.values) {
   view.set(Object.fromEntries(Object.keys(VIEW_DEFAULTS).map((name) => [name, values[name]])));
 }
 
-/** What a preset makes of both sides. */
+/** The change of both sides that a preset button makes. */
 const before = (button) => PRESETS[button.dataset.preset](state.values, Date.now());
 
-/** Offer no time that the limits of the tenant keep queries from. */
+/** Do not offer presets that exceed the tenant's maximum lookback. */
 function offerPresets({ lookback }) {
   const now = Date.now();
   for (const button of presets) button.hidden = momentMs(before(button).left_from, now) < now - lookback;
@@ -127,7 +127,7 @@ async function load() {
     if (!isInitialised && await chooseComparison() === undefined) { showCancelled(); return; }
     isInitialised = true;
     const moment = fixed(state.values, Date.now());
-    let types = state.values.type ? null : await listTypesIn(moment); // a complete address does not wait for the list
+    let types = state.values.type ? null : await listTypesIn(moment); // a URL with a profile type need not wait for the list
     if (!types && !state.values.type) return;
     current = { ...moment, type: state.values.type };
     fillForm(current);
@@ -146,13 +146,16 @@ async function load() {
   }
 }
 
-/** List the profile types of both sides, and choose one where the address has none. @returns their IDs, undefined when they are not known */
+/**
+ * List the profile types of both sides, and select one if the URL has none.
+ * @returns their IDs, or undefined if unknown
+ */
 async function listTypesIn(moment) {
   const { type } = state.values;
   if (!form.elements.type.value) listTypes(form.elements.type, [], type);
   const ask = (signal) => Promise.all(SIDES.map((side) => getPartial('/api/v1/profile-types', rangeOf(moment, side), signal)));
   const asked = loaders.types.run(ask, Boolean(type));
-  const answers = await (type ? asked.catch(() => undefined) : asked); // the graph says what is wrong
+  const answers = await (type ? asked.catch(() => undefined) : asked); // the graph reports the error
   if (!answers) {
     if (!type && !loaders.types.controller) showCancelled();
     return undefined;
@@ -215,7 +218,7 @@ async function loadGraph(moment) {
   view.show({ graph, unit: answer.unit, rows: isCut(graph) ? null : functionRows(functions(graph)) });
   shownAt = Date.now();
   showStatus('loaded', `Updated ${clock(shownAt)}`);
-  // The sentence is of all functions, and would not fit a graph of some.
+  // The summary covers all functions, so it would not match a filtered graph.
   if (answer.left_total && answer.right_total && !originsText(moment)) cause.load(sideParameters(moment));
 }
 

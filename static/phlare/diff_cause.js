@@ -1,9 +1,10 @@
-// The cause of a change in a sentence, as the server names it, above the comparison; and which changes may be chance.
+// The server's summary of what caused a change, shown above the comparison, and the statistical significance of
+// changes.
 import { element, getJson } from './page.js';
 
 /**
- * What an answer of /api/v1/compare says of single functions. Those that it does not list are judged by their size.
- * @returns `isCause(name)` and `mayBeChance(name, change)`, of a change in parts of the whole
+ * Classify functions by a response of /api/v1/compare. Functions that it does not list are classified by size.
+ * @returns `isCause(name)` and `mayBeChance(name, change)`, where `change` is a fraction of the total
  */
 export function judgement({ findings, smallest_change_points: least }) {
   const known = new Map(findings.map((one) => [one.function, one]));
@@ -13,12 +14,12 @@ export function judgement({ findings, smallest_change_points: least }) {
   };
 }
 
-/** A sentence in parts: text, then each of the functions that it names in this order, with the text after it. */
+/** Split a summary into the leading text, then each function name in the given order with the text that follows it. */
 export function aroundNames(sentence, names) {
   const parts = [];
   let rest = sentence;
   for (const name of names.filter(Boolean)) {
-    const at = parts.length ? rest.search(/(?<=, called from | took the place of )/) : 0; // a short name is also part of other words
+    const at = parts.length ? rest.search(/(?<=, called from | took the place of )/) : 0; // a short name may also occur inside other words
     if (!rest.startsWith(name, at)) continue;
     parts.push(rest.slice(0, at), name);
     rest = rest.slice(at + name.length);
@@ -28,14 +29,15 @@ export function aroundNames(sentence, names) {
 
 export class Cause {
   /**
-   * @param host of the sentence @param {(found: ?object) => void} onjudged is given a judgement, null while there is none
-   * @param {(name: string) => void} onselect a function of the sentence was chosen
+   * @param host the container of the summary
+   * @param {(found: ?object) => void} onjudged receives the judgement, or null while there is none
+   * @param {(name: string) => void} onselect a function in the summary was selected
    */
   constructor(host, onjudged, onselect) {
     Object.assign(this, { host, onjudged, onselect, running: null });
   }
 
-  /** Without an answer the comparison is complete but for this sentence, so its failure is no failure of the page. */
+  /** Load the summary. The comparison is usable without it, so an error does not fail the page. */
   async load(parameters) {
     this.forget();
     const { signal } = this.running = new AbortController();
@@ -55,7 +57,7 @@ export class Cause {
     this.host.replaceChildren(...aroundNames(sentence, names).map((part, at) => (at % 2 ? link(part) : part)), ...(why && why !== sentence ? [element('small', {}, why)] : []));
   }
 
-  /** Say nothing: what was said is not of what is shown next. */
+  /** Clear the summary, because it does not apply to the next comparison. */
   forget() {
     this.running?.abort();
     this.host.hidden = true;

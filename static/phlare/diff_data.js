@@ -1,11 +1,11 @@
-// The numbers of two flame graphs on one, without a page: two graphs joined, one side taken out. Graphs are columns, as
+// Joins two flame graphs into a diff graph and extracts one side again, without DOM. Graphs are columns, as
 // flame_data.js decodes them.
 import { remap } from './flame_transforms.js';
 import { TreeBuilder, numbering, positioned } from './flame_tree.js';
 
 /** @typedef {import('./flame_data.js').Graph} Graph */
 
-/** Join two graphs of one side into one of two, as the server does for two queries. @param {Graph} left @param {Graph} right */
+/** Join two graphs into a diff graph, as the server does for two queries. @param {Graph} left @param {Graph} right */
 export function joined(left, right) {
   const names = [];
   const numberOf = numbering(names);
@@ -15,7 +15,7 @@ export function joined(left, right) {
   return tree.layOut();
 }
 
-/** One side of a graph of two, as a flame graph of its own: 0 is the left side, 1 the right. */
+/** One side of a diff graph as a plain flame graph: 0 is the left side, 1 the right. */
 export function sideOf(graph, side) {
   const { sides } = graph;
   const [self, total] = side ? [sides.rightSelf, sides.right] : [sides.leftSelf, sides.left];
@@ -23,8 +23,8 @@ export function sideOf(graph, side) {
 }
 
 /**
- * A graph of two sides that gives each side half of the width, however much less it has: as wide as the mean of both shares.
- * What is known of the sides stays as it is, and so does a graph of which one side is empty.
+ * Normalise a diff graph so that each side takes half of the width: a frame is as wide as the mean of its two shares.
+ * The values of the sides are unchanged. A graph with an empty side is returned as it is.
  */
 export function byShares(graph) {
   const { count, sides } = graph, whole = sides.left[0] + sides.right[0];
@@ -36,7 +36,7 @@ export function byShares(graph) {
   });
 }
 
-/** The functions of a graph of two sides with the names that the API has for their values. */
+/** Convert the function rows of a diff graph to the field names of the API. */
 export function functionRows(rows) {
   return rows.map(({ name, leftSelf, left, rightSelf, right }) => ({ name, left_self: leftSelf, left_total: left, right_self: rightSelf, right_total: right }));
 }

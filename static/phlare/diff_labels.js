@@ -4,8 +4,9 @@ import { element, failure, getJson } from './page.js';
 
 /**
  * Fill the form's lists when they are opened.
- * @param form with the fields label, left_value and right_value. @param details around them.
- * @param asks `range()`: parameters of the API. @param asks `onnotices(notices)`: what went wrong, or nothing.
+ * @param form has the fields label, left_value and right_value
+ * @param details the element around the form
+ * @param callbacks `range()` returns the API parameters; `onnotices(notices)` receives the errors, if any
  */
 export function listLabels(form, details, { range, onnotices }) {
   const names = form.elements.label;
@@ -14,7 +15,7 @@ export function listLabels(form, details, { range, onnotices }) {
       const chosen = names.value || await listNames();
       if (!chosen) return;
       const { names: values } = await getJson(`/api/v1/labels/${encodeURIComponent(chosen)}/values`, { parameters: range() });
-      if (names.value !== chosen) return; // another one was chosen meanwhile, and its values may be there already
+      if (names.value !== chosen) return; // another label was selected meanwhile, and its values may already be shown
       for (const side of SIDES) form.elements[`${side}_value`].replaceChildren(...values.map((one) => element('option', {}, one)));
       form.elements.right_value.selectedIndex = Math.min(1, values.length - 1);
       onnotices([]);

@@ -1,5 +1,5 @@
-// What a diff compares: two queries with their ranges, as values. Times are what the API takes: Unix milliseconds, `now`,
-// or `now-` and a duration. A is the left side, the baseline; B the right one.
+// The two sides of a diff, each a query with a time range. Times are in the API's format: Unix milliseconds, `now`, or
+// `now-` and a duration. A is the left side, the baseline; B is the right side.
 
 import { originsOf } from './origins.js';
 import { formatSelector, including, parseSelector } from './selector.js';
@@ -8,23 +8,23 @@ import { UNITS, localMoment, moment as momentMs, moves, noTime, toField } from '
 export const SIDES = ['left', 'right'];
 export const NAME_OF = { left: 'A', right: 'B' };
 
-/** What a side has in the state of a page, and that with the times of the timeline. */
+/** The page state fields of both sides, without and with the times of the timeline. */
 export const FIELDS = SIDES.flatMap((side) => [`${side}_query`, `${side}_from`, `${side}_until`]);
 export const TIMES = ['from', 'until', ...FIELDS.filter((name) => !name.endsWith('query'))];
 
 const SPLIT_MIN_MS = 1000;
 
-/** What a person wrote as the API takes it: dates are local times. Empty when it is no time. */
+/** Convert user input to an API time; dates are in local time. Empty if the input is invalid. */
 export function readMoment(text) {
   if (moves(text)) return text.trim();
   const ms = localMoment(text, Date.now());
   return Number.isNaN(ms) ? '' : String(ms);
 }
 
-/** A time of the API for a person: a local date unless it is relative. */
+/** Format an API time for display: a local date unless it is relative. */
 export const showMoment = (text) => (/^\d{12,14}$/.test(text) ? toField(Number(text)).replace('T', ' ') : text);
 
-/** `now-` and the longest unit that gives a whole number; `now` for nothing. */
+/** `now-` and the duration in the largest unit that gives a whole number; `now` for zero. */
 export function ago(milliseconds) {
   const whole = Math.max(0, Math.round(milliseconds / 1000)) * 1000;
   if (!whole) return 'now';
@@ -43,7 +43,7 @@ function lengthMs(state, nowMs) {
   return Math.max(SPLIT_MIN_MS, momentMs(state.right_until, nowMs) - momentMs(state.right_from, nowMs));
 }
 
-/** The change of state that makes A what B was some time before; `from` and `until` become the timeline that shows both. */
+/** The state change that sets A to B shifted back by `distanceMs`; `from` and `until` are set to cover both sides. */
 function before(state, distanceMs, nowMs) {
   const left_from = earlier(state.right_from, distanceMs, nowMs), left_until = earlier(state.right_until, distanceMs, nowMs);
   return { left_query: state.right_query, left_from, left_until, from: left_from, until: state.right_until };
@@ -55,19 +55,19 @@ export const PRESETS = {
   'last-week': (state, nowMs) => before(state, UNITS.w, nowMs),
 };
 
-/** Before and after a moment of the timeline. */
+/** The state change that compares the time before and after `cutMs`. */
 export function splitAt(state, cutMs, nowMs) {
   const from = momentMs(state.from, nowMs), until = momentMs(state.until, nowMs);
   const at = Math.round(Math.min(until - SPLIT_MIN_MS, Math.max(from + SPLIT_MIN_MS, cutMs)));
   return { left_query: state.right_query, left_from: state.from, left_until: String(at), right_from: String(at + 1), right_until: state.until };
 }
 
-/** Both sides the other way round. */
+/** The state change that swaps the sides. */
 export function swapped(state) {
   return Object.fromEntries(FIELDS.map((name, at) => [name, state[FIELDS[(at + FIELDS.length / 2) % FIELDS.length]]]));
 }
 
-/** A selector in which a label has this value and no other; a profile type in front of its braces is left behind. */
+/** A selector that requires this value of a label. A profile type in front of the braces is dropped. */
 export const withLabel = (query, name, value) => formatSelector(including(parseSelector(query.slice(query.indexOf('{'))) ?? [], name, value));
 
 /** The same label with another value on either side. */
@@ -78,8 +78,8 @@ export const compareLabelValues = (state, name, left, right) => ({
 });
 
 /**
- * A change of one side carried over to the other: its labels become the same, and its range moves along, by as much and to
- * the same length. Changes of both sides, or of neither, stay as they are.
+ * Apply a change of one side to the other too: it gets the same labels, and its range is shifted by the same amount and
+ * gets the same length. Changes of both sides, or of neither, are returned as they are.
  */
 export function linked(state, changes, nowMs) {
   const touched = SIDES.filter((side) => Object.keys(changes).some((name) => name.startsWith(`${side}_`)));
@@ -99,7 +99,7 @@ export function linked(state, changes, nowMs) {
   return carried;
 }
 
-/** The same with all times fixed, so that several questions are about one moment's "now". */
+/** The state with all times resolved, so that several requests use the same "now". */
 export function fixed(state, nowMs) {
   return { ...state, ...Object.fromEntries(TIMES.map((name) => [name, String(momentMs(state[name], nowMs))])) };
 }
@@ -112,7 +112,7 @@ export const exploreParameters = (state, side) => ({
   type: state.type, query: state[`${side}_query`], from: state[`${side}_from`], until: state[`${side}_until`], q: state.q, ...originsOf(state),
 });
 
-/** What is compared as the explore page has it: B's query, over the range in which both sides lie. */
+/** The explore page state for a comparison: B's query, over a range that covers both sides. */
 export function comparedAs({ type, ...state }, nowMs) {
   const times = TIMES.map((name) => state[name]).sort((a, b) => momentMs(a, nowMs) - momentMs(b, nowMs));
   return { query: state.right_query, type, from: times[0], until: times.at(-1) };

@@ -3,19 +3,19 @@ import { valueAxis } from './chart_scale.js';
 import { LEFT, TOP, TimeChart } from './time_chart.js';
 import { dateTime } from './time_range.js';
 
-const GAP = 4; // times the usual distance of two points: nothing is drawn across more
-const KEY_STEPS = 60; // of the whole that an arrow key moves by one
+const GAP = 4; // multiple of the median point distance; longer gaps are not connected
+const KEY_STEPS = 60; // arrow key presses to cross the whole range
 const COLOURS = ['--side-a', '--side-b'];
-const COMMON_COLOUR = '--dim'; // of a line that both sides are on
+const COMMON_COLOUR = '--dim'; // for a line that both sides share
 
-/** The distance that half of the neighbouring points do not exceed. */
+/** The median distance between neighbouring points. */
 function usualStep(points) {
   const steps = points.slice(1).map(([time], at) => time - points[at][0]).sort((a, b) => a - b);
   return steps[Math.floor(steps.length / 2)] ?? 0;
 }
 
 export class DiffTimeline extends TimeChart {
-  /** @param host holds a canvas. @param callbacks `onselect(from, until)` after a drag, `onsplit(moment)` after a click or Enter, in Unix ms. */
+  /** @param host contains a canvas. @param callbacks `onselect(from, until)` after a drag, `onsplit(time)` after a click or Enter, in Unix ms. */
   constructor(host, callbacks) {
     super(host);
     Object.assign(this, callbacks);
@@ -24,7 +24,7 @@ export class DiffTimeline extends TimeChart {
   /**
    * @param {object} shown
    * @param shown.lines for A and B, or one for both: [[Unix ms, value], ...] in order. @param shown.bands [from, until] of A and B in Unix ms.
-   * @param shown.from,shown.until what the chart spans. @param shown.unit of the values.
+   * @param shown.from,shown.until the range of the chart. @param shown.unit of the values.
    */
   set(shown) {
     Object.assign(this, shown, { x: null });
@@ -32,7 +32,7 @@ export class DiffTimeline extends TimeChart {
     this.update();
   }
 
-  /** Where the timeline would be cut. */
+  /** The time at which the timeline would be split. */
   cut() { return this.x === null ? Math.round((this.from + this.until) / 2) : this.time(this.x); }
 
   update() {
@@ -56,7 +56,7 @@ export class DiffTimeline extends TimeChart {
   }
 
   paint() {
-    const isOne = String(this.bands[0]) === String(this.bands[1]); // of both colours it would be grey
+    const isOne = String(this.bands[0]) === String(this.bands[1]); // overlaying both colours would give grey
     this.bands.forEach((band, side) => this.band(band, side, isOne ? 0 : 0.16));
     this.lines.forEach((points, side) => this.line(points, this.lines.length > 1 ? COLOURS[side] : COMMON_COLOUR));
     if (this.x !== null) this.pointer();
@@ -66,7 +66,7 @@ export class DiffTimeline extends TimeChart {
     const left = Math.max(LEFT, this.px(from)), width = Math.max(1, this.px(until) - left), colour = COLOURS[side];
     if (this.px(until) < left) return;
     this.box(colour, left, TOP, width, this.tall, opacity);
-    this.box(colour, left, TOP + 3 * side, width, 2); // both are seen where the ranges are one
+    this.box(colour, left, TOP + 3 * side, width, 2); // both stay visible if the ranges are equal
     this.write('AB'[side], left + 4 + 14 * side, TOP + 14, 'left', colour, 600);
   }
 
@@ -76,7 +76,7 @@ export class DiffTimeline extends TimeChart {
     const gap = GAP * usualStep(points);
     points.forEach(([time, value], at) => path[at && time - points[at - 1][0] <= gap ? 'lineTo' : 'moveTo'](this.px(time), this.py(value)));
     context.strokeStyle = this.token(colour);
-    context.stroke(path); // of 1 pixel: wider lines take four times as long without a graphics card
+    context.stroke(path); // 1 pixel wide: wider lines take four times as long without a GPU
     for (const [time, value] of points) this.box(colour, this.px(time) - 1, this.py(value) - 1, 2, 2);
   }
 

@@ -11,16 +11,19 @@ import { counted, percent, quantity } from './format.js';
 import { element } from './page.js';
 import { Sandwich, functionIn, written } from './sandwich.js';
 
-/** What a view can be set to; pages keep these in their address. */
+/** The view options and their defaults; pages store them in the URL. */
 export const VIEW_DEFAULTS = { view: 'both', mode: 'share', palette: 'blueOrange', q: '', only: 'all', runtimes: '', fn: '' };
 
-/** Options with the default in place of what is no choice: an address may say anything. @param choices names to values there are */
+/**
+ * Replace invalid options with their defaults, since a URL may contain anything.
+ * @param choices the valid values by option name
+ */
 export function chosen(options, choices) {
   const taken = Object.entries(choices).map(([name, values]) => [name, values.includes(options[name]) ? options[name] : VIEW_DEFAULTS[name]]);
   return { ...options, ...Object.fromEntries(taken) };
 }
 
-/** The key "/" leads to the search field that is in view. */
+/** The key "/" focuses the visible search field. */
 export function searchBySlash() {
   addEventListener('keydown', (event) => {
     if (event.key !== '/' || event.target.closest('input, select, textarea')) return;
@@ -31,9 +34,9 @@ export function searchBySlash() {
 
 export class DiffView {
   /**
-   * @param host has what templates/ingest/diff_view.html says
-   * @param callbacks `onset(changes)`: some of VIEW_DEFAULTS were changed here; `onneed()`: the table is looked at and has no rows;
-   *   `onlink(q)`: a link to what this search finds is wanted; `onfunction(name)`: its sandwich is shown
+   * @param host contains the markup of templates/ingest/diff_view.html
+   * @param callbacks `onset(changes)`: the user changed some of VIEW_DEFAULTS; `onneed()`: the table is visible and
+   * needs rows; `onlink(q)`: the user requested a link to this search; `onfunction(name)`: its sandwich is shown
    */
   constructor(host, { onset, onneed = () => {}, onlink = () => {}, onfunction = () => {} }) {
     Object.assign(this, { host, onset, onneed, onlink, onfunction, options: { ...VIEW_DEFAULTS }, shown: null, rows: null, graphs: {} });
@@ -60,12 +63,12 @@ export class DiffView {
   }
 
   /**
-   * Show a graph of two sides.
-   * @param shown `graph`, decoded; `unit`, and `rows`: the functions of both, or null when they come later
+   * Show a diff graph.
+   * @param shown `graph`, decoded; `unit`; and `rows`: the functions of both sides, or null if they are loaded later
    */
   show({ graph, unit, rows = null, count = rows?.length ?? 0 }) {
     this.shown = { graph, unit, totals: [graph.sides.left[0], graph.sides.right[0]] };
-    this.drawn = ''; // the mode in which both are on one graph
+    this.drawn = ''; // the mode in which the overlay was drawn
     this.between = null; // graph, function and mode of the sandwich
     this.paired = false;
     this.fill(rows, count);
@@ -78,7 +81,7 @@ export class DiffView {
     this.draw();
   }
 
-  /** Tell apart what may be chance; null while that is not known. @param {?object} judgement of diff_cause.js */
+  /** Mark the changes that are not significant. @param {?object} judgement from diff_cause.js; null while unknown */
   judge(judgement) { this.table.set({ judgement }); }
 
   set(changes) {
@@ -96,7 +99,7 @@ export class DiffView {
     this.draw();
   }
 
-  /** Draw what is in view and not drawn yet, and mark what is searched for. */
+  /** Draw the visible views that are not drawn yet, and highlight the search matches. */
   draw() {
     if (!this.shown) return;
     const { view, mode, palette } = this.options;
@@ -111,14 +114,14 @@ export class DiffView {
     this.mark();
   }
 
-  /** Both sides on one graph, as wide as is compared. */
+  /** The graph with both sides, with frame widths that match the mode. */
   overlaid(mode) {
     const { shown } = this;
     if (mode !== 'share') return shown.graph;
     return shown.byShares ??= byShares(shown.graph);
   }
 
-  /** Both on one graph; what was zoomed on stays so when only the mode changed. */
+  /** Draw both sides on one graph. The zoom is preserved if only the mode changed. */
   drawOverlay(mode) {
     const { overlay } = this.graphs;
     const transforms = this.drawn ? overlay.transforms : [];
@@ -126,7 +129,7 @@ export class DiffView {
     overlay.show(this.overlaid(mode), { unit: this.shown.unit, title: 'Flame graph of A and B', transforms });
   }
 
-  /** A function between its callers and callees on both sides: the one that is chosen, else that whose self value changed most. */
+  /** Draw the sandwich of the selected function, or else of the function whose self value changed most. */
   drawSandwich(mode, palette) {
     const { unit, totals } = this.shown, graph = this.overlaid(mode);
     if (!this.sandwich) {
@@ -165,7 +168,7 @@ export class DiffView {
   /** Show a function between its callers and callees. */
   open(name) {
     this.change({ view: 'sandwich', fn: written(name) });
-    this.sandwich.callees.host.focus({ preventScroll: true }); // what had it is out of view
+    this.sandwich.callees.host.focus({ preventScroll: true }); // the focused element is now hidden
     this.host.scrollIntoView();
   }
 
@@ -175,7 +178,7 @@ export class DiffView {
     if (action === 'link') this.onlink(literally(frame.name));
   }
 
-  /** The graphs in view. */
+  /** Call `act` for each visible graph. */
   each(act) {
     const inView = { both: ['overlay'], overlay: ['overlay'], side: [0, 1], sandwich: ['callers', 'callees'], table: [] }[this.options.view];
     return inView.map((name) => this.graphs[name]).filter(Boolean).map(act);
@@ -196,7 +199,7 @@ export class DiffView {
     this.tellTrail();
   }
 
-  /** What a search found, with the values of both sides as they are compared. */
+  /** Describe the search result, with the values of both sides in the current mode. */
   foundText({ functions: count, sides }) {
     const { totals, unit } = this.shown;
     return `${counted(count, 'function')}, ${sides.map((value, side) => `${'AB'[side]} ${sideText(value, totals[side], this.options.mode, unit)}`).join(', ')}`;

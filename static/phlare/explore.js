@@ -34,8 +34,8 @@ const MAX_PATH_CHARS = 6000; // of a frame's path in a URL; proxies limit the le
 
 const state = new PageState(DEFAULTS, load);
 const notices = new Map(); // part of the page -> its notices
-const answers = new Map(); // part of the page -> its answer
-const turns = new Map(); // part of the page -> how often it was asked for
+const answers = new Map(); // part of the page -> its response
+const turns = new Map(); // part of the page -> number of requests so far
 const failures = new Map(); // part of the page -> the error of its last request
 /** Each part of the page: ID of the element that shows progress, name, and text of the progress. */
 const PARTS = {
@@ -66,8 +66,8 @@ if (!refreshSeconds(state.values) && !rangeError(state.values, nowMs)) {
 let shownAt = 0;
 let deepened = new Set(); // paths of the shown graph whose small frames were loaded
 let refreshing = null;
-let placesKey = null; // query and type whose functions have their places
-let functionName = null; // whose lines are shown
+let placesKey = null; // query and type for which source locations were loaded
+let functionName = null; // the function whose source lines are shown
 let historyKey = null; // parameters of the history that is shown
 
 const services = new ServiceList($('services'), $('service-filter'), { onpick: (name) => lookAt(queryOf(name), { group: '', profile: '', span: '', band: '', columns: [] }) });
@@ -116,10 +116,12 @@ function change(changes) {
   load();
 }
 
-/** Show only some profiles of the heatmap, or all for null. Its times are fixed, or its cells would move on. */
+/**
+ * Select an area of the heatmap, or all profiles for null. Times are resolved, because the cells would otherwise move.
+ */
 const choosePart = (part) => change({ ...(part && fixedTimes(state.values, nowMs)), sel: '', band: '', profile: '', span: '', ...part });
 
-/** Show another query, in the profile type there is now unless its service lacks it. */
+/** Show another query, with the current profile type if the query's service has it. */
 const lookAt = (query, more = {}) => change({ query, type: typeOf(services.types, query, state.values.type), metric: '', ...more });
 
 function setNotices(part, list) {
@@ -132,7 +134,7 @@ function setNotices(part, list) {
 
 /**
  * Load and show one part. Errors become notices with a retry.
- * @param {Function} [script] of on_demand.js; `show` is given its view after the answer @returns the data, undefined when there is none
+ * @param {Function} [script] from on_demand.js; `show` receives its view after the response @returns the data, undefined when there is none
  */
 async function loadPart(part, path, parameters, show, script) {
   const turn = turns.set(part, (turns.get(part) ?? 0) + 1).get(part);
@@ -219,14 +221,14 @@ function chooseInitial() {
 }
 
 /**
- * Where the first service has no data, open with one that has; the last day is searched if the URL names no range.
- * @returns whether the page shows something else now
+ * If the first service has no data, open one that has. Searches the last day if the URL has no range.
+ * @returns whether the page state changed
  */
 async function openRecent({ type, from, until }) {
   const { values } = state;
   for (const start of from === DEFAULTS.from ? [from, 'now-24h'] : [from]) {
     const found = await firstWithData(rangeOf({ from: start, until }, nowMs), services.favourites, type).catch(() => null);
-    if (values !== state.values) return true; // somebody chose meanwhile
+    if (values !== state.values) return true; // the user changed the state meanwhile
     if (!found) continue;
     state.set({ ...found, from: start }, { replace: true });
     await load();
@@ -238,7 +240,7 @@ async function openRecent({ type, from, until }) {
 function showServices(answer) {
   services.show(servicesOf(answer.series), serviceOf(state.values.query));
   const isEmpty = !services.names.length;
-  $('empty').hidden = !isEmpty || !answer.sources.complete; // missing sources may have some
+  $('empty').hidden = !isEmpty || !answer.sources.complete; // the missing sources may have data
   $('shown').hidden = isEmpty;
   controls();
 }
@@ -261,7 +263,7 @@ function showChart(answer, heat) {
   legend.show(timeline, state.values.group);
 }
 
-/** Load the metric that the service had last, or the one of the URL. */
+/** Load the metric in the URL, or the one last used with this service. */
 function showMetric() {
   const { values } = state;
   if (!values.metric) state.set({ metric: metricOf(serviceOf(values.query)) }, { replace: true });
@@ -277,7 +279,7 @@ function showMetric() {
   });
 }
 
-/** Offer the names of metrics. The field does without where that fails. */
+/** Suggest metric names. On failure the field works without suggestions. */
 async function offerMetrics() {
   const { data } = await getJson('/prometheus/api/v1/label/__name__/values').catch(() => ({ data: [] }));
   $('metric-names').replaceChildren(...data.map((name) => new Option(name)));
@@ -294,7 +296,7 @@ function showGraph(answer) {
   } else panel.restore();
   $('facts').textContent = panel.facts();
   tellChoice();
-  const isNarrowed = bandOf(state.values) || state.values.focus; // then it is not the query that has nothing
+  const isNarrowed = bandOf(state.values) || state.values.focus; // then an empty graph does not mean that the query has no data
   setNotices('facts', [hiddenNotice(answer), pickedNotice(), answer.total || !answer.sources.complete || isNarrowed ? null : ['info', 'No profiles match this query in the selected time range. Remove a label or select a longer range.']]);
 }
 
@@ -310,7 +312,7 @@ function pickedNotice() {
     element('button', { onclick: () => change({ profile: '', span: '' }) }, 'Show all profiles')];
 }
 
-/** Say at the graph which area of the heatmap and which libraries it has. Above the heatmap that would move it. */
+/** Describe the selected heatmap area and library filter at the graph. A notice above the heatmap would shift it. */
 function tellChoice() {
   const { values } = state, band = bandOf(values);
   const area = band && ['info', bandText(band, values.chart, panel.answer?.unit), element('button', { onclick: () => choosePart(null) }, 'Show all profiles')];
@@ -329,7 +331,7 @@ function showLines(answer) {
   services.showLines(pointsAfter(answer.series, range().from), { ...range(), step: answer.step_ms, unit: answer.unit, inUse: answer.in_use });
 }
 
-/** Lead to no range that the limits of the tenant refuse. */
+/** Do not offer ranges that exceed the tenant's limits. */
 function offerRanges({ length, lookback }) {
   const { from, until } = range();
   $('wider').disabled = 2 * (until - from) > Math.min(length, lookback);
@@ -356,7 +358,7 @@ async function deepen(flame) {
   });
 }
 
-/** Load where functions are as soon as somebody points at one. The page does without where that fails. */
+/** Load the source locations of functions when the user first points at one. Failures are ignored. */
 async function showPlaces() {
   const { query, type } = state.values;
   const key = JSON.stringify([query, type, tenant()]);
@@ -368,10 +370,10 @@ async function showPlaces() {
   panel.table.list.refresh();
 }
 
-/** Load what is told of the function that the sandwich view is about. */
+/** Load the details of the function in the sandwich view. */
 function showFunction(chosen) {
-  const name = state.values.frames ? '' : chosen; // a library or a file is no function
-  if (name !== functionName) { // a refresh keeps what is there until others are
+  const name = state.values.frames ? '' : chosen; // libraries and files have no details
+  if (name !== functionName) { // a refresh shows the old details until the new ones arrive
     fill('lines');
     loaders.where.cancel();
     fill('where', name && element('button', { onclick: () => showWhere(name) }, 'Where else does it run?'));
@@ -389,7 +391,7 @@ const showWhere = (name) => loadPart('where', '/api/v1/occurrences', { function:
 
 const fill = (id, content) => $(id).replaceChildren(...(content ? [content] : []));
 
-/** Load the history of a function, unless it is there: a refresh changes nothing in it. */
+/** Load the history of a function unless it is already shown: a refresh would not change it. */
 async function showHistory(name) {
   const parameters = name ? historyParameters(state.values, nowMs, name) : null;
   const key = JSON.stringify(parameters);
@@ -404,7 +406,7 @@ async function showHistory(name) {
   else if (answer.series.length) loadPart('shares', '/api/v1/history', { ...parameters, group_by: 'version' }, (found, { releaseTable }) => fill('function-releases', releaseTable(found)), functionView);
 }
 
-/** A link to what is shown, or to a frame of it; its times are fixed, so that it shows the same tomorrow. */
+/** A permalink to the current view or to one of its frames, with absolute times. */
 const linkTo = (frame) => location.origin + state.link({ ...(frame && panel.stateOf(frame)), ...fixedTimes(state.values, nowMs) });
 
 /** Actions of the frame menu that the page handles. */

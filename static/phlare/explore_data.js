@@ -7,7 +7,7 @@ import { parseSelector, quoted } from './selector.js';
 const LIST = new Intl.ListFormat('en-GB');
 const PREFERRED_TYPES = ['process_cpu:cpu:', 'process_cpu:', 'wall:wall:', 'wall:', 'memory:inuse_space:', 'memory:'];
 
-/** Services and the profile types each has. @returns Map of service -> Set of type ids, by name */
+/** Group profile types by service. @returns Map of service -> Set of type ids, sorted by name */
 export function servicesOf(series) {
   const nameOf = (one) => one.service_name ?? '';
   const services = new Map(series.map(nameOf).sort().map((name) => [name, new Set()]));
@@ -17,7 +17,7 @@ export function servicesOf(series) {
 
 export const queryOf = (service) => (service === null ? '{}' : `{service_name=${quoted(service)}}`);
 
-/** The one service that a query is about: null = all of them or several, undefined = the query is about labels only. */
+/** The single service that a query selects; null for all or several services, undefined if it has only other labels. */
 export function serviceOf(query) {
   const matchers = parseSelector(query);
   if (!matchers) return undefined;
@@ -31,21 +31,21 @@ export function typesOf(services, query) {
   return [...new Set(own ?? [...services.values()].flatMap((types) => [...types]))].sort();
 }
 
-/** Profile types with those first that most people look for. */
+/** Sort profile types with the most commonly used first. */
 export const byPreference = (types) => [...new Set([...PREFERRED_TYPES.flatMap((start) => types.filter((id) => id.startsWith(start))), ...types])];
 
 /** The initial profile type. */
 export const preferredType = (types) => byPreference(types)[0] ?? '';
 
-/** The profile type to show of a query: the one that is chosen, unless the query's service lacks it. */
+/** The profile type to show for a query: the selected one, unless the query's service lacks it. */
 export function typeOf(services, query, chosen) {
   const types = typesOf(services, query);
   return types.includes(chosen) ? chosen : preferredType(types);
 }
 
 /**
- * What to show if the URL does not say: the first favourite or the first service, and its CPU time.
- * @returns {?{query: string, type: string}} null where there is no service
+ * The default state: the first favourite or the first service, and its CPU time.
+ * @returns {?{query: string, type: string}} null if there are no services
  */
 export function initialState({ query, type }, services, favourites) {
   if (!services.size) return null;
@@ -53,7 +53,7 @@ export function initialState({ query, type }, services, favourites) {
   return { query: chosen, type: type || preferredType(typesOf(services, chosen)) };
 }
 
-/** A notice of sources that did not respond, null when all did. `again` retries a partial result. */
+/** A notice about sources that did not respond, or null if all did. `again` retries the request. */
 export function missingNotice(answers, again) {
   const missing = new Map(answers.flatMap(({ sources }) => (sources?.missing ?? []).map(({ name, reason }) => [name, reason])));
   if (answers.every(({ sources }) => sources?.complete !== false) && answers.some(({ sources }) => sources?.approximate)) {
@@ -68,7 +68,7 @@ export function missingNotice(answers, again) {
 
 /** Messages for parts that could not be loaded; parts with the same error share one. @param failures and @returns [[text, error], ...] */
 export function failureTexts(failures) {
-  const alike = new Map(); // by what is said of them
+  const alike = new Map(); // grouped by error message
   for (const one of failures) alike.set(one[1].message, [...alike.get(one[1].message) ?? [], one]);
   return [...alike.values()].map((some) => {
     return [`Could not load ${LIST.format(some.map(([part]) => part))}`, some[0][1]];
@@ -80,7 +80,7 @@ export function hiddenText({ hidden_nodes: nodes, hidden, total }) {
   return nodes ? `${counted(nodes, 'small frame')} (${percent(total ? hidden / total : 0)} of total) grouped as "other".` : '';
 }
 
-/** Lines without the point at the start of the range, which sums what was before it: then sums are of the range alone. */
+/** Drop the point at the start of the range, which covers the step before it, so that sums cover only the range. */
 export function pointsAfter(series, fromMs) {
   return series.map((line) => {
     const first = line.timestamps_ms.findIndex((time) => time > fromMs);
@@ -89,10 +89,10 @@ export function pointsAfter(series, fromMs) {
   });
 }
 
-/** Slots of a heatmap without the one at the start of the range: the graph has none of its profiles. */
+/** Drop the heatmap slot at the start of the range: its profiles are not in the graph. */
 export const slotsAfter = (slots, fromMs) => slots.filter(({ timestamp_ms: time }) => time > fromMs);
 
-/** Which profiles or spans the selected area of a heatmap has. */
+/** Describe the profiles or spans in the selected area of a heatmap. */
 export function bandText({ least, most }, chart, unit) {
   const [low, high] = [least, most + 1].map((value) => quantity(value, unit));
   return `Showing the ${chart} of the selected area${most === null ? (least ? `: ${low} or more each` : '') : `: ${least ? `${low} to` : 'below'} ${high} each`}.`;

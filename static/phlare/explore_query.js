@@ -13,7 +13,7 @@ const MOST_FUNCTIONS = 10_000;
 const MOST_LINES = 40;
 const HOUR_MS = 3_600_000;
 const HISTORY_MS = 30 * 24 * HOUR_MS;
-const REFRESHES = ['10', '30', '60', '300']; // seconds, as the page offers them
+const REFRESHES = ['10', '30', '60', '300']; // the intervals that the page offers, in seconds
 
 export const DEFAULTS = {
   query: '', type: '', from: 'now-1h', until: 'now', sel: '', group: '', chart: 'bars', view: 'both', q: '', fn: '', steps: '',
@@ -24,10 +24,12 @@ export const DEFAULTS = {
 /** The outer range, {from, until} in milliseconds. */
 export const rangeOf = (values, nowMs) => resolve(values, nowMs);
 
-/** The range that counts for the graph: what is selected, wherever the outer range has gone meanwhile, or all. */
+/** The range of the graph: the selection, even if the outer range has moved past it, or else the outer range. */
 export const countedRange = (values, nowMs) => selectedRange(values.sel) ?? rangeOf(values, nowMs);
 
-/** State of the page whose outer range has the whole selection: one that time has left behind gets a range as long around it. */
+/**
+ * A page state whose outer range contains the selection. If it does not, the range is moved there and keeps its length.
+ */
 export function aroundSelection(values, nowMs) {
   const selected = selectedRange(values.sel), { from, until } = rangeOf(values, nowMs);
   if (!selected || (from <= selected.from && selected.until <= until)) return {};
@@ -36,7 +38,7 @@ export function aroundSelection(values, nowMs) {
   return { from: String(start), until: String(start + length) };
 }
 
-/** State of the page that shows the same data whenever it is opened. */
+/** The page state with absolute times, which shows the same data whenever it is opened. */
 export function fixedTimes(values, nowMs) {
   const { from, until } = rangeOf(values, nowMs);
   return { from: String(from), until: String(until), refresh: '', ...aroundSelection(values, nowMs) };
@@ -44,19 +46,21 @@ export function fixedTimes(values, nowMs) {
 
 export const selectionOf = (values) => ({ query: values.query || '{}', profile_type: values.type });
 
-/** Seconds after which the page asks again; 0 = never, as for a range that does not move. */
+/** The refresh interval in seconds; 0 means no refresh, as for an absolute range. */
 export const refreshSeconds = (values) => (REFRESHES.includes(values.refresh) && isRelative(values) ? Number(values.refresh) : 0);
 
-/** What the heatmap counts; empty where the chart is none. */
+/** What the heatmap counts; empty if the chart is not a heatmap. */
 const countedBy = ({ chart }) => (chart === 'spans' ? 'span' : chart === 'profiles' ? 'individual' : '');
 
-/** The values that are selected in the heatmap, both ends included, `most` null for no end. Null without any, or without a heatmap. */
+/**
+ * The inclusive value range selected in the heatmap; `most` is null if unbounded. Null without a selection or heatmap.
+ */
 export function bandOf(values) {
   const [, least, most] = /^(\d+)-(\d*)$/.exec(values.band) ?? [];
   return least && countedBy(values) ? { least: Number(least), most: most ? Number(most) : null } : null;
 }
 
-/** Parameters of the graph: one profile or one span where one was picked, or those of an area of the heatmap. */
+/** Parameters of the graph, restricted to the selected profile, span or heatmap area, if any. */
 export function graphParameters(values, nowMs) {
   const band = bandOf(values);
   return {
@@ -72,7 +76,10 @@ export const topParameters = (values, nowMs) => ({ ...graphParameters(values, no
 /** Parameters of the lines of a function in the same profiles. */
 export const functionParameters = (values, nowMs, name) => ({ ...graphParameters(values, nowMs), ...ALL_ORIGINS, max_nodes: '', limit: MOST_LINES, function: name });
 
-/** Parameters of the files and lines of functions: those of the last hour, for they are seldom others, and long ranges take long. */
+/**
+ * Parameters for the source locations of functions. Only the last hour: locations rarely change, and long ranges are
+ * slow.
+ */
 export function placesParameters(values, nowMs) {
   const { from, until } = countedRange(values, nowMs);
   return { ...selectionOf(values), from: Math.max(from, until - HOUR_MS), until };
@@ -81,27 +88,30 @@ export function placesParameters(values, nowMs) {
 /** Parameters of the list of services with their profile types. */
 export const servicesParameters = (values, nowMs) => ({ ...rangeOf(values, nowMs), labels: 'service_name,__profile_type__' });
 
-/** Parameters of the history of a function, the same for an hour; null where no single service is looked at, which would take long. */
+/**
+ * Parameters of a function's history, stable for an hour. Null unless one service is selected, since that would be
+ * slow.
+ */
 export function historyParameters({ query, type }, nowMs, name) {
   const service = serviceOf(query);
   const until = Math.floor(nowMs / HOUR_MS) * HOUR_MS;
   return service ? { from: until - HISTORY_MS, until, query: queryOf(service), profile_type: type, function: name } : null;
 }
 
-/** State of the page that shows the last hour of an occurrence, as /api/v1/occurrences has it. */
+/** The page state that shows the last hour of an entry of /api/v1/occurrences. */
 export function lastHour({ labels, until_ms: until }) {
   const query = formatSelector(Object.entries(labels).map(([name, value]) => ({ name, op: '=', value })));
   return { query, from: String(until - HOUR_MS), until: String(until), sel: '', refresh: '', profile: '', span: '', band: '' };
 }
 
-/** What the chart shows, as [path, parameters]. */
+/** The chart's request, as [path, parameters]. */
 export function chartQuestion(values, nowMs) {
   const common = { ...rangeOf(values, nowMs), ...selectionOf(values) };
   if (countedBy(values)) return ['/api/v1/heatmap', { ...common, counted: countedBy(values) }];
   return ['/api/v1/timeline', { ...common, group_by: values.group, limit: values.group ? MOST_GROUPS : '' }];
 }
 
-/** Parameters of the small lines beside the services. */
+/** Parameters of the sparklines in the service list. */
 export function linesParameters(values, nowMs) {
   const { from, until } = rangeOf(values, nowMs);
   const step = `${Math.max(1, Math.ceil((until - from) / SPARK_POINTS / 1000))}s`;
@@ -113,13 +123,13 @@ export function groupQuery(values, value) {
   return formatSelector(including(parseSelector(values.query || '{}') ?? [], values.group, value));
 }
 
-/** State of the diff page that compares two queries over what is selected; its timeline has the whole range. */
+/** The diff page state that compares two queries over the selection; its timeline shows the whole range. */
 export function comparison(values, nowMs, left, right) {
   const { from, until } = countedRange(values, nowMs);
   return { type: values.type, ...originsOf(values), ...rangeOf(values, nowMs), left_query: left, left_from: from, left_until: until, right_query: right, right_from: from, right_until: until };
 }
 
-/** State of the diff page that compares what is shown with the same time before it; `name` is searched for. */
+/** The diff page state that compares the current range with the preceding one and searches for `name`. */
 export function comparisonWithBefore(values, nowMs, name) {
   const { from, until } = countedRange(values, nowMs);
   const { query } = selectionOf(values);
@@ -127,7 +137,10 @@ export function comparisonWithBefore(values, nowMs, name) {
   return { ...comparison(values, nowMs, query, query), from: before, until, left_from: before, left_until: from, q: literally(name) };
 }
 
-/** The range moved or widened: -1 and 1 are the ones before and after, 0 is twice as long. Nothing is later than now. */
+/**
+ * Shift or widen the range: `step` -1 is the previous range, 1 the next, and 0 doubles the length. Never ends after
+ * now.
+ */
 export function movedRange(values, nowMs, step) {
   const { from, until } = rangeOf(values, nowMs);
   const length = until - from;

@@ -3,11 +3,12 @@ import { opens } from './menu.js';
 import { $, request, element } from './page.js';
 
 /**
- * Make a button open the formats.
- * @param callbacks `parameters()` are those of the graph that is shown; `canvas()` is its picture; `onfail(error)` handles errors
+ * Make a button open the export menu.
+ * @param callbacks `parameters()` returns the query of the shown graph; `canvas()` returns its canvas; `onfail(error)`
+ * handles errors
  */
 export function exportMenu(button, { parameters, canvas, onfail }) {
-  // Fetched, not linked to: a link cannot send the tenant's header, and an error would replace the page.
+  // Use fetch, not a link: a link cannot send the tenant header, and an error would replace the page.
   async function download(format) {
     try {
       const response = await request('/api/v1/export', { parameters: { ...parameters(), format }, headers: { Accept: '*/*' } });

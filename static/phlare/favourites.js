@@ -3,7 +3,7 @@ import { keep, kept } from './page.js';
 
 const STORE = 'phlare-favourites';
 
-/** Services in the order of the list: favourites, then the others, each by name; only those that have `text` in their name. */
+/** The services whose name contains `text`: favourites first, then the others, each group sorted by name. */
 export function sortServices(names, favourites, text) {
   const wanted = text.trim().toLowerCase();
   return names.filter((name) => name.toLowerCase().includes(wanted)).sort().sort((a, b) => favourites.has(b) - favourites.has(a));

@@ -1,9 +1,9 @@
-// What files hold, as tabs: the profiles of one file, or what two files have in common.
+// The tabs of the upload page: the profiles of one file, or the profiles that two files have in common.
 
-/** Kind and unit of a profile type: what its values are, whatever the profile is called. */
+/** The sample type and unit of a profile type, without its name. */
 const kindOf = (id) => id.split(':').slice(1, 3).join(':');
 
-/** What a profile counts, and in what; with the labels that tell it from others of its kind. */
+/** The tab label: sample type and unit, plus the labels that distinguish the profile from others of its kind. */
 function labelOf(profile, all) {
   const [name, kind, unit] = profile.profile_type.split(':');
   const alike = all.filter((one) => one.profile_type === profile.profile_type);
@@ -13,7 +13,7 @@ function labelOf(profile, all) {
   return [label, ...(telling.length ? telling.map(([label, value]) => `${label}=${value}`) : [`${alike.indexOf(profile) + 1}`])].join(' · ');
 }
 
-/** The tab to begin with: CPU time if there is any, since that is what most people look for, else the first with a value. */
+/** The initial tab: CPU time if there is any, since it is the most commonly used, or else the first non-empty one. */
 export function firstTab(tabs) {
   const best = tabs.findIndex(({ type, total }) => total && /:(cpu|wall):nanoseconds:/.test(type));
   return Math.max(0, best < 0 ? tabs.findIndex(({ total }) => total) : best);
@@ -44,7 +44,7 @@ export function pairsOf(a, b) {
   return pairs;
 }
 
-/** A name of a service from that of a file: without folders and endings, and of characters that need no quotes. */
+/** Derive a service name from a file name, without folders, extensions and characters that need quoting. */
 export function serviceNameOf(fileName) {
   const plain = fileName.split(/[\\/]/).pop().replace(/(\.(gz|pb|pprof|prof|profile|txt|json|jfr|folded|collapsed|cpuprofile|csv|speedscope|out|otlp|pstats|pyisession))+$/i, '');
   return plain.replace(/[^A-Za-z0-9._-]+/g, '-').replace(/^[-.]+|[-.]+$/g, '').slice(0, 60) || 'uploaded';

@@ -16,23 +16,23 @@ import { element } from './page.js';
 
 const ANIMATION_MS = 160;
 const LEAST_HEIGHT = 120;
-const NARROWEST_VIEW = 1e-9; // of the whole: beyond it positions lose their digits
+const NARROWEST_VIEW = 1e-9; // fraction of the total; below it, positions lose precision
 const FONT = '12px ui-monospace, "DejaVu Sans Mono", monospace';
 
 /**
- * The frame under the pointer. `total` is what it is wide; `frames` is above 1 for a run of frames that are too narrow to draw.
+ * The frame under the pointer. `total` is its width; `frames` is above 1 for a run of frames that are too narrow to draw.
  * @typedef {{node: number, name: string, path: string[], total: number, values: import('./frame_values.js').Value[], frames: number}} Frame
  */
 
 export class FlameGraph {
   /**
-   * @param {HTMLElement} host is filled, and scrolls
+   * @param {HTMLElement} host the scrolling container
    * @param {object} callbacks
-   * @param {(frame: ?Frame) => void} [callbacks.onframe] what is pointed at changed
-   * @param {(action: string, frame: ?Frame) => void} [callbacks.onmenu] what a page does itself: 'sandwich', 'search', 'diff',
+   * @param {(frame: ?Frame) => void} [callbacks.onframe] the hovered frame changed
+   * @param {(action: string, frame: ?Frame) => void} [callbacks.onmenu] actions that the page handles: 'sandwich', 'search', 'diff',
    *   'link', 'copied', 'not copied', 'help'
    * @param {(graph: FlameGraph) => void} [callbacks.onchange] zoom, transforms or the data changed
-   * @param {typeof functions} [callbacks.functionsOf] self and total by function, where a page knows them better than the graph
+   * @param {typeof functions} [callbacks.functionsOf] self and total by function, if the page has more exact values than the graph
    */
   constructor(host, { onframe = () => {}, onmenu = () => {}, onchange = () => {}, functionsOf = functions } = {}) {
     Object.assign(this, { host, onframe, onmenu, onchange, functionsOf });
@@ -58,11 +58,10 @@ export class FlameGraph {
   }
 
   /**
-   * Show an answer of the server, or a graph that is decoded already.
+   * Show a server response or an already decoded graph.
    * @param {object} options
-   * @param {import('./flame_transforms.js').Transform[]} [options.transforms] steps to take at once, as `transforms` gave
-   *   them: for a link, or the same view of newer data
-   * @param {number} [options.whole] what shares of the whole are of, where that is more than the graph
+   * @param {import('./flame_transforms.js').Transform[]} [options.transforms] initial steps, as returned by `transforms`: for a link, or the same view of newer data
+   * @param {number} [options.whole] the denominator of shares, if it is larger than the graph's total
    * @param {[number, number]} [options.totals] the same for each side of a comparison
    */
   show(graph, { unit = '', title = 'Flame graph', transforms = [], whole, totals } = {}) {
@@ -72,13 +71,13 @@ export class FlameGraph {
     if (this.options.view === 'flame') this.host.scrollTop = this.host.scrollHeight;
   }
 
-  /** Take a transform: see flame_transforms.js for their kinds. */
+  /** Apply a transform; see flame_transforms.js for the kinds. */
   apply(transform) { this.follow(transform.kind === 'invert' ? turned(this.steps) : extended(this.steps, transform)); }
 
-  /** Take back the last step; returns whether there was one. */
+  /** Undo the last step; returns whether there was one. */
   undo() { return this.back(this.steps.steps.length - 1); }
 
-  /** Take back all steps but the first `length`. */
+  /** Undo all steps except the first `length`. */
   back(length) {
     if (length < 0 || length >= this.steps.steps.length) return false;
     this.follow(cutTo(this.steps, length));
@@ -91,10 +90,10 @@ export class FlameGraph {
   /** The steps as plain values. */
   get transforms() { return this.steps.steps.map(({ transform }) => transform); }
 
-  /** Names from below the root to the frame zoomed on; empty when all is in view. */
+  /** The path from below the root to the zoomed frame; empty if not zoomed. */
   get zoomed() { return shown(this.steps).zoomed; }
 
-  /** What is zoomed on, alone. @returns {import('./flame_trail.js').Shown} */
+  /** The zoomed subtree as a separate graph. @returns {import('./flame_trail.js').Shown} */
   get part() { return this.alone ??= partOf(this.steps); }
 
   get view() { return this.options.view; }
@@ -148,7 +147,7 @@ export class FlameGraph {
     this.colours = colouring(this.graph, { ...this.options, totals: this.totals, scheme: this.graph.sides ? 'change' : this.options.scheme });
   }
 
-  /** Draw in the colours there are now; at once, since the page may be about to be printed. */
+  /** Redraw in the current theme, synchronously, since the page may be about to be printed. */
   restyle() {
     this.style = null;
     this.draw();
@@ -183,10 +182,10 @@ export class FlameGraph {
     };
   }
 
-  /** What is drawn, as flame_draw.js wants it. */
+  /** The Scene for flame_draw.js. */
   get scene() {
     const rising = this.view === 'flame';
-    const spare = rising ? Math.max(0, this.height - this.graph.depth * ROW) : 0; // a low graph stands on the ground
+    const spare = rising ? Math.max(0, this.height - this.graph.depth * ROW) : 0; // align a short graph with the bottom
     return {
       graph: this.graph, width: this.width, height: this.height, from: this.from, until: this.until,
       top: this.host.scrollTop - spare, rising, dimmedAbove: depthOf(this.graph, this.zoomedNode), matched: this.matched,
@@ -220,7 +219,7 @@ export class FlameGraph {
     step();
   }
 
-  /** Show a range of values, within the whole: panning and zooming without a step. */
+  /** Pan or zoom to a range of values, clamped to the total, without adding a step. */
   showRange(from, until) {
     cancelAnimationFrame(this.animation);
     const whole = this.graph.total[0] || 1;
@@ -237,7 +236,7 @@ export class FlameGraph {
   }
 
   /**
-   * Grey out what does not match. An empty text ends the search.
+   * Grey out frames that do not match. An empty string clears the search.
    * @returns {?{functions: number, share: number, sides: ?[number, number]}}
    */
   search(text) {
@@ -262,13 +261,13 @@ export class FlameGraph {
     return null;
   }
 
-  /** Mark all frames of a function, as the pointer in a list of functions does; null ends it. */
+  /** Highlight all frames of a function, as when it is hovered in a table; null clears the highlight. */
   hover(name) {
     this.hovered = name === null ? -1 : this.graph.names.indexOf(name);
     this.queue();
   }
 
-  /** Point at a node, -1 for none; `aloud` when keys did it, for those who hear the page. */
+  /** Point at a node, or -1 for none. `aloud` announces it to screen readers, for keyboard navigation. */
   point(node, aloud = false, run = null) {
     if (node === this.pointed && run?.first === this.run?.first) return;
     Object.assign(this, { pointed: node, run, hovered: node > 0 && !run ? this.graph.name[node] : -1 });
@@ -289,7 +288,7 @@ export class FlameGraph {
     };
   }
 
-  /** Self and total of a function wherever it is called in what is zoomed on. */
+  /** Self and total of a function over all its calls in the zoomed subtree. */
   functionOf(name) {
     this.functions ??= new Map(this.functionsOf(this.part.profile).map((row) => [row.name, row]));
     return this.functions.get(name);
@@ -322,7 +321,7 @@ export class FlameGraph {
     if (x[node] + total[node] <= this.from || x[node] >= this.until) this.zoom(Math.max(0, parent[node]));
   }
 
-  /** What the menu and the keys do with a frame. */
+  /** Run a menu or keyboard action on a frame. */
   act(action, frame) {
     const { name, path, node } = frame ?? {};
     const own = {

@@ -1,12 +1,12 @@
-// Colours of frames: by package, by value, or by what changed. Lightness is equal within a palette, so that dark text
-// is readable on all of it (contrast above 4.5 on every colour here).
+// Frame colours by package, by value or by change. Lightness is constant within a palette, so that dark text is
+// readable on every colour (contrast above 4.5).
 import { changeOf, degreeOf } from './change.js';
 
 const HUES = [24, 40, 55, 75, 98, 125, 150, 170, 190, 212, 232, 252, 272, 295, 320, 345];
-const STEPS = 8; // shades of a change to each side, and of values
-const DIMMED = HUES.length; // the same hues once more, paler, for frames above the one that is zoomed on
+const STEPS = 8; // shades per direction of change, and for values
+const DIMMED = HUES.length; // offset of the paler hues, for ancestors of the zoomed frame
 
-/** What a frame belongs to, by the habits of the languages: a folder, a file, a module or a namespace. */
+/** The package of a frame by each language's conventions: a folder, a file, a module or a namespace. */
 export function packageOf(name) {
   const before = /^[a-z_][\w$]*(?:\.[a-z_][\w$]*)*(?=\.[A-Z])|^node:[^:]+|^[^!<(]+(?=!)/.exec(name); // a type, a function, a library's end
   if (before) return before[0];
@@ -34,7 +34,7 @@ const PALETTES = {
   greenRed: changes(150, 25),
 };
 
-/** Less at the one hue, no change grey, more at the other; the last two are those of gone and new frames. */
+/** A diverging palette from the hue `less` through grey to `more`. The last two entries are for gone and new frames. */
 function changes(less, more) {
   const side = (hue) => (step) => `oklch(0.78 ${0.02 + 0.0135 * step} ${hue})`;
   const [down, up] = [shades(STEPS + 1, side(less)), shades(STEPS + 1, side(more))];
@@ -47,8 +47,8 @@ const NEW = 2 * STEPS + 2;
 
 /**
  * @param {'package' | 'value' | 'change'} scheme
- * @param {import('./change.js').Mode} mode of a comparison @param {[number, number]} totals of its sides, which shares are of
- * @returns {{palette: string[], of: (node: number, dimmed: boolean) => number}} `of` is the place in the palette
+ * @param {import('./change.js').Mode} mode of a comparison @param {[number, number]} totals of its sides, the denominators of shares
+ * @returns {{palette: string[], of: (node: number, dimmed: boolean) => number}} `of` returns the index in the palette
  */
 export function colouring(graph, { scheme = 'package', change = 'blueOrange', mode = 'share', totals } = {}) {
   if (scheme === 'change' && graph.sides) {

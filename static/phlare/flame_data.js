@@ -1,8 +1,8 @@
-// The numbers behind a flame graph, without a page: columns of nodes, and questions asked of them.
+// Flame graph data as columns of nodes, and queries on them, without DOM.
 //
-// An answer lists nodes level by level as [distance to the end of the node before, total, self, name]; the difference of
-// two profiles has the first three once a side. Here each node has an absolute position, so that finding what is at a
-// point is a binary search. Nodes are ordered by level and from left to right, so that children lie next to each other.
+// A response lists nodes level by level as [gap to the previous node, total, self, name]; a diff has the first three
+// once per side. Decoding gives each node an absolute position, so that hit testing is a binary search. Nodes are
+// ordered by level and from left to right, so that siblings are contiguous.
 
 /**
  * @typedef {object} Graph a laid-out tree as columns; node 0 is the root.
@@ -22,7 +22,7 @@
 
 /** @typedef {{left: Float64Array, right: Float64Array, leftSelf: Float64Array, rightSelf: Float64Array}} Sides */
 
-/** @returns {Graph} the columns of an answer; `names` may be null where there is nothing. */
+/** @returns {Graph} the columns of a response; `names` may be null if it is empty. */
 export function decode({ names, levels }) {
   if (!names || !levels.length) return decode({ names: ['total'], levels: [[0, 0, 0, 0]] });
   const width = levels[0].length; // there is one root
@@ -93,7 +93,7 @@ export function withChildren(graph) {
   return graph;
 }
 
-/** First node of a level whose right edge lies beyond `value`; the end of the level when there is none. */
+/** The first node of a level whose right edge is beyond `value`, or the end of the level if there is none. */
 export function seek(graph, depth, value, from = graph.offsets[depth]) {
   const { x, total } = graph;
   let low = from, high = graph.offsets[depth + 1];
@@ -121,7 +121,7 @@ export function pathOf({ parent, name, names }, node) {
   return path.reverse();
 }
 
-/** The node a path leads to; where it ends early, the last node there is. */
+/** The node at a path, or the last node that exists along it. */
 export function follow(graph, path) {
   const { first, name, names } = graph;
   let node = 0;
@@ -134,7 +134,7 @@ export function follow(graph, path) {
   return node;
 }
 
-/** 1 for each node that has no node of the same name above it: a function that calls itself counts there, and once. */
+/** 1 for each node without an ancestor of the same name, so that a recursive function is counted once. */
 export function outermost({ count, parent, name, names, first }) {
   const mark = new Uint8Array(count);
   const open = new Uint32Array(names.length);
@@ -181,22 +181,22 @@ export function functions(graph) {
   return rows.sort((a, b) => b.self - a.self || b.total - a.total || (a.name < b.name ? -1 : 1));
 }
 
-/** What tells whether a name matches a text: a regular expression without case, or the text itself where it is none. */
+/** A predicate for names: `text` is a case-insensitive regular expression, or a literal if it is not a valid one. */
 export function matcher(text) {
   const lower = text.toLowerCase();
-  const isIn = (name) => name.toLowerCase().includes(lower); // what was copied from a graph, such as Foo::bar(int), is there as well
+  const isIn = (name) => name.toLowerCase().includes(lower); // also match literally, for names copied from a graph such as Foo::bar(int)
   try {
     const pattern = new RegExp(text, 'i');
     return (name) => pattern.test(name) || isIn(name);
   } catch { return isIn; }
 }
 
-/** A text as a pattern that matches it; nothing as one that matches nothing else. */
+/** Escape a string as a regular expression. An empty string gives a pattern that matches only the empty name. */
 export const literally = (text) => text.replace(/[.*+?^${}()|[\]\\]/g, '\\$&') || '^$';
 
 /**
- * Which names match, and how much of the whole lies in or under a match.
- * @param {number} whole what the share is of
+ * Find the matching names, and the share of the total in or under a match.
+ * @param {number} whole the denominator of the share
  * @returns {{matched: Uint8Array, functions: number, share: number, sides: ?[number, number]}} `matched` is by name; `sides` are
  *   the values of both where two profiles are compared
  */

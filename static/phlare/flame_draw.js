@@ -1,6 +1,6 @@
-// Drawing a flame graph on a canvas of the size of what is in view. The cost is bounded by the pixels, not by the nodes:
-// only rows in view are visited, a row is entered by binary search, and runs of frames narrower than a pixel become one
-// bar that is jumped over, again by binary search.
+// Draws a flame graph on a canvas the size of the viewport. The cost is bounded by pixels, not by nodes: only visible
+// rows are visited, the first visible frame of a row is found by binary search, and runs of frames narrower than a
+// pixel are drawn as one bar and skipped, again by binary search.
 import { depthOf, seek } from './flame_data.js';
 import { counted } from './format.js';
 import { shortened, visible } from './frame_name.js';
@@ -32,13 +32,13 @@ export function rowTop({ graph, rising, top }, depth) {
   return (rising ? graph.depth - 1 - depth : depth) * ROW - top;
 }
 
-/** Level at a height of the view; may be beyond the levels there are. */
+/** The level at a y coordinate of the view; may be out of range. */
 export function levelAt({ graph, rising, top }, y) {
   const row = Math.floor((y + top) / ROW);
   return rising ? graph.depth - 1 - row : row;
 }
 
-/** @param {CanvasRenderingContext2D} context @param {Scene} scene @returns {Run[]} what was merged */
+/** @param {CanvasRenderingContext2D} context @param {Scene} scene @returns {Run[]} the merged runs */
 export function draw(context, scene) {
   const { width, height, style, colouring } = scene;
   const layers = {
@@ -87,7 +87,7 @@ function layRow(scene, layers, depth) {
   }
 }
 
-/** Merge frames from `node` on into one bar, until one is wide enough or there is a gap; returns the first after it. */
+/** Merge frames from `node` on into one bar, up to a gap or a frame that is wide enough. Returns the next node. */
 function layRun(scene, layers, depth, node, end) {
   const { graph, from, until, width } = scene;
   const { x, total } = graph;
@@ -112,7 +112,7 @@ function labelRuns(scene, { runs, faint }) {
   }
 }
 
-/** Add a bar; its edges are on whole pixels, which is crisp, and fills several times faster than parts of pixels. */
+/** Add a bar with its edges on whole pixels, which is crisp and several times faster to fill. */
 function lay(bars, left, right, top) {
   const start = Math.round(left), length = Math.round(right) - start;
   bars.push(start, top, length > 2 ? length - 1 : Math.max(1, length));
@@ -124,7 +124,7 @@ function fill(context, bars, style) {
   for (let at = 0; at < bars.length; at += 3) context.fillRect(bars[at], bars[at + 1], bars[at + 2], ROW - 1);
 }
 
-/** Labels are quadruples of text, left, top and room; the font has one width, so that nothing needs measuring. */
+/** Each label is four entries: text, left, top and width. The font is monospaced, so text is never measured. */
 function write(context, { style }, labels, colour) {
   context.fillStyle = colour;
   for (let at = 0; at < labels.length; at += 4) {

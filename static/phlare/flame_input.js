@@ -6,7 +6,7 @@ import { ontouch } from './flame_touch.js';
 const DRAG = 4; // pixels after which a press is a drag
 const KEY_SCALE = 0.7;
 
-/** Frames next to a node, by the arrow that leads there. */
+/** The neighbour of a node in the direction of an arrow key. */
 function neighbour(flame, key) {
   const { graph, pointed } = flame;
   const node = Math.max(0, pointed);
@@ -26,7 +26,7 @@ function widestChild({ first, total }, node) {
   return widest;
 }
 
-/** One key an action; those in capitals need Shift. */
+/** Actions by key; capital letters need Shift. */
 const ACTIONS = {
   Enter: 'zoom', Escape: 'back', Backspace: 'back', u: 'back', 0: 'reset', f: 'focus', F: 'subtree', s: 'sandwich', x: 'hide',
   m: 'merge', r: 'collapse', i: 'invert', c: 'copy', C: 'copyStack', d: 'diff', '?': 'help',
@@ -60,7 +60,7 @@ function openMenuAtFrame(flame) {
 }
 
 function onmove(flame, event) {
-  if (event.shiftKey) return; // holds the tooltip
+  if (event.shiftKey) return; // Shift pins the tooltip
   const { offsetX, offsetY } = event;
   const node = flame.at(offsetX, offsetY);
   const run = flame.runAt(offsetX, offsetY);
@@ -70,8 +70,8 @@ function onmove(flame, event) {
 }
 
 /**
- * Dragging pans while a part is in view; a touch that moves up or down scrolls as anywhere.
- * @param {{press: ?{x: number, from: number, until: number, moved: boolean}}} hand what is pressed
+ * Dragging pans while zoomed in; a vertical touch scrolls as usual.
+ * @param {{press: ?{x: number, from: number, until: number, moved: boolean}}} hand the drag state
  */
 function ondrag(flame, hand) {
   const { canvas } = flame;
@@ -123,12 +123,12 @@ function onmenu(flame, event) {
   const byKey = event.target === flame.host;
   event.preventDefault();
   flame.tooltip.hide();
-  if (byKey || event.pointerType === 'touch') return; // the key itself has opened it, and the finger will
+  if (byKey || event.pointerType === 'touch') return; // the key has already opened the menu; flame_touch.js handles touch
   const node = flame.at(event.offsetX, event.offsetY);
   if (node >= 0) flame.openMenu(node, event.clientX, event.clientY);
 }
 
-/** Listen to everything a flame graph listens to. */
+/** Register all event listeners of a flame graph. */
 export function listen(flame) {
   const { host, canvas } = flame;
   host.addEventListener('scroll', () => { flame.tooltip.hide(); flame.queue(); }, { passive: true });

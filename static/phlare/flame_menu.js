@@ -5,9 +5,9 @@ import { putAt, step } from './menu.js';
 import { $, element } from './page.js';
 
 /**
- * Open it at a point of the window.
+ * Open the menu at a point of the window.
  * @param {string} values values of the frame as text
- * @param {(action: string) => void} onaction is given what was chosen; the focus is back where it was
+ * @param {(action: string) => void} onaction receives the selected action, after the focus is restored
  * @param {{compared: boolean}} of whether the graph is of two profiles
  */
 export function openFrameMenu({ name }, values, [x, y], onaction, { compared }) {

@@ -15,7 +15,7 @@ export class Tooltip {
     this.shown = '';
   }
 
-  /** @param {import('./flame.js').Frame} frame @param {import('./flame.js').FlameGraph} flame that it is of */
+  /** @param {import('./flame.js').Frame} frame @param {import('./flame.js').FlameGraph} flame the frame's graph */
   show(frame, flame, x, y) {
     const key = `${frame.node} ${frame.frames} ${flame.zoomedNode} ${placeOf(frame.name)}`;
     if (key !== this.shown || this.element.hidden) {
@@ -51,7 +51,7 @@ function contents(frame, flame) {
   return [title, place, table(['', 'Value', ...(view ? ['% of view'] : []), '% of total'], ...rows)];
 }
 
-/** What is compared, as the table beside the graph has it; below shares the values that they are parts of. */
+/** The compared values, as in the table beside the graph. In share mode the absolute values are shown below. */
 function comparison({ values }, { unit, totals, options: { mode } }) {
   const both = (sides, as) => sides.map((value, side) => sideText(value, totals[side], as, unit));
   const compared = values.map(({ label, sides }) => [label, ...both(sides, mode), ...changeTexts(changeOf(...sides, ...totals, mode), mode, unit)]);

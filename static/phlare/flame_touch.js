@@ -1,12 +1,12 @@
 // Touch gestures of a flame graph: a long press opens the menu, two fingers zoom and pan. For tap and drag see
 // flame_input.js.
 
-const REST_MS = 500; // that a finger rests until it asks for the menu
-const MOST_SHAKE = 8; // pixels that a finger moves and still rests
+const REST_MS = 500; // duration of the long press that opens the menu
+const MOST_SHAKE = 8; // pixels that a finger may move during a long press
 
 const spread = ([a, b]) => Math.max(1, Math.hypot(a.x - b.x, a.y - b.y));
 
-/** Listen to fingers. `hand` is what flame_input.js knows to be pressed: not so what is used here. */
+/** Listen for touches. `hand` is the drag state of flame_input.js, which a gesture cancels. */
 export function ontouch(flame, hand) {
   const { canvas } = flame;
   const fingers = new Map(); // pointer id -> {x, y} in the window
@@ -43,7 +43,7 @@ export function ontouch(flame, hand) {
     if (resting?.isLong) {
       const { node, place: { x, y } } = resting;
       if (hand.press) hand.press.moved = true; // the click of this finger does not zoom
-      setTimeout(() => flame.openMenu(node, x, y)); // after the browser has closed what a press beside it closes
+      setTimeout(() => flame.openMenu(node, x, y)); // after the browser's light dismiss, which would close the menu
     }
     move();
   });

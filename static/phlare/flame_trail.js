@@ -1,7 +1,7 @@
-// The steps that led from a graph to what is shown.
+// The history of transforms applied to a graph.
 //
-// Transforms change which stacks there are, inverting only how they are drawn. So each step has the profile, callers above
-// callees, of which the numbers of functions are, beside what is drawn of it.
+// Transforms change the stacks, while inverting only changes how they are drawn. So each step has both the drawn graph
+// and the non-inverted profile, from which the values of functions are computed.
 import { follow, pathOf } from './flame_data.js';
 import { inverted, mergedBy, transformed } from './flame_transforms.js';
 
@@ -9,17 +9,17 @@ import { inverted, mergedBy, transformed } from './flame_transforms.js';
 /** @typedef {import('./flame_transforms.js').Transform} Transform */
 
 /**
- * What is seen after a step. `zoomed` are the names from below the root to the frame zoomed on, empty when all is in view; `within`
- * is the function whose part was in view when it was inverted, empty when that was all.
+ * The view after a step. `zoomed` is the path from below the root to the zoomed frame, empty if not zoomed. `within` is
+ * the function that was zoomed on when the graph was inverted, or empty.
  * @typedef {{profile: Graph, drawn: Graph, zoomed: string[], within: string}} Shown
  */
 
-/** A value: each step makes a new trail. @typedef {{base: Graph, steps: (Shown & {transform: Transform})[]}} Trail */
+/** Immutable: each step creates a new trail. @typedef {{base: Graph, steps: (Shown & {transform: Transform})[]}} Trail */
 
 /** @returns {Trail} */
 export const trailOf = (base) => ({ base, steps: [] });
 
-/** @returns {Shown} what is seen at the end of a trail */
+/** @returns {Shown} the view at the end of a trail */
 export const shown = ({ base, steps }) => steps.at(-1) ?? { profile: base, drawn: base, zoomed: [], within: '' };
 
 /** @returns {Trail} one step further */
@@ -35,13 +35,13 @@ export function extended(trail, transform) {
 /** @returns {Trail} the first `length` steps of it */
 export const cutTo = ({ base, steps }, length) => ({ base, steps: steps.slice(0, Math.max(0, length)) });
 
-/** @returns {Trail} with the other direction: a way back right after the tree was inverted */
+/** @returns {Trail} with the direction reversed; undoes the last step if that was an inversion */
 export function turned(trail) {
   const { steps } = trail;
   return steps.at(-1)?.transform.kind === 'invert' ? cutTo(trail, steps.length - 1) : extended(trail, { kind: 'invert' });
 }
 
-/** @returns {Trail} that ends zoomed on a path: on what lies above the frame zoomed on before, it is a way back */
+/** @returns {Trail} zoomed on a path; zooming to an ancestor of the zoomed frame goes back in the trail */
 export function zoomedOn(trail, path) {
   const isAbove = (outer) => outer.length < path.length && outer.every((name, index) => name === path[index]);
   let before = trail;
@@ -52,7 +52,7 @@ export function zoomedOn(trail, path) {
   return before.steps.map(({ transform }) => transform).filter(({ kind }) => kind !== 'zoom').reduce(extended, trailOf(trail.base));
 }
 
-/** @returns {Shown} the part that is zoomed on, alone */
+/** @returns {Shown} the zoomed subtree as a separate graph */
 export function partOf(trail) {
   const all = shown(trail), { zoomed: path } = all;
   if (!path.length) return all;
@@ -60,18 +60,18 @@ export function partOf(trail) {
   return { profile, drawn, zoomed: [], within: path.at(-1) };
 }
 
-/** Where the zoom is after a step: on the same frame, or on the nearest above it that is left. */
+/** The zoom after a step: the same frame, or its nearest remaining ancestor. */
 function zoomAfter(zoomed, drawn, transform) {
   const { kind } = transform;
   if (kind === 'zoom') return transform.path;
-  if (kind === 'focus' || kind === 'subtree') return []; // these show all of what they are about
+  if (kind === 'focus' || kind === 'subtree') return []; // these reset the zoom
   const isMerged = mergedBy(transform);
   let node = follow(drawn, kind === 'collapse' ? folded(zoomed) : zoomed.filter((name) => !isMerged(name)));
   while (node > 0 && !drawn.total[node]) node = drawn.parent[node]; // hidden stacks leave frames without a value
   return pathOf(drawn, node);
 }
 
-/** A path in which a function that calls itself stands once. */
+/** A path with direct recursion collapsed. */
 function folded(path) {
   const kept = [];
   for (const name of path) {

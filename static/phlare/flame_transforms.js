@@ -1,7 +1,7 @@
-// Transforms of flame graphs: pure functions from graph to graph. See flame_trail.js for those that were applied.
+// Flame graph transforms: pure functions from graph to graph. flame_trail.js records the applied ones.
 //
-// A transform is a value that can be written as JSON, so that it can stand in an address. A frame that is merged leaves
-// its value with its caller; a frame that is hidden takes its stacks with it.
+// A transform is JSON-serialisable, so that it can be stored in a URL. Merging a frame adds its self value to its
+// caller; hiding a frame removes its stacks.
 import { follow, pathOf } from './flame_data.js';
 import { visible } from './frame_name.js';
 import { TreeBuilder, selvesOf, totalsOf } from './flame_tree.js';
@@ -15,7 +15,7 @@ import { TreeBuilder, selvesOf, totalsOf } from './flame_tree.js';
 
 function either(...patterns) { return new RegExp(patterns.map(({ source }) => source).join('|')); }
 
-/** Frames that belong to a run time: names, as the languages' profilers write them. */
+/** Patterns of runtime frames, as each language's profiler names them. */
 export const PRESETS = {
   go: { label: 'Go runtime', pattern: /^(runtime|internal\/runtime|runtime\/internal)(\/[\w/]+)?[.(](?!rs:)|^(gcWriteBarrier|gogo|mcall|morestack)$/ },
   python: { label: 'Python internals', pattern: either(
@@ -38,14 +38,17 @@ export const PRESETS = {
   ) },
 };
 
-/** What tells functions of run times among these names. Those of HotSpot look like anybody's C++, so the JVM's count beside Java only. */
+/**
+ * A predicate for the runtime functions among `names`. HotSpot frames look like any other C++, so the JVM patterns
+ * apply only if there are Java frames.
+ */
 export function runtimeAmong(names) {
   const hasJava = names.some((name) => /^(javax?|jdk)[./]/.test(name));
   const patterns = Object.entries(PRESETS).filter(([preset]) => preset !== 'jvm' || hasJava).map(([, { pattern }]) => pattern);
   return (name) => patterns.some((pattern) => pattern.test(name));
 }
 
-/** Functions from (profile, transform, drawn) to a profile. A zoom and the direction only change what is seen of it. */
+/** Functions from (profile, transform, drawn) to a profile. Zooming and inverting change only the view. */
 const APPLY = {
   zoom: (profile) => profile,
   invert: (profile) => profile,
@@ -70,15 +73,14 @@ const APPLY = {
 
 /**
  * @param {Graph} profile with callers above callees @param {Transform} transform
- * @param {Graph} drawn the profile as it is seen, in which a path leads; what is in focus of an inverted one keeps its whole
- *   stacks, so that self stays what it was
+ * @param {Graph} drawn the graph that paths refer to; focusing in an inverted graph preserves whole stacks and self values
  * @returns {Graph}
  */
 export function transformed(profile, transform, drawn = profile) {
   return APPLY[transform.kind](profile, transform, drawn);
 }
 
-/** What tells the names of frames that a transform merges into their callers. */
+/** A predicate for the names of frames that a transform merges into their callers. */
 export function mergedBy({ kind, name, preset }) {
   return kind === 'merge' ? (one) => one === name : kind === 'preset' ? (one) => PRESETS[preset].pattern.test(one) : () => false;
 }
@@ -93,11 +95,10 @@ export function labelOf(transform) {
 }
 
 /**
- * Give each node, parents first, a place in a new tree, and sum up there.
+ * Map each node, parents first, to a node of a new tree, and sum the values there.
  * @param {number} root where the root's own value goes: 0, or -1 to leave it out
- * @param {(tree: TreeBuilder, node: number, above: number, name: number) => number} placeOf `above` is the place of the
- *   parent; -1 is no place
- * @param {(tree: TreeBuilder) => void} more adds what comes from elsewhere
+ * @param {(tree: TreeBuilder, node: number, above: number, name: number) => number} placeOf `above` is the parent's new node; -1 drops a node
+ * @param {(tree: TreeBuilder) => void} more adds further nodes
  */
 export function remap(graph, root, placeOf, more = () => {}) {
   const { count, parent, name } = graph;
@@ -152,8 +153,8 @@ function merge(graph, matches) {
 }
 
 /**
- * A profile with callers below callees: functions by their self value, and below each who called it. What a frame is wide
- * is self value of the function on the first level, so that only there it counts as self.
+ * Invert a profile: the first level has the functions by self value, with their callers below. A frame's width is part
+ * of the self value of its first-level function, so it counts as self only on that level.
  */
 export function inverted(profile) {
   const tree = new TreeBuilder(profile);
@@ -171,8 +172,8 @@ function upwards(tree, { parent, name }, node, place) {
 }
 
 /**
- * What calls a function and what it calls, each merged over all places; in both the root is the function itself. Where it
- * calls itself, callers are those of the outermost call.
+ * The callers and callees of a function, each merged over all call sites and rooted at the function. For a recursive
+ * function, the callers are those of the outermost call.
  * @returns {{callers: Graph, callees: Graph}}
  */
 export function sandwich(graph, functionName) {

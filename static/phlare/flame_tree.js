@@ -1,12 +1,12 @@
-// Trees that are built node by node and then laid out as flame graphs: what all transforms have in common.
+// Builds trees node by node and lays them out as flame graphs. Shared by all transforms.
 import { emptyColumns, withChildren } from './flame_data.js';
 
-const OTHER = 'other'; // what a server sums small frames up under: it stays at the right
+const OTHER = 'other'; // the server's name for grouped small frames; always sorted last
 const FIRST_SLOTS = 1 << 10;
 
 /**
- * A tree whose nodes are found by parent and name, in an open table: no object is made for a node, so that hundreds of
- * thousands take milliseconds. Node 0 is the root.
+ * A tree whose nodes are looked up by parent and name in an open-addressing hash table. No object is allocated per
+ * node, so hundreds of thousands of nodes take milliseconds. Node 0 is the root.
  */
 export class TreeBuilder {
   /** @param like the graph whose names and sides are used; @param rootName index of the root's name. */
@@ -22,7 +22,7 @@ export class TreeBuilder {
     this.name[0] = rootName;
   }
 
-  /** The child of a node by name, made where there is none. */
+  /** The child of a node by name, created if necessary. */
   child(parent, name) {
     const mask = this.slots.length - 1;
     let slot = slotOf(parent, name) & mask;
@@ -61,8 +61,8 @@ export class TreeBuilder {
   }
 
   /**
-   * Add a graph with names of its own, from its root on: its self values go to some of the tree's sums.
-   * @param {(name: string) => number} numberOf gives a name its place in those of the tree
+   * Add a graph that has its own name table. Its self values are added to the columns in `sums`.
+   * @param {(name: string) => number} numberOf returns the index of a name in the tree's name table
    */
   addGraph({ count, parent, name, names, self }, numberOf, sums) {
     const own = Uint32Array.from(names, numberOf);
@@ -77,7 +77,7 @@ export class TreeBuilder {
   layOut() {
     const { order, offsets } = this.byLevel();
     const { like, sums } = this;
-    const place = new Uint32Array(this.count); // of each node in the graph
+    const place = new Uint32Array(this.count); // index of each node in the graph
     for (let at = 0; at < this.count; at++) place[order[at]] = at;
     const graph = emptyColumns(this.count, offsets.length - 1, Boolean(like.sides));
     graph.offsets = offsets;
@@ -138,7 +138,7 @@ function sumUp(order, parent, sums, self, total) {
   for (let at = order.length - 1; at > 0; at--) total[parent[at]] += total[at];
 }
 
-/** What gives each name its place in a list; those that are not in it are put at its end. */
+/** A function that returns the index of a name in `names`, appending unknown names. */
 export function numbering(names) {
   const places = new Map(names.map((name, index) => [name, index]));
   return (name) => {

@@ -1,11 +1,11 @@
-// Numbers for people.
+// Number formatting.
 
 const DURATIONS = [[3600e9, 'h'], [60e9, 'min'], [1e9, 's'], [1e6, 'ms'], [1e3, 'µs'], [1, 'ns']];
 const BYTES = [[2 ** 40, 'TiB'], [2 ** 30, 'GiB'], [2 ** 20, 'MiB'], [2 ** 10, 'KiB'], [1, 'B']];
 const COUNTS = [[1e12, 'T'], [1e9, 'G'], [1e6, 'M'], [1e3, 'k'], [1, '']];
 const SCALES = { nanoseconds: DURATIONS, bytes: BYTES, '%': [[1, '%']] };
 
-/** Three digits and the unit that fits. */
+/** Format a value with three significant digits and a suitable unit. */
 export function quantity(value, unit) {
   const scale = SCALES[unit] || COUNTS;
   const [size, name] = scale.find(([limit]) => Math.abs(value) >= limit) || scale[scale.length - 1];
@@ -31,10 +31,10 @@ export function age(seconds) {
 /** Seconds that have passed. */
 export const ago = (seconds) => `${age(Math.max(0, seconds))} ago`;
 
-/** All digits, for a title: the one place where a number is not rounded. */
+/** The unrounded value, for a title attribute. */
 export const exact = (value, unit) => `${value.toLocaleString('en')} ${unit}`.trim();
 
 export const capitalised = (text) => text[0].toUpperCase() + text.slice(1);
 
-/** How many of a noun, all digits: "1 frame", "1,200 frames". */
+/** A count with its noun: "1 frame", "1,200 frames". */
 export const counted = (count, noun, nouns = `${noun}s`) => `${count.toLocaleString()} ${count === 1 ? noun : nouns}`;

@@ -1,19 +1,19 @@
-// Names of frames in little room. What tells one frame from another is at the end of a name: its function, then the type
-// or module that has it. The package in front is dimmed, and is the first to be left out.
+// Shortens frame names. The distinguishing part of a name is at its end: the function, then its type or module. The
+// package in front is dimmed, and is dropped first.
 
-/** After a dot these belong to the name of a file, of which the dot is no border. */
+/** File extensions: the dot before one is not a separator. */
 const EXTENSION = /^(?:[cm]?[jt]sx?|py|rb|php|rs|go|so|java|cs|cc?|cpp|hp?p?)\b/;
-/** Functions without a name of their own stay with what they are in: Go's func1, Python's <lambda>, Rust's {{closure}}. */
+/** Anonymous functions stay attached to their enclosing function: Go's func1, Python's <lambda>, Rust's {{closure}}. */
 const NAMELESS = /^(?:<|\{|func\d|\(anonymous|MoveNext\b)/;
 const WORD = /[\w>)\]$]/;
 
-/** What shows nothing or changes the order of what does: controls, marks of direction, halves of pairs, ends of lines. */
+/** Invisible or reordering characters: controls, bidi marks, lone surrogates, line separators. */
 const UNSEEN = /[\p{C}\p{Zl}\p{Zp}]/gu;
 const codePoint = (sign) => `[U+${sign.codePointAt(0).toString(16).toUpperCase().padStart(4, '0')}]`;
 
 export const NO_NAME = '(no name)';
 
-/** A name for the eye: what cannot be seen is written as its code point, and so are blanks where there is nothing else. */
+/** A name for display. Invisible characters are written as code points, and so are the spaces of a blank name. */
 export const visible = (name) => name.replace(name.trim() ? UNSEEN : /./gsu, codePoint) || NO_NAME;
 
 /**
@@ -32,7 +32,7 @@ function borders(name) {
     } else if (c === '>' || c === ']' || c === ')') depth = Math.max(0, depth - 1);
     else if (depth) continue;
     else if (c === ' ') {
-      if (name[i + 1] === '(') break; // a place behind the name
+      if (name[i + 1] === '(') break; // a source location follows the name
       if (name.startsWith(' - ', i)) found.push({ at: i += 3, path: true });
     } else if (c === '/' || c === '!') found.push({ at: i + 1, path: true });
     else if (c === '.' || c === ':' || c === '#') {
@@ -45,8 +45,8 @@ function borders(name) {
 }
 
 /**
- * A name as [package, type or module, function]; the first two may be empty, and together they are the whole name.
- * In front of a type that is written large, names written small are packages.
+ * Split a name into [package, type or module, function]. The first two may be empty, and the parts concatenate to the
+ * name. Lower-case names before a capitalised type are packages.
  */
 export function partsOf(name) {
   const all = borders(name);
@@ -58,7 +58,10 @@ export function partsOf(name) {
   return [name.slice(0, owner), name.slice(owner, own), name.slice(own)];
 }
 
-/** A name in so many characters: whole, or its longest end that begins with a part; of a long function its beginning. */
+/**
+ * Shorten a name to `room` characters: its longest suffix that starts at a separator, or else the start of the
+ * function.
+ */
 export function shortened(name, room) {
   if (name.length <= room) return name;
   const all = borders(name);

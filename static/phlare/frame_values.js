@@ -1,17 +1,17 @@
-// What is said of a frame, by its tooltip, its menu and the text for those who hear the page.
+// The values of a frame, for its tooltip, its menu and screen readers.
 import { changeOf, changeTexts, sideText } from './change.js';
 import { percent, quantity } from './format.js';
 import { shortened, visible } from './frame_name.js';
 
-const MOST_CHARS = 24; // of a name in front of a value
+const MOST_CHARS = 24; // maximum length of a name in front of a value
 
-/** One thing that is said; `sides` are the values of A and B where two profiles are compared. @typedef {{label: string, value: number, sides: ?[number, number]}} Value */
+/** One labelled value; `sides` are the values of A and B where two profiles are compared. @typedef {{label: string, value: number, sides: ?[number, number]}} Value */
 
 /**
- * Self and total of a frame. A frame of an inverted tree is as wide as the part that the function above all of it took
- * itself, called from here: that is said below self and total of the function, which are the same in each direction.
+ * Self and total of a frame. In an inverted tree, a frame's width is the self value of its first-level function when
+ * called from here. That value is listed after the function's self and total, which do not depend on the direction.
  * @param {import('./flame_data.js').Graph} graph
- * @param {(name: string) => object} functionOf gives the row of flame_data.js for a function of an inverted graph
+ * @param {(name: string) => object} functionOf returns the flame_data.js row of a function in an inverted graph
  * @returns {Value[]}
  */
 export function valuesOf(graph, node, functionOf) {
@@ -28,15 +28,15 @@ function columnsOf({ total, self, sides }, node) {
   return { total: total[node], self: self[node], ...(sides && Object.fromEntries(Object.entries(sides).map(([side, column]) => [side, column[node]]))) };
 }
 
-/** The frame of the first level above a node. */
+/** The first-level ancestor of a node. */
 function firstOf({ parent }, node) {
   while (parent[node] > 0) node = parent[node];
   return node;
 }
 
 /**
- * Values in a line.
- * @param {{unit: string, whole: number, mode: import('./change.js').Mode, totals: [number, number]}} scale what shares are of, and what is compared
+ * Format values on one line.
+ * @param {{unit: string, whole: number, mode: import('./change.js').Mode, totals: [number, number]}} scale the denominators of shares, and the comparison mode
  */
 export function valuesText(values, { unit, whole, mode, totals }) {
   return values.map(({ label, value, sides }, at) => {

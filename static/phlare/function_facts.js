@@ -1,4 +1,4 @@
-// What a function took by the lines of its source and by release, as tables.
+// Tables of a function's values by source line and by release.
 import { percent, quantity, signed } from './format.js';
 import { visible } from './frame_name.js';
 import { cell, element } from './page.js';
@@ -15,8 +15,9 @@ function table(caption, heads, rows) {
 }
 
 /**
- * The lines of an answer of /api/v1/function below their files, or why there are none. A line links to its page; its bars are
- * parts of the function, its percentages of all profiles. `isPart`: what is beside it is of a part of the calls only.
+ * The lines in a response of /api/v1/function, grouped by file, or the reason why there are none. Each line links to
+ * its source. Bars are relative to the function, percentages to all profiles. `isPart`: the graphs beside the table
+ * show only some of the calls.
  */
 export function lineTable({ lines, revision, unit, whole, total_value: all }, isPart = false) {
   const known = lines.filter(({ file, line }) => file || line);
@@ -32,8 +33,8 @@ export function lineTable({ lines, revision, unit, whole, total_value: all }, is
 }
 
 /**
- * The share that a function had in each release, in the order in which they came; those that changed nothing are left out.
- * @param answer of /api/v1/history by version
+ * The share of a function in each release, oldest first, without the releases that changed nothing.
+ * @param response of /api/v1/history by version
  */
 export function sharesByRelease({ series }) {
   const sum = (points, name) => points.reduce((total, point) => total + point[name], 0);
@@ -44,7 +45,7 @@ export function sharesByRelease({ series }) {
     .filter(({ change }) => change === null || percent(Math.abs(change)) !== percent(0));
 }
 
-/** These shares, newest first. Null without any. */
+/** The table of shares by release, newest first, or null if there are none. */
 export function releaseTable(answer) {
   const releases = sharesByRelease(answer).slice(-MOST_RELEASES).reverse();
   return releases.length ? table('Releases that changed its share', ['Release', 'Share', 'Change'], releases.map(({ version, since, share, change }) => (
@@ -52,7 +53,7 @@ export function releaseTable(answer) {
     : null;
 }
 
-/** The services and releases of an answer of /api/v1/occurrences, the one that ran last first. `link` makes the address of one. */
+/** The services and releases in a response of /api/v1/occurrences, most recent first. `link` returns the URL of one. */
 export function serviceTable({ occurrences }, link) {
   const latest = [...occurrences].sort((a, b) => b.until_ms - a.until_ms).slice(0, MOST_SERVICES);
   return table(latest.length ? 'Services that ran it within a year' : 'No merged profiles contain it yet', ['Service', 'Since', 'Until'], latest.map((one) => (

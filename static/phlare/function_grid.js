@@ -15,17 +15,17 @@ export function functionGrid(host, role, label, heads) {
   return grid;
 }
 
-/** An empty row; `before` is what stands in front of the name. */
+/** An empty row; `before` is inserted in front of the name. */
 export function functionRow(...before) {
   const cell = (...children) => element('div', { role: 'gridcell' }, ...children);
   const value = () => cell(element('span'), element('small'));
-  // The style sheet cuts the left end of what is in front of a function, by writing it from the right: hence the bdi.
+  // The style sheet truncates the prefix on the left by setting it right-to-left, hence the bdi element.
   const [folder, owner, own] = ['package', 'owner', 'function'].map((part) => element('span', { class: `name-${part}` }, element('bdi')));
   return element('div', { class: 'function-row', role: 'row' },
     cell(...before, element('span', { class: 'function-swatch' }), element('span', { class: 'frame-name' }, folder, element('span', { class: 'name-own' }, owner, own))), value(), value());
 }
 
-/** Fill a row. @param {number[]} values of its two cells @param {number} whole what they are shares of */
+/** Fill a row. @param {number[]} values of its two cells @param {number} whole the denominator of their shares */
 export function fillRow(row, name, values, whole, unit) {
   const written = visible(name);
   const [cell, ...cells] = row.children;

@@ -1,4 +1,4 @@
-// The share that a function has of its service, day by day: sums that outlast the profiles.
+// A function's daily share of its service, from totals that are retained longer than the profiles.
 import { valueAxis } from './chart_scale.js';
 import { percent } from './format.js';
 import { visible } from './frame_name.js';
@@ -13,7 +13,7 @@ export class FunctionHistory extends TimeChart {
     this.points = [];
   }
 
-  /** Show an answer of /api/v1/history; hidden when nothing is stored yet. */
+  /** Show a response of /api/v1/history; hidden if nothing is stored yet. */
   show({ series, from_ms: from, until_ms: until, step_ms: step }, name) {
     const points = (series[0]?.points ?? []).map((one) => ({ time: one.timestamp_ms, share: one.total_value / one.whole }));
     this.host.hidden = !points.length;
@@ -24,7 +24,7 @@ export class FunctionHistory extends TimeChart {
     this.queue();
   }
 
-  /** Say what the pointed-at step has, or how the share went from the first to the last. */
+  /** Describe the hovered step, or else how the share changed from the first step to the last. */
   tell(point) {
     const [first, last] = [this.points[0], this.points.at(-1)];
     const text = point ? `${percent(point.share)} from ${dateTime(point.time)}` : `${percent(first.share)} at first, ${percent(last.share)} at last`;

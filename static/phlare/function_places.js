@@ -1,9 +1,9 @@
-// Where functions are in their source, by name, for tooltips and tables. A page that knows fills it in.
+// Source locations of functions by name, for tooltips and tables. Filled in by pages that load them.
 import { visible } from './frame_name.js';
 
 const places = new Map();
 
-/** Keep an answer of /api/v1/functions in place of what was known. */
+/** Replace the known locations with a response of /api/v1/functions. */
 export function keepPlaces({ files, functions }) {
   places.clear();
   for (const [name, file, line] of functions) places.set(name, visible(files[file]) + (line ? `:${line}` : ''));

@@ -4,14 +4,14 @@ import { ROW, fillRow, functionGrid, functionRow } from './function_grid.js';
 import { element } from './page.js';
 import { VirtualList } from './virtual_list.js';
 
-/** Columns: the field of a row, and what stands above. */
+/** Columns: the field of a row, and the heading. */
 const COLUMNS = Object.entries({ name: 'Function', self: 'Self', total: 'Total' });
 
 export class FunctionTable {
   /**
-   * @param {HTMLElement} host is filled
+   * @param {HTMLElement} host the container
    * @param {object} callbacks
-   * @param {(name: ?string) => void} [callbacks.onhover] the pointer or the keys are on a function
+   * @param {(name: ?string) => void} [callbacks.onhover] a function is hovered or active
    * @param {(name: string) => void} [callbacks.onselect] a function was chosen
    */
   constructor(host, { onhover = () => {}, onselect = () => {} } = {}) {
@@ -28,26 +28,26 @@ export class FunctionTable {
     this.show([], 0, '');
   }
 
-  /** @param {{name: string, self: number, total: number}[]} rows @param {number} total of which shares are */
+  /** @param {{name: string, self: number, total: number}[]} rows @param {number} total the denominator of shares */
   show(rows, total, unit) {
     Object.assign(this, { all: rows, total, unit });
     this.arrange();
   }
 
-  /** Show only what matches, as a search in the graph does; an empty text shows all. */
+  /** Show only the matching rows, by the same rules as the graph's search; an empty string shows all. */
   filter(text) {
     if (text === this.text) return;
     this.text = text;
     this.arrange();
   }
 
-  /** Mark a function and bring nothing into view: what the pointer is on in the graph. */
+  /** Highlight the function that is hovered in the graph, without scrolling. */
   hover(name) {
     this.hovered = name;
     this.list.refresh();
   }
 
-  /** Sort by a column; the same once more turns the order round. */
+  /** Sort by a column; selecting it again reverses the order. */
   sort(key) {
     this.rising = key === this.by ? !this.rising : key === 'name';
     this.by = key;

@@ -1,4 +1,4 @@
-// What is told of the function of a sandwich view. Loaded when one is first opened.
+// The details of the function in a sandwich view. Loaded on demand.
 import { lineTable } from './function_facts.js';
 import { element, failure, getPartial, noticeElement } from './page.js';
 
@@ -7,11 +7,14 @@ export { FunctionHistory } from './function_history.js';
 
 const MOST_LINES = 40;
 
-/** The source lines of a function on both sides of a comparison. Each has its table: lines move between revisions. */
+/** The source lines of a function on both sides of a comparison, in two tables, since lines move between revisions. */
 export class SideLines {
   constructor(host) { this.host = host; }
 
-  /** @param moment state of the diff page with fixed times @param {boolean} isPart the graphs beside it leave something out */
+  /**
+   * @param resolved state of the diff page with absolute times
+   * @param {boolean} isPart the graphs beside it are filtered
+   */
   async show(moment, name, isPart) {
     this.running?.abort();
     const { signal } = this.running = new AbortController();

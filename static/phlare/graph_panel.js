@@ -63,7 +63,7 @@ export class GraphPanel {
       item('Collapse recursion', { kind: 'collapse' }, false), item('Invert call tree', { kind: 'invert' }, false)));
   }
 
-  /** Show an answer; `graph` may be given when it is not simply decoded from it. */
+  /** Show a response. Pass `graph` to show something other than its decoded graph. */
   show(answer, graph = answer) {
     this.answer = answer;
     $('graph-views').dataset.shown = '';
@@ -74,7 +74,7 @@ export class GraphPanel {
     this.restore();
   }
 
-  /** Take view, search, colours and steps from the address. */
+  /** Restore view, search, colours and steps from the URL. */
   restore() {
     const { values } = this.state;
     if (this.answer && JSON.stringify(this.flame.transforms) !== JSON.stringify(this.steps())) {
@@ -128,7 +128,7 @@ export class GraphPanel {
     this.views();
   }
 
-  /** A function was chosen: its callers and callees. One outside of the zoom ends it. */
+  /** Show the callers and callees of a function. Resets the zoom if the function is outside it. */
   openSandwich(name) {
     const { name: found, names } = this.flame.part.profile;
     if (!found.includes(names.indexOf(name))) this.flame.zoom(0);
@@ -136,14 +136,14 @@ export class GraphPanel {
     if ($('graph-views').getBoundingClientRect().top < 0) $('graph-views').scrollIntoView(); // on a phone the table was far below
   }
 
-  /** The state that leads to a frame: zoomed on it, or its sandwich where that is in view; by its name if the way is too long. */
+  /** The state for a link to a frame: its sandwich in that view, or else a zoom, by name if the path is too long. */
   stateOf({ name, path }) {
     if (viewOf(this.state.values.view) === 'sandwich') return { fn: writtenName(name) };
     const steps = written(zoomedOn(this.flame.steps, path).steps.map(({ transform }) => transform));
     return encodeURIComponent(steps).length > MOST_STEPS_CHARS ? { q: `^${literally(name)}$` } : { steps };
   }
 
-  /** Whether table, tree and sandwich are of less than all profiles: by a zoom, or by transforms. */
+  /** Whether a zoom or transforms restrict the table, tree and sandwich to part of the data. */
   get isPart() { return this.flame.part.profile !== this.flame.steps.base; }
 
   /** The function of the sandwich: the one that was chosen, or the first of the table. */
@@ -161,7 +161,7 @@ export class GraphPanel {
     $('graph-views').dataset.view = view;
     if (held?.hidden) this.takeFocus();
     if (!this.answer) return;
-    const { profile, drawn } = this.flame.part; // of what is zoomed on
+    const { profile, drawn } = this.flame.part; // of the zoomed subtree
     const { whole } = this.flame;
     const { unit } = this.answer;
     if (VIEWS[view].includes('functions') && this.tableGraph !== profile) {
@@ -176,7 +176,7 @@ export class GraphPanel {
     }
   }
 
-  /** Have the view side by side follow the state, if it is in view. */
+  /** Update the side-by-side view from the state, if it is visible. */
   across() { if (this.answer && this.state.values.view === 'across') this.onacross(); }
 
   /** Show a function between its callers and its callees. */
@@ -188,10 +188,10 @@ export class GraphPanel {
     this.onfunction(name);
   }
 
-  /** Functions with their values: the server's where small frames of the graph were not sent, so that every number is exact. */
+  /** Function rows. If the graph omits small frames, the server's rows are used, so that every number is exact. */
   rows(profile) { return (profile === this.flame.steps.base ? this.wantsTop() : null) ?? functions(profile); }
 
-  /** Update what is said of functions after their rows were loaded. */
+  /** Update the function values after their rows were loaded. */
   relist() {
     this.tableGraph = this.treeGraph = this.flame.functions = null;
     this.views();
@@ -250,7 +250,7 @@ export class GraphPanel {
 
 const KINDS = { focus: 'name', hide: 'name', merge: 'name', zoom: 'path', subtree: 'path', collapse: null, invert: null, preset: 'preset' };
 
-/** Transforms as they stand in the address. */
+/** Serialise transforms for the URL. */
 const written = (transforms) => (transforms.length ? JSON.stringify(transforms) : '');
 
 /** The view of this name, or the default for an invalid one. */

@@ -1,4 +1,4 @@
-// How the server does, in the words of /ready: a dot in the header of every page, and notices on those about the server.
+// The server's health, as reported by /ready: a dot in every page header, and notices on the pages about the server.
 import { $, getJson, setText } from './page.js';
 import { poll } from './poller.js';
 
@@ -6,10 +6,10 @@ const PERIOD_SECONDS = 10;
 const TIMEOUT_MS = 15_000;
 const KINDS = { ok: 'ok', starting: 'info', degraded: 'warn', down: 'bad' };
 
-/** A verdict as notices: a summary, and a line for each cause with what to do. */
+/** A health status as notices: a summary, and one line per cause with the remedy. */
 export const healthNotices = ({ state, lines }) => lines.map((line) => [KINDS[state], line]);
 
-/** Show a verdict in the header. Pages that load one themselves do so too: a page must not contradict itself. */
+/** Show a health status in the header. Pages that load the status themselves call this too, to stay consistent. */
 export function showHealth({ state, title, lines }) {
   const dot = $('health');
   dot.dataset.state = state;
@@ -17,7 +17,7 @@ export function showHealth({ state, title, lines }) {
   setText(dot.firstChild, title);
 }
 
-/** Keep the dot of this page current. */
+/** Poll the health status for the dot in the header. */
 export const watchHealth = () => poll(async () => {
   try { showHealth(await getJson('/api/v1/health', { attempts: 1, signal: AbortSignal.timeout(TIMEOUT_MS) })); } catch (error) {
     showHealth({ state: 'down', title: 'Down', lines: [error.message] });

@@ -7,7 +7,7 @@ import { LEFT, TOP, TimeChart } from './time_chart.js';
 import { dateTime } from './time_range.js';
 
 const LARGEST = 12;
-const NAMED = 5; // buckets to one that the axis names
+const NAMED = 5; // buckets per axis label
 const DRAG = 4; // pixels up or down; less is a click
 const MOVES = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowDown: [0, -1], ArrowUp: [0, 1] };
 
@@ -17,7 +17,10 @@ export const exemplarsOf = (slots) => slots.flatMap((slot) => slot.exemplars).so
 const within = (value, least, most) => Math.min(most, Math.max(least, value));
 
 export class Heatmap extends TimeChart {
-  /** `onpick(exemplar)`: this one is to be shown alone. `onarea(area | null)`: those of an area are. `ontell(text)`: what the pointer is on. */
+  /**
+   * `onpick(exemplar)`: show only this exemplar. `onarea(area | null)`: show only this area. `ontell(text)`: describes
+   * the hovered cell.
+   */
   constructor(host, list, callbacks) {
     super(host);
     Object.assign(this, { list, ...callbacks, slots: [], floors: [], area: null, cursor: null, anchor: null });
@@ -25,7 +28,10 @@ export class Heatmap extends TimeChart {
     this.canvas.addEventListener('blur', () => { this.cursor = null; this.queue(); });
   }
 
-  /** `answer` of /api/v1/heatmap; `picked` is the id of the profile or span that is shown, `area` what is selected or null. */
+  /**
+   * Show a response of /api/v1/heatmap. `picked` is the ID of the shown profile or span; `area` is the selection or
+   * null.
+   */
   show({ slots, floors, step_ms: step, unit }, { from, until, picked, area }) {
     const counts = slots.flatMap((slot) => slot.counts);
     const most = counts.reduce((a, b) => Math.max(a, b), 1);
@@ -64,7 +70,7 @@ export class Heatmap extends TimeChart {
 
   choose(area) { if (area && this.floors.length) this.onarea(area); }
 
-  /** The area as the drag has it now. */
+  /** The area of the current drag. */
   drawn() { return areaOf(this, this.cellAt(this.start, this.startY), this.cellAt(this.x, this.y)); }
 
   key({ key, shiftKey }) {
@@ -120,7 +126,7 @@ export class Heatmap extends TimeChart {
     if (cursor) context.strokeRect(this.px(this.from + (cursor.column - 1) * step), this.edge(cursor.bucket), this.px(this.from + step) - LEFT, tall + 1);
   }
 
-  /** Veil all but an area. */
+  /** Dim everything outside an area. */
   frame({ from, until, least, most }) {
     const { floors, wide, tall, context } = this;
     const [left, right] = [from, until].map((time) => within(this.px(time), LEFT + 1, LEFT + wide - 1));

@@ -1,8 +1,8 @@
-// An area of the heatmap: its cells, and the times and values that they stand for.
+// An area of the heatmap: its cells, and the corresponding times and values.
 
 /** A cell is {column, bucket}; column 1 is the step that ends one step after the start of the range. */
 
-/** Where a value lies among the buckets; the last one has no upper end. */
+/** The bucket of a value; the last bucket has no upper bound. */
 export const bucketOf = (floors, value) => Math.max(0, floors.findLastIndex((floor) => floor <= value));
 
 /**

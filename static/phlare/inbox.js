@@ -6,7 +6,7 @@ import { PageState } from './state.js';
 import { Poller, showFigures } from './poller.js';
 
 const PERIOD_SECONDS = 5;
-/** Statuses as the API calls them, and as the page does. */
+/** Display names of the API's statuses. */
 const STATUSES = { accepted: 'accepted', clipped: 'partially stored', empty: 'empty', rejected: 'rejected', failed: 'failed', suspicious: 'suspicious' };
 const form = $('filter');
 const state = new PageState({ show: '', service_name: '' }, () => { fill(); poller.now(); });
@@ -53,7 +53,7 @@ function shown(row, open) {
     element('td', { class: 'number', 'data-unit': row.count === 1 ? ' profile' : ' profiles' }, row.count.toLocaleString()));
 }
 
-/** List the last binaries whose functions nobody can name; `phlare debuginfo list` has all of them. */
+/** List the latest binaries that cannot be symbolized; `phlare debuginfo list` shows all of them. */
 async function showNameless() {
   const { binaries } = await getJson('/api/v1/binaries');
   const rows = binaries.filter(({ state }) => state === 'wanted' || state === 'missing').slice(0, 20);
@@ -62,7 +62,7 @@ async function showNameless() {
     element('tr', {}, cell(one.name), cell(element('code', {}, one.build_id)))));
 }
 
-/** List what data of accepted pushes may lack. Only known faults are open: all else may be right. */
+/** List possible data problems of accepted pushes. Only known faults are expanded; the others may be harmless. */
 async function showFindings() {
   const { findings } = await getJson('/api/v1/inbox/findings');
   $('findings').hidden = !findings.length;
@@ -80,5 +80,5 @@ form.addEventListener('submit', (event) => { event.preventDefault(); filter(); }
 form.addEventListener('change', filter);
 fill();
 const poller = new Poller({ what: 'recent pushes', host: $('empty'), seconds: PERIOD_SECONDS, request, show, isPaused: () => !form.live.checked });
-showNameless().catch(() => {}); // what is wrong then, the list of pushes says
+showNameless().catch(() => {}); // the list of pushes reports the error
 showFindings().catch(() => {});

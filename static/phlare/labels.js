@@ -23,14 +23,14 @@ export function countValues(series) {
 }
 
 export class LabelBar {
-  /** `onquery(text)`: the query is to be this. */
+  /** `onquery(text)` is called with the new query. */
   constructor(host, { onquery }) { Object.assign(this, { host, onquery, labels: new Map(), key: '' }); }
 
-  /** `labels` is of countValues; null: they are not known yet, the old ones stay. */
+  /** `labels` is a result of countValues, or null to leave the previous labels until new ones are loaded. */
   show(query, labels = null) {
     if (labels) this.labels = labels;
     const key = JSON.stringify([query, ...[...this.labels].map(([name, values]) => [name, values.length])]);
-    if (key === this.key) return; // a menu that is open, or a button that has the focus, stays over a refresh
+    if (key === this.key) return; // a refresh must not close an open menu or move the focus
     this.key = key;
     const matchers = parseSelector(query);
     const chips = (matchers ?? []).map((one) => this.chip(one, matchers));

@@ -1,14 +1,17 @@
-// The legend of a grouped timeline: total (of what is in use the average), percentage and maximum of each group, with actions.
+// The legend of a grouped timeline: total (average for gauges), percentage and maximum of each group, with actions.
 import { summary } from './chart_scale.js';
 import { percent, quantity } from './format.js';
 import { cell, element, headCell, numberCell, refill } from './page.js';
 import { lineColour } from './time_chart.js';
 
 export class Legend {
-  /** `onhighlight(index)`: bring a line out, -1 = none. `onopen(value)`: show that group alone. `difference(a, b)`: address of a comparison. */
+  /**
+   * `onhighlight(index)`: highlight a line, -1 for none. `onopen(value)`: show only that group. `difference(a, b)`:
+   * returns the URL of a comparison.
+   */
   constructor(host, { onhighlight, onopen, difference }) { Object.assign(this, { host, onhighlight, onopen, difference, sides: {} }); }
 
-  /** `timeline` is the one that is described; `label` is what its lines are grouped by, empty = by nothing, and then there is no table. */
+  /** Describe `timeline`, whose lines are grouped by `label`. If `label` is empty, no table is shown. */
   show(timeline, label) {
     if (label !== this.label) this.sides = {};
     Object.assign(this, { timeline, label });

@@ -7,7 +7,7 @@ import { Poller, showFigures } from './poller.js';
 const PERIOD_SECONDS = 10;
 const HOUR_MS = 3_600_000;
 const HOURS = 25;
-const LEAST_MS = 60_000; // of an hour that has just begun
+const LEAST_MS = 60_000; // minimum duration assumed for an hour that has just begun
 const RATE = 'ingestion_rate_bytes_per_second';
 
 function show([limits, hours]) {
@@ -15,7 +15,9 @@ function show([limits, hours]) {
   showHours(hours);
 }
 
-/** The limits, with what the busiest hour of the last day had of the rate: pushes come in bursts, so a second says little. */
+/**
+ * The limits, with the rate of the last day's busiest hour as usage: pushes come in bursts, so one second says little.
+ */
 function withRate({ tenant, limits }, { now_ms: now, counts }) {
   const rates = Object.entries(Object.groupBy(counts, (one) => one.hour_ms))
     .map(([hour, of]) => (1000 * sum(of, 'raw_bytes')) / Math.max(LEAST_MS, Math.min(now - hour, HOUR_MS)));
@@ -26,7 +28,7 @@ const isGood = ({ verdict }) => verdict === 'accepted';
 const isBad = (one) => !isGood(one);
 const sum = (counts, name = 'count') => counts.reduce((total, one) => total + one[name], 0);
 const amount = (value, unit) => (typeof value === 'number' ? quantity(value, unit) : value);
-/** The part of a limit that is used; null = there is no limit, or no use of it is known. */
+/** The used fraction of a limit; null if there is no limit or the usage is unknown. */
 const shareOf = ({ used, in_force: most }) => (used !== null && typeof most === 'number' && most > 0 ? used / most : null);
 const level = (share) => (share >= 1 ? 'level-full' : share >= 0.8 ? 'level-high' : 'level-fine');
 const titleOf = (name) => capitalised(name.replaceAll('_', ' '));
@@ -40,7 +42,7 @@ function showLimits({ tenant, limits }) {
     ['Overrides', `${limits.filter((row) => row.own !== null).length}`],
     ['Limits reached', `${full}`, '', full ? 'level-full' : ''],
   ]);
-  const form = $('limits').dataset.change?.replace('TENANT', encodeURIComponent(tenant)); // only for those who may
+  const form = $('limits').dataset.change?.replace('TENANT', encodeURIComponent(tenant)); // only for users who may change limits
   refill($('limits'), ...Object.entries(Object.groupBy(limits, (row) => row.group)).map(([group, rows]) => panel(group, rows, form)));
 }
 
@@ -85,7 +87,7 @@ function showHours({ now_ms: now, counts }) {
   showCauses(Object.values(Object.groupBy(bad, (one) => `${one.verdict}/${one.reason}`)), last);
 }
 
-/** Refusals by cause, those of most profiles first; `last` is when the hour began that is not over yet. */
+/** Rejections by cause, sorted by number of profiles; `last` is the start of the current hour. */
 function showCauses(causes, last) {
   $('no-refusals').hidden = causes.length > 0;
   $('refusals').hidden = !causes.length;

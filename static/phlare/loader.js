@@ -60,7 +60,7 @@ export class Loader {
     const look = async () => {
       const found = await progressOf(signal).catch(() => null);
       if (this.controller?.signal !== signal) return;
-      // Only now: looks that nobody answers would take all connections of the browser, also from what is waited for.
+      // Poll only after a delay: pending polls would use up the browser's connections and delay the request itself.
       this.timers.push(setTimeout(look, LONG_MS));
       if (!found?.blocks) return;
       Object.assign(progress, { max: found.blocks, value: found.blocks_read });

@@ -1,4 +1,4 @@
-// How long a range the tenant's limits let queries have, and how far back it may begin.
+// The tenant's limits on query length and lookback.
 import { getJson } from './page.js';
 
 const NO_BOUNDS = { length: Infinity, lookback: Infinity };
@@ -10,7 +10,7 @@ async function ask() {
   return { length: boundOf('max_query_length'), lookback: boundOf('max_query_lookback') };
 }
 
-/** Milliseconds, asked for once a page; Infinity where there is no limit, or none is known. @returns {Promise<{length: number, lookback: number}>} */
+/** The limits in milliseconds, requested once per page; Infinity if unlimited or unknown. @returns {Promise<{length: number, lookback: number}>} */
 export function queryBounds() {
   asked ??= ask();
   return asked.catch(() => NO_BOUNDS);

@@ -1,5 +1,5 @@
-// The one script of all pages. It is sent with all it imports in one file (phlareweb/bundling.py); a page's own modules run
-// on that page only.
+// The entry point of all pages, bundled with its imports into one file (phlareweb/bundling.py). A page's own modules
+// run only on that page.
 import './shell.js';
 
 const PAGES = {

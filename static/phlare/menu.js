@@ -1,10 +1,10 @@
 // Popup panels: open below a button or at a point, close with Escape or a click outside.
 import { element } from './page.js';
 
-const EDGE = 8; // pixels kept to the edge of the window
-const GAP = 4; // between a button and what it opens
+const EDGE = 8; // minimum distance to the window edge in pixels
+const GAP = 4; // between a button and its panel
 
-/** Put a box of the window at a point of it, or as near as it is whole. */
+/** Position a box at a point of the window, or as close as possible while fully visible. */
 export function putAt(box, x, y, [width, height] = [box.offsetWidth, box.offsetHeight]) {
   box.style.left = `${Math.max(EDGE, Math.min(x, innerWidth - width - EDGE))}px`;
   box.style.top = `${Math.max(EDGE, Math.min(y, innerHeight - height - EDGE))}px`;
@@ -37,7 +37,7 @@ export function opens(button, fill, { label = button.textContent } = {}) {
   return close;
 }
 
-/** Two arrows, Home and End move between what can be chosen; those of tabs lie side by side. */
+/** Two arrow keys, Home and End move between items; tabs use the horizontal arrows. */
 export function step(event, items, [next, previous] = ['ArrowDown', 'ArrowUp'], choose = (item) => item?.focus()) {
   const at = items.indexOf(document.activeElement);
   const to = { [next]: at + 1, [previous]: Math.max(0, at) - 1, Home: 0, End: -1 }[event.key];

@@ -1,10 +1,10 @@
-// The menu's links lead to the tenant of the page; those to Explore and Diff also to what this tab looked at last.
+// Adds the page's tenant to the navigation links, and this tab's last query to the Explore and Diff links.
 import { tenant, withParameters } from './page.js';
 
 const STORE = 'phlare-looked-at';
-let looked = null; // by this page, as the explore page has it in its address
+let looked = null; // this page's query, as URL parameters of the explore page
 
-/** What was looked at last, of the tenant of this page. */
+/** The last viewed query of this page's tenant. */
 function lookedAt() {
   try {
     if (looked) sessionStorage.setItem(STORE, JSON.stringify({ of: tenant(), looked }));
@@ -21,7 +21,7 @@ export function linkMenu() {
   }
 }
 
-/** Let the menu lead to a query, its profile type and its range from now on. */
+/** Store a query with its profile type and range for the navigation links. */
 export function keepInMenu({ query, type, from, until }) {
   looked = { query, type, from, until };
   linkMenu();

@@ -1,5 +1,5 @@
-// A metric above the timeline: any PromQL expression. What is selected in it is the selection of the timeline, so a spike leads
-// to the profiles of its time.
+// A chart of any PromQL expression above the timeline. It shares the timeline's selection, so selecting a spike shows
+// the profiles of that time.
 import { barAt, valueAxis } from './chart_scale.js';
 import { quantity } from './format.js';
 import { keep, kept } from './page.js';
@@ -9,10 +9,10 @@ import { Timeline } from './timeline.js';
 
 const STORE = 'phlare-metrics';
 const POINTS = 240;
-const LEAST_STEP_S = 15; // as often as most servers are asked for their metrics
+const LEAST_STEP_S = 15; // the usual scrape interval
 const LEAST_SELECTION_MS = 60_000; // agents send a profile every 10 to 60 seconds
 const MOST_LINES = 50;
-const MOST_NAMED = 3; // lines whose values are told at once
+const MOST_NAMED = 3; // maximum number of lines whose values are shown at once
 
 /** Parameters of a query over a range, {from, until} in milliseconds. */
 export function metricParameters(expression, { from, until }) {
@@ -20,7 +20,7 @@ export function metricParameters(expression, { from, until }) {
   return { query: expression, start: Math.ceil(from / 1000 / step) * step, end: until / 1000, step }; // the same points after a refresh
 }
 
-/** An answer of Prometheus' API as lines of a chart, the largest values first. Values that are no number are gaps. */
+/** Convert a Prometheus API response to chart lines, largest first. Non-numeric values become gaps. */
 export function linesOf({ data: { result } }) {
   const lines = result.map(({ metric, values }) => {
     const points = values.map(([time, text]) => [Math.round(time * 1000), Number(text)]).filter(([, value]) => Number.isFinite(value));
@@ -48,7 +48,7 @@ export class MetricStrip extends Timeline {
     this.stacked = false;
   }
 
-  /** Show an answer of /prometheus/api/v1/query_range; `step` in milliseconds. */
+  /** Show a response of /prometheus/api/v1/query_range; `step` is in milliseconds. */
   show({ answer, ...range }) {
     super.show({ series: linesOf(answer), unit: '', ...range });
     const { series } = this;
@@ -65,7 +65,7 @@ export class MetricStrip extends Timeline {
     return `${dateTime(time)}, ${text}${there.length > MOST_NAMED ? ` · ${there.length - MOST_NAMED} more` : ''}`;
   }
 
-  /** A click selects the time that a point tells of, which is before it. */
+  /** A click selects the interval that a point covers, which ends at the point. */
   clicked(x) {
     const until = this.times[barAt(this.times, this.step, this.time(x))] ?? this.time(x);
     this.choose({ from: Math.max(this.from, until - Math.max(this.step, LEAST_SELECTION_MS)), until });
@@ -76,7 +76,7 @@ export class MetricStrip extends Timeline {
       const path = new Path2D();
       values.forEach((value, index) => {
         const x = this.px(times[index]), y = this.py(value);
-        if (times[index] - times[index - 1] > this.step || !index) path.moveTo(x - 1, y); // nothing is known of the time between
+        if (times[index] - times[index - 1] > this.step || !index) path.moveTo(x - 1, y); // a gap in the data
         path.lineTo(x, y);
       });
       this.trace(path, line, 'stroke');

@@ -1,15 +1,15 @@
-// Hiding, focusing on and grouping by library or file. The server does it, for a graph has functions by name alone.
+// Hiding, focusing on and grouping by library or file. The server does this, because a graph has only function names.
 import { visible } from './frame_name.js';
 import { opens } from './menu.js';
 import { onDemand } from './on_demand.js';
 import { element, failure, noticeElement } from './page.js';
 
-/** State of a page, with the names that the API has. An origin is `library:NAME` or `file:PATH`. */
+/** Page state, with the API's parameter names. An origin is `library:NAME` or `file:PATH`. */
 export const ALL_ORIGINS = { hide: [], focus: '', frames: '' };
 
 export const originsOf = ({ hide, focus, frames }) => ({ hide, focus, frames });
 
-/** What is chosen, in sentences; empty where nothing is. */
+/** Describe the active filters; empty if there are none. */
 export function originsText({ hide, focus, frames }) {
   const named = (origin) => visible(origin.slice(origin.indexOf(':') + 1));
   return [
@@ -19,14 +19,14 @@ export function originsText({ hide, focus, frames }) {
   ].filter(Boolean).join(' ');
 }
 
-/** The notices of a page about its choice. */
+/** The notices about the active filters. */
 export function originsNotices(values, change) {
   const text = originsText(values);
   const showAll = () => change({ ...ALL_ORIGINS, ...(values.frames && { steps: '', fn: '' }) });
   return text ? [['info', text, element('button', { onclick: showAll }, 'Show all functions')]] : [];
 }
 
-/** Make a button open the list of libraries and files. @param page as origins_menu.js wants it */
+/** Make a button open the list of libraries and files. @param page see origins_menu.js */
 export function offerOrigins(button, page) {
   const menu = onDemand('originsMenu');
   opens(button, (panel) => {

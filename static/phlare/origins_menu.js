@@ -4,16 +4,16 @@ import { visible } from './frame_name.js';
 import { $, element, failure, getPartial, noticeElement, refill } from './page.js';
 
 const MOST_ROWS = 100;
-const MOST_LISTED = 10_000; // by the API
+const MOST_LISTED = 10_000; // the API's limit
 
-/** Names with their shares, one a side, the largest first. @param answer of /api/v1/top or /api/v1/diff/top */
+/** Names with one share per side, largest first. @param response of /api/v1/top or /api/v1/diff/top */
 export function originRows(answer) {
   const sides = 'total' in answer ? ['total'] : ['left_total', 'right_total'];
   return answer.functions.map((row) => ({ name: row.name, shares: sides.map((side) => row[side] / (answer[side] || 1)) }))
     .sort((a, b) => Math.max(...b.shares) - Math.max(...a.shares));
 }
 
-/** The change of state by a click on Hide or Focus: a second one takes it back. */
+/** The state change for a click on Hide or Focus; a second click undoes it. */
 export function toggled({ hide, focus }, action, origin) {
   if (action === 'focus') return { focus: focus === origin ? '' : origin };
   return { hide: hide.includes(origin) ? hide.filter((one) => one !== origin) : [...hide, origin] };

@@ -1,4 +1,4 @@
-// The pages about all services. The server fills them; this filters their rows while one types.
+// The pages about all services. The server renders them; this script filters their rows as the user types.
 import { $, getJson } from './page.js';
 import { PageState } from './state.js';
 
@@ -15,7 +15,9 @@ function filter() {
   state.set({ q: $('filter').value }, { replace: true });
 }
 
-/** Load the page again, unless somebody is working in it or the server is away: the browser's error page would stay. */
+/**
+ * Reload the page, unless the user is working in it or the server is unreachable: the browser's error page would stay.
+ */
 function refresh() {
   if (document.hidden || document.activeElement.matches('input, a')) return;
   getJson('/api/v1/whoami').then(() => location.reload(), () => {});
@@ -23,10 +25,10 @@ function refresh() {
 
 form.addEventListener('input', ({ target }) => {
   if (target === $('filter')) return filter();
-  form.action = `#${target.id}`; // the next page has the focus there
+  form.action = `#${target.id}`; // restores the focus after the page loads
   form.submit();
 });
-// Back shows the page as it was left, with the choice that led away from it.
+// Back restores the page as it was left, including the changed selection, so reset that.
 addEventListener('pageshow', () => {
   for (const option of form.querySelectorAll('option')) option.selected = option.defaultSelected;
 });

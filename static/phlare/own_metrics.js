@@ -1,10 +1,10 @@
-// The server's own metrics on the status page, each over the same range. What they are is in its template.
+// The server's own metrics on the status page, all over the same range. The template defines the expressions.
 import { MetricStrip, metricParameters } from './metric_strip.js';
 import { $, failure, getJson, showNotices } from './page.js';
 import { serverNow } from './server_clock.js';
 import { UNITS } from './time_range.js';
 
-const LEAST_RATE_S = 60; // that a rate needs
+const LEAST_RATE_S = 60; // minimum window of a rate
 
 /** Draw all charts from the samples of a tenant, over the range that is chosen. */
 export function showOwnMetrics(tenant) {

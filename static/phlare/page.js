@@ -4,7 +4,7 @@ export const $ = (id) => document.getElementById(id);
 
 const meta = (name) => globalThis.document?.querySelector(`meta[name="phlare-${name}"]`)?.content ?? '';
 const ATTEMPTS = 2;
-/** What a status means that a proxy in front of the server sent. */
+/** Messages for the HTTP statuses that a reverse proxy sends. */
 const PROXY_ERRORS = {
   413: 'the request is too large', 429: 'too many requests', 502: 'the server is unreachable', 503: 'the server is unreachable',
   504: 'the server did not respond in time',
@@ -12,15 +12,15 @@ const PROXY_ERRORS = {
 const STATUS_TEXT = { loading: 'Loading…', cancelled: 'Cancelled', failed: 'Failed', empty: 'No data' };
 
 /**
- * Make an element; text is text, never markup. Attributes that start with "on" are listeners; null is left out, and so is
- * false unless the attribute begins with "aria-". A button sends its form only where its type says so.
+ * Create an element. Strings become text, never markup. Attributes that start with "on" are listeners. Null attributes
+ * are omitted, and so are false ones unless they start with "aria-". Buttons submit only if their type says so.
  */
 export function element(tag, attributes = {}, ...children) {
   const made = document.createElement(tag);
   if (tag === 'button') made.type = 'button';
   for (const [name, value] of Object.entries(attributes)) {
     if (name.startsWith('on')) made.addEventListener(name.slice(2), value);
-    else if (name === 'style') made.style.cssText = value; // as an attribute the policy of the page would refuse it
+    else if (name === 'style') made.style.cssText = value; // the Content Security Policy blocks style attributes
     else if (typeof value === 'boolean' && !name.startsWith('aria-')) made.toggleAttribute(name, value);
     else if (value != null) made.setAttribute(name, value);
   }
@@ -30,16 +30,16 @@ export function element(tag, attributes = {}, ...children) {
 
 const reachable = (host) => [...host.querySelectorAll('a[href], button:enabled, input, select, summary, [tabindex="0"]')];
 
-/** Cells of a table, and a word that stands out. */
+/** Table cells, and an emphasised word. */
 export const cell = (...content) => element('td', {}, ...content);
 export const numberCell = (content) => element('td', { class: 'number' }, content);
 export const headCell = (...content) => element('th', { scope: 'row' }, ...content);
 export const badge = (text) => element('span', { class: 'badge' }, text);
 
-/** Terms and what they mean, for a dl: [name, text] each. */
+/** The children of a dl element, from [name, text] pairs. */
 export const terms = (pairs) => pairs.flatMap(([name, text]) => [element('dt', {}, name), element('dd', {}, text)]);
 
-/** Set a text only where it differs: what is selected stays so. */
+/** Set a text only if it differs, to preserve the user's selection. */
 export function setText(node, text) {
   if (node.textContent !== text) node.textContent = text;
 }
@@ -50,7 +50,7 @@ export function showStatus(state, text = STATUS_TEXT[state]) {
   setText($('status'), text);
 }
 
-/** Replace what is in a host. The focus stays where it was: on what has the same data-key around it, else at the same place. */
+/** Replace the children of a host. The focus is restored by the enclosing data-key, or else by position. */
 export function refill(host, ...children) {
   const keyOf = (one) => one.closest('[data-key]')?.dataset.key;
   const held = host.contains(document.activeElement) ? document.activeElement : null;
@@ -61,23 +61,23 @@ export function refill(host, ...children) {
   ((key && now.find((one) => keyOf(one) === key)) ?? now[Math.min(at, now.length - 1)])?.focus({ preventScroll: true });
 }
 
-/** The address of a path of this site, such as /api/v1/labels: the site may be below a path of its host. */
+/** The URL of a path such as /api/v1/labels, including the site's base path. */
 export const address = (path) => (path.startsWith('/') ? meta('base') + path : path);
 
-/** The token of the session there is now: another tab may have signed in again since this page was made. */
+/** The current CSRF token: another tab may have signed in again since this page was rendered. */
 const csrfToken = () => /(?:^|; )csrftoken=([^;]+)/.exec(document.cookie)?.[1] ?? meta('csrf');
 
-/** The tenant this page is about: the address names it; empty = the one of the session, or the only one. */
+/** The tenant in the URL; empty means the session's tenant, or the only one. */
 export const tenant = () => (meta('multitenancy') ? new URLSearchParams(location.search).get('tenant') ?? '' : '');
 
-/** A path with parameters; empty, null and undefined ones are left out, of arrays each value is sent. */
+/** A path with a query string. Empty, null and undefined values are omitted; arrays become repeated parameters. */
 export function withParameters(path, parameters = {}) {
   const pairs = Object.entries(parameters).flatMap(([name, value]) => (Array.isArray(value) ? value : [value]).map((one) => [name, one]));
   const query = new URLSearchParams(pairs.filter(([, value]) => value !== '' && value != null));
   return query.size ? `${path}?${query}` : path;
 }
 
-/** What this browser keeps under a name, and null; without storage nothing is kept. */
+/** Read a value from localStorage; null if it is missing or storage is unavailable. */
 export const kept = (name) => { try { return JSON.parse(localStorage.getItem(name)); } catch { return null; } };
 export const keep = (name, value) => { try { localStorage.setItem(name, JSON.stringify(value)); } catch { /* until the page is closed */ } };
 
@@ -94,7 +94,7 @@ export class RequestError extends Error {
   /** Whether a retry may succeed. */
   get isTransient() { return this.status === 0 || this.status === 429 || this.status >= 502; }
 
-  /** Whether the request itself is wrong, so that the same one is refused whenever it is sent. */
+  /** Whether the request itself is invalid, so that a retry would be rejected too. */
   get isFinal() { return [400, 404, 413, 422].includes(this.status); }
 }
 
@@ -107,12 +107,12 @@ export const request = (path, options = {}) => withRetry(options, () => send(pat
 /** Get JSON. */
 export const getJson = (path, options = {}) => withRetry(options, async () => read(await send(path, options)));
 
-/** Get JSON of what can be had: the answer names the sources that are missing. */
+/** Get JSON and accept a partial result; the response lists the missing sources. */
 export const getPartial = (path, parameters, signal) => getJson(path, { parameters: { ...parameters, partial: true }, signal });
 
-const queries = new WeakMap(); // signal of a request -> its query, as the server knows it
+const queries = new WeakMap(); // signal of a request -> its query ID on the server
 
-/** How many blocks were read, and of how many, for the running query of a signal: null where none is known. */
+/** The number of read and total blocks of a signal's running query; null if unknown. */
 export const progressOf = async (signal) => (queries.has(signal) ? getJson(`/api/v1/queries/${queries.get(signal)}`, { attempts: 1 }) : null);
 
 /** Send with POST, PUT or DELETE and return the JSON of the response. */
@@ -150,8 +150,8 @@ async function send(path, { method = 'GET', parameters, headers = {}, body, sign
 }
 
 /**
- * Name a query in its headers, and tell the server if the page gives it up before the function that is returned is called: it would
- * work on, for it does not learn that a connection is closed.
+ * Add a query ID to the headers. If the page aborts before the returned function is called, cancel the query on the
+ * server, which does not notice closed connections.
  */
 function nameQuery(headers, signal) {
   const digits = [...crypto.getRandomValues(new Uint8Array(16))].map((byte) => byte.toString(16).padStart(2, '0')).join('');
@@ -196,9 +196,12 @@ const pause = (milliseconds, signal) => new Promise((resolve, reject) => {
   signal?.addEventListener('abort', () => reject(signal.reason), { once: true });
 });
 
-/** Replace the notices of a host; each is [kind, text, ...more] with kind info, warn or bad. More are elements, and what to do again. */
+/**
+ * Replace the notices of a host. Each is [kind, text, ...more], where kind is info, warn or bad, and `more` has
+ * elements and retry callbacks.
+ */
 export function showNotices(notices, host = $('notices')) {
-  // An alert that is the same, or only counts seconds and free space on, must not be read out again.
+  // Screen readers must not repeat an alert that is unchanged except for its seconds or free space.
   const key = notices.map(([kind, text]) => kind + text.replace(/\d+ (s|MiB)\b/g, '')).join('\n');
   if (host.dataset.key === key) {
     notices.forEach(([, text], number) => {
@@ -211,27 +214,27 @@ export function showNotices(notices, host = $('notices')) {
   host.replaceChildren(...notices.map((notice) => noticeElement(notice)));
 }
 
-/** Says at a field what is wrong with it. What was typed stays, and changing it takes the message away. */
+/** Show a validation error at a field. The input is preserved, and editing it clears the message. */
 export function complain(field, message) {
   field.setCustomValidity(message);
   field.reportValidity();
   field.addEventListener('input', () => field.setCustomValidity(''), { once: true });
 }
 
-/** One notice where no host has it. */
+/** A single notice outside a notice host. */
 export function noticeElement([kind, text, ...more], attributes = {}) {
   const actions = more.map((one) => (typeof one === 'function' ? element('button', { onclick: one }, 'Try again') : one));
   return element('p', { class: `notice ${kind}`, ...attributes }, element('span', {}, text), ...actions);
 }
 
-/** The notice of a failure: what could not be done, why, the name of the request for the log, and `retry` where that may help. */
+/** An error notice: what failed and why, the request ID for the log, and `retry` if that may help. */
 export function failure(what, error, retry = null) {
   const { message, actions } = explain(error);
   const named = error.requestId ? element('code', { class: 'request-id', title: 'Request ID in the server log' }, error.requestId) : null;
   return ['bad', `${what}: ${message}`, ...actions, named, error.isFinal ? null : retry];
 }
 
-/** Have the server do something, and show what came of it: the message of its answer, or a failure. */
+/** Run an action on the server, and show the message of its response or the error. */
 export async function act(what, method, path) {
   const showResult = (notice) => showNotices([notice], $('outcome'));
   showResult(['info', `${what}…`]);

@@ -84,7 +84,7 @@ export class Poller {
   }
 }
 
-/** Key figures of a page: [name, value, note, class]. They are updated in place, so that selected text stays selected. */
+/** Key figures of a page: [name, value, note, class]. They are updated in place, to preserve the text selection. */
 export function showFigures(figures) {
   const host = $('figures');
   const names = figures.map(([name]) => name).join();

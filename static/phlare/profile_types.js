@@ -1,7 +1,7 @@
 // The list of profile types to choose from.
 import { element } from './page.js';
 
-/** Types with their texts. What they count as a period is named only where two are alike without it. @returns {{id: string, text: string}[]} */
+/** Profile types with their labels. The period type is included only if two labels would otherwise be equal. @returns {{id: string, text: string}[]} */
 export function namedTypes(types) {
   const named = types.map((id) => {
     const [profile, sample, unit, period] = id.split(':');
@@ -11,7 +11,7 @@ export function namedTypes(types) {
   return named.map(({ id, period, text }) => ({ id, text: isAlone(text) ? text : `${text} per ${period}` }));
 }
 
-/** Fill a field with types; the one that is chosen is among them even where no profile has it now. */
+/** Fill a select with profile types. The selected type is included even if no profile currently has it. */
 export function listTypes(select, types, chosen) {
   const all = !chosen || types.includes(chosen) ? types : [chosen, ...types];
   select.replaceChildren(...namedTypes(all).map(({ id, text }) => element('option', { value: id, title: id }, text)));

@@ -6,7 +6,10 @@ import { serverNow } from './server_clock.js';
 import { fromField, rangeText, resolve, toField } from './time_range.js';
 
 export class RangePicker {
-  /** `template` has the presets, buttons with what the range begins with as their value, and a form. `onrange({from, until})` as the API writes them. */
+  /**
+   * `template` has a form and the presets, which are buttons whose value is the start of the range. `onrange({from,
+   * until})` receives times in the API's format.
+   */
   constructor(button, template, { onrange }) {
     Object.assign(this, { button, template, onrange });
     this.close = opens(button, (panel) => this.fill(panel), { label: 'Time range' });

@@ -1,12 +1,13 @@
-// Where there is data to open with. A service is listed while a part of what is stored overlaps the range, though none of its
-// profiles may lie in it; so its values are asked for.
+// Finds recent data to open a page with. A service is listed if stored data overlaps the range, even if none of its
+// profiles are in the range, so this queries its values.
 import { byPreference, pointsAfter, queryOf, servicesOf, typesOf } from './explore_data.js';
 import { sortServices } from './favourites.js';
 import { getPartial } from './page.js';
 
 /**
- * The first service with values in a range, favourites first, and the type of these: `wanted`, or CPU time if any has it.
- * @returns {Promise<?{query: string, type: string}>} null where there is nothing
+ * The first service with values in a range, favourites first, and its profile type: `wanted`, or CPU time if any has
+ * it.
+ * @returns {Promise<?{query: string, type: string}>} null if there is no data
  */
 export async function firstWithData(range, favourites, wanted = '') {
   const ask = async (path, parameters) => (await getPartial(path, { ...range, ...parameters })).series;

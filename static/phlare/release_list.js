@@ -8,11 +8,11 @@ import { dateTime } from './time_range.js';
 
 const DAY_MS = 86_400_000;
 const MINUTE_MS = 60_000;
-const MOST_OWN = 4, MOST_OTHERS = 3; // links; the newest
+const MOST_OWN = 4, MOST_OTHERS = 3; // the newest releases get a link
 
 /**
- * Parameters of /api/v1/releases. A query for one service and no more asks for those of all of them, so that the page leads
- * to the others too; not over a long range, where that takes long.
+ * Parameters of /api/v1/releases. If the query selects only a service, the releases of all services are requested, so
+ * that the page can link to the others too. Long ranges are an exception, because that would be slow.
  */
 export function releasesParameters(values, nowMs) {
   const range = rangeOf(values, nowMs);
@@ -20,7 +20,7 @@ export function releasesParameters(values, nowMs) {
   return { ...range, query: isPlain ? '{}' : values.query || '{}', profile_type: values.type };
 }
 
-/** The releases of what is looked at, and those of other services. */
+/** Split releases into those of the current query and those of other services. */
 export function divided(releases, query) {
   const service = serviceOf(query);
   const isOwn = (one) => typeof service !== 'string' || one.service_name === service;
@@ -30,13 +30,13 @@ export function divided(releases, query) {
 /** State of the diff page that compares a release with the one before over the whole range. */
 export function releaseComparison(values, nowMs, label, { service_name: service, value, before }) {
   const asked = serviceOf(values.query);
-  const around = typeof asked === 'string' ? '{}' : values.query; // conditions that hold for all services
+  const around = typeof asked === 'string' ? '{}' : values.query; // matchers that apply to all services
   const query = asked === service ? values.query : groupQuery({ query: around, group: 'service_name' }, service);
   const sides = [before, value].map((one) => groupQuery({ query, group: label }, one));
   return comparison({ ...values, sel: '' }, nowMs, ...sides);
 }
 
-/** Fill the list. @param {(release: object) => string} address of the comparison of a release @param {number} length of the range in ms */
+/** Fill the list. @param {(release: object) => string} address returns the URL of a release's comparison @param {number} length of the range in ms */
 export function showReleases(host, { releases, query, length, address }) {
   const [own, others] = divided(releases, query);
   const isOne = typeof serviceOf(query) === 'string';

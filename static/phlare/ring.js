@@ -21,7 +21,7 @@ const DEFAULTS = { view: 'cards', group: '', tokens: '', shard: '', series: '' }
 const queues = new QueueHistory();
 const donut = new Donut($('donut'), (text) => setText($('pointed'), text));
 const state = new PageState(DEFAULTS, () => { lookup.restore(); layOut(); });
-let ring = null; // the last document
+let ring = null; // the last response
 let tokensRevision = null; // of the tokens that are drawn
 let historyRevision = null; // of the changes that are listed
 let lastActions = new Map(); // the latest action on each ingester
@@ -75,7 +75,7 @@ function show() {
   if (!ring) return;
   $('ring').hidden = false;
   setText($('revision'), ring.revision);
-  showShutDown(ring.shut_down ?? []); // a web process of the version before has none
+  showShutDown(ring.shut_down ?? []); // missing in responses of the previous version
   showSums();
   layOut();
   donut.show(ring, lookup.highlighted);
@@ -104,7 +104,7 @@ function showSums() {
   ]);
 }
 
-/** Cards or rows, by zone or not. Built anew only when somebody comes or goes or another view is wanted. */
+/** Lay out cards or rows, optionally by zone. Rebuilt only when the members or the view change. */
 function layOut() {
   if (!ring) return;
   const { view, group } = state.values;
@@ -158,7 +158,7 @@ function showHistory({ changes }) {
     cell(one.instance_id), element('td', { class: one.after }, element('span', { class: 'dot', 'aria-hidden': 'true' }), change(one)), cell(one.reason))));
 }
 
-/** Every second: ages go on. */
+/** Update the ages every second. */
 function tick() {
   const now = scene();
   for (const one of ring.instances) parts.get(one.id)?.tick(one, now);

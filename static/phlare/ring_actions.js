@@ -22,7 +22,7 @@ export class ActionBar {
     const holds = (name) => !name || (name.startsWith('!') ? !flags[name.slice(1)] : Boolean(flags[name]));
     const focused = document.activeElement;
     for (const button of this.node.children) {
-      const { shown, enabled, disabledReason } = button.dataset; // a flag each, or "!" and a flag
+      const { shown, enabled, disabledReason } = button.dataset; // each is a flag, optionally negated with "!"
       button.hidden = !holds(shown);
       button.disabled = !holds(enabled);
       button.title = button.disabled ? disabledReason : '';
@@ -31,7 +31,7 @@ export class ActionBar {
   }
 }
 
-/** List the ingesters that were shut down, each with the way back. */
+/** List the ingesters that were shut down, each with a button to undo that. */
 export function showShutDown(ids) {
   const host = $('shut-down');
   if (host.dataset.names === ids.join()) return;
@@ -60,7 +60,7 @@ function confirm(one, { textContent: title, dataset: { method, path, consequence
   const check = () => { go.disabled = typed && field.value.trim() !== one.id; };
   field.oninput = check;
   check();
-  // Enter in the field acts as the button beside it would, never as the first button of the form.
+  // Enter in the field triggers the button beside it, not the form's first button.
   field.onkeydown = (event) => { if (event.key === 'Enter') { event.preventDefault(); if (!go.disabled) dialog.close('go'); } };
   const asked = new AbortController();
   showForecast(one.id, forecast, asked.signal);
@@ -75,7 +75,7 @@ function confirm(one, { textContent: title, dataset: { method, path, consequence
   if (typed) field.focus();
 }
 
-/** Say in the dialog what would be rejected after an action, if it can reject anything. */
+/** Show in the dialog which requests would be rejected after an action, if any. */
 async function showForecast(id, action, signal) {
   const host = $('confirm-forecast');
   showNotices(action ? [['info', 'Checking what this would reject…']] : [], host);

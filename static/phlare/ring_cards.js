@@ -1,5 +1,5 @@
 // Cards or table rows of ingesters, from templates whose data-text attributes name the content. They are updated in place,
-// so that focus, selection and scroll position are kept.
+// so that focus, selection and scroll position are preserved.
 import { age, ago, counted, percent, quantity, rate } from './format.js';
 import { $, setText } from './page.js';
 import { colourOf } from './ring_donut.js';
@@ -18,7 +18,7 @@ function lastUpload({ last_upload_seconds: at, is_upload_failing: fails, phase }
 /** Level of a heartbeat's age: late from half the timeout on, lost after it. */
 const heartbeatLevel = (seconds, timeout) => (seconds > timeout ? 'lost' : seconds > timeout / 2 ? 'late' : 'fine');
 
-/** What cards and rows say of an ingester: a text, or [text, class]; null = nothing to say. */
+/** The texts of an ingester's card or row. Each is a string, [text, class], or null for none. */
 function textsOf(one, scene) {
   const { status, oldest_message_seconds: oldest } = one;
   const now = scene.now + scene.passedSeconds;
@@ -76,7 +76,7 @@ export class Member {
     if (this.kind === 'card') this.draw(one, scene);
   }
 
-  /** What changes while no answer comes. */
+  /** Update the values that change between responses. */
   tick(one, scene) {
     const texts = textsOf(one, scene);
     for (const node of this.texts) {

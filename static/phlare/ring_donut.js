@@ -1,18 +1,18 @@
-// The two rings: arcs of tokens outside, what each ingester owns of its zone inside. What does not change is drawn once.
+// The two rings: token arcs outside, each ingester's share of its zone inside. Redrawn only when they change.
 import { percent } from './format.js';
 import { bands, circleOf, ownerAt, runs, tokenAt, turnOf } from './ring_geometry.js';
 
-const OUTER = 0.96; // radii as parts of half the width
+const OUTER = 0.96; // radii as fractions of half the width
 const OUTER_WIDTH = 0.27;
 const INNER = 0.65;
 const INNER_WIDTH = 0.17; // of all zones together
-const GAP = 0.002; // between what two ingesters own, as a part of the circle
+const GAP = 0.002; // between two ingesters' shares, as a fraction of the circle
 const FADED = 0.16;
 const SILENT = 0.4;
 
-const places = new Map(); // id -> its place among the colours
+const places = new Map(); // id -> colour index
 
-/** The colour of an ingester, which it keeps while others come and go; the text beside it always says the name as well. */
+/** The colour of an ingester, stable while others join and leave. It is always shown with the name. */
 export function colourOf(id) {
   if (!places.has(id)) places.set(id, places.size);
   return `hsl(${(places.get(id) * 137.5 + 205) % 360} 58% 58%)`;
@@ -28,7 +28,7 @@ export class Donut {
     document.addEventListener('themechange', () => this.paint());
   }
 
-  /** Take the tokens of a revision: one list for each instance, in the order of the ring's document. */
+  /** Set the tokens of a revision: one list per instance, in the order of the ring response. */
   setTokens(lists) {
     this.circle = circleOf(lists);
     this.key = '';
@@ -46,10 +46,10 @@ export class Donut {
     const { canvas, ring, circle, highlighted } = this;
     if (!ring || !canvas.clientWidth) return;
     const size = Math.round(canvas.clientWidth * devicePixelRatio);
-    Object.assign(canvas, { width: size, height: size }); // which clears it
+    Object.assign(canvas, { width: size, height: size }); // resizing clears the canvas
     const half = size / 2;
     const context = canvas.getContext('2d');
-    /** A piece of a ring; `from` and `to` are parts of the circle, clockwise from the top. */
+    /** Draw an arc; `from` and `to` are fractions of the circle, clockwise from the top. */
     const arc = (radius, width, from, to, strokeStyle, globalAlpha) => {
       context.beginPath();
       context.arc(half, half, radius * half, (from - 0.25) * 2 * Math.PI, (to - 0.25) * 2 * Math.PI);
@@ -58,7 +58,7 @@ export class Donut {
     };
     const arcOf = (one, radius, width, from, to) => arc(radius, width, from, to, colourOf(one.id), highlighted && !highlighted.has(one.id) ? FADED : one.healthy ? 1 : SILENT);
     const middle = OUTER - OUTER_WIDTH / 2;
-    if (!circle.tokens.length) arc(middle, OUTER_WIDTH, 0, 1, getComputedStyle(canvas).getPropertyValue('--raised'), 1); // nobody's
+    if (!circle.tokens.length) arc(middle, OUTER_WIDTH, 0, 1, getComputedStyle(canvas).getPropertyValue('--raised'), 1); // an empty ring
     const steps = Math.max(360, Math.round(2 * Math.PI * OUTER * half));
     for (const [owner, start, end] of runs(bands(circle, steps))) {
       const one = ring.instances[owner];
@@ -95,7 +95,7 @@ export class Donut {
   }
 }
 
-/** The same as the drawing, for those who do not see it. */
+/** A description of the ring for screen readers. */
 export function describeRing(ring) {
   const shares = ring.instances.map((one) => `${one.id} ${percent(one.ownership)}${one.zone ? ` of ${one.zone}` : ''}${one.healthy ? '' : ', unhealthy'}`);
   return `${ring.healthy_count} of ${ring.instances.length} ingesters are healthy. Ownership: ${shares.join('; ') || 'none'}.`;

@@ -1,17 +1,17 @@
-// The circle of tokens as numbers: who owns which arc, and what of it can be seen in so many steps. Knows no page.
+// Token ring geometry, without DOM: the owner of each arc, and downsampling for drawing.
 
 export const RING_SIZE = 2 ** 32;
 
 /**
  * The tokens of a ring in order. `lists[i]` are the tokens of instance i.
- * Returns {tokens: Float64Array[T] ascending, owners: Uint16Array[T]}; a token claimed twice counts for both, as nothing.
+ * Returns {tokens: Float64Array[T] ascending, owners: Uint16Array[T]}; a duplicate token is listed twice, once with an empty arc.
  */
 export function circleOf(lists) {
   const pairs = lists.flatMap((list, owner) => list.map((token) => [token, owner])).sort((one, other) => one[0] - other[0]);
   return { tokens: Float64Array.from(pairs, ([token]) => token), owners: Uint16Array.from(pairs, ([, owner]) => owner) };
 }
 
-/** Index of the instance that owns a key: that of the first token behind it, as the ring has it; -1 on an empty circle. */
+/** Index of the instance that owns a key, which has the first token after it; -1 for an empty ring. */
 export function ownerAt({ tokens, owners }, key) {
   let low = 0;
   let high = tokens.length;
@@ -23,8 +23,8 @@ export function ownerAt({ tokens, owners }, key) {
 }
 
 /**
- * The circle in `steps` equal parts, each with the owner of the longest arc in it: what is drawn is bounded by pixels, not
- * by tokens. Returns Int16Array[steps], -1 = nobody.
+ * Divide the circle into `steps` equal parts, each with the owner of its longest arc, so that drawing is bounded by
+ * pixels, not by tokens. Returns Int16Array[steps]; -1 means no owner.
  */
 export function bands({ tokens, owners }, steps) {
   const found = new Int16Array(steps).fill(-1);
@@ -41,14 +41,14 @@ export function bands({ tokens, owners }, steps) {
   for (let index = 0; index < tokens.length; index += 1) {
     if (index) arc(tokens[index - 1], tokens[index], owners[index]);
   }
-  if (tokens.length) { // the arc over the seam of the circle
+  if (tokens.length) { // the arc that wraps around
     arc(tokens[tokens.length - 1], RING_SIZE, owners[0]);
     arc(0, tokens[0], owners[0]);
   }
   return found;
 }
 
-/** Runs of equal owners: [[owner, first step, step behind the last], ...], without those of nobody. */
+/** Runs of equal owners as [[owner, first step, exclusive end], ...], without unowned runs. */
 export function runs(owned) {
   const found = [];
   for (let start = 0; start < owned.length;) {
@@ -60,7 +60,7 @@ export function runs(owned) {
   return found;
 }
 
-/** Where a token lies, as a part of the circle: from the top, clockwise. */
+/** The position of a token as a fraction of the circle, clockwise from the top. */
 export const turnOf = (token) => token / RING_SIZE;
 
 /** The token under a point relative to the centre. */

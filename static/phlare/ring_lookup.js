@@ -19,7 +19,7 @@ export class Lookup {
     suggestTenants().catch(() => {}); // names can be typed as well
   }
 
-  /** Show what the address says. */
+  /** Restore the search from the URL. */
   restore(again = true) {
     $('lookup-tenant').value = this.state.values.shard;
     $('lookup-series').value = this.state.values.series;
@@ -33,7 +33,7 @@ export class Lookup {
     this.refresh(null);
   }
 
-  /** Ask anew when the ring is another one, by its revision and the health of its members. */
+  /** Repeat the lookup if the ring's revision or the health of its members changed. */
   async refresh(ring) {
     const { shard, series } = this.state.values;
     const key = JSON.stringify([shard, series, ring && [ring.revision, ring.instances.map((one) => one.healthy)]]);
@@ -48,7 +48,7 @@ export class Lookup {
       if (answer) this.found(series ? answer.shard : answer, series ? answer : null, []);
     } catch (error) {
       this.found(null, null, [['bad', error.message]]);
-      if (error.isTransient) this.key = ''; // asked again with the next ring
+      if (error.isTransient) this.key = ''; // retried with the next refresh
     }
   }
 
@@ -68,7 +68,7 @@ export class Lookup {
   /** The token of the series; null = none. */
   get needle() { return this.owners ? this.owners.token : null; }
 
-  /** Series of the last hour to choose from, as far as whoever looks may see them. */
+  /** Suggest the series of the last hour that the user may see. */
   async suggest() {
     const whose = $('lookup-tenant').value.trim();
     try {

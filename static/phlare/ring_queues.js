@@ -1,12 +1,12 @@
 // Queue depth of each ingester over the last minutes, since the page was opened, and its sparkline.
 
 const WINDOW_MS = 300_000;
-const SHORTEST_MS = 60_000; // a page that was opened just now does not squeeze what it knows into the corner
+const SHORTEST_MS = 60_000; // minimum time span of the sparkline, for a page that was just opened
 const STORE = 'phlare-ring-queues';
 const WIDTH = 72; // of the view box of the line
 const HEIGHT = 18;
 
-/** Remembers queue depths; a reload of the page takes them along. */
+/** Records queue depths; the history survives a page reload. */
 export class QueueHistory {
   constructor(now = Date.now()) {
     try { this.points = new Map(JSON.parse(sessionStorage.getItem(STORE) ?? '[]')); } catch { this.points = new Map(); }
@@ -16,7 +16,7 @@ export class QueueHistory {
     });
   }
 
-  /** Note the depths of a document of the ring; unknown ones leave a gap. */
+  /** Record the depths in a ring response; unknown depths leave a gap. */
   note(instances, now = Date.now()) {
     for (const { id, queue_depth: depth } of instances) {
       if (depth === null) continue;
@@ -37,14 +37,14 @@ export class QueueHistory {
   of(id) { return this.points.get(id) ?? []; }
 }
 
-/** The corners of a line for an SVG of 72 x 18: time to the right, one to five minutes of it; the largest depth at the top. */
+/** The points of a 72 x 18 SVG sparkline that spans one to five minutes, with the largest depth at the top. */
 export function corners(points, now) {
   const most = Math.max(1, ...points.map(([, depth]) => depth));
   const span = Math.min(WINDOW_MS, Math.max(SHORTEST_MS, now - (points[0]?.[0] ?? now)));
   return points.map(([at, depth]) => `${(WIDTH * (1 - (now - at) / span)).toFixed(1)},${(HEIGHT - 1.5 - (HEIGHT - 3) * (depth / most)).toFixed(1)}`).join(' ');
 }
 
-/** The same as the line, for those who do not see it. */
+/** A description of the sparkline for screen readers. */
 export function describeQueue(points, now) {
   const minutes = points.length ? Math.ceil((now - points[0][0]) / 60_000) : 0;
   return `At most ${Math.max(0, ...points.map(([, depth]) => depth))} queued in the last ${minutes === 1 ? 'minute' : `${minutes} minutes`}`;

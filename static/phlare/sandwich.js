@@ -5,12 +5,12 @@ import { NO_NAME, visible } from './frame_name.js';
 import { sandwich } from './flame_transforms.js';
 import { element } from './page.js';
 
-/** A function as an address has it, where an empty name would be none, and back. */
+/** Encode and decode a function name for the URL, where an empty name would mean no function. */
 export const written = (name) => name || NO_NAME;
 export const functionIn = ({ names }, text) => (text === NO_NAME && !names.includes(text) ? '' : text);
 
 export class Sandwich {
-  /** @param {HTMLElement} host is filled @param {{onmenu?: Function, onchange?: Function}} callbacks of both flame graphs */
+  /** @param {HTMLElement} host the container @param {{onmenu?: Function, onchange?: Function}} callbacks of both flame graphs */
   constructor(host, { onmenu, onchange } = {}) {
     const hover = (frame) => { for (const graph of this.halves ?? []) graph.hover(frame?.name ?? null); };
     const [above, below] = [element('div'), element('div')];
@@ -23,7 +23,7 @@ export class Sandwich {
 
   /**
    * @param {import('./flame_data.js').Graph} graph with callers above callees @param {string} name of the function
-   * @param options those of FlameGraph.show, and `mode`: what is compared
+   * @param options those of FlameGraph.show, and `mode`: the comparison mode
    */
   show(graph, name, { unit = '', whole = graph.total[0], totals = graph.sides && [graph.sides.left[0], graph.sides.right[0]], mode } = {}) {
     const { callers, callees } = sandwich(graph, name);

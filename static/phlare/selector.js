@@ -1,14 +1,14 @@
-// Selectors as text and as conditions: {service_name="web", region=~"eu.*"}. The server decides what is valid; a text that
-// cannot be taken apart here is still sent as it is, only without chips.
+// Parses and formats selectors such as {service_name="web", region=~"eu.*"}. The server validates them: a selector that
+// cannot be parsed here is still sent unchanged, only without chips.
 
 const STRING = /"(?:[^"\\]|\\[ntr\\"'])*"|'(?:[^'\\]|\\[ntr\\"'])*'|`[^`]*`/.source;
 const CONDITION = new RegExp(`\\s*([a-zA-Z_]\\w*|${STRING})\\s*(=~|!~|!=|=)\\s*(${STRING})\\s*(?:,|$)`, 'sy');
-const QUOTED = /"(?:[^"\\]|\\.?)*(?:"|$)|'(?:[^'\\]|\\.?)*(?:'|$)|`[^`]*(?:`|$)/gs; // of whatever escapes; the last one may be open
+const QUOTED = /"(?:[^"\\]|\\.?)*(?:"|$)|'(?:[^'\\]|\\.?)*(?:'|$)|`[^`]*(?:`|$)/gs; // with any escapes; the last string may be unterminated
 const ESCAPES = { n: '\n', t: '\t', r: '\r' };
 
 /** @typedef {{name: string, op: string, value: string}} Matcher */
 
-/** Conditions of a selector, null when the text is not a plain list of them. @returns {Matcher[] | null} */
+/** The matchers of a selector, or null if the text is not a plain list of them. @returns {Matcher[] | null} */
 export function parseSelector(text) {
   const inner = /^\s*\{(.*)\}\s*$/s.exec(text)?.[1].trim();
   if (inner === undefined) return null;
@@ -21,27 +21,27 @@ export function parseSelector(text) {
   return matchers;
 }
 
-/** What a name or a string stands for. */
+/** The value of a name or quoted string. */
 function unquoted(text) {
   if (!/^["']/.test(text)) return text.replaceAll('`', '');
   return text.slice(1, -1).replace(/\\(.)/g, (_, letter) => ESCAPES[letter] ?? letter);
 }
 
-/** The text of conditions. */
+/** Format matchers as a selector. */
 export const formatSelector = (matchers) => `{${matchers.map(({ name, op, value }) => `${written(name)}${op}${quoted(value)}`).join(', ')}}`;
 
-/** Conditions with one more. An equality takes the place of every condition on its label; the same one twice is one. */
+/** Add an equality matcher, which replaces all other matchers on its label. */
 export function including(matchers, name, value) {
   return [...matchers.filter((one) => one.name !== name), { name, op: '=', value }];
 }
 
-/** Conditions that leave a value out; an equality with that very value goes. */
+/** Add a matcher that excludes a value, replacing any = or != matcher with that value. */
 export function excluding(matchers, name, value) {
   const others = matchers.filter((one) => !(one.name === name && one.value === value && (one.op === '=' || one.op === '!=')));
   return [...others, { name, op: '!=', value }];
 }
 
-/** What could be written at `caret`: {kind: 'name' | 'operator' | 'value' | 'none', name, typed, from, until}. */
+/** The completion context at `caret`: {kind: 'name' | 'operator' | 'value' | 'none', name, typed, from, until}. */
 export function completionAt(text, caret) {
   const before = text.slice(0, caret), open = before.indexOf('{');
   const at = (kind, name = '', typed = '') => ({ kind, name, typed, from: caret - typed.length, until: caret });
@@ -54,7 +54,7 @@ export function completionAt(text, caret) {
   return { ...at('value', name, quote + typed), typed, until: caret + rest.length };
 }
 
-/** The text with a suggestion in place of what was typed, and where the caret is then. */
+/** Replace the typed prefix with a suggestion; returns the new text and caret position. */
 export function complete(text, at, suggestion) {
   const isFirst = at.kind === 'name' && !text.includes('{');
   const put = `${isFirst ? '{' : ''}${at.kind === 'value' ? quoted(suggestion) : `${written(suggestion)}=`}`;

@@ -1,7 +1,7 @@
 // The current time of the server, for time ranges and ages: the clock of the browser may be wrong.
 import { ago } from './format.js';
 
-const LEAST_MS = 10_000; // of a difference that is one: a slow answer looks like a small one
+const LEAST_MS = 10_000; // smaller offsets are ignored: a slow response looks like one
 
 /**
  * By how much the server's clock is ahead of the browser's, in milliseconds.
@@ -13,13 +13,13 @@ export function aheadBy(serverMs, receivedMs) {
   return serverMs > 0 && Math.abs(ahead) >= LEAST_MS ? ahead : 0;
 }
 
-/** Sizes are not known before the page is complete, and until then both are 0. */
+/** Both sizes are 0 until the page is completely loaded. */
 const isFromCache = ({ deliveryType, transferSize, decodedBodySize }) => deliveryType === 'cache' || (!transferSize && decodedBodySize > 0);
 
 function measured() {
   const navigation = globalThis.performance?.getEntriesByType('navigation')[0];
   const written = Number(globalThis.document?.querySelector('meta[name="phlare-now"]')?.content);
-  if (!navigation || isFromCache(navigation)) return 0; // such a page says when it was written, not what time it is
+  if (!navigation || isFromCache(navigation)) return 0; // a cached page has an outdated timestamp
   return aheadBy(written, Math.round(Date.now() - performance.now() + navigation.responseStart)); // ranges are whole milliseconds
 }
 

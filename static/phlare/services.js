@@ -1,15 +1,15 @@
-// The list of services, favourites first, each with a sparkline and what it has of the selected profile type: the total, or
-// the average of what is in use. Only visible rows are rendered.
+// The list of services, favourites first, each with a sparkline and its total for the selected profile type (the
+// average for gauges). Only visible rows are rendered.
 import { sortServices, readFavourites, writeFavourites } from './favourites.js';
 import { counted, quantity } from './format.js';
 import { element, refill } from './page.js';
 
 const ROW = 48; // pixels, as in explore.css
 const SPARE = 4;
-const GAP = 0.6; // percent of a line between two of its bars
+const GAP = 0.6; // gap between two bars, in percent of the sparkline
 
 export class ServiceList {
-  /** `onpick(name)`: null is all of them. */
+  /** `onpick(name)`: null means all services. */
   constructor(list, filter, { onpick }) {
     Object.assign(this, { list, filter, onpick, names: [], types: new Map(), lines: new Map(), picked: null, favourites: readFavourites() });
     filter.addEventListener('input', () => { list.scrollTop = 0; this.draw(); });
@@ -41,7 +41,7 @@ export class ServiceList {
     this.queue();
   }
 
-  /** Draw with the next picture: what changes together is drawn once. */
+  /** Draw in the next animation frame, so that several changes cause one redraw. */
   queue() {
     this.queued ||= requestAnimationFrame(() => { this.queued = 0; this.draw(); });
   }
@@ -54,7 +54,7 @@ export class ServiceList {
     const first = Math.max(0, Math.floor(list.scrollTop / ROW) - SPARE);
     const last = Math.min(rows.length, Math.ceil((list.scrollTop + list.clientHeight) / ROW) + SPARE);
     const shown = rows.slice(first, last).map((name, at) => this.row(name, first + at));
-    if (shown.length) { // the rows out of view; as a padding of the list they would make it longer than its panel
+    if (shown.length) { // spacers for the hidden rows; padding would make the list taller than its panel
       shown[0].style.marginTop = `${first * ROW}px`;
       shown.at(-1).style.marginBottom = `${(rows.length - last) * ROW}px`;
     } else shown.push(element('li', { class: 'dim none' }, this.names.length ? 'No services match this filter.' : 'No services in this time range.'));
@@ -78,7 +78,7 @@ export class ServiceList {
     return element('li', { 'data-row': at, 'aria-setsize': this.rows.length, 'aria-posinset': at + 1 }, pick, star);
   }
 
-  /** A line as bars: a shape of the width and height of its element. */
+  /** A sparkline as bars, scaled to its element. */
   spark({ timestamps_ms: times, values }) {
     const most = values.reduce((a, b) => Math.max(a, b), 0) || 1;
     const across = (time) => Math.max(0, (100 * (time - this.from)) / (this.until - this.from));

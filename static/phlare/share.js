@@ -1,9 +1,9 @@
-// The Share button: copies a link whose times are fixed, and shows it, so that it can be copied by hand where a browser refuses.
+// The Share button: copies a link with absolute times, and shows it for manual copying if the browser denies access.
 import { copyText } from './clipboard.js';
 import { opens } from './menu.js';
 import { element } from './page.js';
 
-/** @param {HTMLButtonElement} button @param {() => string} linkOf makes the link to what is shown now */
+/** @param {HTMLButtonElement} button @param {() => string} linkOf returns the link to the current view */
 export function shares(button, linkOf) {
   opens(button, (panel) => {
     const link = linkOf(), told = element('p', { role: 'status' });

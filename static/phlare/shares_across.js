@@ -1,11 +1,11 @@
-// Several values of a label side by side, without a page: which are compared, and the shares of functions in each.
+// Data of the side-by-side view, without DOM: which label values are compared, and each function's share in them.
 import { formatSelector } from './selector.js';
 
 export const MOST_COLUMNS = 12;
 const FIRST_COLUMNS = 6;
 const PREFERRED = ['version', 'release', 'pod', 'instance'];
 
-/** In the order in which people count: 1.9.0 before 1.10.0. */
+/** Natural sort order: 1.9.0 before 1.10.0. */
 export const inOrder = (values) => [...values].sort((a, b) => a.localeCompare(b, 'en', { numeric: true }));
 
 /** The labels of some series that have several values, those of releases and instances first. */
@@ -15,13 +15,13 @@ export function labelsToCompare(series) {
   return [...PREFERRED.filter((name) => several.includes(name)), ...several.filter((name) => !PREFERRED.includes(name))];
 }
 
-/** A query with one more condition. It is added to the text, which may have more than pages can take apart. */
+/** Add a matcher to a query. It is inserted as text, because the query may use syntax that the page cannot parse. */
 export function narrowed(query, name, value) {
   const before = query.includes('{') ? query.replace(/[\s,]*\}\s*$/, '') : `${query}{`;
   return `${before}${before.endsWith('{') ? '' : ', '}${formatSelector([{ name, op: '=', value }]).slice(1)}`;
 }
 
-/** The values that get a column: those that were chosen, else the first of those there are, which are the largest. */
+/** The values that get a column: the selected ones, or else the largest. */
 export const columnsOf = (chosen, largestFirst) => inOrder(chosen.length ? [...new Set(chosen)].slice(0, MOST_COLUMNS) : largestFirst.slice(0, FIRST_COLUMNS));
 
 /**

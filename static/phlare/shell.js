@@ -39,7 +39,7 @@ async function tenantSwitch() {
   input.placeholder = who.tenant || 'Select tenant';
   $('tenants').replaceChildren(...who.grants.map((grant) => new Option(grant.tenant)));
   if (tenant() || !who.tenant) return;
-  // From here on the address names it: a switch in another tab changes the session, not what this page is about.
+  // Pin the tenant in the URL: switching in another tab changes the session, but must not change this page.
   const query = new URLSearchParams(location.search);
   query.set('tenant', who.tenant);
   history.replaceState(history.state, '', `${location.pathname}?${query}${location.hash}`);
@@ -60,7 +60,7 @@ async function choose(name) {
   location.assign(`${location.pathname}${query.size ? `?${query}` : ''}`);
 }
 
-/** The menu closes as any other does: with Escape, or when something else is looked at. */
+/** Close the menu with Escape or when the user interacts with something else. */
 function closableMenu() {
   const menu = $('menu');
   const leave = ({ target }) => { if (!menu.contains(target)) menu.open = false; };
@@ -76,4 +76,4 @@ themeButton();
 watchHealth();
 closableMenu();
 linkMenu();
-tenantSwitch().catch(() => {}); // the page itself says that the server is away
+tenantSwitch().catch(() => {}); // the page itself reports an unreachable server

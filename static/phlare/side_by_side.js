@@ -7,14 +7,14 @@ import { Loader } from './loader.js';
 import { element, failure, getPartial, headCell, refill, showNotices } from './page.js';
 import { MOST_COLUMNS, columnsOf, inOrder, labelsToCompare, narrowed, sharesAcross } from './shares_across.js';
 
-const ROWS = 15; // shown at first, and more each time
-const MOST_OFFERED = 50; // values, the largest
+const ROWS = 15; // initial rows, and rows added per click
+const MOST_OFFERED = 50; // the largest values
 const MOST_FUNCTIONS = 10_000;
 
 export class SideBySide {
   /**
    * @param page `state`: its PageState, of which this view owns across, columns and measure;
-   *   `graphIn(host, onframe)` makes a flame graph; `onselect(name)`: a function was chosen; `difference(a, b)`: address of a diff
+   *   `graphIn(host, onframe)` makes a flame graph; `onselect(name)`: a function was chosen; `difference(a, b)`: URL of a diff
    */
   constructor(host, page) {
     const part = (selector) => host.querySelector(selector);
@@ -47,7 +47,7 @@ export class SideBySide {
   }
 
   fail(notice) {
-    this.result.hidden = true; // it is of something else than the page says
+    this.result.hidden = true; // it no longer matches the page's query
     showNotices([notice], this.notices);
   }
 
@@ -58,7 +58,7 @@ export class SideBySide {
     const { series } = await getPartial('/api/v1/timeline', { ...selection, group_by: label, limit: MOST_OFFERED }, signal);
     const offered = series.filter((line) => line.timestamps_ms.at(-1) > from).map((line) => line.labels[label]).filter(Boolean);
     const columns = [];
-    // One after the other: a page does not take a dozen of the server's threads.
+    // Load sequentially, so that one page does not occupy a dozen server threads.
     for (const value of columnsOf(chosen, offered)) columns.push(await this.column(value, { ...parameters, query: narrowed(query, label, value) }, signal));
     return { labels, label, offered, columns };
   }

@@ -61,7 +61,7 @@ async function attempt(what, work) {
   showNotices(wrong, $('outcome'));
 }
 
-/** Ask whether a tenant is meant that its first token would make: the name may be misspelt. */
+/** Confirm before creating the first token of a new tenant: the name may be misspelt. */
 async function isMeant() {
   const { tenant_is_new: isNew, similar_tenant: similar } = await getJson('/api/v1/tokens');
   return !isNew || window.confirm(`Tenant ${tenant()} is new.${similar ? ` Did you mean ${similar}?` : ''} Create it?`);

@@ -1,6 +1,8 @@
-// What a page shows is in its address, so that a link is a shared view and Back goes back.
+// Stores the page state in the URL, so that links share a view and Back works.
 
-/** Read values out of the query of an address; every name of `defaults` is in the result. Arrays take repeated names. */
+/**
+ * Read values from a query string; the result has every key of `defaults`. Arrays are read from repeated parameters.
+ */
 export function readState(search, defaults) {
   const query = new URLSearchParams(search);
   return Object.fromEntries(Object.entries(defaults).map(([name, value]) => {
@@ -9,7 +11,7 @@ export function readState(search, defaults) {
   }));
 }
 
-/** Write values into the query of an address; what equals its default is left out, other names (tenant) stay as they are. */
+/** Write values to a query string, omitting defaults and preserving other parameters such as the tenant. */
 export function writeState(search, values, defaults) {
   const query = new URLSearchParams(search);
   for (const [name, standard] of Object.entries(defaults)) {
@@ -17,7 +19,7 @@ export function writeState(search, values, defaults) {
     const value = values[name] ?? standard;
     if (Array.isArray(value) ? value.join('\n') === standard.join('\n') : String(value) === String(standard)) continue;
     for (const one of [value].flat()) query.append(name, one);
-    if (Array.isArray(value) && !value.length) query.append(name, ''); // none, where the default is some
+    if (Array.isArray(value) && !value.length) query.append(name, ''); // an empty array overrides a non-empty default
   }
   return query.size ? `?${query}` : '';
 }
@@ -30,7 +32,7 @@ export class PageState {
     addEventListener('popstate', () => { this.values = readState(location.search, defaults); onchange(this.values); });
   }
 
-  /** Change some values. `replace`: without a step for the Back button, for what changes while one types or drags. */
+  /** Change some values. `replace` adds no history entry, for changes during typing or dragging. */
   set(changes, { replace = false } = {}) {
     this.values = { ...this.values, ...changes };
     const search = writeState(location.search, this.values, this.defaults);
@@ -38,7 +40,7 @@ export class PageState {
     history[replace ? 'replaceState' : 'pushState'](null, '', `${location.pathname}${search}${location.hash}`);
   }
 
-  /** The address this page would have with some values changed. */
+  /** The URL of this page with some values changed. */
   link(changes) {
     return `${location.pathname}${writeState(location.search, { ...this.values, ...changes }, this.defaults)}`;
   }

@@ -24,7 +24,7 @@ export function hasHidden({ names, name, first, total }, node) {
  */
 export function withSubtree(graph, path, deep) {
   const top = follow(graph, path), names = [...graph.names];
-  if (!top) return graph; // the frame is not there, as a newer answer may have it
+  if (!top) return graph; // a newer response may not have the frame
   return remap({ ...graph, names }, 0, (tree, node, above, own) => (above < 0 || node === top ? -1 : tree.child(above, own)),
     (tree) => tree.addGraph(deep, numbering(names), [0]));
 }

@@ -1,9 +1,9 @@
-// The colours, before the first paint: the remembered choice, else the system's. Not a module, which would come too late.
+// Applies the stored theme, or else the system's, before the first paint. Not a module, because modules run too late.
 (() => {
   const light = matchMedia('(prefers-color-scheme: light)');
-  let chosenHere = null; // holds until the page is left where nothing can be stored
+  let chosenHere = null; // fallback for this page if storage is unavailable
   const choice = () => { try { return localStorage.getItem('phlare-theme') ?? chosenHere; } catch { return chosenHere; } };
-  const paper = matchMedia('print'); // paper is light
+  const paper = matchMedia('print'); // always print in the light theme
   const apply = () => {
     const chosen = paper.matches ? 'light' : choice();
     document.documentElement.dataset.theme = chosen === 'light' || chosen === 'dark' ? chosen : light.matches ? 'light' : 'dark';

@@ -2,17 +2,17 @@
 import { tickText, timeTicks } from './chart_scale.js';
 import { quantity } from './format.js';
 
-export const LEFT = 64, RIGHT = 10, TOP = 8, BOTTOM = 22; // pixels around what is drawn
+export const LEFT = 64, RIGHT = 10, TOP = 8, BOTTOM = 22; // plot margins in pixels
 const DRAG = 4; // pixels; less is a click
 const HUES = [215, 32, 150, 280, 95, 350, 185, 55, 250, 120];
 
-/** Colour of the line at an index, in the chart and beside it. A canvas knows no variables of a style. */
+/** The colour of the line at an index, for chart and legend. A canvas cannot use CSS variables. */
 export const lineColour = (index, lightness = 'var(--line-lightness)') => `hsl(${HUES[index % HUES.length]} ${index >= HUES.length ? 30 : 62}% ${lightness})`;
 
 export class TimeChart {
   /**
-   * `host` holds the canvas. Of who extends this, `paint()` draws, and what is of use of `moved(x, y)` (null: the pointer is gone), `dragged()`
-   * from `start` to `x`, `clicked(x, y)` and `key(event)`, true where it meant something, is called.
+   * `host` contains the canvas. Subclasses implement `paint()`, and optionally `moved(x, y)` (null when the pointer
+   * leaves), `dragged()` (from `start` to `x`), `clicked(x, y)` and `key(event)` (returns true if handled).
    */
   constructor(host) {
     Object.assign(this, { host, from: 0, until: 0, unit: '', x: null, start: null });
@@ -38,12 +38,12 @@ export class TimeChart {
     on('keydown', (event) => { if (!this.isBlank() && this.key(event)) event.preventDefault(); });
   }
 
-  /** What the slider says of itself that the canvas is for keys and screen readers. */
+  /** Set the ARIA attributes of the canvas, which is a slider for keyboards and screen readers. */
   slide(least, most, now, text) {
     Object.assign(this.canvas, { ariaValueMin: least, ariaValueMax: most, ariaValueNow: now, ariaValueText: text });
   }
 
-  /** Nothing was shown yet: there is no time to point at. */
+  /** Whether no time range has been shown yet. */
   isBlank() { return this.from === this.until; }
 
   moved() {}
@@ -72,17 +72,17 @@ export class TimeChart {
 
   py(value) { return TOP + ((this.axis.top - value) / (this.axis.top - this.axis.bottom)) * this.tall; }
 
-  /** The moment at a place, in whole milliseconds. */
+  /** The timestamp at an x coordinate, in whole milliseconds. */
   time(px) { return Math.round(this.from + Math.min(1, Math.max(0, (px - LEFT) / this.wide)) * (this.until - this.from)); }
 
-  /** Draw with the next picture: what changes together is drawn once. */
+  /** Draw in the next animation frame, so that several changes cause one redraw. */
   queue() { this.queued ??= requestAnimationFrame(() => { this.queued = null; this.draw(); }); }
 
   draw() {
     const { canvas, context, host } = this, { clientWidth: width, clientHeight: height } = host, ratio = devicePixelRatio || 1;
     if (!width || !height || this.isBlank()) return;
     Object.assign(this, { wide: width - LEFT - RIGHT, tall: height - TOP - BOTTOM, style: getComputedStyle(host) });
-    canvas.width = width * ratio; // nothing is left of the last picture, nor of its settings
+    canvas.width = width * ratio; // resizing clears the canvas and its context state
     canvas.height = height * ratio;
     context.scale(ratio, ratio);
     context.textBaseline = 'middle';
@@ -95,7 +95,7 @@ export class TimeChart {
 
   token(name) { return this.style.getPropertyValue(name).trim(); }
 
-  /** A rectangle in the colour of a token; edges of a whole pixel are sharp. */
+  /** Fill a rectangle in a theme colour, with its edges on whole pixels for sharpness. */
   box(token, x, y, width, height, opacity = 1) {
     this.context.globalAlpha = opacity;
     this.context.fillStyle = this.token(token);
@@ -108,7 +108,7 @@ export class TimeChart {
     this.context.fillText(text, x, y);
   }
 
-  /** The values that the axis names, each with where it lies. @returns {[number, number][]} */
+  /** The ticks of the value axis with their positions. @returns {[number, number][]} */
   levels() {
     const { step, top, bottom } = this.axis;
     return Array.from({ length: Math.round((top - bottom) / step) + 1 }, (_, at) => bottom + at * step).map((value) => [value, this.py(value)]);

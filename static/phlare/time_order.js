@@ -1,28 +1,28 @@
-// A file in the order of time: a chart for each thread below one axis, which are zoomed and moved together. Static parts are in
+// The flame chart of a file: one chart per thread below a shared axis, zoomed and panned together. Static parts are in
 // templates/ingest/upload.html.
 import { counted, percent, quantity } from './format.js';
 import { visible } from './frame_name.js';
 import { element, failure, sendJson, showNotices } from './page.js';
 
-const THREADS = 8; // shown at first, and more each time
+const THREADS = 8; // initial threads, and threads added per click
 const TICK_ROOM = 90; // pixels
 const UNITS = [[1e9, 's'], [1e6, 'ms'], [1e3, 'µs'], [1, 'ns']];
 const NANOSECONDS = 'nanoseconds';
 
-/** A time since the start with the digits that tell it from one `step` later. */
+/** Format a time since the start, with enough digits to distinguish times `step` apart. */
 export function sinceStart(time, step) {
   const [size, unit] = UNITS.find(([least]) => Math.max(time, step) >= least) ?? UNITS.at(-1);
   return `${(time / size).toFixed(Math.max(0, Math.round(Math.log10(size)) - Math.floor(Math.log10(Math.max(1, step)))))} ${unit}`;
 }
 
-/** At most so many round times within a range, and their distance. */
+/** At most `most` round times within a range, and their step. */
 export function ticksOf(from, until, most) {
   const least = Math.max(1, (until - from) / most), power = 10 ** Math.floor(Math.log10(least));
   const step = power * [1, 2, 5, 10].find((factor) => power * factor >= least), first = Math.ceil(from / step);
   return { step, ticks: Array.from({ length: Math.ceil(until / step) - first }, (_, at) => (first + at) * step) };
 }
 
-/** What a reader has to know of an answer of /api/v1/inspect/time-order. */
+/** The caveats of a response of /api/v1/inspect/time-order. */
 export function caveats({ threads, has_pauses: hasPauses, left_out_threads: others, left_out_ns: shortest }) {
   return [
     !threads.length && 'This file does not say when its samples were taken.',
@@ -32,7 +32,7 @@ export function caveats({ threads, has_pauses: hasPauses, left_out_threads: othe
   ].filter(Boolean);
 }
 
-/** The class of a thread's chart. A function has many bars beside each other, so a zoom is a range of time and not a path of names. */
+/** The class of a thread's chart. A function can have many adjacent bars, so a zoom is a time range, not a path. */
 const chartClass = (FlameGraph, view) => class extends FlameGraph {
   zoom(node) { view.showRange(this.graph.x[node], this.graph.x[node] + this.graph.total[node]); }
 
@@ -42,7 +42,7 @@ const chartClass = (FlameGraph, view) => class extends FlameGraph {
 
   undo() { this.zoom(0); }
 
-  /** Transforms merge calls, which have no time then. */
+  /** Transforms are disabled: merged calls would have no position in time. */
   apply() {}
 
   openMenu() {}
@@ -51,7 +51,10 @@ const chartClass = (FlameGraph, view) => class extends FlameGraph {
 };
 
 export class TimeOrder {
-  /** @param FlameGraph the class, which the page has already @param {Function} onmenu as that takes it */
+  /**
+   * @param FlameGraph the class, passed in because the page has already loaded it
+   * @param {Function} onmenu passed on to FlameGraph
+   */
   constructor(host, FlameGraph, onmenu) {
     const part = (selector) => host.querySelector(selector);
     Object.assign(this, { host, onmenu, Chart: chartClass(FlameGraph, this), charts: [], answer: null, text: '' });
@@ -60,7 +63,7 @@ export class TimeOrder {
     new ResizeObserver(() => this.drawAxis()).observe(this.axis);
   }
 
-  /** Show a file, which is sent once more: few who open one ask for this. */
+  /** Show a file. It is uploaded again for this, because few users open this view. */
   async show(file) {
     if (file === this.file) return;
     this.running?.abort();
@@ -99,7 +102,7 @@ export class TimeOrder {
     this.drawAxis();
   }
 
-  /** Show the whole time. */
+  /** Reset the zoom to the whole time range. */
   undo() { if (this.list.childElementCount) this.showRange(0, this.answer.duration_ns); }
 
   drawAxis() {

@@ -4,7 +4,7 @@ import { readings, trimmed } from './written_numbers.js';
 
 /** Milliseconds. */
 export const UNITS = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000, w: 604_800_000 };
-/** Milliseconds of each word for a unit. */
+/** Milliseconds by unit name. */
 const WORDS = Object.fromEntries([
   ['ns nanosecond nanoseconds', 1e-6], ['us µs μs microsecond microseconds', 1e-3], ['ms msec millisecond milliseconds', 1],
   ['s sec secs second seconds', UNITS.s], ['m min mins minute minutes', UNITS.m], ['h hr hrs hour hours', UNITS.h],
@@ -14,9 +14,9 @@ const PART = /(\d+(?:\.\d+)?)\s*([a-zµμ]+)\s*/g;
 const SPAN = new RegExp(`^(?:${PART.source})+$`);
 const EPOCH = /^(\d+(?:[ _,]\d{3})*)(?:\.(\d+))?$/;
 const EPOCH_DIGITS = [[11, 3], [14, 0], [17, -3], [19, -6]]; // most digits before the point, and the power that makes them milliseconds
-const LEAST_DIGITS = 9; // shorter numbers are before 1973: whoever writes 30 means no day of 1970
+const LEAST_DIGITS = 9; // shorter numbers are before 1973; 30 does not mean a time in 1970
 const ISO = /^(\d{4})-(\d\d)-(\d\d)(?:[T ](\d\d):(\d\d)(?::(\d\d)(?:[.,](\d{1,9}))?)?(?:\s*(Z|UTC|GMT)|\s*([+ -])([01]\d|2[0-3]):?([0-5]\d)?)?)?$/i;
-const OTHER_DATE = /^(\d{1,4})([./-])(\d{1,2})\2(\d{1,4})((?:[T ].*)?)$/; // in the order of some country
+const OTHER_DATE = /^(\d{1,4})([./-])(\d{1,2})\2(\d{1,4})((?:[T ].*)?)$/; // a date in a regional format
 const LAST_MS = 9_223_372_036_854; // of the server's clock
 const MOST_CHARS = 64;
 
@@ -25,7 +25,7 @@ const CLOCK = { hour: '2-digit', minute: '2-digit', second: '2-digit' };
 /** Examples for error messages. */
 const TIME_FORMS = 'now-1h30m, 2h ago, 2026-01-31 08:00 or Unix time';
 
-/** Milliseconds of a calendar's date in UTC; NaN of a day that none has. */
+/** Milliseconds of a calendar date in UTC; NaN if the date does not exist. */
 function calendar(...parts) {
   const [year, month, day, hour = 0, minute = 0, second = 0] = parts.map((part) => Number(part ?? 0));
   const date = new Date(Date.UTC(year, month - 1, day, hour, minute, second));
@@ -52,7 +52,7 @@ function epochMs(text) {
   return Number(power > 0 ? digits + fraction.slice(0, power).padEnd(power, '0') : digits.slice(0, digits.length + power));
 }
 
-/** `zoned` is the offset of a date that names no zone, in milliseconds east of UTC. */
+/** `zoned` gives the offset for a date without a time zone, in milliseconds east of UTC. */
 function isoMs(text, zoned) {
   const found = ISO.exec(text);
   if (!found) return NaN;
@@ -62,7 +62,7 @@ function isoMs(text, zoned) {
   return ms + (sign === '-' ? 1 : -1) * (zoneHours * UNITS.h + zoneMinutes * UNITS.m);
 }
 
-/** Milliseconds of a moment, NaN when it is none. A date without a zone is UTC, as in every address. */
+/** Parse a time to milliseconds; NaN if it is invalid. A date without a time zone is UTC, as in all URLs. */
 export function moment(text, nowMs, zoned = () => 0) {
   const clean = trimmed(text);
   if (clean.length > MOST_CHARS) return NaN;
@@ -80,7 +80,7 @@ export function moment(text, nowMs, zoned = () => 0) {
 /** The same for form input, where a date without a time zone is in that of the browser. */
 export const localMoment = (text, nowMs) => moment(text, nowMs, (ms) => ms - fromField(new Date(ms).toISOString().slice(0, -1)));
 
-/** A date as 01/02/2027 or 31.1.27 in ISO's order, once for each day it can be. */
+/** All possible ISO readings of a date such as 01/02/2027 or 31.1.27. */
 function days(text) {
   const [, first, , second, third, rest] = OTHER_DATE.exec(text) ?? [];
   if (first === undefined) return [];
@@ -88,7 +88,7 @@ function days(text) {
   return [...new Set(orders.map(([year, month, day]) => `${year.length === 4 ? year : `20${year}`}-${month.padStart(2, '0')}-${day.padStart(2, '0')}${rest}`))];
 }
 
-/** Why a text is no time, and what to write instead; `where` names the field it is in. */
+/** The error message for an invalid time, with suggestions; `where` is the name of the field. */
 export function noTime(text, where) {
   const clean = trimmed(text), shown = `"${clean.slice(0, 40)}" (${where})`;
   const meant = clean.length > MOST_CHARS ? [] : [readings, days].map((ways) => ways(clean).filter((one) => !Number.isNaN(moment(one, LAST_MS)))).find((ways) => ways.length) ?? [];
@@ -109,7 +109,7 @@ export function rangeError(range, nowMs) {
   return moment(range.from, nowMs) < moment(range.until, nowMs) ? '' : 'The start time must be before the end time.';
 }
 
-/** Whether a moment moves with the clock, and whether a range does. */
+/** Whether a time, or a range, is relative to now. */
 export const moves = (text) => moment(text, LAST_MS) - moment(text, LAST_MS - 1) === 1;
 export const isRelative = ({ from, until }) => moves(from) || moves(until);
 
@@ -119,7 +119,7 @@ export function selectedRange(text) {
   return from < until ? { from, until } : null;
 }
 
-/** What of a selection lies in a range; null for nothing. */
+/** The part of a selection that is within a range, or null. */
 export function innerRange(text, outer) {
   const selected = selectedRange(text);
   if (!selected) return null;
@@ -127,7 +127,7 @@ export function innerRange(text, outer) {
   return from < until ? { from, until } : null;
 }
 
-/** How a moment is written: one of this year without its year. */
+/** Format options for a timestamp; the current year is omitted. */
 function style(ms) {
   const year = new Date(ms).getFullYear() === new Date().getFullYear() ? undefined : 'numeric';
   return { ...CLOCK, year, month: 'short', day: 'numeric' };

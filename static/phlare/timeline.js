@@ -5,11 +5,14 @@ import { counted, quantity } from './format.js';
 import { LEFT, TOP, TimeChart, lineColour } from './time_chart.js';
 import { dateTime, rangeText } from './time_range.js';
 
-const GRIP = 6; // pixels around an edge of the selection that take hold of it
+const GRIP = 6; // pixels around a selection edge within which it can be dragged
 const CURSORS = { from: 'ew-resize', until: 'ew-resize', move: 'grab', draw: 'crosshair' };
 
 export class Timeline extends TimeChart {
-  /** `onselect(range | null)`: the inner selection, in milliseconds. `onzoom(range)`: it is to be all that is seen. `onpoint(index)`. */
+  /**
+   * `onselect(range | null)`: the inner selection, in milliseconds. `onzoom(range)`: zoom to this range.
+   * `onpoint(index)`: the hovered point changed.
+   */
   constructor(host, description, callbacks) {
     super(host);
     Object.assign(this, { description, ...callbacks, inner: null, stacked: true, highlighted: -1, marks: [] });
@@ -17,7 +20,7 @@ export class Timeline extends TimeChart {
     Object.assign(this, layOut([]), { series: [], cursor: -1 });
   }
 
-  /** `series`: lines of the API, [{labels, timestamps_ms, values}]; a point at t sums what lies in (t - step, t]. */
+  /** `series`: API series, [{labels, timestamps_ms, values}]; a point at t is the sum over (t - step, t]. */
   show({ series, ...range }) {
     Object.assign(this, layOut(series), range, { series, cursor: -1 });
     this.largest = (this.stacked ? this.tops.slice(-1) : this.values).reduce((most, column) => column.reduce((a, b) => Math.max(a, b), most), 0);
@@ -25,16 +28,16 @@ export class Timeline extends TimeChart {
     this.update();
   }
 
-  /** Show or take away the inner selection, {from, until} or null. */
+  /** Set the inner selection, {from, until}, or clear it with null. */
   select(inner) {
     this.inner = inner;
     this.update();
   }
 
-  /** Draw a line where something begins: [{time, text}] in the order of time. */
+  /** Draw vertical markers: [{time, text}], sorted by time. */
   mark(marks) { this.marks = marks; this.queue(); }
 
-  /** Bring one line out, -1 = none. */
+  /** Highlight one line, or -1 for none. */
   highlight(index) { this.highlighted = index; this.queue(); }
 
   update() {
@@ -65,7 +68,7 @@ export class Timeline extends TimeChart {
     this.onselect(inner);
   }
 
-  /** What a pointer would take hold of: an edge of the selection, all of it, or nothing, which draws a new one. */
+  /** What a drag from `x` would move: an edge of the selection, all of it, or nothing, which starts a new selection. */
   grip(x) {
     if (!this.inner) return 'draw';
     const [left, right] = [this.px(this.inner.from), this.px(this.inner.until)];
@@ -74,7 +77,7 @@ export class Timeline extends TimeChart {
     return x > left && x < right ? 'move' : 'draw';
   }
 
-  /** The selection as the drag has it now. */
+  /** The selection of the current drag. */
   drawn() {
     const { inner } = this, [start, at] = [this.time(this.start), this.time(this.x)], grip = this.grip(this.start);
     if (grip !== 'move') return ordered({ from: inner?.until, until: inner?.from, draw: start }[grip], at);
@@ -92,7 +95,7 @@ export class Timeline extends TimeChart {
     return true;
   }
 
-  /** Go to a point by keys; with Shift all from where that began is selected. */
+  /** Move the keyboard cursor to a point; Shift extends the selection. */
   moveCursor(next, selects) {
     this.anchor = selects ? this.anchor ?? Math.max(0, this.cursor) : null;
     if (selects) {
@@ -140,7 +143,7 @@ export class Timeline extends TimeChart {
     });
   }
 
-  /** Fill or stroke what a line has; while another one is brought out it is faint. */
+  /** Fill or stroke the path of a line, faded if another line is highlighted. */
   trace(path, line, how) {
     const { context, highlighted } = this;
     context.globalAlpha = highlighted >= 0 && highlighted !== line ? 0.25 : 1;
@@ -149,7 +152,7 @@ export class Timeline extends TimeChart {
     context.globalAlpha = 1;
   }
 
-  /** The marks with their texts, but for a text that would lie on the one before. */
+  /** Draw the markers, omitting labels that would overlap the previous one. */
   flags() {
     const end = LEFT + this.wide;
     let free = LEFT;

@@ -25,9 +25,9 @@ const loader = new Loader($('files'), { what: 'Loading files', skeleton: null })
 let files = []; // of {file, answer, error}
 let maxBytes = Infinity;
 let tabs = [];
-let tab = null; // what is drawn
+let tab = null; // the shown tab
 let sandwich = null; // of a function of one file
-let times = null; // the view in the order of time, while it is shown
+let times = null; // the flame chart, while it is shown
 
 const flame = new FlameGraph($('flame'), { onframe: (frame) => table.hover(frame && frame.node > 0 ? frame.name : null), onmenu: act, onchange: ({ trail }) => { $('back').disabled = !trail.length; } });
 const timeOrder = onDemand('timeOrder', ({ TimeOrder }) => new TimeOrder($('time-order'), FlameGraph, (action, frame) => { if (action === 'search') act(action, frame); }));
@@ -60,7 +60,7 @@ function search(text) {
 /** Options for files that do not specify them. */
 const hints = () => ({ type: $('kind').value, sample_rate: $('rate').value });
 
-/** Take files: two replace what is there, one joins it. */
+/** Add files: two replace the current ones, a single one is added to them. */
 function take(chosen) {
   const brought = [...chosen].slice(0, MAX_FILES).map((file) => ({ file, answer: null, error: null }));
   if (!brought.length) return;
@@ -69,13 +69,13 @@ function take(chosen) {
   read();
 }
 
-/** Have every file drawn that is not drawn yet. */
+/** Upload the files that have not been parsed yet. */
 async function read() {
   drawFiles();
   const open = files.filter((one) => !one.answer && !one.error);
   if (open.length) showStatus('loading');
   const done = await loader.run((signal) => Promise.all(open.map((one) => inspect(one, signal))));
-  if (done === undefined && loader.controller) return; // more files came: they are all read again
+  if (done === undefined && loader.controller) return; // more files were added, so all are read again
   if (done === undefined) for (const one of open) if (!one.answer) one.error ??= new Error('Cancelled.');
   drawFiles();
   draw();
@@ -96,7 +96,7 @@ async function inspect(one, signal) {
   return true;
 }
 
-/** The names of the files, what they are read as, and what is wrong with them. */
+/** Show the name, detected format and error of each file. */
 function drawFiles() {
   $('files').hidden = !files.length;
   $('drop').classList.toggle('small', files.length > 0);
@@ -119,7 +119,7 @@ function factsOf({ file, answer, error }) {
   return `${size}, format ${answer.format}, ${counted(answer.profiles.length, 'profile')}${more}${droppedText(answer)}`;
 }
 
-/** What of the file is in no profile, such as events of a kind that is not read. */
+/** Describe the data that was dropped from the file, such as unsupported events. */
 function droppedText({ dropped: { negative_samples: _, ...others } }) {
   const names = Object.entries(others).map(([what, count]) => `${count.toLocaleString()} ${what.replaceAll('_', ' ')}`);
   return names.length ? `; left out: ${names.join(', ')}` : '';
@@ -141,7 +141,7 @@ function remove(one) {
   read();
 }
 
-/** Show the tab that is chosen of one file, or of what two have in common. */
+/** Show the selected tab of one file or of a comparison. */
 function draw() {
   const answers = files.map(({ answer }) => answer).filter(Boolean);
   const both = files.length === MAX_FILES && answers.length === MAX_FILES;
@@ -171,7 +171,7 @@ function showOne({ graph, unit }) {
   showOrder(file, answer.may_have_times);
 }
 
-/** Show the sums of a file, or its calls in the order of time. */
+/** Show a file as a flame graph or as a flame chart. */
 async function showOrder(file, hasTimes) {
   const order = hasTimes && state.values.order === 'time' ? 'time' : '';
   $('orders').hidden = !hasTimes;
@@ -216,7 +216,7 @@ function openSaveDialog(one) {
 async function save(one, service, now) {
   try {
     const parameters = { ...hints(), service_name: service, time: now ? 'now' : '' };
-    one.uploadKey ??= crypto.getRandomValues(new Uint32Array(4)).join('-'); // saving again after an error counts once
+    one.uploadKey ??= crypto.getRandomValues(new Uint32Array(4)).join('-'); // the key deduplicates a retry after an error
     const headers = { 'Content-Type': 'application/octet-stream', 'Idempotency-Key': one.uploadKey };
     const answer = await sendJson('POST', '/api/v1/upload', { parameters, body: one.file, headers });
     const stored = answer.stored.reduce((sum, { profile_ids: ids }) => sum + ids.length, 0);

@@ -2,8 +2,8 @@
 // by aria-activedescendant.
 import { element } from './page.js';
 
-const SPARE = 4; // rows made beyond the view, so that a slow scroll shows no gap
-const MOST_PIXELS = 15_000_000; // browsers end scrolling somewhere beyond
+const SPARE = 4; // extra rows outside the viewport, so that slow scrolling shows no gap
+const MOST_PIXELS = 15_000_000; // browsers limit the height of an element
 let lists = 0;
 
 export class VirtualList {
@@ -31,7 +31,7 @@ export class VirtualList {
     new ResizeObserver(() => this.refresh()).observe(scroller);
   }
 
-  /** Show so many rows, from the first unless `keep`. */
+  /** Show `count` rows, and scroll to the top unless `keep` is set. */
   show(count, keep = false) {
     this.count = Math.min(count, Math.floor(MOST_PIXELS / this.height));
     this.body.style.height = `${this.count * this.height}px`;
@@ -56,7 +56,7 @@ export class VirtualList {
       row.dataset.index = index;
       row.style.transform = `translateY(${index * height}px)`;
       row.classList.toggle('active', index === this.active);
-      row.ariaRowIndex = index + 2; // the head is the first
+      row.ariaRowIndex = index + 2; // the header is row 1
       this.fill(row, index);
     }
     const shown = this.active >= first && this.active < first + wanted;

@@ -1,9 +1,9 @@
-// The sentence that says how to read a flame graph, until somebody closes it in this browser.
+// The hint on how to read a flame graph, shown until the user closes it in this browser.
 import { $, keep, kept } from './page.js';
 
 const KEY = 'phlare-width-hint-closed';
 
-/** @param {HTMLElement} next takes the focus from the button that goes away */
+/** @param {HTMLElement} next receives the focus when the hint is closed */
 export function explainWidth(next) {
   const hint = $('width-hint');
   hint.hidden = Boolean(kept(KEY));

@@ -1,4 +1,4 @@
-# Every pod has metrics of its own, so each is read by itself.
+# Every pod has its own metrics, so each one is scraped separately.
 apiVersion: v1
 kind: Service
 metadata:
@@ -7,10 +7,10 @@ metadata:
   labels: {app: metrics}
 spec:
   clusterIP: None
-  # An ingester that replays its log is not ready, and says how far it is.
+  # An ingester is not ready during WAL replay, but its metrics report the progress.
   publishNotReadyAddresses: true
   selector: {app.kubernetes.io/part-of: phlareweb}
-  # A pod has one of the two; Redis and the migration have none.
+  # Each pod has one of the two ports; Redis and the migration have neither.
   ports:
     - {port: 4040, targetPort: http, name: http}
     - {port: 4050, targetPort: metrics, name: metrics}
