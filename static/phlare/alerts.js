@@ -24,8 +24,8 @@ function lagText(groups) {
 }
 
 function show([{ data: { groups } }, { receivers, is_known: isKnown, may_test: mayTest }]) {
-  fill('receivers', receivers.map(({ state, name, address: where, told_at: toldAt, message }) => [
-    state, element('span', {}, name, element('small', {}, where)), message, toldAt && since(toldAt),
+  fill('receivers', receivers.map(({ state, name, address: where, told_at: notifiedAt, message }) => [
+    state, element('span', {}, name, element('small', {}, where)), message, notifiedAt && since(notifiedAt),
     mayTest && element('button', {
       'aria-label': `Test ${name}`, onclick: () => act(`Testing ${name}`, 'POST', `/api/v1/receivers/${name}/test`).then(() => poller.now()),
     }, 'Test'),

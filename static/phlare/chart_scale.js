@@ -31,9 +31,9 @@ export function timeTicks(from, until, most) {
   const zone = (ms) => new Date(ms).getTimezoneOffset() * MINUTE;
   const ticks = [];
   for (let tick = Math.ceil((from - zone(from)) / step) * step; ; tick += step) { // in local time
-    const moment = tick + zone(tick + zone(from)); // daylight saving time may have started or ended since `from`
-    if (!(moment <= until)) return { step, ticks };
-    ticks.push(moment);
+    const timeMs = tick + zone(tick + zone(from)); // daylight saving time may have started or ended since `from`
+    if (!(timeMs <= until)) return { step, ticks };
+    ticks.push(timeMs);
   }
 }
 

@@ -20,24 +20,24 @@ export class Completion {
   async offer() {
     const { input } = this;
     const at = completionAt(input.value, input.selectionStart ?? 0);
-    const asked = { text: input.value, at };
-    this.asked = asked;
+    const context = { text: input.value, at };
+    this.asked = context;
     let all = [];
     try {
       if (at.kind === 'name') all = (await this.known('')).filter((name) => !name.startsWith('__'));
       if (at.kind === 'value') all = await this.known(at.name);
     } catch { /* completion is optional; running the query reports the error */ }
-    if (this.asked !== asked || document.activeElement !== input) return;
+    if (this.asked !== context || document.activeElement !== input) return;
     const place = (text) => text.toLowerCase().indexOf(at.typed.toLowerCase());
     const found = all.filter((text) => place(text) >= 0 && text !== at.typed);
     this.show(found.sort((a, b) => (place(a) > 0) - (place(b) > 0)).slice(0, MOST), at); // prefix matches first
   }
 
   known(label) {
-    const asked = this.lists.get(label) ?? this.read(label);
-    this.lists.set(label, asked);
-    asked.catch(() => this.lists.delete(label));
-    return asked;
+    const pending = this.lists.get(label) ?? this.read(label);
+    this.lists.set(label, pending);
+    pending.catch(() => this.lists.delete(label));
+    return pending;
   }
 
   show(offered, at) {

@@ -52,14 +52,14 @@ const view = new DiffView($('view'), {
 const cause = new Cause($('cause'), (found) => view.judge(found), (name) => view.open(name));
 const timeline = new DiffTimeline($('timeline'), {
   onselect: (from, until) => go({ ...timesOf(state.values), ...withLinkedSide({ [`${dragged()}_from`]: String(from), [`${dragged()}_until`]: String(until) }) }),
-  onsplit: (moment) => split(() => moment),
+  onsplit: (cutMs) => split(() => cutMs),
 });
 const loaders = { types: new Loader($('view'), { what: 'Loading profile types', skeleton: null }), view: new Loader($('view'), { what: 'Comparing', skeleton: null }), timeline: new Loader($('timeline'), { what: 'Loading the timeline', skeleton: null }), table: new Loader($('view').querySelector('.diff-table'), { what: 'Loading functions', skeleton: null }) };
 
 /** Resolve the relative times of a state, so that a timeline selection or shared link does not drift with the clock. */
 function timesOf(values) {
-  const moment = fixed(values, Date.now());
-  return Object.fromEntries(TIMES.map((name) => [name, moment[name]]));
+  const resolved = fixed(values, Date.now());
+  return Object.fromEntries(TIMES.map((name) => [name, resolved[name]]));
 }
 
 /** A link to the current view, with some values changed. */
@@ -77,15 +77,15 @@ function go(changes) {
 
 /** Load the source lines of a function on both sides; a library or a file has none. */
 function showLines(name) {
-  const moment = current;
-  lines().then((one) => one.show(moment, moment.frames ? '' : name, Boolean(originsText(moment))), (error) => setNotices('lines', [failure('Could not load source lines', error)]));
+  const resolved = current;
+  lines().then((one) => one.show(resolved, resolved.frames ? '' : name, Boolean(originsText(resolved))), (error) => setNotices('lines', [failure('Could not load source lines', error)]));
 }
 
 /** Compare the time before and after a point of the timeline. */
-function split(momentOf) {
+function split(cutOf) {
   const now = Date.now();
   const { from, until } = outer(fixed(state.values, now));
-  go(splitAt({ ...state.values, from: String(from), until: String(until) }, momentOf({ from, until }), now));
+  go(splitAt({ ...state.values, from: String(from), until: String(until) }, cutOf({ from, until }), now));
 }
 
 function setNotices(part, list) {
@@ -126,16 +126,16 @@ async function load() {
   try {
     if (!isInitialised && await chooseComparison() === undefined) { showCancelled(); return; }
     isInitialised = true;
-    const moment = fixed(state.values, Date.now());
-    let types = state.values.type ? null : await listTypesIn(moment); // a URL with a profile type need not wait for the list
+    const resolved = fixed(state.values, Date.now());
+    let types = state.values.type ? null : await listTypesIn(resolved); // a URL with a profile type need not wait for the list
     if (!types && !state.values.type) return;
-    current = { ...moment, type: state.values.type };
+    current = { ...resolved, type: state.values.type };
     fillForm(current);
     if (current.type) {
       keepInMenu(comparedAs(state.values, Date.now()));
       const graph = loadGraph(current);
       loadTimeline(current);
-      types ??= listTypesIn(moment);
+      types ??= listTypesIn(resolved);
       await graph;
     }
     if ((await types)?.length === 0) showNothing();
@@ -150,17 +150,17 @@ async function load() {
  * List the profile types of both sides, and select one if the URL has none.
  * @returns their IDs, or undefined if unknown
  */
-async function listTypesIn(moment) {
+async function listTypesIn(resolved) {
   const { type } = state.values;
   if (!form.elements.type.value) listTypes(form.elements.type, [], type);
-  const ask = (signal) => Promise.all(SIDES.map((side) => getPartial('/api/v1/profile-types', rangeOf(moment, side), signal)));
-  const asked = loaders.types.run(ask, Boolean(type));
-  const answers = await (type ? asked.catch(() => undefined) : asked); // the graph reports the error
-  if (!answers) {
+  const ask = (signal) => Promise.all(SIDES.map((side) => getPartial('/api/v1/profile-types', rangeOf(resolved, side), signal)));
+  const pending = loaders.types.run(ask, Boolean(type));
+  const responses = await (type ? pending.catch(() => undefined) : pending); // the graph reports the error
+  if (!responses) {
     if (!type && !loaders.types.controller) showCancelled();
     return undefined;
   }
-  const ids = [...new Set(answers.flatMap(({ profile_types: found }) => found.map((one) => one.id)))].sort();
+  const ids = [...new Set(responses.flatMap(({ profile_types: found }) => found.map((one) => one.id)))].sort();
   if (!type && ids.length) state.set({ type: preferredType(ids) }, { replace: true });
   listTypes(form.elements.type, ids, state.values.type);
   return ids;
@@ -192,67 +192,67 @@ function showCancelled() {
 /** A note on the age of data that is still shown. */
 const staleNote = () => (shownAt ? ` ${staleText(shownAt)}` : '');
 
-const rangeOf = (moment, side) => ({ from: Number(moment[`${side}_from`]), until: Number(moment[`${side}_until`]) });
+const rangeOf = (resolved, side) => ({ from: Number(resolved[`${side}_from`]), until: Number(resolved[`${side}_until`]) });
 
-const bands = (moment) => SIDES.map((side) => Object.values(rangeOf(moment, side)));
+const bands = (resolved) => SIDES.map((side) => Object.values(rangeOf(resolved, side)));
 
 /** The range of the timeline: at least both sides. */
-function outer(moment) {
-  const times = TIMES.map((name) => Number(moment[name])).filter(Boolean);
+function outer(resolved) {
+  const times = TIMES.map((name) => Number(resolved[name])).filter(Boolean);
   return { from: Math.min(...times), until: Math.max(...times) };
 }
 
-async function loadGraph(moment) {
-  const answer = await loaders.view.run((signal) => getPartial('/api/v1/diff', { ...sideParameters(moment), ...originsOf(moment), max_nodes: maxNodes }, signal));
-  if (!answer) { showCancelled(); return; }
+async function loadGraph(resolved) {
+  const response = await loaders.view.run((signal) => getPartial('/api/v1/diff', { ...sideParameters(resolved), ...originsOf(resolved), max_nodes: maxNodes }, signal));
+  if (!response) { showCancelled(); return; }
   $('view').hidden = $('report').hidden = false;
-  $('report').search = withParameters('', { ...sideParameters(moment), tenant: tenant() });
+  $('report').search = withParameters('', { ...sideParameters(resolved), tenant: tenant() });
   for (const side of SIDES) {
-    const value = answer[`${side}_total`];
-    $(`${side}-total`).textContent = quantity(value, answer.unit);
-    $(`${side}-total`).title = exact(value, answer.unit);
+    const value = response[`${side}_total`];
+    $(`${side}-total`).textContent = quantity(value, response.unit);
+    $(`${side}-total`).title = exact(value, response.unit);
   }
-  $('profiles').textContent = counted(answer.profiles, 'profile');
-  const graph = decode(answer);
-  setNotices('view', [...partialNotice(answer), ...truncationNotice(graph), ...SIDES.flatMap((side) => emptySideNotice(side, answer))]);
-  view.show({ graph, unit: answer.unit, rows: isCut(graph) ? null : functionRows(functions(graph)) });
+  $('profiles').textContent = counted(response.profiles, 'profile');
+  const graph = decode(response);
+  setNotices('view', [...partialNotice(response), ...truncationNotice(graph), ...SIDES.flatMap((side) => emptySideNotice(side, response))]);
+  view.show({ graph, unit: response.unit, rows: isCut(graph) ? null : functionRows(functions(graph)) });
   shownAt = Date.now();
   showStatus('loaded', `Updated ${clock(shownAt)}`);
   // The summary covers all functions, so it would not match a filtered graph.
-  if (answer.left_total && answer.right_total && !originsText(moment)) cause.load(sideParameters(moment));
+  if (response.left_total && response.right_total && !originsText(resolved)) cause.load(sideParameters(resolved));
 }
 
 async function loadTable() {
-  const moment = current;
+  const resolved = current;
   try {
-    const answer = await loaders.table.run((signal) => getPartial('/api/v1/diff/top', { ...sideParameters(moment), ...originsOf(moment), limit: TABLE_ROWS }, signal));
-    if (!answer || moment !== current) return;
-    view.fill(answer.functions, answer.count);
-    setNotices('table', partialNotice(answer));
+    const response = await loaders.table.run((signal) => getPartial('/api/v1/diff/top', { ...sideParameters(resolved), ...originsOf(resolved), limit: TABLE_ROWS }, signal));
+    if (!response || resolved !== current) return;
+    view.fill(response.functions, response.count);
+    setNotices('table', partialNotice(response));
   } catch (error) {
     setNotices('table', [failure('Could not load functions', error, loadTable)]);
   }
 }
 
-async function loadTimeline(moment) {
-  const range = outer(moment);
+async function loadTimeline(resolved) {
+  const range = outer(resolved);
   // Ranges that are far apart are loaded separately, because the length of a query is limited.
   const isFar = range.until - range.from > FAR_MS;
-  const sides = moment.left_query === moment.right_query && !isFar ? ['right'] : SIDES;
-  const question = (side, signal) => getPartial('/api/v1/timeline', {
-    ...(isFar ? rangeOf(moment, side) : range), query: moment[`${side}_query`], profile_type: moment.type,
+  const sides = resolved.left_query === resolved.right_query && !isFar ? ['right'] : SIDES;
+  const fetchSide = (side, signal) => getPartial('/api/v1/timeline', {
+    ...(isFar ? rangeOf(resolved, side) : range), query: resolved[`${side}_query`], profile_type: resolved.type,
   }, signal);
   try {
-    const answers = await loaders.timeline.run((signal) => Promise.all(sides.map((side) => question(side, signal))));
-    if (!answers) return;
-    const lines = answers.map(({ series }) => (series[0]?.timestamps_ms ?? []).map((time, at) => [time, series[0].values[at]]));
-    timeline.set({ lines, bands: bands(moment), ...range, unit: answers[0].unit });
+    const responses = await loaders.timeline.run((signal) => Promise.all(sides.map((side) => fetchSide(side, signal))));
+    if (!responses) return;
+    const lines = responses.map(({ series }) => (series[0]?.timestamps_ms ?? []).map((time, at) => [time, series[0].values[at]]));
+    timeline.set({ lines, bands: bands(resolved), ...range, unit: responses[0].unit });
   } catch (error) {
-    setNotices('timeline', [failure('Could not load the timeline', error, () => loadTimeline(moment))]);
+    setNotices('timeline', [failure('Could not load the timeline', error, () => loadTimeline(resolved))]);
   }
 }
 
-const partialNotice = (answer) => [missingNotice([answer], load)].filter(Boolean);
+const partialNotice = (response) => [missingNotice([response], load)].filter(Boolean);
 
 /** Whether the server grouped small frames as "other" under each parent. */
 const isCut = ({ count, names }) => count >= maxNodes && names.includes('other');
@@ -266,10 +266,10 @@ function truncationNotice(graph) {
 }
 
 /** A notice for a side without data, with a suggestion. */
-function emptySideNotice(side, answer) {
-  if (answer[`${side}_total`]) return [];
+function emptySideNotice(side, response) {
+  if (response[`${side}_total`]) return [];
   const other = SIDES.find((one) => one !== side);
-  const help = state.values[`${side}_query`] !== state.values[`${other}_query`] && answer[`${other}_total`]
+  const help = state.values[`${side}_query`] !== state.values[`${other}_query`] && response[`${other}_total`]
     ? [element('button', { onclick: () => go({ [`${side}_query`]: state.values[`${other}_query`] }) }, `Use the labels of ${NAME_OF[other]}`)] : [];
   const [from, until] = ['from', 'until'].map((edge) => showMoment(state.values[`${side}_${edge}`]));
   return [['warn', `No data for ${NAME_OF[side]}: no profiles match ${state.values[`${side}_query`]} from ${from} to ${until}.`, ...help]];

@@ -42,12 +42,12 @@ export class Cause {
     this.forget();
     const { signal } = this.running = new AbortController();
     this.say('unknown', 'Looking for the cause…');
-    const answer = await getJson('/api/v1/compare', { parameters, signal }).catch(() => null);
+    const response = await getJson('/api/v1/compare', { parameters, signal }).catch(() => null);
     if (signal.aborted) return;
-    this.host.hidden = !answer;
-    if (!answer) return;
-    this.say(answer.verdict, answer.sentence, answer.why_unsure, answer.named);
-    this.onjudged(judgement(answer));
+    this.host.hidden = !response;
+    if (!response) return;
+    this.say(response.verdict, response.sentence, response.why_unsure, response.named);
+    this.onjudged(judgement(response));
   }
 
   say(verdict, sentence, why = '', names = []) {

@@ -24,8 +24,8 @@ export function listLabels(form, details, { range, onnotices }) {
     }
   }
   async function listNames() {
-    const answer = await getJson('/api/v1/labels', { parameters: range() });
-    names.replaceChildren(...answer.names.filter((one) => !one.startsWith('__')).map((one) => element('option', {}, one)));
+    const response = await getJson('/api/v1/labels', { parameters: range() });
+    names.replaceChildren(...response.names.filter((one) => !one.startsWith('__')).map((one) => element('option', {}, one)));
     return names.value;
   }
   details.addEventListener('toggle', () => { if (details.open) list(); });

@@ -47,8 +47,8 @@ export class DiffTimeline extends TimeChart {
   key({ key }) {
     const move = { ArrowLeft: -1, ArrowRight: 1, ArrowDown: -1, ArrowUp: 1 }[key];
     if (move) {
-      const moment = this.cut() + move * (this.until - this.from) / KEY_STEPS;
-      this.x = this.px(Math.min(this.until, Math.max(this.from, moment)));
+      const timeMs = this.cut() + move * (this.until - this.from) / KEY_STEPS;
+      this.x = this.px(Math.min(this.until, Math.max(this.from, timeMs)));
     } else if (key === 'Enter' && this.x !== null) this.onsplit(this.cut());
     else return false;
     this.update();

@@ -141,12 +141,12 @@ async function loadPart(part, path, parameters, show, script) {
   try {
     const view = script && await script();
     if (turns.get(part) !== turn) return undefined;
-    const answer = await fetchPart(loaders[part], path, parameters);
-    if (answer === undefined) return undefined;
-    answers.set(part, answer);
-    await show(answer, view);
+    const response = await fetchPart(loaders[part], path, parameters);
+    if (response === undefined) return undefined;
+    answers.set(part, response);
+    await show(response, view);
     failures.delete(part);
-    return answer;
+    return response;
   } catch (error) {
     failures.set(part, error);
     if (MAIN.includes(part)) {
@@ -237,28 +237,28 @@ async function openRecent({ type, from, until }) {
   return false;
 }
 
-function showServices(answer) {
-  services.show(servicesOf(answer.series), serviceOf(state.values.query));
+function showServices(response) {
+  services.show(servicesOf(response.series), serviceOf(state.values.query));
   const isEmpty = !services.names.length;
-  $('empty').hidden = !isEmpty || !answer.sources.complete; // the missing sources may have data
+  $('empty').hidden = !isEmpty || !response.sources.complete; // the missing sources may have data
   $('shown').hidden = isEmpty;
   controls();
 }
 
-function showChart(answer, heat) {
+function showChart(response, heat) {
   const { from, until } = range();
-  const isHeat = 'slots' in answer;
+  const isHeat = 'slots' in response;
   $('timeline').hidden = isHeat;
   $('heatmap').hidden = $('exemplars').hidden = !isHeat;
-  $('resolution').textContent = resolutionText(answer.step_ms);
+  $('resolution').textContent = resolutionText(response.step_ms);
   if (isHeat) {
     legend.host.hidden = true;
     const { values } = state, area = (bandOf(values) || selectedRange(values.sel)) && { ...countedRange(values, nowMs), least: 0, most: null, ...bandOf(values) };
-    heat.show({ ...answer, slots: slotsAfter(answer.slots, from) }, { from, until, picked: values.span || values.profile, area });
+    heat.show({ ...response, slots: slotsAfter(response.slots, from) }, { from, until, picked: values.span || values.profile, area });
     return;
   }
   timeline.stacked = state.values.chart !== 'lines';
-  timeline.show({ series: pointsAfter(answer.series, from), from, until, step: answer.step_ms, unit: answer.unit, inUse: answer.in_use });
+  timeline.show({ series: pointsAfter(response.series, from), from, until, step: response.step_ms, unit: response.unit, inUse: response.in_use });
   timeline.select(innerRange(state.values.sel, { from, until }));
   legend.show(timeline, state.values.group);
 }
@@ -272,9 +272,9 @@ function showMetric() {
   $('metric-chart').hidden = !metric;
   if (!metric) { failures.delete('metric'); loaders.metric.cancel(); return; }
   $('metric').open = true;
-  const asked = metricParameters(metric, range());
-  loadPart('metric', '/prometheus/api/v1/query_range', asked, (answer) => {
-    strip.show({ answer, ...range(), step: 1000 * asked.step });
+  const parameters = metricParameters(metric, range());
+  loadPart('metric', '/prometheus/api/v1/query_range', parameters, (answer) => {
+    strip.show({ answer, ...range(), step: 1000 * parameters.step });
     strip.select(innerRange(state.values.sel, range()));
   });
 }
@@ -285,23 +285,23 @@ async function offerMetrics() {
   $('metric-names').replaceChildren(...data.map((name) => new Option(name)));
 }
 
-function showGraph(answer) {
-  if (answer !== panel.answer) {
+function showGraph(response) {
+  if (response !== panel.answer) {
     deepened = new Set();
     for (const part of ['top', 'deep', 'source']) { answers.delete(part); failures.delete(part); } // of the previous graph
-    panel.show(answer);
+    panel.show(response);
     if (!shownAt) requestAnimationFrame(() => setTimeout(() => performance.mark('phlare-first-graph'))); // after it is painted
     shownAt = Date.now();
-    if (answer.hidden_nodes) loadPart('top', '/api/v1/top', topParameters(state.values, nowMs), () => panel.relist());
+    if (response.hidden_nodes) loadPart('top', '/api/v1/top', topParameters(state.values, nowMs), () => panel.relist());
   } else panel.restore();
   $('facts').textContent = panel.facts();
   tellChoice();
   const isNarrowed = bandOf(state.values) || state.values.focus; // then an empty graph does not mean that the query has no data
-  setNotices('facts', [hiddenNotice(answer), pickedNotice(), answer.total || !answer.sources.complete || isNarrowed ? null : ['info', 'No profiles match this query in the selected time range. Remove a label or select a longer range.']]);
+  setNotices('facts', [hiddenNotice(response), pickedNotice(), response.total || !response.sources.complete || isNarrowed ? null : ['info', 'No profiles match this query in the selected time range. Remove a label or select a longer range.']]);
 }
 
-function hiddenNotice(answer) {
-  const text = hiddenText(answer);
+function hiddenNotice(response) {
+  const text = hiddenText(response);
   const all = state.values.nodes === 'all' ? [] : [element('button', { onclick: () => change({ nodes: 'all' }) }, 'Show all')];
   return text && ['info', text, ...all];
 }
@@ -319,16 +319,16 @@ function tellChoice() {
   showNotices([...(area && panel.answer ? [area] : []), ...originsNotices(values, change)], $('graph-notices'));
 }
 
-function showLabels(answer) {
-  const counted = countValues(answer.series);
+function showLabels(response) {
+  const counted = countValues(response.series);
   labels.show(state.values.query, counted);
   const names = [...counted.keys()].filter((name) => name !== 'service_name' || serviceOf(state.values.query) === null);
   $('group').replaceChildren(new Option('None', ''), ...names.map((name) => new Option(name, name)));
   choose($('group'), state.values.group);
 }
 
-function showLines(answer) {
-  services.showLines(pointsAfter(answer.series, range().from), { ...range(), step: answer.step_ms, unit: answer.unit, inUse: answer.in_use });
+function showLines(response) {
+  services.showLines(pointsAfter(response.series, range().from), { ...range(), step: response.step_ms, unit: response.unit, inUse: response.in_use });
 }
 
 /** Do not offer ranges that exceed the tenant's limits. */
@@ -380,8 +380,8 @@ function showFunction(chosen) {
   }
   functionName = name;
   showHistory(name);
-  if (name) loadPart('source', '/api/v1/function', functionParameters(state.values, nowMs, name), (answer, { lineTable }) => (
-    fill('lines', lineTable(answer, panel.isPart || Boolean(originsText(state.values))))), functionView);
+  if (name) loadPart('source', '/api/v1/function', functionParameters(state.values, nowMs, name), (response, { lineTable }) => (
+    fill('lines', lineTable(response, panel.isPart || Boolean(originsText(state.values))))), functionView);
   else loaders.source.cancel();
 }
 
@@ -400,10 +400,10 @@ async function showHistory(name) {
   historyHost.hidden = true;
   fill('function-releases');
   for (const part of ['history', 'shares']) { failures.delete(part); loaders[part].cancel(); }
-  const answer = parameters && await loadPart('history', '/api/v1/history', parameters, (found, { history }) => history.show(found, name), functionView);
+  const response = parameters && await loadPart('history', '/api/v1/history', parameters, (found, { history }) => history.show(found, name), functionView);
   if (historyKey !== key || !parameters) return;
-  if (!answer) historyKey = null;
-  else if (answer.series.length) loadPart('shares', '/api/v1/history', { ...parameters, group_by: 'version' }, (found, { releaseTable }) => fill('function-releases', releaseTable(found)), functionView);
+  if (!response) historyKey = null;
+  else if (response.series.length) loadPart('shares', '/api/v1/history', { ...parameters, group_by: 'version' }, (found, { releaseTable }) => fill('function-releases', releaseTable(found)), functionView);
 }
 
 /** A permalink to the current view or to one of its frames, with absolute times. */

@@ -54,14 +54,14 @@ export function initialState({ query, type }, services, favourites) {
 }
 
 /** A notice about sources that did not respond, or null if all did. `again` retries the request. */
-export function missingNotice(answers, again) {
-  const missing = new Map(answers.flatMap(({ sources }) => (sources?.missing ?? []).map(({ name, reason }) => [name, reason])));
-  if (answers.every(({ sources }) => sources?.complete !== false) && answers.some(({ sources }) => sources?.approximate)) {
+export function missingNotice(responses, again) {
+  const missing = new Map(responses.flatMap(({ sources }) => (sources?.missing ?? []).map(({ name, reason }) => [name, reason])));
+  if (responses.every(({ sources }) => sources?.complete !== false) && responses.some(({ sources }) => sources?.approximate)) {
     return ['warn', 'The result is approximate: hourly sums of expired profiles may count some twice, or lack deleted hours.'];
   }
   if (!missing.size) return null;
   const names = LIST.format([...missing].map(([name, reason]) => `${name} (${reason})`));
-  return answers.every(({ sources }) => sources?.complete !== false)
+  return responses.every(({ sources }) => sources?.complete !== false)
     ? ['info', `${names} did not respond; the result is complete.`]
     : ['warn', `Partial result: ${names} did not respond.`, again];
 }

@@ -9,8 +9,8 @@ function labelOf(profile, all) {
   const alike = all.filter((one) => one.profile_type === profile.profile_type);
   const label = `${kind || name} (${unit || profile.unit})`;
   if (alike.length < 2) return label;
-  const telling = Object.entries(profile.labels).filter(([label, value]) => !label.startsWith('__') && alike.some((one) => one.labels[label] !== value));
-  return [label, ...(telling.length ? telling.map(([label, value]) => `${label}=${value}`) : [`${alike.indexOf(profile) + 1}`])].join(' · ');
+  const distinguishing = Object.entries(profile.labels).filter(([label, value]) => !label.startsWith('__') && alike.some((one) => one.labels[label] !== value));
+  return [label, ...(distinguishing.length ? distinguishing.map(([label, value]) => `${label}=${value}`) : [`${alike.indexOf(profile) + 1}`])].join(' · ');
 }
 
 /** The initial tab: CPU time if there is any, since it is the most commonly used, or else the first non-empty one. */

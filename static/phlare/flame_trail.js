@@ -73,10 +73,10 @@ function zoomAfter(zoomed, drawn, transform) {
 
 /** A path with direct recursion collapsed. */
 function folded(path) {
-  const kept = [];
+  const collapsed = [];
   for (const name of path) {
-    const at = kept.indexOf(name);
-    if (at >= 0) kept.length = at + 1; else kept.push(name);
+    const at = collapsed.indexOf(name);
+    if (at >= 0) collapsed.length = at + 1; else collapsed.push(name);
   }
-  return kept;
+  return collapsed;
 }

@@ -46,8 +46,8 @@ export function sharesByRelease({ series }) {
 }
 
 /** The table of shares by release, newest first, or null if there are none. */
-export function releaseTable(answer) {
-  const releases = sharesByRelease(answer).slice(-MOST_RELEASES).reverse();
+export function releaseTable(response) {
+  const releases = sharesByRelease(response).slice(-MOST_RELEASES).reverse();
   return releases.length ? table('Releases that changed its share', ['Release', 'Share', 'Change'], releases.map(({ version, since, share, change }) => (
     row(element('th', { scope: 'row', title: `Since ${dateTime(since)}` }, visible(version)), cell(percent(share)), cell(change === null ? '' : signed(change, (size) => `${(100 * size).toFixed(1)} points`))))))
     : null;

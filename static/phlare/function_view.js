@@ -15,20 +15,20 @@ export class SideLines {
    * @param resolved state of the diff page with absolute times
    * @param {boolean} isPart the graphs beside it are filtered
    */
-  async show(moment, name, isPart) {
+  async show(resolved, name, isPart) {
     this.running?.abort();
     const { signal } = this.running = new AbortController();
     this.host.replaceChildren();
     if (!name) return;
     const ask = (side) => getPartial('/api/v1/function', {
-      query: moment[`${side}_query`], from: moment[`${side}_from`], until: moment[`${side}_until`], profile_type: moment.type, function: name, limit: MOST_LINES,
+      query: resolved[`${side}_query`], from: resolved[`${side}_from`], until: resolved[`${side}_until`], profile_type: resolved.type, function: name, limit: MOST_LINES,
     }, signal);
     try {
-      const answers = await Promise.all(['left', 'right'].map(ask));
+      const responses = await Promise.all(['left', 'right'].map(ask));
       if (signal.aborted) return;
-      this.host.replaceChildren(...answers.map((answer, at) => element('div', { class: `side-${at}` }, element('strong', {}, 'AB'[at]), lineTable(answer, isPart))));
+      this.host.replaceChildren(...responses.map((response, at) => element('div', { class: `side-${at}` }, element('strong', {}, 'AB'[at]), lineTable(response, isPart))));
     } catch (error) {
-      if (!signal.aborted) this.host.replaceChildren(noticeElement(failure('Could not load source lines', error, () => this.show(moment, name, isPart))));
+      if (!signal.aborted) this.host.replaceChildren(noticeElement(failure('Could not load source lines', error, () => this.show(resolved, name, isPart))));
     }
   }
 }

@@ -64,12 +64,12 @@ export class GraphPanel {
   }
 
   /** Show a response. Pass `graph` to show something other than its decoded graph. */
-  show(answer, graph = answer) {
-    this.answer = answer;
+  show(response, graph = response) {
+    this.answer = response;
     $('graph-views').dataset.shown = '';
     $('graph-views').classList.remove('skeleton');
     this.restoring = true; // transforms come from the URL and must not be written back
-    this.flame.show(graph, { unit: answer.unit, title: 'Flame graph', transforms: this.steps() });
+    this.flame.show(graph, { unit: response.unit, title: 'Flame graph', transforms: this.steps() });
     this.restoring = false;
     this.restore();
   }

@@ -8,8 +8,8 @@ let looked = null; // this page's query, as URL parameters of the explore page
 function lookedAt() {
   try {
     if (looked) sessionStorage.setItem(STORE, JSON.stringify({ of: tenant(), looked }));
-    const kept = JSON.parse(sessionStorage.getItem(STORE));
-    return kept?.of === tenant() ? kept.looked : {};
+    const stored = JSON.parse(sessionStorage.getItem(STORE));
+    return stored?.of === tenant() ? stored.looked : {};
   } catch { return looked ?? {}; } // without storage, links of this page alone know
 }
 

@@ -7,9 +7,9 @@ const MOST_ROWS = 100;
 const MOST_LISTED = 10_000; // the API's limit
 
 /** Names with one share per side, largest first. @param response of /api/v1/top or /api/v1/diff/top */
-export function originRows(answer) {
-  const sides = 'total' in answer ? ['total'] : ['left_total', 'right_total'];
-  return answer.functions.map((row) => ({ name: row.name, shares: sides.map((side) => row[side] / (answer[side] || 1)) }))
+export function originRows(response) {
+  const sides = 'total' in response ? ['total'] : ['left_total', 'right_total'];
+  return response.functions.map((row) => ({ name: row.name, shares: sides.map((side) => row[side] / (response[side] || 1)) }))
     .sort((a, b) => Math.max(...b.shares) - Math.max(...a.shares));
 }
 

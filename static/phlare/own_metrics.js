@@ -20,12 +20,12 @@ export function showOwnMetrics(tenant) {
   async function load() {
     const until = serverNow(), range = { from: until - $('own-range').value * UNITS.h, until };
     const asked = metricParameters('', range);
-    const answers = charts.map(async ({ chart, unit, expression }) => {
+    const responses = charts.map(async ({ chart, unit, expression }) => {
       const query = expression.replaceAll('$step', `${Math.max(LEAST_RATE_S, asked.step)}s`);
       const answer = await getJson('/prometheus/api/v1/query_range', { parameters: { ...asked, query }, headers: { 'X-Scope-OrgID': tenant } });
       chart.show({ answer, ...range, step: 1000 * asked.step, unit });
     });
-    const failed = (await Promise.allSettled(answers)).find(({ status }) => status === 'rejected');
+    const failed = (await Promise.allSettled(responses)).find(({ status }) => status === 'rejected');
     showNotices(failed ? [failure('Could not load the metrics', failed.reason, load)] : [], $('own-notices'));
   }
   $('own-range').addEventListener('change', load);

@@ -139,13 +139,13 @@ async function send(path, { method = 'GET', parameters, headers = {}, body, sign
   const own = { Accept: 'application/json' };
   if (tenant()) own['X-Scope-OrgID'] = tenant();
   if (method !== 'GET' && meta('csrf')) own['X-CSRFToken'] = csrfToken();
-  const isAnswered = method === 'GET' ? nameQuery(own, signal) : () => {};
+  const onResponse = method === 'GET' ? nameQuery(own, signal) : () => {};
   try {
     const response = await fetch(withParameters(address(path), parameters), { method, headers: { ...own, ...headers }, body, signal, keepalive });
     if (!response.ok) throw await refusalOf(response);
     return response;
   } finally {
-    isAnswered();
+    onResponse();
   }
 }
 

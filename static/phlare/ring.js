@@ -38,8 +38,8 @@ function scene() {
   };
 }
 
-async function take(answer, signal) {
-  ring = answer;
+async function take(response, signal) {
+  ring = response;
   showHealth(ring.verdict);
   if (!ring.stale_seconds) queues.note(ring.instances);
   show();

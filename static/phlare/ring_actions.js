@@ -62,10 +62,10 @@ function confirm(one, { textContent: title, dataset: { method, path, consequence
   check();
   // Enter in the field triggers the button beside it, not the form's first button.
   field.onkeydown = (event) => { if (event.key === 'Enter') { event.preventDefault(); if (!go.disabled) dialog.close('go'); } };
-  const asked = new AbortController();
-  showForecast(one.id, forecast, asked.signal);
+  const controller = new AbortController();
+  showForecast(one.id, forecast, controller.signal);
   dialog.onclose = async () => {
-    asked.abort();
+    controller.abort();
     if (dialog.returnValue !== 'go') return;
     await act(`${plain}: ${one.id}`, method, `${pathOf(one.id)}/${path}`);
     document.dispatchEvent(new Event('ringacted'));

@@ -44,8 +44,8 @@ export class Lookup {
     const path = series ? '/api/v1/ring/owners' : '/api/v1/ring/shard';
     const parameters = { tenant: shard || tenant() || 'anonymous', labels: series };
     try {
-      const answer = await this.loader.run((signal) => getJson(path, { parameters, signal }));
-      if (answer) this.found(series ? answer.shard : answer, series ? answer : null, []);
+      const response = await this.loader.run((signal) => getJson(path, { parameters, signal }));
+      if (response) this.found(series ? response.shard : response, series ? response : null, []);
     } catch (error) {
       this.found(null, null, [['bad', error.message]]);
       if (error.isTransient) this.key = ''; // retried with the next refresh
@@ -79,9 +79,9 @@ export class Lookup {
   }
 }
 
-function ownerTerms({ token, instances, absent, max_errors: errors, why_not: refused }) {
+function ownerTerms({ token, instances, absent, max_errors: errors, why_not: rejection }) {
   const stored = ['Stored by', `${names(instances)}; tolerates ${counted(errors, 'failure')}`];
-  return [['Token', token], ...(refused ? [] : [stored]), ...(absent.length ? [['Unavailable', `${names(absent)}; pushes wait in the queue`]] : [])];
+  return [['Token', token], ...(rejection ? [] : [stored]), ...(absent.length ? [['Unavailable', `${names(absent)}; pushes wait in the queue`]] : [])];
 }
 
 const shardTerms = ({ tenant: whose, size, members, reasons }) => [

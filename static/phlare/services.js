@@ -27,9 +27,9 @@ export class ServiceList {
 
   /** Lines of the timeline of the chosen type, grouped by service_name. */
   showLines(series, { from, until, step, unit, inUse }) {
-    const moments = new Set(series.flatMap((line) => line.timestamps_ms)).size;
+    const stepCount = new Set(series.flatMap((line) => line.timestamps_ms)).size;
     const lines = series.map((line) => ({ ...line, sum: line.values.reduce((a, b) => a + b, 0) }));
-    this.whole = lines.reduce((total, line) => total + line.sum, 0) / (inUse ? moments || 1 : 1);
+    this.whole = lines.reduce((total, line) => total + line.sum, 0) / (inUse ? stepCount || 1 : 1);
     this.lines = new Map(lines.map((line) => [line.labels.service_name ?? '', { ...line, amount: line.sum / (inUse ? line.values.length : 1) }]));
     Object.assign(this, { from, until, step, unit });
     this.queue();

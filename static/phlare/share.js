@@ -6,11 +6,11 @@ import { element } from './page.js';
 /** @param {HTMLButtonElement} button @param {() => string} linkOf returns the link to the current view */
 export function shares(button, linkOf) {
   opens(button, (panel) => {
-    const link = linkOf(), told = element('p', { role: 'status' });
+    const link = linkOf(), status = element('p', { role: 'status' });
     const field = element('input', { readonly: true, value: link, 'aria-label': 'Link', onfocus: () => field.select() });
-    panel.append(told, field);
+    panel.append(status, field);
     copyText(link).then((isCopied) => {
-      told.textContent = isCopied ? 'Link copied. It always shows this time range.' : 'Copy this link. It always shows this time range.';
+      status.textContent = isCopied ? 'Link copied. It always shows this time range.' : 'Copy this link. It always shows this time range.';
       field.focus();
     });
     return field;

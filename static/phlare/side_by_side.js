@@ -64,11 +64,11 @@ export class SideBySide {
   }
 
   async column(value, parameters, signal) {
-    const answer = await getPartial('/api/v1/flamegraph', { ...parameters, max_nodes: '' }, signal), graph = decode(answer);
-    const top = answer.hidden_nodes ? await getPartial('/api/v1/top', { ...parameters, max_nodes: '', limit: MOST_FUNCTIONS }, signal) : null;
+    const response = await getPartial('/api/v1/flamegraph', { ...parameters, max_nodes: '' }, signal), graph = decode(response);
+    const top = response.hidden_nodes ? await getPartial('/api/v1/top', { ...parameters, max_nodes: '', limit: MOST_FUNCTIONS }, signal) : null;
     return {
-      value, graph, query: parameters.query, unit: answer.unit, profiles: answer.profiles, total: (top ?? answer).total,
-      rows: top?.functions ?? functions(graph), isCut: top?.count > MOST_FUNCTIONS, isPartial: [answer, top].some((one) => one?.sources.complete === false),
+      value, graph, query: parameters.query, unit: response.unit, profiles: response.profiles, total: (top ?? response).total,
+      rows: top?.functions ?? functions(graph), isCut: top?.count > MOST_FUNCTIONS, isPartial: [response, top].some((one) => one?.sources.complete === false),
     };
   }
 

@@ -127,5 +127,5 @@ const poller = new Poller({
   host: $('received'),
   seconds: PERIOD_SECONDS,
   request: (signal) => getJson('/api/v1/inbox', { parameters: { limit: 100 }, signal }),
-  show: (answer) => { show(answer); updateWaiting(); },
+  show: (response) => { show(response); updateWaiting(); },
 });

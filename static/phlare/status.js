@@ -14,12 +14,12 @@ function fill() {
   $('all').checked = state.values.set === 'all';
 }
 
-function show(answer) {
-  const { own_metrics_tenant: tenant } = answer;
+function show(response) {
+  const { own_metrics_tenant: tenant } = response;
   $('own-range').parentElement.hidden = !tenant;
   $('no-metrics').hidden = Boolean(tenant);
   if (tenant && $('own-metrics').hidden) showOwnMetrics(tenant);
-  showComponents(answer);
+  showComponents(response);
   showSettings();
 }
 

@@ -88,8 +88,8 @@ async function inspect(one, signal) {
   const { file } = one;
   try {
     if (file.size > maxBytes) throw new Error(`The file is too large: ${quantity(file.size, 'bytes')}, the limit is ${quantity(maxBytes, 'bytes')}.`);
-    const answer = one.answer = await sendJson('POST', '/api/v1/inspect', { parameters: { ...hints(), max_nodes: MAX_NODES }, body: file, headers: { 'Content-Type': 'application/octet-stream' }, signal });
-    if (!answer.profiles.length) throw new Error(`The file has no samples with a positive value. ${negativeText(answer)}`.trim());
+    const response = one.answer = await sendJson('POST', '/api/v1/inspect', { parameters: { ...hints(), max_nodes: MAX_NODES }, body: file, headers: { 'Content-Type': 'application/octet-stream' }, signal });
+    if (!response.profiles.length) throw new Error(`The file has no samples with a positive value. ${negativeText(response)}`.trim());
   } catch (error) {
     if (!signal.aborted) Object.assign(one, { answer: null, error });
   }
@@ -143,10 +143,10 @@ function remove(one) {
 
 /** Show the selected tab of one file or of a comparison. */
 function draw() {
-  const answers = files.map(({ answer }) => answer).filter(Boolean);
-  const both = files.length === MAX_FILES && answers.length === MAX_FILES;
-  tabs = both ? pairsOf(...answers) : answers.length ? tabsOf(answers[0]) : [];
-  if (both) showNotices(tabs.length ? [] : [['warn', `These files have no sample type in common. A: ${kinds(answers[0])}; B: ${kinds(answers[1])}. Remove one to view the other.`]]);
+  const responses = files.map(({ answer }) => answer).filter(Boolean);
+  const both = files.length === MAX_FILES && responses.length === MAX_FILES;
+  tabs = both ? pairsOf(...responses) : responses.length ? tabsOf(responses[0]) : [];
+  if (both) showNotices(tabs.length ? [] : [['warn', `These files have no sample type in common. A: ${kinds(responses[0])}; B: ${kinds(responses[1])}. Remove one to view the other.`]]);
   const { values } = state;
   const chosen = tabs.findIndex(({ label }) => label === values.tab);
   tab = tabs[chosen < 0 ? firstTab(tabs) : chosen] ?? null;
@@ -158,7 +158,7 @@ function draw() {
   else showOne(tab);
 }
 
-const kinds = (answer) => [...new Set(tabsOf(answer).map(({ label }) => label))].slice(0, 8).join(', ');
+const kinds = (response) => [...new Set(tabsOf(response).map(({ label }) => label))].slice(0, 8).join(', ');
 
 function showOne({ graph, unit }) {
   const decoded = decode(graph);
@@ -218,11 +218,11 @@ async function save(one, service, now) {
     const parameters = { ...hints(), service_name: service, time: now ? 'now' : '' };
     one.uploadKey ??= crypto.getRandomValues(new Uint32Array(4)).join('-'); // the key deduplicates a retry after an error
     const headers = { 'Content-Type': 'application/octet-stream', 'Idempotency-Key': one.uploadKey };
-    const answer = await sendJson('POST', '/api/v1/upload', { parameters, body: one.file, headers });
-    const stored = answer.stored.reduce((sum, { profile_ids: ids }) => sum + ids.length, 0);
-    const refused = answer.rejected.map(({ message }) => message).join(' ');
+    const response = await sendJson('POST', '/api/v1/upload', { parameters, body: one.file, headers });
+    const stored = response.stored.reduce((sum, { profile_ids: ids }) => sum + ids.length, 0);
+    const rejection = response.rejected.map(({ message }) => message).join(' ');
     const link = withParameters($('pages').dataset.explore, { query: queryOf(service), type: one.answer.profiles[0].profile_type });
-    one.saved = noticeElement(['ok', `Saved ${counted(stored, 'profile')} to ${service}. ${refused}`.trim(), element('a', { class: 'button', href: link }, 'Open in Explore')], { role: 'status' });
+    one.saved = noticeElement(['ok', `Saved ${counted(stored, 'profile')} to ${service}. ${rejection}`.trim(), element('a', { class: 'button', href: link }, 'Open in Explore')], { role: 'status' });
   } catch (error) { one.saved = noticeElement(failure('Could not save the file', error), ALERT); }
   drawFiles();
 }
