@@ -55,7 +55,7 @@ test-external: kernels  ## Run the unit and Django tests that need other program
 ALONE = $$(grep --recursive --files-with-matches --include='test_*.py' 'mark\.alone' $(1))
 
 # These tests mostly wait for timeouts, so four can run in parallel without disturbing each other.
-test-alone: kernels  ## Run the tests that need room on the machine: lost hosts, full disks, memory
+test-alone: kernels  ## Run the tests that need an idle machine: lost hosts, full disks, memory
 	$(AS_ROOT) $(PYTEST) -n 4 --dist loadgroup --no-loadscope-reorder -m alone $(or $(ARGS),$(call ALONE,tests/integration))
 
 check: lint kernels  ## Run the quick checks: format, lint, types, settings, migrations, unit tests
@@ -76,7 +76,7 @@ kernels: $(VENV)/dev.stamp
 integration: kernels  ## Run the tests that start real servers and workers
 	$(PYTEST) $(SIDE_BY_SIDE) -m "integration and not (alone or collector or smoke)" $(or $(ARGS),tests/integration)
 
-chaos: $(VENV)/dev.stamp  ## Harm a cluster under load in every way for longer than the tests do, and count
+chaos: $(VENV)/dev.stamp  ## Inject every fault into a cluster under load, for longer than the tests do, and count losses
 	PHLARE_CHAOS_ROUNDS=20 PHLARE_CHAOS_LONG=1 $(PYTEST) -s tests/integration/chaos \
 		tests/integration/archive/test_mishaps.py tests/integration/cluster/test_kill_nine.py $(ARGS)
 

@@ -19,7 +19,7 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: No metrics of phlareweb arrive
+          summary: No phlareweb metrics are being scraped
           runbook: docs/runbook.md#phlarenometrics
       - alert: PhlareRequestsFail
         expr: phlare:request_errors:rate5m / phlare:requests:rate5m > 0.05
@@ -57,7 +57,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: Pushes wait for {{ $labels.ingester }}, which is away or behind
+          summary: Pushes are queued for {{ $labels.ingester }}, which is unavailable or lagging
           runbook: docs/runbook.md#phlareingesteraway
       - alert: PhlareIngesterNotReady
         expr: max by (ingester) (phlare_ingester_ready) == 0
@@ -87,7 +87,7 @@ groups:
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value }} merges of blocks failed and were set aside"
+          summary: "{{ $value }} compaction jobs failed and were quarantined"
           runbook: docs/runbook.md#phlaremergesfail
       - alert: PhlareRetentionStopped
         expr: time() - max(phlare_retention_last_success_timestamp_seconds) > 3600
@@ -116,5 +116,5 @@ groups:
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.receiver }} does not accept messages about alerts"
+          summary: "{{ $labels.receiver }} does not accept alert notifications"
           runbook: docs/runbook.md#phlaremessagesfail

@@ -72,7 +72,7 @@ export class ChangeTable {
     const cells = this.heads.map(({ dataset: { column } }) => (column in row ? this.value(row, column) : this.change(row, column)));
     const { totals, judgement } = this.options;
     const mayBeChance = judgement?.mayBeChance(row.name, changeOf(row.left_total, row.right_total, ...totals, 'share').change);
-    return element('tr', mayBeChance ? { class: 'chance', title: 'The change of its share may be chance' } : {}, headCell(name), ...cells);
+    return element('tr', mayBeChance ? { class: 'chance', title: 'The change in its share is not statistically significant' } : {}, headCell(name), ...cells);
   }
 
   value(row, column) {

@@ -21,7 +21,7 @@ function table(caption, heads, rows) {
  */
 export function lineTable({ lines, revision, unit, whole, total_value: all }, isPart = false) {
   const known = lines.filter(({ file, line }) => file || line);
-  if (!known.length) return element('p', { class: 'dim' }, all ? 'These profiles do not say where in the source this function is.' : 'This function is not in these profiles.');
+  if (!known.length) return element('p', { class: 'dim' }, all ? 'These profiles have no source location for this function.' : 'This function is not in these profiles.');
   const value = (part) => element('td', { style: `--share: ${part / all}` }, quantity(part, unit), ' ', element('small', {}, percent(part / whole)));
   const rows = known.flatMap(({ file, line, url, self_value: self, total_value: total }, at) => {
     const text = line ? `Line ${line}` : 'Unknown line';

@@ -45,4 +45,4 @@ def test_services_are_filtered_by_typing_and_stay_so_in_another_order(page: Page
     expect(page.get_by_label("Order")).to_be_focused()
     expect(page.get_by_role("rowheader")).to_have_text(["catalog", "checkout"])
     page.get_by_label("Filter").fill("nobody")
-    expect(page.get_by_text("No service has that")).to_be_visible()
+    expect(page.get_by_text("No service or release matches")).to_be_visible()

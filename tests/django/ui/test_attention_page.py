@@ -68,13 +68,13 @@ def test_a_sentence_is_a_link_with_a_chart_and_text_stays_text(client: Client, i
 def test_what_is_put_aside_comes_back_when_it_is_clearly_worse_or_asked_for(client: Client, inbox: FixedInbox) -> None:
     one = judged()
     assert client.post("/aside", {"finding": one.id, "whom": "all"}).status_code == 302
-    assert "1 put aside" in page(client)
+    assert "1 dismissed" in page(client)
     assert [found["is_aside"] for found in client.get("/api/v1/attention").json()["findings"]] == [True]
     judged(size=15.0)
-    assert "put aside</summary>" not in page(client)
+    assert "dismissed</summary>" not in page(client)
     judged()
     client.post("/aside", {"finding": one.id, "back": ""})
-    assert "put aside</summary>" not in page(client)
+    assert "dismissed</summary>" not in page(client)
 
 
 def test_profiles_that_cannot_be_looked_at_are_not_called_fine(client: Client, inbox: FixedInbox) -> None:
