@@ -14,28 +14,28 @@ MAX_SAMPLE_RATE_HZ = 1000
 
 
 class Clock(StrEnum):
-    """What a sample counts."""
+    """The kind of time that samples measure."""
 
     CPU = "cpu"  #: threads that run on a processor
-    WALL = "wall"  #: all threads, those that wait as well
+    WALL = "wall"  #: all threads, including waiting ones
 
 
 class Start(StrEnum):
     """When a process begins to be profiled."""
 
-    FIRST_USE = "first-use"  #: with its first request or task: masters that only fork are left alone
-    AT_ONCE = "at-once"  #: when Django is set up; right for scripts and loops of one's own
+    FIRST_USE = "first-use"  #: at its first request or task, so that masters that only fork are not profiled
+    AT_ONCE = "at-once"  #: when Django is set up; for scripts and custom loops
 
 
 @dataclass(frozen=True, slots=True)
 class AgentConfig:
-    """How a process is profiled. With an empty ``url`` it is not."""
+    """The profiler's settings. An empty ``url`` disables profiling."""
 
     url: str = ""
     application: str = ""
     token: str = field(default="", repr=False)
     tenant: str = ""
-    labels: tuple[tuple[str, str], ...] = ()  #: of every profile
+    labels: tuple[tuple[str, str], ...] = ()  #: added to every profile
     clock: Clock = Clock.CPU
     memory: bool = False
     sample_rate_hz: int = DEFAULT_SAMPLE_RATE_HZ

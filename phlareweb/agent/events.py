@@ -1,4 +1,4 @@
-"""Decodes the event log of the compiled part."""
+"""Decodes the event log of the C extension."""
 
 from __future__ import annotations
 

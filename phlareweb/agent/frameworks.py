@@ -1,7 +1,4 @@
-"""Labels the samples of requests and jobs, from the moment that the program imports a supported framework.
-
-Requests get the pattern of their route, never their path, so the number of series stays bounded.
-"""
+"""Labels the samples of requests and jobs, once the program imports a supported framework."""
 
 from __future__ import annotations
 

@@ -59,11 +59,11 @@ class SampledHeap:
         self._total -= size
 
     def in_use(self, resident: int) -> Samples:
-        """Return bytes and objects in use now. What ``resident`` exceeds them by has a frame of its own."""
+        """Return the bytes and objects in use. Resident memory beyond that is attributed to a separate frame."""
         return _with_rest(self._in_use, resident - self._total)
 
     def peak(self, resident: int) -> Samples:
-        """Return the same for the time at which most was in use, within 1 %."""
+        """Return the bytes and objects that were in use at the peak, to within 1 %."""
         if self._total > self._peak_total:
             self._note_peak()
         return _with_rest(self._peak, resident - self._peak_total)

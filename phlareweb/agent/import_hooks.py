@@ -15,7 +15,7 @@ Hook = Callable[[Any], None]
 
 
 class ImportHooks:
-    """A finder for ``sys.meta_path`` that leaves the finding to the others."""
+    """A ``sys.meta_path`` finder that delegates the search to the other finders."""
 
     def __init__(self) -> None:
         self._hooks: dict[str, Hook] = {}

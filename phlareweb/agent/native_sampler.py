@@ -1,4 +1,4 @@
-"""The sampler that uses the compiled part. It sees all threads, locks, allocations and exceptions."""
+"""The sampler that uses the C extension. It covers all threads, locks, allocations and exceptions."""
 
 from __future__ import annotations
 
@@ -31,12 +31,12 @@ _UNNAMED_TASK = (("task", "Task-_"),)
 
 
 class NativeSampler(StackSampler):
-    """Turns the events of the compiled part into samples."""
+    """Converts the C extension's events into samples."""
 
     own_threads = 1
 
     def __init__(self, config: AgentConfig, import_hooks: ImportHooks) -> None:
-        """Raises OSError if the compiled part cannot read this interpreter."""
+        """Raises OSError if the C extension does not support this interpreter."""
         super().__init__(config)
         if (layout := LAYOUTS.get(sys.version_info[:2])) is None:
             raise OSError("this version of Python is not supported yet")
@@ -127,7 +127,7 @@ class NativeSampler(StackSampler):
 
 
 def _reads_stacks_correctly() -> bool:
-    """Compare what the compiled part reads with what the interpreter says."""
+    """Verify the C extension's view of the interpreter against Python's own."""
     expected_labels = NO_LABELS.extended((("probe", ""),))
     token = current.set(expected_labels)
     log, expected_stack = _native.probe(), stack_of(sys._getframe())
@@ -137,7 +137,9 @@ def _reads_stacks_correctly() -> bool:
 
 
 def _hook_signals() -> None:
-    """Give way when the program wants the timers' signal, and notice when SIGTERM gets its default action back."""
+    """Release the timer signal if the program installs a handler for it, and detect when SIGTERM is reset to its
+    default.
+    """
     set_handler = _signal.signal
 
     @wraps(set_handler)

@@ -40,7 +40,7 @@ class ProcessProfiler:
     """Profiles this process and its forks. Thread-safe."""
 
     def __init__(self, config: AgentConfig) -> None:
-        """Sample nothing yet."""
+        """Create the profiler without starting it."""
         self._config = config
         self._channel = Channel(config)
         self._cpu_schema = schemas.CPU._replace(period=10**9 // config.sample_rate_hz)
@@ -232,7 +232,7 @@ class ProcessProfiler:
 
 
 def _best_sampler(config: AgentConfig, import_hooks: ImportHooks) -> StackSampler:
-    """Import only the sampler that is used: one needs the compiled part, the other ``ctypes``."""
+    """Import only the sampler that is used: one needs the C extension, the other ``ctypes``."""
     try:
         return import_module("phlareweb.agent.native_sampler").NativeSampler(config, import_hooks)
     except ImportError:

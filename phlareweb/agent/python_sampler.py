@@ -31,7 +31,7 @@ LIMITS = (
     "the callers of native threads are not seen"
 )
 
-#: A thread that stands at one of these instructions gave up the GIL only because it was asked to.
+#: A thread that is paused at one of these instructions was forced to release the GIL, so it is not blocked.
 _PREEMPTED = frozenset(code for name, code in opmap.items() if name == "RESUME" or "JUMP_BACKWARD" in name)
 #: A thread that used this share of the time since the last sample is taken to be working at its current stack.
 _BUSY_SHARE = 0.8

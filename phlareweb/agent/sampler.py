@@ -1,4 +1,4 @@
-"""What the two samplers have in common."""
+"""The base class and helpers of the two samplers."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from phlareweb.agent.schemas import MAX_FRAMES, SamplesBySchema
 
 
 class StackSampler(ABC):
-    """Samples the threads of one process. After a fork, :meth:`start` begins again with nothing."""
+    """Samples the threads of one process. After a fork, :meth:`start` resets its state."""
 
     #: Threads that it runs besides the one that calls :meth:`wait`.
     own_threads = 0
@@ -38,13 +38,13 @@ class StackSampler(ABC):
         self._thread_names.setdefault(threading.get_native_id(), "MainThread")
 
     def add_thread(self, name: str) -> None:
-        """Include the calling thread, which has just started. A greenlet that poses as a thread changes nothing."""
+        """Register the calling thread, which has just started. Does nothing for a greenlet that emulates a thread."""
         self._thread_names.setdefault(threading.get_native_id(), without_numbers(name))
         self.ensure_thread()
 
     @abstractmethod
     def ensure_thread(self) -> None:
-        """Include the calling thread, whoever started it. Cheap enough for every request."""
+        """Register the calling thread, however it was started. This is cheap enough to call for every request."""
 
     @abstractmethod
     def wait(self, seconds: float, finish: Callable[[], None]) -> None:
@@ -56,7 +56,7 @@ class StackSampler(ABC):
 
     @abstractmethod
     def prepare_hard_exit(self) -> None:
-        """Keep signals from ending the process before the last flush, since the program has called ``os._exit``."""
+        """Prevent signals from killing the process before the last flush, after the program has called ``os._exit``."""
 
 
 def frame_of(frame: FrameType) -> Frame:

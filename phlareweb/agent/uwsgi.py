@@ -14,7 +14,9 @@ from phlareweb.agent.profiler import ProcessProfiler
 
 
 def defer_to_workers(profiler: ProcessProfiler) -> bool:
-    """Return whether this is uWSGI before it has forked. If so, or if it becomes that, the workers are profiled."""
+    """Return whether this is a uWSGI master that has not forked yet. If it is or later becomes one, profile its
+    workers.
+    """
 
     def hook_workers(uwsgi: Any) -> None:
         previous = getattr(uwsgi, "post_fork_hook", None)

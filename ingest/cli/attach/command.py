@@ -96,7 +96,7 @@ def _py_spy() -> str:
 
 
 def _check(pid: int, url: str) -> None:
-    """Raise an error that says what to do if the process cannot be profiled."""
+    """Raise an error with instructions if the process cannot be profiled."""
     if processes.owner_of(pid) is None:
         raise click.ClickException(f"No process {pid} runs here. In a container only its own processes are seen.")
     if not may_look_into(pid):
@@ -108,7 +108,7 @@ def _check(pid: int, url: str) -> None:
 
 
 def _lives(pid: int, command: tuple[str, ...], owner: int | None, stop: threading.Event) -> Iterator[int]:
-    """Yield ``pid``, and after its end each process that the same user starts with the same command."""
+    """Yield ``pid``. After it exits, yield each new process of the same user with the same command line."""
     while True:
         yield pid
         if stop.is_set():

@@ -12,8 +12,8 @@ from ingest.cli.attach.processes import CpuTimes
 class CpuInterval:
     """The measurements of one interval."""
 
-    spent: Mapping[int, CpuTimes]  #: by process; those that ended as far as they were last seen
-    lasting: frozenset[tuple[int, int]]  #: processes and threads that were there all the time
+    spent: Mapping[int, CpuTimes]  #: by process; for exited processes, up to the last poll
+    lasting: frozenset[tuple[int, int]]  #: processes and threads that lived for the whole interval
 
 
 class Meter:

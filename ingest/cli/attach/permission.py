@@ -1,4 +1,4 @@
-"""Who may look into a process: what the kernel says, and what to do about it in words."""
+"""Checks for permission to read another process's memory, and explains how to get it."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ _SCOPE = Path("/proc/sys/kernel/yama/ptrace_scope")
 
 @dataclass(frozen=True, slots=True)
 class Circumstances:
-    """What decides whether a process may be looked into."""
+    """The factors that determine whether we may read a process's memory."""
 
     is_root: bool
     is_own: bool  #: whether it runs as the same user
     has_capability: bool
-    scope: int  #: kernel.yama.ptrace_scope; 0 also where the kernel has none
+    scope: int  #: kernel.yama.ptrace_scope; 0 if the kernel lacks Yama
 
 
 def may_look_into(pid: int) -> bool:
-    """Whether the kernel lets us read the memory of a process: it asks the same before a sampler may."""
+    """Return whether the kernel lets us read a process's memory. The samplers need the same permission."""
     try:
         os.close(os.open(f"/proc/{pid}/mem", os.O_RDONLY))
     except PermissionError:
@@ -33,7 +33,7 @@ def may_look_into(pid: int) -> bool:
 
 
 def circumstances(owner: int | None) -> Circumstances:
-    """Return ours, for a process of ``owner``."""
+    """Return our privileges with respect to a process that belongs to ``owner``."""
     try:
         scope = int(_SCOPE.read_text(encoding="ascii"))
     except (OSError, ValueError):
@@ -46,7 +46,9 @@ def circumstances(owner: int | None) -> Circumstances:
 
 
 def what_it_needs(pid: int, found: Circumstances, command: Sequence[str]) -> str:
-    """Return why process ``pid`` may not be looked into, and what to do; ``command`` does the same as root."""
+    """Explain why process ``pid`` cannot be read, and how to fix that. ``command`` is the equivalent
+    command as root.
+    """
     if found.scope >= 3:
         return (
             "The kernel forbids attaching to processes: kernel.yama.ptrace_scope is 3, which only a reboot "

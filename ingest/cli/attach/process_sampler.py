@@ -12,7 +12,7 @@ from ingest.cli.attach.samples import Frame, Stack
 from ingest.cli.attach.scheduler import RunState, ThreadCounters, ThreadProbe, ThreadStatus, run_state
 from ingest.cli.attach.stack_reader import StackReader, SymbolCache, UnsupportedPythonError, open_stack_reader
 
-#: The threads of a library, which run no Python. This frame is below the Python call that waits for them, if any does.
+#: The frame for a library's native threads. It is placed under the Python call that waits for them, if there is one.
 NATIVE_THREADS = Frame("(native threads)")
 #: A thread that is blocked in one of these modules waits for another Python thread, not for a library.
 _SYNCHRONIZATION = ("/threading.py", "/queue.py", "/concurrent/futures/thread.py", "/multiprocessing/pool.py")

@@ -15,7 +15,7 @@ _TICK_NS = 1_000_000_000 // os.sysconf("SC_CLK_TCK")
 class CpuTimes:
     """CPU time of a process since it started, in nanoseconds."""
 
-    total_ns: int = 0  #: threads that ended included
+    total_ns: int = 0  #: including threads that have exited
     threads: Mapping[int, int] = field(default_factory=dict)  #: the live threads, by id
 
 
@@ -37,7 +37,7 @@ def folder_of(pid: int) -> Path:
 
 
 def parent_of(pid: int) -> int:
-    """Return the process that started another; 0 when that is gone."""
+    """Return the parent's pid, or 0 if the process has exited."""
     fields = _stat(_PROC / str(pid) / "stat")
     return int(fields[1]) if fields else 0
 

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 
 class Frame(NamedTuple):
-    """One function of a stack; line 0 is not known."""
+    """One frame of a stack. Line 0 means unknown."""
 
     function: str
     file: str = ""

@@ -25,7 +25,7 @@ _SWITCH_MS = 0.1
 
 
 class RunState(Enum):
-    """Whether the stack of a thread is one that uses the CPU."""
+    """A thread's scheduling state, which determines whether its stack counts as using the CPU."""
 
     ON_CPU = auto()
     DISPLACED = auto()  #: ran until the sampler took its core for this tick
@@ -42,7 +42,7 @@ class ThreadCounters(NamedTuple):
 
 
 class ThreadStatus(NamedTuple):
-    """The slower half of what the scheduler reports."""
+    """The scheduler statistics that are more expensive to read."""
 
     is_runnable: bool
     inner_tid: int  #: its id in its own PID namespace

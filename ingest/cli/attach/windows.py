@@ -23,7 +23,7 @@ _LOOK_SECONDS = 0.5
 class Window:
     """The time that each stack took, in nanoseconds."""
 
-    began_ns: int  #: since 1970
+    began_ns: int  #: Unix time
     elapsed_ns: int
     times: Counter[Stack]
     processes: int

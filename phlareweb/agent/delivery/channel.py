@@ -1,4 +1,4 @@
-"""The end of delivery that runs inside the profiled program. It has no thread, no lock and no open file."""
+"""The sending side of delivery, which runs inside the profiled program. It holds no thread, lock or open file."""
 
 from __future__ import annotations
 

@@ -21,11 +21,11 @@ class PushError(Exception):
 
 
 class PushRejectedError(PushError):
-    """The server responded, and would respond the same to a retry."""
+    """The server rejected the push, and a retry would not help."""
 
 
 class ServerBusyError(PushError):
-    """The server, or a proxy in front of it, asks for a retry."""
+    """The server or a proxy returned a retryable status."""
 
 
 def public_url(url: str) -> str:

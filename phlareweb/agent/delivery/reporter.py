@@ -36,14 +36,14 @@ class RunOptions:
 
 
 def say(*lines: str) -> None:
-    """Write lines to stderr. Names of functions and messages of servers must not control the terminal."""
+    """Write lines to stderr, with control characters in function names and server messages escaped."""
     text = "".join("".join(char if char.isprintable() else " " for char in line) + "\n" for line in lines)
     with suppress(OSError):
         os.write(2, text.encode(errors="replace"))
 
 
 class Reporter:
-    """Reports each cause of failed uploads once, and is silent otherwise."""
+    """Reports each cause of upload failures once, and prints nothing else."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -51,10 +51,10 @@ class Reporter:
         self._is_failing = False
 
     def record(self, labels: Mapping[str, str], profiles: Iterable[ProcessProfile]) -> None:
-        """Take note of a message from a profiled process."""
+        """Called for each message from a profiled process."""
 
     def upload_ended(self, url: str, error: PushError | None) -> None:
-        """Take note of an attempt to upload. Safe from any thread."""
+        """Called after each upload attempt, from any thread."""
         with self._lock:
             was_failing, self._is_failing = self._is_failing, error is not None
             if error is None:
@@ -64,20 +64,20 @@ class Reporter:
                 say(f"phlare: cannot upload profiles to {public_url(url)}: {error}.{self._fallback()}")
 
     def checkpoint(self) -> None:
-        """Take note that the program may be about to end."""
+        """Called when the program may be about to exit."""
 
     def finish(self, is_complete: bool) -> None:
-        """Take note that the program has ended; ``is_complete`` if the server has stored all of its profiles."""
+        """Called when the program has exited. ``is_complete`` is true if the server stored all its profiles."""
 
     def _on_success(self, url: str) -> None:
-        """Take note that the server at ``url`` has stored a profile."""
+        """Called when the server at ``url`` has stored a profile."""
 
     def _fallback(self) -> str:
         return ""
 
 
 class RunReporter(Reporter):
-    """Also links to the profile once the server has one, saves it if the server has none, and prints a summary."""
+    """A reporter that also prints a link and a summary, and saves the profile locally if the server has none."""
 
     def __init__(self, options: RunOptions) -> None:
         super().__init__()
@@ -89,7 +89,7 @@ class RunReporter(Reporter):
         self._has_ended = False
 
     def record(self, labels: Mapping[str, str], profiles: Iterable[ProcessProfile]) -> None:
-        """Add the profiles to that of the whole run."""
+        """Merge the profiles into the profile of the whole run."""
         for name in ("service_name", "host", "pod", "process"):
             self._series.setdefault(name, set()).add(labels.get(name, ""))
         for profile in profiles:
