@@ -24,10 +24,10 @@ class MetricBlockRecord(models.Model):
     is_superseded = models.BooleanField(default=False)
     # The remaining fields have database defaults, because ingesters of older versions do not set them.
     level = models.PositiveSmallIntegerField(
-        default=1, db_default=1, help_text="The same states as for blocks of profiles."
+        default=1, db_default=1, help_text="The same levels as for blocks of profiles."
     )
-    retention_rule = models.TextField(blank=True, default="", db_default="", help_text="The same.")
-    deletions_ms = models.BigIntegerField(default=0, db_default=0, help_text="The same.")
+    retention_rule = models.TextField(blank=True, default="", db_default="", help_text="As for blocks of profiles.")
+    deletions_ms = models.BigIntegerField(default=0, db_default=0, help_text="As for blocks of profiles.")
 
     class Meta:
         indexes = [

@@ -41,7 +41,7 @@ _PROBLEMS_BY_STATUS: Final[Mapping[int, tuple[str, str]]] = {
         "Check the path in its URL. Deleting a chat channel also deletes its webhook.",
     ),
     429: ("The receiver is rate-limiting messages", "The message will be retried."),
-    500: ("It failed", "Check the receiver's log. The message will be retried."),
+    500: ("The receiver failed", "Check the receiver's log. The message will be retried."),
 }
 #: Statuses that reject only this message; the receiver may accept the next one.
 _ABOUT_MESSAGE: Final = frozenset({400, 413, 422})
@@ -65,7 +65,7 @@ class DeliveryResult:
 
     def of_test(self, receiver: str) -> str:
         """Describe the result of a test notification for the user."""
-        said = f"It answered: {self.said}" if self.said else ""
+        said = f"Response: {self.said}" if self.said else ""
         if not self.problem:
             return f"{receiver} accepted the test (HTTP {self.status}). {said}".strip()
         return " ".join(filter(None, (f"{receiver}: {self.problem}", self.advice, said)))

@@ -176,8 +176,8 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
     LimitInfo(
         "max_sessions_per_series",
         _LABELS,
-        "Maximum number of distinct session ids per series. 0 removes the label, so that a restart creates no new "
-        "series.",
+        "Maximum number of distinct session ids per series. With 0, gauges retain the whole id and other profiles "
+        "drop it.",
     ),
     LimitInfo(
         "ingestion_relabeling_rules",

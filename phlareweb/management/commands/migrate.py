@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from importlib import import_module
 
 from django.core.management.commands import migrate
 from django.db import DatabaseError, connection
@@ -49,8 +50,8 @@ class Command(migrate.Command):
         )
         if not (is_replacement or pairing.is_behind):
             return
-        from ingest.wiring import installation  # loads the storage engine, which a normal start does not need
-
+        # By name, because it loads the storage engine, which a usual start does not need.
+        installation = import_module("ingest.wiring.installation")
         if is_replacement:
             identity_records.update_database_identity(is_replacement=True)
             installation.recover_database()

@@ -14,9 +14,9 @@ from django.test import Client
 from ingest.models import BlockRecord, RollupRecord
 from ingest.reading.messages import ReadOp
 from ingest.storage.rollups.schema import COSTS
-from ingest.time_units import MS_PER_HOUR
+from ingest.time_units import MS_PER_HOUR, NS_PER_DAY, NS_PER_HOUR
 from ingest.wiring import processes
-from tests.django.rollups.conftest import DAY_NS, HOUR_NS, START_MS, START_NS, TENANT, TYPE, Scene
+from tests.django.rollups.conftest import START_MS, START_NS, TENANT, TYPE, Scene
 from tests.support.profiles.python_stacks import python_stack
 from tests.support.site.fakes import default_settings
 from tests.support.storage.pushes import Group, Sample
@@ -25,7 +25,7 @@ from tests.support.storage.pushes import Group, Sample
 HOURS = 96
 RANGE = {"from": START_MS, "until": START_MS + HOURS * MS_PER_HOUR}
 #: CPU time of one of the four profiles of a service that makes one core on average.
-CORE_NS = HOURS * HOUR_NS // 4
+CORE_NS = HOURS * NS_PER_HOUR // 4
 
 
 def ran(day: int) -> list[Group]:
@@ -38,7 +38,7 @@ def ran(day: int) -> list[Group]:
         Group(
             tuple(Sample(python_stack(stack), (1, cores * CORE_NS)) for stack, cores in its.items()),
             10 * day + number,
-            START_NS + day * DAY_NS,
+            START_NS + day * NS_PER_DAY,
             (("__name__", "process_cpu"), ("service_name", service)),
         )
         for number, (service, its) in enumerate(stacks.items())
@@ -49,7 +49,7 @@ def ran(day: int) -> list[Group]:
 def days(scene: Scene, settings: Any) -> Scene:
     """Three days that are merged, and one of which only the three copies of ingesters are there."""
     settings.INGEST = replace(settings.INGEST, multitenancy_enabled=True)
-    scene.now_ns += 3 * DAY_NS
+    scene.now_ns += 3 * NS_PER_DAY
     for day in range(3):
         scene.upload(ran(day))
     scene.compact()
@@ -184,7 +184,7 @@ def test_the_page_says_why_it_has_no_numbers(days: Scene, asked: dict, said: str
 def test_the_average_of_a_service_begins_with_its_own_first_profile(scene: Scene, settings: Any) -> None:
     settings.INGEST = replace(settings.INGEST, multitenancy_enabled=True)
     shop, mail = ran(0)
-    scene.upload([shop, replace(mail, time_ns=START_NS + HOUR_NS // 2)])
+    scene.upload([shop, replace(mail, time_ns=START_NS + NS_PER_HOUR // 2)])
     scene.compact()
     found = ask(scene, service="mail")
     assert (found["from_ms"], "rollups" in found["sources"]["asked"]) == (START_MS + MS_PER_HOUR // 2, True)

@@ -16,8 +16,8 @@ from ingest.models import BlockRecord, RollupRecord
 from ingest.profiles.labels.selector import parse_selector
 from ingest.reading.messages import ReadOp
 from ingest.storage.rollups.schema import FLAMEGRAPHS_1H
-from ingest.time_units import NS_PER_HOUR
-from tests.django.rollups.conftest import DAY_NS, START_NS, TENANT, Scene, profile
+from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from tests.django.rollups.conftest import START_NS, TENANT, Scene, profile
 from tests.support.storage.pushes import read_names
 
 DAY = 24 * 60  #: minutes
@@ -43,7 +43,7 @@ def merged() -> list[Merged]:
 @pytest.fixture
 def week(scene: Scene, merged: list[Merged]) -> Scene:
     """Return the scene with six merged days, the profiles of one pod each, every second of another version."""
-    scene.now_ns = START_NS + 9 * DAY_NS
+    scene.now_ns = START_NS + 9 * NS_PER_DAY
     if merged:
         [made] = merged
         scene.bucket.objects, scene.new_ulid = dict(made.objects), made.new_ulid

@@ -15,8 +15,8 @@ from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.stacks.columns import SampleType
 from ingest.reading.messages import ReadOp
 from ingest.storage.rollups import schema
-from ingest.time_units import MS_PER_HOUR
-from tests.django.rollups.conftest import DAY_NS, START_NS, TENANT, Scene
+from ingest.time_units import MS_PER_HOUR, NS_PER_DAY
+from tests.django.rollups.conftest import START_NS, TENANT, Scene
 from tests.support.storage.pushes import Group, samples
 
 HEAP = (SampleType("inuse_space", "bytes"),)
@@ -37,7 +37,7 @@ def week(scene: Scene) -> Scene:
     """Return the scene with four merged days. One pod holds 50 bytes all the time; two of another version, which hold
     100, replaced each other.
     """
-    scene.now_ns = START_NS + 7 * DAY_NS
+    scene.now_ns = START_NS + 7 * NS_PER_DAY
     for day in range(4):
         minutes = [day * DAY + hour * 60 + minute for hour in (3, 4, 20) for minute in range(0, 60, 5)]
         replaced = [held("a" if minute % DAY < 4 * 60 + 30 else "c", minute, 80, "1.6") for minute in minutes]
@@ -102,7 +102,7 @@ def hourly(scene: Scene) -> set[int]:
 
 
 def test_rollups_of_earlier_versions_are_rebuilt_once(scene: Scene, tmp_path: Path) -> None:
-    scene.now_ns = START_NS + 9 * DAY_NS
+    scene.now_ns = START_NS + 9 * NS_PER_DAY
     for day in range(MAX_REBUILDS + 1):
         scene.upload([held(pod, day * DAY + minute, 80) for pod in "ac" for minute in range(0, 180, 10)])
     scene.compact()
@@ -113,12 +113,12 @@ def test_rollups_of_earlier_versions_are_rebuilt_once(scene: Scene, tmp_path: Pa
 
 
 def test_late_profiles_do_not_count_on_top_of_those_that_bridged_their_gaps(scene: Scene) -> None:
-    scene.now_ns = START_NS + 7 * DAY_NS
+    scene.now_ns = START_NS + 7 * NS_PER_DAY
     profiles = [held("a", minute, 80) for minute in range(180)]
     late = profiles[5:50:10]
     scene.upload([one for one in profiles if one not in late])
     scene.compact()
-    scene.now_ns += DAY_NS
+    scene.now_ns += NS_PER_DAY
     scene.upload(late)
     assert total(scene, 0, 30 * DAY) == 100
     assert scene.compact() == ["done", "done"]
@@ -129,7 +129,7 @@ def test_late_profiles_do_not_count_on_top_of_those_that_bridged_their_gaps(scen
 
 
 def test_an_hourly_sender_counts_fully_while_each_block_has_one_of_its_profiles(scene: Scene) -> None:
-    scene.now_ns = START_NS + DAY_NS
+    scene.now_ns = START_NS + NS_PER_DAY
     for hour in range(6):
         scene.upload([held("c", hour * 60, 40), *(held("a", hour * 60 + minute, 80) for minute in range(60))])
     assert scene.compact() == ["done"] * 6

@@ -14,8 +14,8 @@ from ingest.storage.files import object_file
 from ingest.storage.files.errors import BucketError
 from ingest.storage.parts.cancellation import reading_while
 from ingest.storage.rollups.schema import FUNCTIONS_1H
-from ingest.time_units import MS_PER_HOUR, NS_PER_HOUR
-from tests.django.rollups.conftest import DAY_NS, START_MS, START_NS, TENANT, Scene, profile
+from ingest.time_units import MS_PER_HOUR, NS_PER_DAY, NS_PER_HOUR
+from tests.django.rollups.conftest import START_MS, START_NS, TENANT, Scene, profile
 from tests.support.storage.memory_bucket import MemoryBucket
 
 
@@ -38,7 +38,7 @@ def test_merging_hours_into_days_changes_nothing(scene: Scene) -> None:
     scene.upload([profile(1500)])  # a day with one hour alone keeps the block of that hour
     scene.compact()
     before = scene.history().lines
-    scene.now_ns += 3 * DAY_NS
+    scene.now_ns += 3 * NS_PER_DAY
     assert set(scene.compact()) == {"done"}
     assert set(BlockRecord.objects.filter(state="kept").values_list("level", flat=True)) == {2, 3}
     assert scene.history().lines == before
@@ -169,7 +169,7 @@ def test_a_block_without_its_rollup_is_not_published_and_what_was_left_is_delete
     assert scene.totals() == {}
     assert len(scene.objects("team-a/rollups")) == is_stored
     broken[0] = False
-    scene.now_ns += DAY_NS
+    scene.now_ns += NS_PER_DAY
     assert scene.compact() == ["done"]
     RollupRecord.objects.filter(state="pending").update(state_since_ms=START_MS)  # by the clock of the scene
     scene.retain(days=1)

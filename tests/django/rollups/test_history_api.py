@@ -7,9 +7,9 @@ from django.test import Client
 from ingest.api.mcp.arguments import Caller
 from ingest.api.mcp.toolbox import Tools
 from ingest.models import BlockRecord, RollupRecord
-from ingest.time_units import MS_PER_HOUR
+from ingest.time_units import MS_PER_HOUR, NS_PER_DAY
 from ingest.wiring import processes
-from tests.django.rollups.conftest import DAY_NS, START_MS, TENANT, TYPE, Scene, profile
+from tests.django.rollups.conftest import START_MS, TENANT, TYPE, Scene, profile
 from tests.support.reading.memory_sources import MemorySources
 from tests.support.site.fakes import MemoryQuerier, default_settings
 
@@ -17,7 +17,7 @@ from tests.support.site.fakes import MemoryQuerier, default_settings
 def test_the_rest_route_answers_for_a_service_of_the_tenant(scene: Scene) -> None:
     scene.upload([profile(0)])
     scene.upload([profile(1500)])
-    scene.now_ns += DAY_NS
+    scene.now_ns += NS_PER_DAY
     scene.compact()
     asked = {"function": "work", "profile_type": TYPE, "from": START_MS, "until": START_MS + 48 * MS_PER_HOUR}
     with processes.override(history=scene.service()):
@@ -46,7 +46,7 @@ def test_the_rest_route_answers_for_a_service_of_the_tenant(scene: Scene) -> Non
 def test_releases_of_a_month_are_read_from_sums(scene: Scene) -> None:
     """The profiles themselves are not there: nothing else could have told."""
     scene.upload([profile(minute, version=version) for minute, version in ((0, "1.4"), (900, "1.4"), (1200, "1.5"))])
-    scene.now_ns += DAY_NS
+    scene.now_ns += NS_PER_DAY
     scene.compact()
     RollupRecord.objects.update(tenant="anonymous")
     BlockRecord.objects.update(tenant="anonymous")
@@ -63,7 +63,7 @@ def test_releases_of_a_month_are_read_from_sums(scene: Scene) -> None:
 def test_a_range_of_weeks_is_answered_from_sums(scene: Scene) -> None:
     scene.upload([profile(0)])
     scene.upload([profile(1500)])
-    scene.now_ns += DAY_NS
+    scene.now_ns += NS_PER_DAY
     scene.compact()
     tools = Tools(Caller((TENANT,), True, "http://here", scene.now_ns), "1")
     asked = {"service": "shop", "from": START_MS, "until": START_MS + 49 * 3_600_000}

@@ -9,9 +9,9 @@ from django.test import Client
 
 from ingest.models import BlockRecord, ProfileDeletion, RollupRecord
 from ingest.querier import occurrences
-from ingest.time_units import MS_PER_HOUR
+from ingest.time_units import MS_PER_HOUR, NS_PER_DAY
 from ingest.wiring import processes
-from tests.django.rollups.conftest import DAY_NS, START_MS, START_NS, TYPE, Scene, profile
+from tests.django.rollups.conftest import START_MS, START_NS, TYPE, Scene, profile
 
 
 @pytest.fixture
@@ -19,7 +19,7 @@ def merged(scene: Scene) -> Scene:
     """Two releases over two days, the tenant of the requests."""
     scene.upload([profile(0), profile(61), profile(600, version="1.6")])
     scene.upload([profile(1500, version="1.6")])
-    scene.now_ns += DAY_NS
+    scene.now_ns += NS_PER_DAY
     scene.compact()
     RollupRecord.objects.update(tenant="anonymous")
     BlockRecord.objects.update(tenant="anonymous")

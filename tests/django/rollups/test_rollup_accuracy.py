@@ -11,7 +11,8 @@ from ingest.administration.types import Actor
 from ingest.models import BlockRecord, Tenant
 from ingest.profiles.cost_filter import CostFilter, CostView
 from ingest.profiles.labels.selector import parse_selector
-from tests.django.rollups.conftest import HOUR_NS, START_NS, TENANT, Scene, profile
+from ingest.time_units import NS_PER_HOUR
+from tests.django.rollups.conftest import START_NS, TENANT, Scene, profile
 
 PROFILES = [profile(minute) for minute in (*range(30), 70)]
 #: ``profile`` has a total of 15.
@@ -65,6 +66,8 @@ def test_rollups_of_different_services_at_the_same_time_are_exact(compacted: Sce
 
 def test_a_deletion_after_retention_makes_its_hour_approximate(compacted: Scene) -> None:
     expire(compacted)
-    save_deletion(new_deletion(TENANT, parse_selector('{pod="3"}'), START_NS, START_NS + HOUR_NS), Actor("a", "test"))
+    save_deletion(
+        new_deletion(TENANT, parse_selector('{pod="3"}'), START_NS, START_NS + NS_PER_HOUR), Actor("a", "test")
+    )
     assert result(compacted) == (15, True)
     assert result(compacted, first_minute=60) == (15, False)

@@ -238,6 +238,10 @@ class MemoryQuerier:
     refuse: Exception | None = None
     asked: list[tuple[object, ...]] = field(default_factory=list)
 
+    def costs(self, selection: Selection, choice: object) -> QueryResult[tuple[()]]:
+        """Return no costs: tests of costs use the real querier."""
+        return QueryResult((), self.sources, 0)
+
     def profile_types(
         self, tenants: tuple[str, ...], start_ms: int, end_ms: int
     ) -> QueryResult[tuple[ProfileType, ...]]:

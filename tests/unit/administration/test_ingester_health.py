@@ -31,7 +31,7 @@ def answer(health: Health, detail: str = "") -> Component:
         pytest.param(
             replace(SILENT, word=IngesterReport(is_starting=True)), None, Health.CHANGING, "", id="says it starts"
         ),
-        pytest.param(replace(WELL, stale_seconds=12), None, Health.DOWN, "not answered for 12 s", id="no Redis"),
+        pytest.param(replace(WELL, stale_seconds=12), None, Health.DOWN, "not responded for 12 s", id="no Redis"),
         pytest.param(replace(WELL, why_not_ready="It waits."), None, Health.CHANGING, "It waits.", id="not ready"),
         pytest.param(
             replace(WELL, word=IngesterReport(refusal="The disk is full.")),

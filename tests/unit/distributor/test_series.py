@@ -61,7 +61,7 @@ def test_the_refusal_names_the_limit_the_number_and_the_series(tenant: Tenant) -
         tenant.push(one_series(number))
     (item,) = tenant.push(one_series(7))
     assert item.reason is Reason.SERIES_LIMIT
-    for words in ("3 of 3 active", "max_global_series_per_tenant", 'number="7"', "20 minutes"):
+    for words in ("3 of 3 active", "max_global_series_per_tenant", 'number="7"', "20 idle minutes"):
         assert words in item.message
 
 
@@ -159,7 +159,7 @@ def test_an_answer_of_a_window_that_has_ended_is_not_remembered(tenant: Tenant) 
     tenant.push(one_series(1))
     limiter = tenant.limiters[0]
     late = module.Registration((), 1, int(tenant.clock.seconds // WINDOW_SECONDS) - 1, 0.0)
-    limiter._remember("team-a", [123], tenant.clock.seconds, late)
+    limiter._cache("team-a", [123], tenant.clock.seconds, late)
     assert not any(123 in known for known in limiter._known.values())
 
 

@@ -36,7 +36,8 @@ def test_an_array_is_copied_only_over_one_of_its_size() -> None:
 def test_kernels_of_formats_merges_and_promql_are_compiled_later() -> None:
     later = set(kernel_cache.kernel_modules()) - set(kernel_cache.core_kernel_modules())
     assert {name.rpartition(".")[0] for name in later} == {
-        "ingest.profiles.formats",  # fields of protobuf, Prometheus' remote write
+        "ingest.metrics",
+        "ingest.profiles.formats",
         "ingest.profiles.formats.jfr",
         "ingest.promql",
         "ingest.storage.merge",

@@ -36,7 +36,7 @@ def test_the_imports_of_every_file_are_seen():
 
 
 def test_a_module_is_compiled_after_those_that_it_calls():
-    direct, wire, varint = (f"ingest.profiles.{name}_kernels" for name in ("direct", "pprof.wire", "pprof.varint"))
+    direct, wire, varint = (f"ingest.profiles.{name}_kernels" for name in ("fast_path", "pprof.wire", "pprof.varint"))
     assert kernel_cache.needs([direct, wire, varint]) == {
         direct: {wire, varint},
         wire: {varint},

@@ -107,7 +107,7 @@ def test_without_any_package_help_says_how_to_begin(tmp_path: Path) -> None:
 def test_the_client_helps_with_every_command() -> None:
     def helps(command: click.Command, *names: str) -> None:
         shown = CliRunner().invoke(cli, [*names, "--help"], env={"PHLARE_URL": "nowhere"})
-        assert (shown.exit_code, shown.output[:6]) == (0, "Usage:"), names
+        assert (shown.exit_code, shown.output[:6].lower()) == (0, "usage:"), names
         if isinstance(command, click.Group):
             for name, inner in command.commands.items():
                 helps(inner, *names, name)

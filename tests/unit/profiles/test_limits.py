@@ -70,5 +70,5 @@ def test_one_tenant_keeps_its_own() -> None:
 
 
 def test_nobody_has_no_limits() -> None:
-    with pytest.raises(ValueError, match="nobody"):
+    with pytest.raises(ValueError, match="at least one"):
         strictest([])

@@ -96,7 +96,7 @@ def test_every_move_that_is_not_in_the_table_is_refused(state: BlockState, actio
     if (state, action) in ALLOWED:
         assert step(state, action) == ALLOWED[(state, action)]
     else:
-        with pytest.raises(ValueError, match=f"{state.value} is not allowed for a block {action.value}"):
+        with pytest.raises(ValueError, match=f"{action.value} is not allowed for a block that is {state.value}"):
             step(state, action)
 
 

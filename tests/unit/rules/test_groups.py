@@ -63,7 +63,7 @@ def test_a_rule_is_known_whatever_becomes_of_its_expression_and_place() -> None:
         ("record: job:requests:rate5m", "record: sum(x)", "not a valid metric name"),
         ("humanize }}", "humanise }}", "Line 18, column 20: summary: 'humanise' is not a function"),
         ('severity: "1"', "a-b: 1", "not a valid label"),
-        ("name: empty", "name: checkout", "there 2 times"),
+        ("name: empty", "name: checkout", "occurs 2 times"),
         ("name: empty", "name: ", "must be a name"),
         ("groups:", "groups: 3 #", "groups must be a list|neither YAML"),
         ("groups:", "rules:", "'rules' is not a field of a file of rules"),

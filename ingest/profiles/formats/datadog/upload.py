@@ -45,7 +45,7 @@ _RUNTIME_ID: Final = "runtime-id"
 _UNSET: Final = "undefined"
 #: Tags that the profilers add about themselves, the process or the upload.
 _OF_THE_PROFILER: Final = re.compile(
-    r"_|runtime|profile|process|library|language$|format$|snapshot$|pgo$|go_execution|entrypoint|svc\.|pid$"
+    r"_|(runtime|profiler?|process|library)([-_.]|$)|(language|format|snapshot|pgo|pid)$|go_execution|entrypoint|svc\."
 )
 _SESSION_DIGITS: Final = 16
 #: Up to a day. As nanoseconds, a hundred thousand of them still fit into int64.
