@@ -78,7 +78,7 @@ class IngesterStep(bootsteps.StartStopStep):
         """Lock the data directory, compile kernels, replay the WAL and join the ring. Then start consuming."""
         self._process = administration.ingester_process()
         self._pushes = administration.push_queues()
-        self._process.start(prepare=warm_up_core_once, settle=processes.spare_what_stays)
+        self._process.start(prepare=warm_up_core_once, settle=processes.freeze_loaded_objects)
         self._tasks = administration.task_queue(parent.app.tasks)
         for queue in (*self._pushes, self._tasks):
             queue.start()

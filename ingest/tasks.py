@@ -39,7 +39,7 @@ def maintain(flush: bool) -> None:
 @shared_task(name=CONTROL_TASK, ignore_result=True)
 def control(order_name: str, reply_to: str) -> None:
     """Execute an operator's command."""
-    administration.follow_order(order_name, reply_to)
+    administration.execute_command(order_name, reply_to)
 
 
 @shared_task(name=READ_BLOCKS_TASK, ignore_result=True)
@@ -57,7 +57,7 @@ def tick() -> None:
 @shared_task(name=RETAIN_TASK, ignore_result=True)
 def retain() -> None:
     """Add missing blocks to the catalogue, then mark and delete blocks that are past their retention period."""
-    periodic.mend()
+    periodic.repair_catalogue()
     periodic.retain()
 
 

@@ -16,7 +16,7 @@ from django.http import HttpRequest, HttpResponse
 from django.middleware.security import SecurityMiddleware
 from django.urls import resolve
 
-from ingest.adapters.db.database import give_back
+from ingest.adapters.db.database import release_connection
 from ingest.api.access.middleware import AccessMiddleware
 from phlareweb.base_path import Application
 from phlareweb.request_ids import RequestIdMiddleware
@@ -40,7 +40,7 @@ class QueryApplication:
         try:
             response = self._handler(WSGIRequest(environ))
         finally:
-            give_back()  # as Django does after each request; catalogue reads rely on it
+            release_connection()  # as Django does after each request; catalogue reads rely on it
         content = response.content
         response["Content-Length"] = str(len(content))
         start_response(f"{response.status_code} {response.reason_phrase}", list(response.items()))

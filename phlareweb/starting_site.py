@@ -16,7 +16,7 @@ from django.core.handlers.wsgi import WSGIRequest
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 
-from ingest.api.http.rejections import refusal
+from ingest.api.http.rejections import rejection_response
 from ingest.jit.compilation import CompilationProgress
 from ingest.profiles.budget import allow_body
 from ingest.profiles.reasons import Reason, Rejection
@@ -73,4 +73,4 @@ class StartingSite:
         for _ in range(_MOST_PIECES):
             if not request.read(_PIECE_BYTES):
                 break
-        return refusal(why)
+        return rejection_response(why)

@@ -8,7 +8,7 @@ from typing import Any
 from ingest.profiles.formats.text import settings_argument
 from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.reasons import Rejection
-from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE, LimitInfo, LimitKind, what_is_wrong
+from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE, LimitInfo, LimitKind, limit_error
 from ingest.time_units import NS_PER_SECOND
 from phlareweb.env import Environment, Problem, ProblemId
 
@@ -30,7 +30,7 @@ def _read(env: Environment, info: LimitInfo) -> int | str:
         text = settings_argument(env.env_text(name, default))
         if isinstance(text, Rejection):
             wrong: str | None = text.message
-        elif (wrong := what_is_wrong(info, text)) is None:
+        elif (wrong := limit_error(info, text)) is None:
             return text
         env.problems.append(Problem(ProblemId.OUT_OF_RANGE, name, f"{name}: {wrong}"))
         return default

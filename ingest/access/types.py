@@ -57,10 +57,10 @@ class AccessAction(StrEnum):
 
 #: Actions that unauthenticated clients can trigger at will. They have a separate, lower limit in the audit log, so they
 #: cannot displace other entries.
-BY_STRANGERS = frozenset({AccessAction.LOGIN_FAILED, AccessAction.DENIED})
+UNAUTHENTICATED_ACTIONS = frozenset({AccessAction.LOGIN_FAILED, AccessAction.DENIED})
 
 #: Automatic actions, which have a separate limit for the same reason.
-BY_ITSELF = frozenset({AccessAction.DELETE_BLOCKS})
+AUTOMATIC_ACTIONS = frozenset({AccessAction.DELETE_BLOCKS})
 
 
 @dataclass(frozen=True, slots=True)

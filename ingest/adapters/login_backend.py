@@ -18,7 +18,7 @@ from prometheus_client import Counter
 
 from ingest.access.attempts import AttemptLimiter, LogThrottle, source_of
 from ingest.access.types import UNKNOWN, AccessAction
-from ingest.adapters.db.database import give_back, renew
+from ingest.adapters.db.database import release_connection, renew
 from ingest.adapters.db.orm_audit import record_access
 from ingest.administration.types import Actor
 
@@ -73,7 +73,7 @@ class LoginLimiter:
         except DatabaseError as error:
             log.warning("refusal_not_written", actor=actor.name, source=actor.source, error=str(error))
         finally:
-            give_back()
+            release_connection()
 
 
 #: Shared within the process by the admin's form, the login page and Basic authentication.

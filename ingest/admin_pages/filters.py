@@ -13,7 +13,7 @@ from django.http import HttpRequest
 from unfold.contrib.filters.admin import DropdownFilter, TextFilter
 
 from ingest.access.types import AccessAction
-from ingest.adapters.db.orm_audit import BEGUN, REFUSED
+from ingest.adapters.db.orm_audit import BEGUN, REJECTED
 from ingest.administration.types import ActionOutcome, RingAction
 from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE
 from ingest.retention.plan import BlockState
@@ -83,7 +83,7 @@ class AuditOutcomeFilter(_ChoiceFilter):
 
     def lookups(self, request: HttpRequest, model_admin: ModelAdmin) -> Choices:
         """Return all results."""
-        return [(BEGUN, BEGUN), *_values(list(ActionOutcome)), (REFUSED, REFUSED)]
+        return [(BEGUN, BEGUN), *_values(list(ActionOutcome)), (REJECTED, REJECTED)]
 
 
 class BlockStateFilter(_ChoiceFilter):

@@ -8,7 +8,7 @@ from django.utils.html import format_html
 from unfold.contrib.filters.admin import RangeDateTimeFilter
 from unfold.decorators import display
 
-from ingest.adapters.db.orm_audit import BEGUN, REFUSED
+from ingest.adapters.db.orm_audit import BEGUN, REJECTED
 from ingest.admin_pages.base import ReadOnlyAdmin
 from ingest.admin_pages.filters import (
     ActorFilter,
@@ -30,7 +30,7 @@ from ingest.text.units import quantity, shown_ns
 _OUTCOME_LABELS = {
     **{outcome.value: "danger" for outcome in ActionOutcome if outcome not in GOOD},
     **{outcome.value: "success" for outcome in GOOD},
-    REFUSED: "warning",
+    REJECTED: "warning",
     BEGUN: "info",
 }
 

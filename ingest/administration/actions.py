@@ -145,7 +145,7 @@ class RingActions:
 
     def _send_command(self, instance: str, command: IngesterCommand) -> ActionResult:
         # An ingester that has left the ring accepts commands until its process exits.
-        if not self._entries.is_registered(instance) and not self._ingesters.is_heard(instance):
+        if not self._entries.is_registered(instance) and not self._ingesters.has_recent_status(instance):
             return _unknown(instance)
         return self._ingesters.tell(instance, command, self._timeouts.of(command))
 

@@ -34,7 +34,7 @@ class IngesterReport:
     upload_problem: str = ""  #: why its last upload failed; empty if it succeeded
 
 
-SAID_NOTHING = IngesterReport()
+EMPTY_REPORT = IngesterReport()
 
 
 class RedisFaultKind(StrEnum):
@@ -145,7 +145,7 @@ def conditions(facts: HealthFacts) -> dict[str, Condition]:
 
 
 def _condition(one: Instance, facts: HealthFacts) -> Condition | None:
-    report = facts.words.get(one.id, SAID_NOTHING)
+    report = facts.words.get(one.id, EMPTY_REPORT)
     if not one.is_fresh(facts.now_ms, facts.silence_ms):
         # An ingester reports that it is starting while it replays its WAL. Heartbeats begin only afterwards.
         return Condition.STARTING if report.is_starting else Condition.SILENT

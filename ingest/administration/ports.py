@@ -36,7 +36,7 @@ class RingEntries(Protocol):
 class Ingesters(Protocol):
     """Sends commands to running ingesters. Both methods raise ServiceUnreachableError if Redis is unavailable."""
 
-    def is_heard(self, instance: str) -> bool:
+    def has_recent_status(self, instance: str) -> bool:
         """Return whether the ingester has reported its status in the last minute, even if it is not in the ring."""
 
     def tell(self, instance: str, order: IngesterCommand, timeout_seconds: float) -> ActionResult:

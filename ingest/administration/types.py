@@ -55,7 +55,7 @@ class IngesterCommand(StrEnum):
 
 
 #: Commands that wait for uploads. The others return immediately.
-SLOW_ORDERS = frozenset({IngesterCommand.FLUSH_AND_WAIT, IngesterCommand.SHUTDOWN})
+SLOW_COMMANDS = frozenset({IngesterCommand.FLUSH_AND_WAIT, IngesterCommand.SHUTDOWN})
 
 
 class QueueAction(StrEnum):
@@ -93,11 +93,11 @@ class Timeouts:
     """How long to wait for an ingester's response."""
 
     quick_seconds: float
-    slow_seconds: float  #: for :data:`SLOW_ORDERS`
+    slow_seconds: float  #: for :data:`SLOW_COMMANDS`
 
     def of(self, order: IngesterCommand) -> float:
         """Return the timeout for a command."""
-        return self.slow_seconds if order in SLOW_ORDERS else self.quick_seconds
+        return self.slow_seconds if order in SLOW_COMMANDS else self.quick_seconds
 
 
 class ServiceUnreachableError(Exception):

@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 
 from ingest.administration.health_status import HealthState, HealthStatus
 from ingest.attention.findings import Finding, FindingKind, Link, Sparkline
-from ingest.attention.thresholds import MENDED_MINUTES, REFUSED_MINUTES, REFUSED_PART
+from ingest.attention.thresholds import RECOVERED_MINUTES, REJECTED_MINUTES, REJECTED_SHARE
 from ingest.inbox.documents import words_of
 from ingest.inbox.types import HourCount, PushStatus, Row
 from ingest.profiles.labels.labels import SERIES_IS
@@ -67,12 +67,12 @@ def of_inbox(rows: Iterable[Row], hours: Sequence[HourCount], now_ms: int) -> It
         by_sender[service, "" if service else row.document["client"]].append(row)
     for (service, client), sent in by_sender.items():
         taken_ms = max((row.document["at_ms"] for row in sent if row.document["verdict"] in _TAKEN), default=0)
-        since_ms = max(now_ms - REFUSED_MINUTES * MS_PER_MINUTE, taken_ms - MENDED_MINUTES * MS_PER_MINUTE)
+        since_ms = max(now_ms - REJECTED_MINUTES * MS_PER_MINUTE, taken_ms - RECOVERED_MINUTES * MS_PER_MINUTE)
         rejected = [
             row for row in sent if row.document["verdict"] == PushStatus.REJECTED and row.document["at_ms"] > since_ms
         ]
         count = sum(row.count for row in rejected)
-        if not rejected or count < REFUSED_PART * sum(row.count for row in sent):
+        if not rejected or count < REJECTED_SHARE * sum(row.count for row in sent):
             continue
         most = max(rejected, key=lambda row: (row.count, row.document["at_ms"]))
         reason, why = most.document["reason"], " ".join(words_of(most.document)[:1]).partition(SERIES_IS)[0]

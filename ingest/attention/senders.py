@@ -18,7 +18,7 @@ from ingest.time_units import MS_PER_HOUR
 _MOST_ALONE: Final = 3
 
 
-def silent_hours(sent: Hours) -> int:
+def hours_since_stopped(sent: Hours) -> int:
     """Return the hours since a service's last profile, or 0 unless it sent in each of the ``SENT_HOURS`` before."""
     has_sent = ~np.isnan(sent)
     last = np.flatnonzero(has_sent)
@@ -38,7 +38,7 @@ def judge_senders(
     """
     stopped: dict[int, list[str]] = defaultdict(list)
     for service, hours in sent.items():
-        count = silent_hours(hours)
+        count = hours_since_stopped(hours)
         since_ms = until_ms - count * MS_PER_HOUR
         if count and service not in resting and last_push_ms.get(service, 0) < since_ms:
             stopped[since_ms].append(service)

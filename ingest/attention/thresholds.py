@@ -33,12 +33,12 @@ LEAST_POINTS: Final = 2.0
 
 #: Consecutive hours in which a service must have sent profiles, and for how many hours its stop is then reported.
 SENT_HOURS: Final = 12
-SILENT_HOURS: Final = 36
+STOPPED_HOURS: Final = 36
 #: Minimum fraction of a sender's profiles that are rejected, and how long after the last rejection that is reported.
-REFUSED_PART: Final = 0.01
-REFUSED_MINUTES: Final = 60
+REJECTED_SHARE: Final = 0.01
+REJECTED_MINUTES: Final = 60
 #: The problem counts as fixed if the sender's profiles are accepted this long after the last rejection.
-MENDED_MINUTES: Final = 10
+RECOVERED_MINUTES: Final = 10
 
 #: A dismissed finding reappears when its severity grows by this factor.
 CLEARLY_WORSE: Final = 1.5

@@ -15,7 +15,7 @@ from ingest.attention.load import HOURS_OF_WEEK, judge_load
 from ingest.attention.memory import judge_memory
 from ingest.attention.releases import Draw, ReleaseAssessment, judge_releases
 from ingest.attention.senders import judge_senders
-from ingest.attention.thresholds import SENT_HOURS, SILENT_HOURS
+from ingest.attention.thresholds import SENT_HOURS, STOPPED_HOURS
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.querier.history import History
 from ingest.querier.releases import Releases
@@ -82,7 +82,7 @@ class AttentionWatch:
         return msgspec.structs.replace(state, releases=judged, hourly=tuple(hourly))
 
     def _hourly(self, profiles: HourlyProfiles, last_push_ms: Mapping[str, int]) -> list[Finding]:
-        hours = SENT_HOURS + SILENT_HOURS
+        hours = SENT_HOURS + STOPPED_HOURS
         start_ms = profiles.until_ms - hours * MS_PER_HOUR
         types = whole(self.querier.profile_types((profiles.tenant,), start_ms, profiles.until_ms))
         cpu = [one for one in types if one.is_cpu_time]

@@ -14,7 +14,7 @@ from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import BucketError
 
 #: Maximum number of cached addresses, at about 300 bytes each.
-MAX_KEPT: Final = 100_000
+MAX_CACHED_ADDRESSES: Final = 100_000
 #: Maximum number of binaries that one process reports as wanted.
 _MAX_WANTED: Final = 10_000
 
@@ -35,7 +35,7 @@ class SymbolCache:
         find: FindFrames,
         now_ms: Callable[[], int],
         trouble: Callable[[str, str], None],
-        max_kept: int = MAX_KEPT,
+        max_kept: int = MAX_CACHED_ADDRESSES,
     ) -> None:
         self._files = files
         self._bucket = bucket

@@ -261,7 +261,7 @@ class IngesterStore:
             heads = self._head_logs[Admission.SAMPLES].heads_of(tenant)
             parts: list[SamplePart] = [head for head in heads if isinstance(head, SampleHead) and head.row_count]
             blocks = (block for block in self.blocks.of(tenant) if block.meta.is_of_samples)
-            return parts + [SampleBlock(block, keeps_series=True) for block in blocks]
+            return parts + [SampleBlock(block, caches_series=True) for block in blocks]
 
     def has_unshipped(self) -> bool:
         """Whether there are rows that are not in the bucket: in a head, or in a block that is not uploaded."""

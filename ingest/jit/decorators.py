@@ -63,7 +63,7 @@ def warm_up_core() -> None:
     """
     for name in core_kernel_modules():
         warm_up_module(name)
-    kernel_cache.remove_forgotten()
+    kernel_cache.remove_unused_caches()
 
 
 def warm_up_module(name: str) -> str:

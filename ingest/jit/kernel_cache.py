@@ -89,7 +89,7 @@ def mark_compiled(module: str) -> None:
         mark.touch()
 
 
-def remove_forgotten() -> None:
+def remove_unused_caches() -> None:
     """Mark the current code's cache directories as used, and delete those that have been unused for a month."""
     top = root()
     if top is None:

@@ -13,7 +13,7 @@ from django.db import models
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.tenant import MAX_TENANT_BYTES, validate_tenant
 from ingest.profiles.tenant_limits.limit_rules import contradictions, retention_contradiction
-from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE, LimitInfo, LimitKind, what_is_wrong
+from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE, LimitInfo, LimitKind, limit_error
 
 
 def is_tenant_id(text: str) -> None:
@@ -68,7 +68,7 @@ class Tenant(models.Model):
         wrong = {
             info.column: message
             for info in LIMIT_TABLE
-            if info.name in own and (message := what_is_wrong(info, own[info.name])) is not None
+            if info.name in own and (message := limit_error(info, own[info.name])) is not None
         }
         if wrong:
             raise ValidationError(wrong)

@@ -143,7 +143,7 @@ class FastPathDecoder:
             return None
         numbers = report.tolist()
         declared_ns, time_ns, duration_ns, period, language, names, sent = numbers[
-            kernels.AT_TOLD : kernels.AT_COUNTERS
+            kernels.AT_DECLARED : kernels.AT_COUNTERS
         ]
         of_types, *of_sets = texts.tobytes().split(kernels.BEFORE_SET)
         types = (_cached_types if len(of_types) <= _MAX_CACHED_BYTES else _types)(of_types)

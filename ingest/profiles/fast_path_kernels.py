@@ -58,7 +58,7 @@ from ingest.profiles.stacks.columns import I64, U8, U32, U64
 #: count, the sample type count, whether rows have trace ids, the declared and the stored timestamp, and so on. The
 #: normalisation counters are last.
 AT_ROWS, AT_TYPES, AT_TRACED = range(7, 10)
-AT_TOLD, AT_TIME, AT_DURATION, AT_PERIOD, AT_LANGUAGE, AT_NAMES, AT_SENT, AT_COUNTERS = range(10, 18)
+AT_DECLARED, AT_TIME, AT_DURATION, AT_PERIOD, AT_LANGUAGE, AT_NAMES, AT_SENT, AT_COUNTERS = range(10, 18)
 REPORT_SIZE = AT_COUNTERS + COUNTERS
 
 #: Indices into ``bounds``.

@@ -15,7 +15,7 @@ from ingest.profiles.labels.relabel import Labels
 from ingest.profiles.labels.selector import Matcher, names_metrics, parse_selector, select_labels, selector_text
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.text.units import kept_duration, no_duration, parse_duration
+from ingest.text.units import no_duration, parse_duration, parse_stored_duration
 from ingest.time_units import NS_PER_DAY, NS_PER_SECOND
 
 #: Retention periods may be longer than any other duration setting.
@@ -89,14 +89,14 @@ def parse_retention_rules(text: str) -> tuple[RetentionRule, ...] | Rejection:
     return tuple(rules)
 
 
-def unclear_period(text: str) -> str | None:
+def legacy_period_error(text: str) -> str | None:
     """Return an error message for the first period in a legacy format, or None.
 
     Stored rules may give a period as a bare number of seconds.
     """
     for number, line in enumerate(filter(None, map(str.strip, text.split("\n"))), start=1):
         period = line.rpartition(" ")[2]
-        if kept_duration(period) is not None and parse_duration(period, needs_unit=True) is None:
+        if parse_stored_duration(period) is not None and parse_duration(period, needs_unit=True) is None:
             return f"Retention rule {number}: {no_duration(period)}"
     return None
 
@@ -115,7 +115,7 @@ def _parse_rule(line: str) -> RetentionRule | str:
     written, _, period = line.rpartition(" ")
     seconds = parse_duration(period)
     if seconds is None:
-        seconds = kept_duration(period)
+        seconds = parse_stored_duration(period)
     if not written or "}" in period:
         return 'write a selector, a space and a period, such as {env="staging"} 3d'
     if seconds is None:

@@ -80,7 +80,7 @@ def source_address(repository: Repository, path: str, line: int) -> str | None:
 def page_pattern(address: str) -> str | None:
     """Return the URL pattern of a repository's file pages, or None if it is unknown."""
     if "{path}" not in address:
-        page = web_address(address) or ""
+        page = repository_web_url(address) or ""
         host = urlsplit(page).netloc
         return next((page + pattern for part, pattern in _HOSTS.items() if part in host), None)
     try:
@@ -91,7 +91,7 @@ def page_pattern(address: str) -> str | None:
     return address if parts.scheme in ("http", "https") and parts.netloc and "{" not in parts.netloc else None
 
 
-def web_address(text: str) -> str | None:
+def repository_web_url(text: str) -> str | None:
     """Convert any git remote URL to the repository's web URL, without credentials. Return None if it is invalid."""
     text = text.strip()
     if over_ssh := _GIT_OVER_SSH.fullmatch(text):
@@ -120,7 +120,7 @@ def path_in_repository(repository: Repository, path: str) -> str | None:
 
 def _found(repository: Repository, path: str) -> str | None:
     is_absolute = path.startswith("/") or path[1:2] == ":"
-    name = "" if "{path}" in repository.address else (web_address(repository.address) or "").partition("://")[2]
+    name = "" if "{path}" in repository.address else (repository_web_url(repository.address) or "").partition("://")[2]
     if name and f"{name}/" in path:
         # A Go module path is the repository URL, followed by the major version from v2 on.
         return re.sub(r"^v\d+/", "", path.split(f"{name}/", 1)[1])

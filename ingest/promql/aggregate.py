@@ -196,7 +196,7 @@ def _chosen(operation: str, parameter: Scalar, vector: Vector, group_of: Groupin
     counts = np.clip(parameter, 0, _MOST).astype(np.int64)
     keys = {"topk": -members.values, "bottomk": members.values}.get(operation, np.zeros(len(members.values)))
     is_chosen = np.zeros(len(members.values), np.bool_)
-    kernels.keep_first(keys, members.low, members.high, counts, is_chosen)
+    kernels.mark_smallest(keys, members.low, members.high, counts, is_chosen)
     chosen = members.rows(is_chosen)
     rows = np.flatnonzero(chosen.any(axis=1))
     if chosen.shape[1] == 1 and operation != "limitk":  # instant query: order by group, then by value

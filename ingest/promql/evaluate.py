@@ -558,7 +558,7 @@ def _negated(value: Vector | Scalar) -> Vector | Scalar:
 
 def _named(function: str, found: Vector) -> Vector:
     """Drop the metric names from a range function's result, unless the function preserves them."""
-    if function not in range_functions.KEEPING_NAMES:
+    if function not in range_functions.NAME_PRESERVING:
         return found.unnamed()
     return replace(found, histograms=found.histograms and _without_resets(found.histograms))
 

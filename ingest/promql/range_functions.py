@@ -117,7 +117,7 @@ def _deriv(windows: Windows) -> Vector:
 
 
 #: Functions that return original samples, and so preserve the metric name.
-KEEPING_NAMES: Final = frozenset({"first_over_time", "last_over_time"})
+NAME_PRESERVING: Final = frozenset({"first_over_time", "last_over_time"})
 #: Functions whose only argument is a range vector.
 OF_ONE_RANGE: Final[Mapping[str, Callable[[Windows], Vector]]] = {
     "avg_over_time": _reducing(kernels.AVG),

@@ -295,7 +295,7 @@ def smoothed(values: F64, low: I64, high: I64, factors: F64, trends: F64, result
 
 
 @kernel
-def keep_first(keys: F64, low: I64, high: I64, counts: I64, selected: Flags) -> None:
+def mark_smallest(keys: F64, low: I64, high: I64, counts: I64, selected: Flags) -> None:
     """Mark the ``counts[step]`` members with the smallest keys in each window. NaN sorts last."""
     for row in range(low.shape[0]):
         for step in range(low.shape[1]):
@@ -322,4 +322,4 @@ def warm_up() -> None:
     increases(times, values, low, high, ends, 9, True, result, flags)
     regressions(times, values, low, high, low, result, result.copy(), flags)
     smoothed(values, low, high, scalar, scalar, result, flags)
-    keep_first(values, low, high, np.array([1]), np.zeros(2, np.bool_))
+    mark_smallest(values, low, high, np.array([1]), np.zeros(2, np.bool_))

@@ -305,7 +305,7 @@ class QueryFanout:
             held = msgspec.structs.replace(request, op=ReadOp.HELD)
             found = self._send(reading, dict.fromkeys(reading.ingesters, held))
             reading.note_copies({part.part_id for reply in found.values() for part in reply.held})
-            others = reading.not_asked
+            others = reading.not_queried
             reading.expect(reading.ingesters)
             replies |= self._send(reading, dict.fromkeys(others, request))
         return replies

@@ -43,7 +43,7 @@ class ReadSources:
         self._expected = set(queried)
 
     @property
-    def not_asked(self) -> list[str]:
+    def not_queried(self) -> list[str]:
         """The available ingesters that this attempt has not queried."""
         return [instance for instance in self.ingesters if instance not in self._expected]
 

@@ -20,8 +20,8 @@ from ingest.promql.syntax import reach_ms, reads_profiles, selectors
 from ring.core.cache import SizeBoundedCache
 
 #: Size limits for the cache of a process, and for one result, so that a large result cannot evict all others.
-KEPT_BYTES: Final = 32 << 20
-_MAX_RESULT_BYTES: Final = KEPT_BYTES // 8
+CACHE_BYTES: Final = 32 << 20
+_MAX_RESULT_BYTES: Final = CACHE_BYTES // 8
 #: Older results are evaluated again in full. This bounds staleness if Redis loses its most recent writes.
 MAX_AGE_SECONDS: Final = 600.0
 #: Estimated overhead of a label beyond its strings, and of a result beyond its series.
@@ -79,7 +79,7 @@ class _CacheEntry:
 class ResultsCache:
     """The results cache of one process. Thread-safe."""
 
-    def __init__(self, states: DataVersions, clock_seconds: Callable[[], float], max_bytes: int = KEPT_BYTES) -> None:
+    def __init__(self, states: DataVersions, clock_seconds: Callable[[], float], max_bytes: int = CACHE_BYTES) -> None:
         self._states = states
         self._clock_seconds = clock_seconds
         self._cache = SizeBoundedCache[Hashable, _CacheEntry](max_bytes)

@@ -23,7 +23,7 @@ from ingest.profiles.labels.selector import Matcher, matchers_from_json, select_
 from ingest.profiles.record.record import decode_stack_profile, encode_stack_profile
 from ingest.profiles.stacks.columns import Labels, StackProfile, empty_stack_profile
 from ingest.profiles.stacks.symbols import merge_profiles
-from ingest.profiles.stacks.weighted_sum import merge_weighed
+from ingest.profiles.stacks.weighted_sum import merge_weighted
 from ingest.querier.plan import PartDigest, PartRead
 from ingest.querier.ports import BUCKET
 from ingest.querier.rollup_accuracy import HourKey, RollupExtent, is_approximate
@@ -290,7 +290,7 @@ class RollupQuerier:
                 return "has the gauge weights of an earlier version"
             known = [_with_times(cell, query.interval_ns) for cell in cells]
             there = Coverage.union(cell.present for cell in known if cell.present is not None)
-            return _Sums(count, *merge_weighed(file.gauge_trees(known)), there.to_bytes())
+            return _Sums(count, *merge_weighted(file.gauge_trees(known)), there.to_bytes())
         except (ObjectNotFoundError, ArrowException, OSError, ValueError) as error:
             log.warning("rollup_left_out", key=one.key, problem=str(error))
             return str(error)
@@ -311,7 +311,7 @@ def rows_of_blocks(digests: Sequence[PartDigest], reads: Sequence[PartRead]) -> 
 
 
 def _merged(trees: Iterable[tuple[StackProfile, float]], is_gauge: bool) -> tuple[StackProfile, float]:
-    return merge_weighed(trees) if is_gauge else (merge_profiles(tree for tree, _ in trees), 0.0)
+    return merge_weighted(trees) if is_gauge else (merge_profiles(tree for tree, _ in trees), 0.0)
 
 
 def _with_times(cell: RollupCell, interval_ns: int) -> RollupCell:

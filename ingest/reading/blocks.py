@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 from ingest.profiles.gauges import MAX_GAP_NS, is_settled
-from ingest.reading.executor import answer
+from ingest.reading.executor import execute_read
 from ingest.reading.messages import ReadOp, ReadReply, ReadRequest, decode_reply, encode_reply, encode_request
 from ingest.reading.samples import OF_SAMPLES, execute_sample_read
 from ingest.reading.slices import joined
@@ -28,9 +28,11 @@ _CACHEABLE_OPS: Final = frozenset(
 
 
 def execute_on_blocks(request: ReadRequest, blocks: Iterable[Block], damaged: list[str]) -> ReadReply:
-    """Run one request on ``blocks`` like :func:`~ingest.reading.executor.answer`, using the blocks' result caches."""
+    """Run one request on ``blocks`` like :func:`~ingest.reading.executor.execute_read`, using the blocks' result
+    caches.
+    """
     if request.op in OF_SAMPLES:
-        return execute_sample_read(request, (SampleBlock(one, keeps_series=True) for one in blocks), damaged)
+        return execute_sample_read(request, (SampleBlock(one, caches_series=True) for one in blocks), damaged)
     is_merge = request.op is ReadOp.MERGE
     names_parts = is_merge or request.timestamps
     if (
@@ -38,7 +40,7 @@ def execute_on_blocks(request: ReadRequest, blocks: Iterable[Block], damaged: li
         or (is_merge and not request.by_name)
         or request.functions
     ):
-        return answer(request, blocks, damaged)
+        return execute_read(request, blocks, damaged)
     selections = {selection.part_id: selection for selection in request.parts}
     replies = []
     for block in blocks:
@@ -56,12 +58,12 @@ def execute_on_blocks(request: ReadRequest, blocks: Iterable[Block], damaged: li
 def _execute_cached(block: Block, request: ReadRequest) -> ReadReply:
     """Run a request on one block, or return the cached reply."""
     if not _is_cacheable(block, request):
-        return answer(request, [block])
+        return execute_read(request, [block])
     key = _cache_key(block, request)
     cached = block.answers.get(key)
     if cached is not None:
         return decode_reply(cached)
-    reply = answer(request, [block])
+    reply = execute_read(request, [block])
     if not reply.damaged:
         block.answers.put(key, encode_reply(reply))
     return reply

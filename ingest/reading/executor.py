@@ -24,7 +24,7 @@ from ingest.profiles.record.record import encode_stack_profile
 from ingest.profiles.sample_filter import EVERY_SAMPLE, Band, ExemplarKind
 from ingest.profiles.stacks.columns import I64, U64, Labels, StackProfile, empty_stack_profile
 from ingest.profiles.stacks.symbols import merge_profiles
-from ingest.profiles.stacks.weighted_sum import merge_weighed
+from ingest.profiles.stacks.weighted_sum import merge_weighted
 from ingest.reading.messages import (
     CostsReply,
     FunctionSumsReply,
@@ -61,7 +61,7 @@ AHEAD_ROWS = 20_000
 _IDENTITY = np.dtype([("fingerprint", np.uint64), ("hi", np.uint64), ("lo", np.uint64)])
 
 
-def answer(request: ReadRequest, parts: Iterable[Part], damaged: list[str] | None = None) -> ReadReply:
+def execute_read(request: ReadRequest, parts: Iterable[Part], damaged: list[str] | None = None) -> ReadReply:
     """Run one request on ``parts``, which belong to the request's tenant and are iterated once.
 
     ``damaged`` lists the parts that could not be opened. It may grow during the iteration.
@@ -72,13 +72,13 @@ def answer(request: ReadRequest, parts: Iterable[Part], damaged: list[str] | Non
 
 def execute_read_ahead(request: ReadRequest, parts: Sequence[Part]) -> ReadReply:
     """Run a digest request and, if there are few rows, its ``ahead`` operation on all rows in the digests."""
-    found = answer(request, parts)
+    found = execute_read(request, parts)
     if request.ahead is None or found.damaged:
         return found
     if sum(int(i64_column(one.count).sum()) for one in found.digests) > AHEAD_ROWS:
         return found
     named = [PartSelection(one.part_id, whole=one.fingerprint) for one in found.digests]
-    done = answer(msgspec.structs.replace(request, op=request.ahead, parts=named), parts)
+    done = execute_read(msgspec.structs.replace(request, op=request.ahead, parts=named), parts)
     return found if done.damaged else msgspec.structs.replace(done, digests=found.digests)
 
 
@@ -302,7 +302,7 @@ class _Reader:
                 return profile, unit
             return merge_samples(weighted, rows.row_index, request.by_name, request.choice), unit
 
-        merged, weight = merge_weighed(filter(None, self._over(self._selected(), read)))
+        merged, weight = merge_weighted(filter(None, self._over(self._selected(), read)))
         if not request.by_name:  # a compacted block repeats the stacks that its services share
             merged = merge_profiles((merged, empty_stack_profile()))
         coverage = Coverage.union(covered)

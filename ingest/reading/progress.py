@@ -41,7 +41,7 @@ _progress: ContextVar[Progress] = ContextVar("progress", default=_no_progress)
 
 
 @contextmanager
-def telling(progress: Progress) -> Iterator[None]:
+def reporting_progress(progress: Progress) -> Iterator[None]:
     """Make ``progress`` the current progress counter within the ``with`` block."""
     token = _progress.set(progress)
     try:

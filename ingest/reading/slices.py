@@ -16,7 +16,7 @@ from ingest.profiles.gauges import DEFAULT_HOLD_NS
 from ingest.profiles.record.record import decode_stack_profile, encode_stack_profile
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.profiles.stacks.symbols import merge_profiles
-from ingest.profiles.stacks.weighted_sum import merge_weighed
+from ingest.profiles.stacks.weighted_sum import merge_weighted
 from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest
 
 T = TypeVar("T")
@@ -89,7 +89,7 @@ def merged_profiles(replies: Sequence[ReadReply]) -> tuple[StackProfile | None, 
     if not any(reply.weight for reply in found):
         return merge_profiles(profiles) if found else None, 0.0
     # A worker of an earlier version returns plain sums.
-    return merge_weighed(zip(profiles, (reply.weight or DEFAULT_HOLD_NS for reply in found), strict=True))
+    return merge_weighted(zip(profiles, (reply.weight or DEFAULT_HOLD_NS for reply in found), strict=True))
 
 
 def _coverage(replies: Sequence[ReadReply]) -> bytes:

@@ -13,7 +13,7 @@ from ingest.querier.release_watch import escaped
 from ingest.reports.document import Column, Content, Document, Section, Table, Text, table
 from ingest.reports.explanation import SMALLEST_CHANGE, Explanation, Line
 from ingest.reports.pictures import FlameGraphPicture, flames
-from ingest.reports.wording import Style, moment, number, span
+from ingest.reports.wording import Style, format_time, number, span
 from ingest.text.units import quantity
 
 SHARES: Final = (
@@ -53,7 +53,7 @@ def comparison_document(one: Explanation, style: Style) -> Document:
     return Document(
         title="Comparison",
         subtitle=style.escape(kind.id) + (f" · tenant {style.escape(style.tenant)}" if style.tenant else ""),
-        file_name=f"comparison-{moment(one.right.end_ms, '%Y-%m-%d-%H%M')}",
+        file_name=f"comparison-{format_time(one.right.end_ms, '%Y-%m-%d-%H%M')}",
         sections=[
             comparison_section("What changed", one, ("A, before", "B, after"), style),
             Section("What was compared", table=table(_SIDES, rows)),
@@ -69,7 +69,7 @@ def comparison_section(
     return Section(
         title,
         verdict=one.found.verdict.value,
-        lead=said(one, style),
+        lead=comparison_summary(one, style),
         sentences=[one.found.why_unsure] if one.found.why_unsure else [],
         table=_functions(one, style, cores),
         flames=_pictures(one, captions, style),
@@ -77,7 +77,7 @@ def comparison_section(
     )
 
 
-def said(one: Explanation, style: Style) -> str:
+def comparison_summary(one: Explanation, style: Style) -> str:
     """Summarize a comparison in one sentence."""
     kind = one.right.profile_type
     assert kind is not None
@@ -85,7 +85,7 @@ def said(one: Explanation, style: Style) -> str:
     return sentence(escaped(one.found, style.escape), shown, SMALLEST_CHANGE)
 
 
-def place(line: Line, style: Style) -> str:
+def source_location(line: Line, style: Style) -> str:
     """Format a source location as ``file:line``."""
     return style.escape(f"{line.file}:{line.line}" if line.line else line.file)
 
@@ -102,7 +102,7 @@ def _functions(one: Explanation, style: Style, cores: float | None) -> Table | N
             "" if added is None else f"{number(added)} {'more' if added > 0 else 'less'}",
             [Text(style.escape(caller)) for caller in found.callers],
             [
-                Text(place(line, style) + (f" ({100 * line.part:.0f} %)" if lines[1:] else ""), line.url)
+                Text(source_location(line, style) + (f" ({100 * line.part:.0f} %)" if lines[1:] else ""), line.url)
                 for line in lines
             ],
             "" if found.is_certain else "may be chance",

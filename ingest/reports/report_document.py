@@ -15,12 +15,12 @@ from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.types import Selection
-from ingest.reports.comparison_document import SHARES, comparison_section, place, said
+from ingest.reports.comparison_document import SHARES, comparison_section, comparison_summary, source_location
 from ingest.reports.document import Column, Content, Document, Figure, Section, Text, table
 from ingest.reports.pictures import Chart, Tick, flames, tick
 from ingest.reports.report import Event, Report
 from ingest.reports.usage import Period, Steps, Usage, added, average
-from ingest.reports.wording import Style, change, length, moment, number, span
+from ingest.reports.wording import Style, change, format_time, length, number, span
 from ingest.text.units import counted, quantity, share
 from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_WEEK
 
@@ -51,7 +51,7 @@ def report_document(report: Report, style: Style) -> Document:
         title=f"{name}: {'a week' if requested.length_ms == MS_PER_WEEK else length(requested.length_ms)}",
         subtitle=span(requested.from_ms, requested.until_ms)
         + (f" · tenant {style.escape(style.tenant)}" if style.tenant else ""),
-        file_name="-".join(filter(None, ("report", subject, moment(requested.until_ms, "%Y-%m-%d")))),
+        file_name="-".join(filter(None, ("report", subject, format_time(requested.until_ms, "%Y-%m-%d")))),
     )
     if not report.services:
         return replace(document, summary=["There are no profiles of CPU time in this period."])
@@ -83,14 +83,16 @@ def _summary(report: Report, caused: Sequence[Event], style: Style) -> Iterator[
         cause = one.explanation.functions[0]
         lines = one.explanation.lines.get(cause.function)
         where = (
-            f" {'It was at' if cause.change is ChangeKind.GONE else 'See'} {place(lines[0], style)}." if lines else ""
+            f" {'It was at' if cause.change is ChangeKind.GONE else 'See'} {source_location(lines[0], style)}."
+            if lines
+            else ""
         )
-        yield f"{_title(one, style)}: {said(one.explanation, style)} {_cost(one, style)}{where}"
+        yield f"{_title(one, style)}: {comparison_summary(one.explanation, style)} {_cost(one, style)}{where}"
     if len(caused) > _MAX_LISTED:
         yield f"{counted(len(caused) - _MAX_LISTED, 'more change')} with a cause."
     rose = [one for one in report.events if one.added_cores is None and one.of.release is None]
     for one in rose[: max(0, _MAX_LISTED - len(caused))]:
-        yield f"{_title(one, style)}. {said(one.explanation, style)}"
+        yield f"{_title(one, style)}. {comparison_summary(one.explanation, style)}"
     releases = [one for one in report.events if one.added_cores is None and one.of.release is not None]
     if unsure := sum(one.explanation.found.verdict is ComparisonVerdict.UNSURE for one in releases):
         yield f"{counted(unsure, 'release')} had too few profiles to compare."
@@ -150,10 +152,10 @@ def _since(event: Event, period: Period, style: Style) -> str:
         last = max(earlier, key=lambda one: one.first_seen_ms, default=None)
         began = "No new release was seen"
         if last is not None:
-            began = f"Its last release, {style.escape(last.value)}, began {moment(last.first_seen_ms)} UTC"
+            began = f"Its last release, {style.escape(last.value)}, began {format_time(last.first_seen_ms)} UTC"
         return f"{began}. Compared: {when}, and {length(period.length_ms)} earlier."
     about = "about " if period.step_ms > 60_000 else ""
-    return f"Follows {style.escape(release.before)} since {about}{moment(release.first_seen_ms)} UTC."
+    return f"Follows {style.escape(release.before)} since {about}{format_time(release.first_seen_ms)} UTC."
 
 
 def _change(event: Event, report: Report, style: Style) -> Section:
@@ -173,7 +175,7 @@ def _others(report: Report, style: Style) -> Section | None:
         [
             Text(_title(one, style), style.url(difference(one.of.left, one.of.right))),
             _since(one, report.period, style),
-            said(one.explanation, style),
+            comparison_summary(one.explanation, style),
         ]
         for one in report.events
         if one.added_cores is None
@@ -253,7 +255,7 @@ def _chart(line: Steps, before: Steps | None, period: Period, marks: Sequence[Ti
     every_ms = next((one for one in _TICK_MS if period.length_ms <= _MOST_TICKS * one), _TICK_MS[-1])
     form = "%H:%M" if every_ms < MS_PER_DAY else "%a %d" if every_ms == MS_PER_DAY else "%b %d"
     times = range(-(-period.from_ms // every_ms) * every_ms, period.until_ms - every_ms // 2, every_ms)
-    ticks = [tick((one - period.from_ms) / period.length_ms, moment(one, form)) for one in times]
+    ticks = [tick((one - period.from_ms) / period.length_ms, format_time(one, form)) for one in times]
     return replace(chart, caption=f"Cores from 0 to {number(chart.top)}, times in UTC{dashed}", ticks=ticks)
 
 

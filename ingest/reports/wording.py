@@ -75,7 +75,7 @@ def length(length_ms: int) -> str:
     return counted(round(length_ms / size), noun)
 
 
-def moment(time_ms: int, form: str = "%a %Y-%m-%d %H:%M") -> str:
+def format_time(time_ms: int, form: str = "%a %Y-%m-%d %H:%M") -> str:
     """Format a timestamp in UTC. A timestamp outside the calendar's range is returned as a number."""
     try:
         return datetime.fromtimestamp(time_ms / 1000, UTC).strftime(form)
@@ -86,4 +86,4 @@ def moment(time_ms: int, form: str = "%a %Y-%m-%d %H:%M") -> str:
 def span(from_ms: int, until_ms: int) -> str:
     """Format a time range."""
     is_one_day = from_ms // MS_PER_DAY == until_ms // MS_PER_DAY
-    return f"{moment(from_ms)} to {moment(until_ms, '%H:%M') if is_one_day else moment(until_ms)} UTC"
+    return f"{format_time(from_ms)} to {format_time(until_ms, '%H:%M') if is_one_day else format_time(until_ms)} UTC"

@@ -12,7 +12,7 @@ from ingest.rules.groups import Rule, Texts
 from ingest.rules.templates import Piece
 
 #: How long a resolved alert is retained, so that it can be resent to receivers that were unreachable.
-RESOLVED_KEPT_MS: Final = 15 * 60_000
+RESOLVED_RETENTION_MS: Final = 15 * 60_000
 
 
 class AlertState(StrEnum):
@@ -79,7 +79,7 @@ def _absent(rule: Rule, alert: Alert, time_ms: int) -> Alert | None:
         case AlertState.PENDING:
             return None
         case AlertState.RESOLVED:
-            return alert if time_ms - alert.resolved_ms <= RESOLVED_KEPT_MS else None
+            return alert if time_ms - alert.resolved_ms <= RESOLVED_RETENTION_MS else None
         case AlertState.FIRING:
             since_ms = alert.absent_ms or time_ms
             if time_ms - since_ms < rule.keep_firing_ms:

@@ -31,7 +31,7 @@ _WRITTEN_AT_ONCE: Final = 20_000
 _NO_SAMPLES: Final = Series([], np.zeros(1, np.int64), np.zeros(0, np.int64), np.zeros(0))
 
 #: Evaluates an expression. Raises QueryError and RetryLaterError.
-Ask = Callable[[str, Range], Value]
+RunQuery = Callable[[str, Range], Value]
 #: Stores the samples of several rules. Raises QueryError on permanent rejection, and RetryLaterError.
 Write = Callable[[Sequence[Series]], None]
 
@@ -72,7 +72,7 @@ def evaluate(
     group: Group,
     states: States,
     now_ms: int,
-    run_query: Ask,
+    run_query: RunQuery,
     write: Write,
     seconds: Callable[[], float],
     site: str = "",
@@ -171,7 +171,7 @@ def due(until_ms: int, last_ms: int, every_ms: int) -> Range | None:
 
 
 def _evaluated(
-    group: Group, rule: Rule, state: RuleState, when: Range, run_query: Ask, site: str
+    group: Group, rule: Rule, state: RuleState, when: Range, run_query: RunQuery, site: str
 ) -> tuple[RuleState, Series]:
     """Evaluate a rule. Return its new state, which applies once the samples are written, and the samples."""
     value = _vector(run_query(rule.expr, when))
@@ -206,7 +206,7 @@ def _subjects(vector: Vector, step: int, around: Subject) -> list[Subject]:
     ]
 
 
-def _template_context(time_ms: int, run_query: Ask, site: str) -> Subject:
+def _template_context(time_ms: int, run_query: RunQuery, site: str) -> Subject:
     """Return the context that all templates share at one evaluation time. Their queries are memoized."""
 
     @cache
@@ -235,7 +235,7 @@ def _alerts(
     state: RuleState,
     vector: Vector,
     when: Range,
-    run_query: Ask,
+    run_query: RunQuery,
     site: str,
     active: Mapping[Labels, list[int]],
 ) -> tuple[Alert, ...]:

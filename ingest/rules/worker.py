@@ -193,12 +193,12 @@ class RuleWorker:
         if not self.records.keep(stored, msgspec.msgpack.encode(states), due_ms):
             return
         self.show_delay((now_ms - last_ms - group.behind_ms) / 1000 + self.seconds() - started)
-        self.forget_if_known(stored, states)
+        self.remove_if_notified(stored, states)
         pending = PendingNotifications(about, states, now_ms, _GroupStateStore(self, stored))
         for notifier in self.messengers:
             notifier.take(stored.id, pending)
 
-    def forget_if_known(self, stored: StoredRuleGroup, states: States) -> None:
+    def remove_if_notified(self, stored: StoredRuleGroup, states: States) -> None:
         """Remove a deleted group once all receivers have been notified that its alerts are resolved."""
         if stored.is_deleted and is_known(states, [one.receiver.name for one in self.messengers]):
             self.records.forget(stored)
@@ -235,7 +235,7 @@ class _GroupStateStore:
     def keep(self, states: States) -> None:
         try:
             self.worker.records.save_notifications(self.kept, msgspec.msgpack.encode(states))
-            self.worker.forget_if_known(self.kept, states)
+            self.worker.remove_if_notified(self.kept, states)
         except RetryLaterError as error:
             log.warning("told_alerts_not_kept", problem=str(error))
 

@@ -113,7 +113,7 @@ def parse_duration(text: str, *, needs_unit: bool = False) -> float | None:
     plain = _only_reading(text)
     if plain is None or _MONTHS.search(plain):
         return None
-    seconds = kept_duration(plain)
+    seconds = parse_stored_duration(plain)
     return None if needs_unit and seconds and _NUMBER.fullmatch(plain) else seconds
 
 
@@ -126,7 +126,7 @@ def parse_period(text: str) -> float | None:
     return seconds if seconds is not None and seconds >= _LEAST_BARE_SECONDS else parse_duration(text, needs_unit=True)
 
 
-def kept_duration(text: str) -> float | None:
+def parse_stored_duration(text: str) -> float | None:
     """Parse a stored duration in seconds, or return None. Its decimal mark is always a point."""
     text = text.strip().lower()
     if len(text) > _MAX_CHARS:

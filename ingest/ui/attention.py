@@ -14,7 +14,7 @@ from django.views.decorators.http import require_POST, require_safe
 
 from ingest.api.access.credentials import caller_of
 from ingest.api.access.tenancy import Scope, only_one
-from ingest.api.http.rejections import handle, refusal
+from ingest.api.http.rejections import handle, rejection_response
 from ingest.attention.findings import Finding, FindingKind, Sparkline
 from ingest.profiles.reasons import Rejection
 from ingest.querier.types import UnavailableError
@@ -69,7 +69,7 @@ def aside(request: HttpRequest) -> HttpResponse:
     is_for_all = request.POST.get("whom") == "all"
     tenant = _tenant(request, Scope.ADMIN if is_for_all else Scope.QUERY)
     if isinstance(tenant, Rejection):
-        return refusal(tenant)
+        return rejection_response(tenant)
     person, finding = caller_of(request), request.POST.get("finding", "")
     try:
         if "back" not in request.POST:

@@ -16,7 +16,7 @@ from rest_framework.serializers import Serializer
 
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.compression import compress
-from ingest.api.http.rejections import RequestRejectedError, sentences
+from ingest.api.http.rejections import RequestRejectedError, flatten_errors
 from ingest.api.sources import check_complete
 from ingest.profiles.limits import strictest
 from ingest.profiles.notices import APPROXIMATE_NOTICE
@@ -45,7 +45,7 @@ class FleetPage:
         """Validate the parameters with an API serializer. Raises RequestRejectedError."""
         query = shape(data={**self.given, **instead})
         if not query.is_valid():
-            raise RequestRejectedError(Rejection(Reason.BAD_REQUEST, sentences(query.errors)))
+            raise RequestRejectedError(Rejection(Reason.BAD_REQUEST, flatten_errors(query.errors)))
         return dict(query.validated_data)
 
     def value(self, result: QueryResult[T]) -> T:

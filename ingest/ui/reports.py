@@ -24,7 +24,7 @@ from ingest.reports.document import Document
 from ingest.reports.report_document import report_document
 from ingest.reports.usage import Period, UsageReader
 from ingest.reports.weekly import last_monday_ms
-from ingest.reports.wording import Style, moment, visible
+from ingest.reports.wording import Style, format_time, visible
 from ingest.time_units import MS_PER_WEEK
 from ingest.ui.tenancy import tenants_of_page
 from ingest.wiring import processes
@@ -111,6 +111,6 @@ def _weeks(request: HttpRequest) -> list[tuple[str, str]]:
     """Return the (end time, label) options of the week selector."""
     monday_ms = last_monday_ms(time.time_ns() // 1_000_000)
     ends = range(monday_ms, monday_ms - _WEEKS * MS_PER_WEEK, -MS_PER_WEEK)
-    weeks = {"": "Last 7 days"} | {str(end): f"Week from {moment(end - MS_PER_WEEK, '%Y-%m-%d')}" for end in ends}
+    weeks = {"": "Last 7 days"} | {str(end): f"Week from {format_time(end - MS_PER_WEEK, '%Y-%m-%d')}" for end in ends}
     weeks.setdefault(request.GET.get("until", ""), "Week to the end shown")
     return list(weeks.items())

@@ -14,7 +14,7 @@ from ingest.administration.types import QueueAction
 from ingest.api.access.administrators import administrator_of
 from ingest.api.access.middleware import Audience, audience
 from ingest.api.http.json_responses import json_response
-from ingest.api.http.rejections import refusal
+from ingest.api.http.rejections import rejection_response
 from ingest.api.rest.ring import rejection_of
 from ingest.api.ring_document import ring_document, with_shards
 from ingest.api.status_document import status_document, status_text
@@ -124,13 +124,13 @@ def _forget(request: HttpRequest) -> HttpResponse:
     """Forget the instance named by the form field ``forget``, as Pyroscope's ring page does."""
     actor = administrator_of(request)
     if isinstance(actor, Rejection):
-        return refusal(actor)
+        return rejection_response(actor)
     instance = request.POST.get("forget", "")
     if not instance:
-        return refusal(Rejection(Reason.BAD_REQUEST, "The form field forget must name an instance."))
+        return rejection_response(Rejection(Reason.BAD_REQUEST, "The form field forget must name an instance."))
     is_forced = request.POST.get("force", "") == "true"
     rejection = rejection_of(get_ring_actions().forget(actor, instance, is_forced, QueueAction.REROUTE))
-    return HttpResponseRedirect(request.path) if rejection is None else refusal(rejection)
+    return HttpResponseRedirect(request.path) if rejection is None else rejection_response(rejection)
 
 
 def preferred(accept: str, kind: str) -> bool:

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from django.conf import settings
 
 from ingest.adapters.cluster.ingester_process import IngesterProcess
-from ingest.adapters.cluster.redis_commands import RedisIngesters, send_result, take_order
+from ingest.adapters.cluster.redis_commands import RedisIngesters, claim_command, send_result
 from ingest.adapters.cluster.ring_entries import SettledQueues, StoredEntries
 from ingest.adapters.cluster.status_publisher import StatusPublisher
 from ingest.adapters.db.orm_audit import OrmAuditLog
@@ -40,14 +40,14 @@ from ring.lifecycler import Lifecycler
 from ring.redis_store import HistoryEntry, RedisRingStore
 
 #: Timeout for an ingester's response to a command that uploads nothing.
-ORDER_SECONDS = 10.0
+COMMAND_TIMEOUT_SECONDS = 10.0
 #: Timeout for a full flush. If the ingester dies in the meantime, that is detected within a minute.
 FLUSH_SECONDS = 86_400.0
 
 
 def get_ring_actions() -> RingActions:
     """Return the operator actions on the ring."""
-    return once("ring_actions", lambda: _ring_actions(settings.INGEST.leave_timeout_seconds + ORDER_SECONDS))
+    return once("ring_actions", lambda: _ring_actions(settings.INGEST.leave_timeout_seconds + COMMAND_TIMEOUT_SECONDS))
 
 
 def _ring_actions(slow_seconds: float) -> RingActions:
@@ -57,7 +57,7 @@ def _ring_actions(slow_seconds: float) -> RingActions:
         RedisIngesters(get_redis()),
         SettledQueues(reroute_queue, purge_queue),
         OrmAuditLog(),
-        Timeouts(ORDER_SECONDS, slow_seconds),
+        Timeouts(COMMAND_TIMEOUT_SECONDS, slow_seconds),
     )
 
 
@@ -75,7 +75,7 @@ def flush_all(actor: Actor, wait: bool) -> FlushResult:
     Raises NotReadyError if the ring cannot be read.
     """
     ring = get_ring()
-    ring.wait_until_ready(ORDER_SECONDS)
+    ring.wait_until_ready(COMMAND_TIMEOUT_SECONDS)
     snapshot, now_ms = ring.snapshot, ring.now_ms()  # read now: after a long flush its heartbeats are stale
     actions = _ring_actions(FLUSH_SECONDS)
     instances = [one.id for one in snapshot.instances]
@@ -136,8 +136,8 @@ def task_queue(tasks: Mapping[str, Callable[..., object]]) -> TaskQueue:
     return TaskQueue(PinnedConnection(get_redis()), read_queue(settings.INGEST.instance_id), tasks)
 
 
-def follow_order(name: str, reply_to: str) -> None:
+def execute_command(name: str, reply_to: str) -> None:
     """Execute an operator command on this ingester, unless its caller has timed out."""
-    command = take_order(get_redis(), name)
+    command = claim_command(get_redis(), name)
     if command is not None:
         ingester_process().follow(command, lambda result: send_result(get_redis(), reply_to, result))

@@ -45,7 +45,7 @@ def address_of(tenant: str) -> str | None:
     return None if state is None else state.address
 
 
-def ask(tenant: str, method: str, path: str, body: bytes) -> AlertmanagerResponse | None:
+def proxy_request(tenant: str, method: str, path: str, body: bytes) -> AlertmanagerResponse | None:
     """Send a request to a tenant's Alertmanager. Return None if it has no configuration. Raises UnavailableError."""
     address = address_of(tenant)
     return None if address is None else alertmanager_client.request(address, method, path, body or None)

@@ -16,7 +16,7 @@ from ingest.adapters.catalogue.identity_records import advance_sequence, read_pa
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.rollup_rebuild import rebuild_rollups
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
-from ingest.adapters.db.database import give_back, renew
+from ingest.adapters.db.database import release_connection, renew
 from ingest.storage.files.bucket import LocalBucket
 from ingest.storage.files.errors import StorageError
 from ingest.wiring import installation, processes
@@ -57,7 +57,7 @@ class StorageMaintenance:
             self.is_consistent = False
             log.warning("storage_not_checked", error=str(error))
         finally:
-            give_back()
+            release_connection()
         return False
 
     def prepare_retention(self) -> bool:
@@ -73,7 +73,7 @@ class StorageMaintenance:
             except _UNAVAILABLE as error:
                 problem = str(error)
             finally:
-                give_back()
+                release_connection()
         log.warning("retention_not_run", problem=problem)
         return False
 

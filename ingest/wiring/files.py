@@ -51,7 +51,7 @@ def read_file(function: Callable[..., T | Rejection], data: bytes, *arguments: A
 
 
 @contextmanager
-def room_for(body_bytes: int) -> Iterator[Rejection | None]:
+def reserve_upload(body_bytes: int) -> Iterator[Rejection | None]:
     """Reserve memory for a request body until the block ends. Yields a Rejection if none is available in time."""
     if body_bytes < _WITHOUT_ROOM_BYTES:
         yield None

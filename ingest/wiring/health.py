@@ -8,11 +8,11 @@ from functools import partial
 
 import redis
 
-from ingest.adapters.catalogue.storages_bucket import look_at_blocks
+from ingest.adapters.catalogue.storages_bucket import check_block_storage
 from ingest.adapters.cluster import service_checks
-from ingest.adapters.cluster.ingester_status import word_of
+from ingest.adapters.cluster.ingester_status import report_from_status
 from ingest.adapters.cluster.ring_view import InstanceCard
-from ingest.adapters.db.database import give_back
+from ingest.adapters.db.database import release_connection
 from ingest.administration.health import Component, ComponentCheck, HealthChecks
 from ingest.administration.ingester_health import KIND, IngesterObservation, judge_ingester
 from ingest.querier.ports import BUCKET
@@ -29,9 +29,9 @@ def get_health_checks() -> HealthChecks:
     def build() -> HealthChecks:
         client = processes.get_redis()
         checks = (
-            ComponentCheck("redis", "service", partial(service_checks.look_at_redis, client)),
+            ComponentCheck("redis", "service", partial(service_checks.check_redis, client)),
             *(
-                ComponentCheck(f"redis {name}", "service", partial(service_checks.look_at_redis, other))
+                ComponentCheck(f"redis {name}", "service", partial(service_checks.check_redis, other))
                 for name, other in processes.queue_clients().items()
                 if name != MAIN_REDIS
             ),
@@ -41,11 +41,11 @@ def get_health_checks() -> HealthChecks:
             ComponentCheck(
                 "beat and worker",
                 "process",
-                partial(service_checks.look_at_rounds, client, TICK_TTL_SECONDS, patience_seconds()),
+                partial(service_checks.check_periodic_runs, client, TICK_TTL_SECONDS, patience_seconds()),
                 is_timed=False,
             ),
             ComponentCheck("worker", "process", lambda: get_source_probe()(BUCKET) or "serves reads of blocks"),
-            ComponentCheck("compaction", "process", service_checks.look_at_compaction, is_timed=False),
+            ComponentCheck("compaction", "process", service_checks.check_compaction, is_timed=False),
         )
         return HealthChecks(checks, time.monotonic, is_young=lambda: uptime_seconds() < START_SECONDS)
 
@@ -53,7 +53,7 @@ def get_health_checks() -> HealthChecks:
 
 
 def _look_at_database() -> str:
-    detail = service_checks.look_at_database()
+    detail = service_checks.check_database()
     incident = get_health_watch().facts.storage.incident
     if incident is not None and not incident.is_about_bucket:
         raise LookupError(incident.message)
@@ -61,7 +61,7 @@ def _look_at_database() -> str:
 
 
 def _look_at_bucket() -> str:
-    detail, facts = look_at_blocks(), get_health_watch().facts
+    detail, facts = check_block_storage(), get_health_watch().facts
     incident = facts.storage.incident
     if incident is not None and incident.is_about_bucket:
         raise LookupError(incident.message)
@@ -75,7 +75,7 @@ def _look_at_blocks(client: redis.Redis) -> str:
     incident = get_health_watch().facts.storage.incident
     if incident is not None and incident.is_about_bucket:  # no block is readable, so do not suggest quarantining
         return "unknown without the bucket"
-    return service_checks.look_for_unreadable_blocks(client)
+    return service_checks.check_damaged_blocks(client)
 
 
 def get_source_probe() -> Callable[[str], str]:
@@ -87,7 +87,7 @@ def get_source_probe() -> Callable[[str], str]:
 
 def all_components() -> list[Component]:
     """Return the health of the services, the periodic work and each ingester of the ring."""
-    give_back()  # the database check needs a connection in another thread
+    release_connection()  # the database check needs a connection in another thread
     view = processes.get_ring_view()
     stale_seconds = view.stale_seconds()
     ingesters = [_seen(card, stale_seconds) for card in view.instances()]
@@ -103,4 +103,6 @@ def all_components() -> list[Component]:
 
 def _seen(card: InstanceCard, stale_seconds: float) -> IngesterObservation:
     why = str(card.status.get("why_not_ready") or "")
-    return IngesterObservation(card.member, word_of(card.status), why, stale_seconds, get_health_watch().facts.is_young)
+    return IngesterObservation(
+        card.member, report_from_status(card.status), why, stale_seconds, get_health_watch().facts.is_young
+    )

@@ -11,10 +11,10 @@ from functools import partial
 import redis
 from django.conf import settings
 
-from ingest.adapters.catalogue.storages_bucket import look_at_blocks
+from ingest.adapters.catalogue.storages_bucket import check_block_storage
 from ingest.adapters.cluster.health_probes import HealthLogLeader, HealthProbe
 from ingest.adapters.cluster.ingester_status import PeriodicWork, listen
-from ingest.adapters.cluster.service_checks import look_at_database, look_at_storage
+from ingest.adapters.cluster.service_checks import check_database, read_storage_facts
 from ingest.adapters.tenants import tenant_records
 from ingest.adapters.tenants.tenant_records import SHARD_SIZE
 from ingest.adapters.tenants.tenant_settings import TenantSettings
@@ -104,7 +104,7 @@ def _look() -> HealthFacts:
             settings.INGEST.max_queue_messages,
         )
 
-    poll = partial(look_at_storage, processes.get_redis())
+    poll = partial(read_storage_facts, processes.get_redis())
     storage = once("storage_monitor", lambda: StorageMonitor(poll, _storage_period_seconds))
     found, tenants = once("fact_finder", build).facts(_now_ms()), get_tenant_settings()
     unprepared = access_problems()
@@ -132,7 +132,7 @@ def _storage_period_seconds(last: StorageFacts) -> float:
 
 def check_once() -> HealthStatus:
     """Run every check once and return the health status. For commands: it starts no long-lived threads."""
-    storage = StorageMonitor(partial(look_at_storage, processes.get_redis()), lambda _: None)
+    storage = StorageMonitor(partial(read_storage_facts, processes.get_redis()), lambda _: None)
     down = [one.name for one in _service_checks().components() if one.health is Health.DOWN]
     outages: dict[Service, int | None] = dict.fromkeys(map(Service, down))
     tenants = TenantSettings(settings.LIMITS, tenant_records, notes_default=False)
@@ -167,7 +167,7 @@ def check_once() -> HealthStatus:
 
 
 def _service_checks() -> HealthChecks:
-    checks = [(Service.DATABASE, look_at_database), (Service.BUCKET, look_at_blocks)]
+    checks = [(Service.DATABASE, check_database), (Service.BUCKET, check_block_storage)]
     return HealthChecks([ComponentCheck(name.value, "service", check) for name, check in checks], time.monotonic)
 
 

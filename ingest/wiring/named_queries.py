@@ -8,12 +8,12 @@ from uuid import UUID
 
 from ingest.adapters.read_path.cancellation import CancelledQueries
 from ingest.adapters.read_path.query_progress import QueryProgress
-from ingest.reading.progress import telling
+from ingest.reading.progress import reporting_progress
 from ingest.wiring import processes
 from ingest.wiring.once import once
 
 
-def get_given_up_queries() -> CancelledQueries:
+def get_cancelled_queries() -> CancelledQueries:
     """Return the registry of cancelled queries."""
     return once("given_up_queries", lambda: CancelledQueries(processes.get_redis()))
 
@@ -24,8 +24,8 @@ def get_query_progress() -> QueryProgress:
 
 
 @contextmanager
-def answering(query: UUID) -> Iterator[None]:
+def running_query(query: UUID) -> Iterator[None]:
     """Run the reads in the block under this query id, so that they can be cancelled and report progress."""
-    is_wanted = get_given_up_queries().watch(query)
-    with processes.reading_while(is_wanted), telling(get_query_progress().count(query)):
+    is_wanted = get_cancelled_queries().watch(query)
+    with processes.reading_while(is_wanted), reporting_progress(get_query_progress().count(query)):
         yield

@@ -50,7 +50,7 @@ def retain() -> None:
     once("retentions", lambda: PeriodicRunner(settings.INGEST.retention_interval_seconds, time.monotonic)).run(_retain)
 
 
-def mend() -> None:
+def repair_catalogue() -> None:
     """Compare the bucket with the catalogue, at the start of a worker and then every hour."""
     compare = catalogue.get_storage_maintenance().compare_with_catalogue
     once("mendings", lambda: PeriodicRunner(REPAIR_SECONDS, time.monotonic)).run(compare)
@@ -67,7 +67,7 @@ def watch_releases() -> None:
     """Send notifications of new releases and the weekly report to the operator's webhook."""
     once("report_rounds", lambda: BackgroundRunner("reports", _send_reports)).start_round()
     once("release_watches", lambda: PeriodicRunner(settings.INGEST.compaction_interval_seconds, time.monotonic)).run(
-        release_watch.look
+        release_watch.notify_releases
     )
 
 

@@ -78,7 +78,7 @@ REDIS_TIMEOUT_SECONDS = 5.0
 #: Timeout for the distributors' shared limits. Short, because pushes wait for them.
 LIMITS_TIMEOUT_SECONDS = 0.25
 #: Timeout for polling a Redis that has only queues. Pages wait for it, and it is tried twice.
-LOOK_TIMEOUT_SECONDS = 2.0
+MONITOR_TIMEOUT_SECONDS = 2.0
 #: Idle time after which the connection that subscribes to ring changes is health-checked.
 RING_CHECK_SECONDS = 5
 #: Disk space for local copies of blocks from a remote bucket.
@@ -112,7 +112,7 @@ def named_redis(name: str, timeout_seconds: float, **options: Any) -> redis.Redi
 def queue_clients() -> Mapping[str, redis.Redis]:
     """Return a client for monitoring each Redis that may have push queues, by name."""
     urls = settings.QUEUE_REDIS_URLS
-    others = _once("queue_clients", lambda: {name: named_redis(name, LOOK_TIMEOUT_SECONDS) for name in urls})
+    others = _once("queue_clients", lambda: {name: named_redis(name, MONITOR_TIMEOUT_SECONDS) for name in urls})
     return {MAIN_REDIS: get_redis(), **others}
 
 
@@ -341,11 +341,11 @@ def warm_up() -> None:
 
 def _warm_up() -> bool:
     warm_up_core_once()
-    spare_what_stays()
+    freeze_loaded_objects()
     return True
 
 
-def spare_what_stays() -> None:
+def freeze_loaded_objects() -> None:
     """Freeze all currently loaded objects, so that the garbage collector skips them.
 
     Modules, models and compiled kernels are several hundred thousand objects that live as long as the process. Scanning

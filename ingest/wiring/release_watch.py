@@ -19,7 +19,7 @@ from ingest.wiring import processes, receivers
 log = structlog.get_logger(__name__)
 
 
-def look() -> None:
+def notify_releases() -> None:
     """Send notifications of all tenants' new releases. Errors are logged, and the next run retries."""
     for endpoint in receivers.endpoints(ReceiverKind.RELEASE_WEBHOOK):
         _notify(endpoint)
@@ -33,7 +33,7 @@ def _notify(endpoint: ReceiverEndpoint) -> None:
     def send(message: Message) -> bool:
         tenant = message["tenant"] if settings.INGEST.multitenancy_enabled else ""
         result = receivers.get_sender().deliver(endpoint, NotificationSubject(tenant, message["service_name"]), message)
-        if result.problem and not result.is_refusal:
+        if result.problem and not result.is_rejection:
             raise _WebhookUnavailableError
         return not result.problem
 

@@ -73,7 +73,7 @@ def _send_reports(endpoint: ReceiverEndpoint, now_ms: int) -> None:
         )
         if not result.problem:
             log.info("report_sent", tenant=report.tenant, receiver=endpoint.named.name)
-        return not result.problem or result.is_refusal
+        return not result.problem or result.is_rejection
 
     weekly = WeeklyReports(OrmLedger(), lambda tenant, week: get_report(tenant, "", week, _WEEKLY_SECONDS), send)
     try:

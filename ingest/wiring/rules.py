@@ -26,7 +26,7 @@ from ingest.rules import payloads
 from ingest.rules.alerts import Alert
 from ingest.rules.evaluation import RetryLaterError
 from ingest.rules.notifier import AlertOrigin, Notifier, Receiver, ReceiverUnavailableError
-from ingest.rules.resend import LOOK_SECONDS, START_PAUSES, repeat
+from ingest.rules.resend import RESEND_CHECK_SECONDS, START_PAUSES, repeat
 from ingest.rules.shared_reads import Families, SharedReads
 from ingest.rules.worker import LANES, Claims, RuleWorker
 from ingest.wiring import processes, receivers
@@ -105,7 +105,7 @@ def repeat_alerts() -> None:
             time.sleep(pause_seconds)
         while True:
             repeat(rule_records, _notifiers(), _about)
-            time.sleep(LOOK_SECONDS)
+            time.sleep(RESEND_CHECK_SECONDS)
 
     def start() -> threading.Thread:
         thread = threading.Thread(target=run, name="repeat-alerts", daemon=True)
@@ -143,7 +143,7 @@ def _receiver(endpoint: ReceiverEndpoint) -> Receiver:
             return True
         result = receivers.get_sender().notify_of_alerts(own, about, alerts, now_ms)
         # if one tenant's Alertmanager fails, others may work
-        if result.problem and not result.is_refusal and own is endpoint:
+        if result.problem and not result.is_rejection and own is endpoint:
             raise ReceiverUnavailableError
         return not result.problem
 

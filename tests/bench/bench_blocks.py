@@ -20,7 +20,7 @@ import numpy as np
 
 from ingest.adapters.read_path.block_cache import BlockCache
 from ingest.profiles.stacks.columns import ProfileGroup
-from ingest.reading.executor import answer
+from ingest.reading.executor import execute_read
 from ingest.reading.messages import (
     BlockRef,
     PartSelection,
@@ -89,7 +89,7 @@ def in_order(group: ProfileGroup) -> ProfileGroup:
 def ask(cache: BlockCache, request: ReadRequest) -> ReadReply:
     """Answer as a block worker does."""
     damaged: list[str] = []
-    return decode_reply(encode_reply(answer(request, cache.each(request.blocks, damaged), damaged)))
+    return decode_reply(encode_reply(execute_read(request, cache.each(request.blocks, damaged), damaged)))
 
 
 def query(cache: BlockCache, blocks: int, matchers: str) -> float:

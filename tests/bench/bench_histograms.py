@@ -66,7 +66,7 @@ class Stored:
     """A block as the source of a query."""
 
     def __init__(self, block: Block) -> None:
-        self._block = SampleBlock(block, keeps_series=True)
+        self._block = SampleBlock(block, caches_series=True)
 
     def select(self, alternatives: Sequence[Sequence[Matcher]], start_ms: int, end_ms: int) -> Series:
         floats, *others = merged_by_kind(self._block.read(alternatives[0], start_ms + 1, end_ms))

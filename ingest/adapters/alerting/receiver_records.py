@@ -16,7 +16,7 @@ import msgspec
 import redis
 
 from ingest.adapters.alerting.webhook import DeliveryResult
-from ingest.adapters.cluster.redis_commands import give_order
+from ingest.adapters.cluster.redis_commands import send_command
 from ingest.adapters.redis.keys import GENERAL_QUEUE, RECEIVER_PREFIX, RECEIVERS_KEY, new_name, payload_key
 from ingest.alertmanager.deliveries import DeliveryFailure
 from ingest.querier.types import UnavailableError
@@ -193,7 +193,7 @@ class ReceiverRecords:
                     problem="Another test of this receiver is running.", advice="Wait for it to finish."
                 )
             try:
-                raw = give_order(self._client, name, GENERAL_QUEUE, TEST_TASK, order, _TEST_SECONDS)
+                raw = send_command(self._client, name, GENERAL_QUEUE, TEST_TASK, order, _TEST_SECONDS)
             finally:
                 self._client.delete(lock)
         return (

@@ -83,14 +83,14 @@ class NotificationSender:
         named = endpoint.named
         if not result.problem:
             event, outcome = "receiver_recovered", "taken"
-        elif result.is_refusal:
+        elif result.is_rejection:
             event, outcome = "message_refused", "refused"
         else:
             event, outcome = "receiver_failed", "failed"
         count_message(named.name, outcome)
         if self._record_result(named, subject, result):
             found = {"problem": result.problem, "hint": result.advice, "answer": result.said}
-            found |= {"tenant": subject.tenant, "about": subject.name} if result.is_refusal else {}
+            found |= {"tenant": subject.tenant, "about": subject.name} if result.is_rejection else {}
             emit = log.warning if result.problem else log.info
             fields = {name: text for name, text in found.items() if text}
             emit(event, receiver=named.name, address=named.origin, **fields)
@@ -99,7 +99,7 @@ class NotificationSender:
     def _record_result(self, named: ReceiverInfo, subject: NotificationSubject, result: DeliveryResult) -> bool:
         """Record a delivery result and return whether it differs from the previous one."""
         try:
-            if result.is_refusal:
+            if result.is_rejection:
                 return self.records.record_rejection(named, subject, f"{result.problem} {result.said}".strip())
             before = self.records.note(named, result, time.time_ns() // 1_000_000)
             if not result.problem:

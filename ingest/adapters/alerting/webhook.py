@@ -59,7 +59,7 @@ class DeliveryResult:
     advice: str = ""
 
     @property
-    def is_refusal(self) -> bool:
+    def is_rejection(self) -> bool:
         """Return whether the receiver works, but rejects this message."""
         return self.status in _ABOUT_MESSAGE
 

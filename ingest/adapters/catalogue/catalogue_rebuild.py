@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 
-from ingest.adapters.catalogue.deletion_records import look_again_for_all
+from ingest.adapters.catalogue.deletion_records import reopen_all_deletions
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.orm_metrics import add_metric_blocks, remove_lost_metrics
 from ingest.models import BlockRecord, CompactionJob, MetricBlockRecord, RollupRecord
@@ -56,7 +56,7 @@ def rebuild_catalogue(
     doomed = [(ulid, prefix) for ulid, prefix in catalogue.everything() if ulid not in found.profiles]
     removed = tuple(ulid for ulid, prefix in doomed if _remove(bucket, catalogue, ulid, prefix))
     remove_lost_metrics(found.metrics, bucket.exists)
-    look_again_for_all()
+    reopen_all_deletions()
     return RebuildResult(len(found.profiles), removed, tuple(found.left_out))
 
 
@@ -90,7 +90,7 @@ def add_unlisted(bucket: Bucket, catalogue: OrmCatalogue) -> RebuildResult:
     found = _put(bucket, catalogue, unlisted)
     if unlisted:
         _put_compacted(catalogue, found.compacted, catalogue.visible_sources())
-        look_again_for_all()
+        reopen_all_deletions()
     return RebuildResult(len(found.profiles) + len(found.metrics), (), tuple(found.left_out))
 
 

@@ -122,7 +122,7 @@ def dated_deletions(tenant: str, start_ns: int, end_ns: int) -> list[tuple[int, 
     return [(created_ms + COMMIT_MS, Deletion(_matchers(selector), *times)) for created_ms, selector, *times in rows]
 
 
-def look_again(ranges: Sequence[tuple[str, int, int]]) -> None:
+def reopen_deletions(ranges: Sequence[tuple[str, int, int]]) -> None:
     """Mark the deletions in the given ``(tenant, start_ns, end_ns)`` ranges as unfinished.
 
     Call it when new blocks may contain deleted profiles. Raises django.db.DatabaseError.
@@ -134,7 +134,7 @@ def look_again(ranges: Sequence[tuple[str, int, int]]) -> None:
             _in_range(tenant, start_ns, end_ns).exclude(removed_ms=0).update(removed_ms=0)
 
 
-def look_again_for_all() -> None:
+def reopen_all_deletions() -> None:
     """Mark all deletions as unfinished, because new blocks may contain deleted profiles.
 
     Raises django.db.DatabaseError.

@@ -11,10 +11,10 @@ from typing import Any
 from django.db import DatabaseError
 from django.db.models import Count, Max, Min, Sum
 
-from ingest.adapters.catalogue.deletion_records import deletions_in, look_again
+from ingest.adapters.catalogue.deletion_records import deletions_in, reopen_deletions
 from ingest.adapters.catalogue.orm_metrics import add_metric_blocks
 from ingest.adapters.catalogue.retention_preview import database_now_ns
-from ingest.adapters.db.database import give_back, renew, rows_of
+from ingest.adapters.db.database import release_connection, renew, rows_of
 from ingest.models import BlockRecord
 from ingest.querier.ports import BlockTotals
 from ingest.querier.types import UnavailableError
@@ -57,11 +57,13 @@ class OrmCatalogue:
             new = [(block, prefix) for block, prefix in blocks if block.ulid not in known_ulids]
             rows = [BlockRecord(ulid=block.ulid, **block_columns(block, prefix)) for block, prefix in new]
             BlockRecord.objects.bulk_create(rows, ignore_conflicts=True)  # a rebuild may insert them concurrently
-            look_again([(block.tenant, block.min_time_ns, block.max_time_ns + 1) for block, _ in (*new, *metrics)])
+            reopen_deletions(
+                [(block.tenant, block.min_time_ns, block.max_time_ns + 1) for block, _ in (*new, *metrics)]
+            )
         except DatabaseError as error:
             raise CatalogueUnavailableError(f"the catalogue cannot be written: {error}") from error
         finally:
-            give_back()
+            release_connection()
 
     def put_all(self, blocks: Sequence[tuple[BlockMeta, str]], is_superseded: bool = False) -> None:
         """Insert or update rows from ``(meta, prefix)`` pairs.

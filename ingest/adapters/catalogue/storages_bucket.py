@@ -178,7 +178,7 @@ def blocks_bucket() -> Bucket:
     return StorageBucket(storage)
 
 
-def look_at_blocks() -> str:
+def check_block_storage() -> str:
     """Check the block storage and return a short description of it. Raises if it is not usable."""
     storage = storages[BLOCKS_ALIAS]
     if isinstance(storage, FileSystemStorage):
@@ -195,7 +195,7 @@ def warn_of_blocks() -> None:
 
     def look() -> None:
         try:
-            look_at_blocks()
+            check_block_storage()
         except Exception as error:  # any error means that the bucket is unusable
             log.warning("bucket_unusable", problem=str(error))
 

@@ -25,15 +25,15 @@ from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import ObjectNotFoundError
 
 #: How long a note lasts unless it is renewed.
-KEPT_SECONDS: Final = 3600.0
+NOTE_TTL_SECONDS: Final = 3600.0
 
 
 def note_unreadable(client: redis.Redis, notes: Sequence[str], now: Callable[[], float] = time.time) -> None:
     """Add or renew notes. Raises redis.RedisError."""
     pipeline = client.pipeline(transaction=False)
     pipeline.zadd(UNREADABLE_KEY, dict.fromkeys(notes, now()))
-    pipeline.zremrangebyscore(UNREADABLE_KEY, "-inf", now() - KEPT_SECONDS)
-    pipeline.expire(UNREADABLE_KEY, round(KEPT_SECONDS))
+    pipeline.zremrangebyscore(UNREADABLE_KEY, "-inf", now() - NOTE_TTL_SECONDS)
+    pipeline.expire(UNREADABLE_KEY, round(NOTE_TTL_SECONDS))
     pipeline.execute()
 
 
@@ -46,7 +46,7 @@ def clear_unreadable(client: redis.Redis, ulid: str) -> None:
 
 def unreadable(client: redis.Redis, now: Callable[[], float] = time.time) -> list[DamagedBlock]:
     """Return the damaged blocks that queries need. Raises redis.RedisError and django.db.DatabaseError."""
-    noted: Any = client.zrangebyscore(UNREADABLE_KEY, now() - KEPT_SECONDS, "+inf")
+    noted: Any = client.zrangebyscore(UNREADABLE_KEY, now() - NOTE_TTL_SECONDS, "+inf")
     reasons = {name: reason for name, _, reason in (note.decode().partition(" ") for note in noted)}
     found = [DamagedBlock(name, name, reason) for name, reason in reasons.items() if "/" in name]
     for row in readable_rows(reasons):

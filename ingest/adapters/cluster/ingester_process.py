@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 import structlog
 
 from ingest.adapters.cluster.status_publisher import StatusPublisher
-from ingest.administration.types import SLOW_ORDERS, ActionOutcome, ActionResult, IngesterCommand
+from ingest.administration.types import SLOW_COMMANDS, ActionOutcome, ActionResult, IngesterCommand
 from ingest.ingester.service import Ingester, Phase
 from ingest.ingester.shutdown import HAND_OVER, ShutdownMarker, ShutdownPlan, shutdown_plan
 from ring.lifecycler import Lifecycler
@@ -111,7 +111,7 @@ class IngesterProcess:
     def follow(self, command: IngesterCommand, reply: Callable[[ActionResult], None]) -> None:
         """Execute a command and pass the result to ``reply``, possibly from another thread."""
         log.info("ingester_ordered", ingester=self._ingester.instance, order=command.value)
-        if command not in SLOW_ORDERS:
+        if command not in SLOW_COMMANDS:
             result = self._guarded(command)
             reply(result)
             if command is IngesterCommand.RESTART and result.outcome is ActionOutcome.ACCEPTED:

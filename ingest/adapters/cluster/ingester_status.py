@@ -34,13 +34,13 @@ def listen(client: redis.Redis, members: Collection[Instance], max_queue_message
         pipeline.llen(one.addr)
     left_ms, waiting, *replies = pipeline.execute()
     reports = {
-        one.id: word_of(parsed(status), depth > max_queue_messages)
+        one.id: report_from_status(parsed(status), depth > max_queue_messages)
         for one, status, depth in zip(members, replies[0::2], replies[1::2], strict=True)
     }
     return StatusSnapshot(reports, left_ms if left_ms >= 0 else None, waiting)
 
 
-def word_of(status: Mapping[str, Any], is_behind: bool = False) -> IngesterReport:
+def report_from_status(status: Mapping[str, Any], is_behind: bool = False) -> IngesterReport:
     """Extract the health-related fields of an ingester's status. An empty status gives an empty report."""
     return IngesterReport(
         is_starting=status.get("phase") == "starting",
@@ -56,7 +56,7 @@ def why_not_ready(status: Mapping[str, Any]) -> str:
     """Return why an ingester is not ready, or "" if it is."""
     if not status:
         return "The ingester has not reported its status for a minute."
-    rejection = word_of(status).refusal
+    rejection = report_from_status(status).refusal
     return str(status.get("why_not_ready", "")) or (f"{rejection} {DISK_ADVICE}" if rejection else "")
 
 

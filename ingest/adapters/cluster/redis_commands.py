@@ -27,7 +27,7 @@ from ingest.adapters.redis.keys import (
     reply_key,
 )
 from ingest.administration.types import (
-    SLOW_ORDERS,
+    SLOW_COMMANDS,
     ActionOutcome,
     ActionResult,
     IngesterCommand,
@@ -58,7 +58,7 @@ class RedisIngesters:
     def __init__(self, client: redis.Redis) -> None:
         self._client = client
 
-    def is_heard(self, instance: str) -> bool:
+    def has_recent_status(self, instance: str) -> bool:
         """Return whether the ingester has reported its status in the last minute. Raises ServiceUnreachableError."""
         try:
             return bool(self._client.exists(ingester_status_key(instance)))
@@ -73,9 +73,11 @@ class RedisIngesters:
         name = new_name()
         queue = read_queue(instance)
         began = time.monotonic()
-        is_there = self._liveness_check(instance) if order in SLOW_ORDERS else lambda: True
+        is_there = self._liveness_check(instance) if order in SLOW_COMMANDS else lambda: True
         try:
-            reply = give_order(self._client, name, queue, CONTROL_TASK, order.value.encode(), timeout_seconds, is_there)
+            reply = send_command(
+                self._client, name, queue, CONTROL_TASK, order.value.encode(), timeout_seconds, is_there
+            )
             if reply is not None:
                 wire = _decoder.decode(reply)
                 return ActionResult(ActionOutcome(wire.outcome), wire.message, wire.details)
@@ -95,14 +97,14 @@ class RedisIngesters:
 
         def ask() -> bool:
             nonlocal was_alive
-            is_heard = self.is_heard(instance)
-            was_alive |= is_heard
-            return is_heard or not was_alive
+            has_recent_status = self.has_recent_status(instance)
+            was_alive |= has_recent_status
+            return has_recent_status or not was_alive
 
         return ask
 
 
-def give_order(
+def send_command(
     client: redis.Redis,
     name: str,
     queue: str,
@@ -129,7 +131,7 @@ def give_order(
     return None
 
 
-def take_order(client: redis.Redis, name: str) -> IngesterCommand | None:
+def claim_command(client: redis.Redis, name: str) -> IngesterCommand | None:
     """Claim a command. Return None if its caller has timed out or this version does not know the command."""
     raw: Any = client.getdel(payload_key(name))
     if raw is None:

@@ -15,7 +15,7 @@ from ingest.adapters.catalogue.identity_records import read_pairing
 from ingest.adapters.catalogue.orm_compaction import OrmCompaction
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.catalogue.unreadable_blocks import unreadable
-from ingest.adapters.db.database import give_back, renew
+from ingest.adapters.db.database import release_connection, renew
 from ingest.adapters.read_path.redis_sources import RedisSources
 from ingest.adapters.redis.clocks import redis_seconds, shown_difference
 from ingest.adapters.redis.keys import BLOCKS_QUEUE, TICK_KEY
@@ -36,7 +36,7 @@ _MAX_WAITING_READS: Final = 20
 _MOST_DETAIL: Final = 500
 
 
-def look_at_redis(client: redis.Redis) -> str:
+def check_redis(client: redis.Redis) -> str:
     """Return the Redis version and memory usage."""
     info: Any = client.info()
     used = f"{int(info['used_memory']) / (1 << 20):.1f} MiB"
@@ -45,7 +45,7 @@ def look_at_redis(client: redis.Redis) -> str:
     return f"version {version}, {used} used" + (f" of {format_bytes(bound)}" if bound else "")
 
 
-def look_at_database() -> str:
+def check_database() -> str:
     """Query the database and return its product name."""
     try:
         tenant_records.revision()
@@ -54,7 +54,7 @@ def look_at_database() -> str:
         connection.close()  # the connection belongs to this thread
 
 
-def look_at_storage(client: redis.Redis) -> StorageFacts:
+def read_storage_facts(client: redis.Redis) -> StorageFacts:
     """Return the state of the stored data. Raises BucketError and django.db.DatabaseError."""
     try:
         renew()
@@ -64,11 +64,11 @@ def look_at_storage(client: redis.Redis) -> StorageFacts:
         except redis.RedisError:
             damaged = ()
     finally:
-        give_back()
+        release_connection()
     return StorageFacts(pairing.incident, pairing.is_behind, damaged)
 
 
-def look_for_unreadable_blocks(client: redis.Redis) -> str:
+def check_damaged_blocks(client: redis.Redis) -> str:
     """Raise if blocks are known to be damaged."""
     try:
         damaged = unreadable(client)
@@ -81,7 +81,7 @@ def look_for_unreadable_blocks(client: redis.Redis) -> str:
     return "none is known to be damaged"
 
 
-def look_at_compaction() -> str:
+def check_compaction() -> str:
     """Return the number of pending jobs and the reasons for quarantined ones. Quarantined jobs do not
     affect queries.
     """
@@ -105,7 +105,7 @@ def read_from(client: redis.Redis, address: Callable[[str], str], source: str) -
     return ""
 
 
-def look_at_rounds(client: redis.Redis, ttl_seconds: float, patience_seconds: float) -> str:
+def check_periodic_runs(client: redis.Redis, ttl_seconds: float, patience_seconds: float) -> str:
     """Report the age of the last periodic run by the Redis clock, and any clocks that are skewed from it.
 
     The heartbeat of a run expires after ``ttl_seconds``. Raises if the last run is older than ``patience_seconds``.

@@ -19,7 +19,7 @@ def renew() -> None:
             connection.close_if_unusable_or_obsolete()
 
 
-def give_back() -> None:
+def release_connection() -> None:
     """Return this thread's connection to the pool, before a potentially long wait.
 
     Does nothing if there is no pool (SQLite).
@@ -47,4 +47,4 @@ def database(trouble: Callable[[str], Exception]) -> Iterator[None]:
     except DatabaseError as error:
         raise trouble(f"The database is unavailable: {error}") from error
     finally:
-        give_back()
+        release_connection()

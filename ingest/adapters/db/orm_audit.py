@@ -5,8 +5,8 @@ from __future__ import annotations
 import structlog
 from django.db import DatabaseError
 
-from ingest.access.types import BY_ITSELF, BY_STRANGERS, AccessAction
-from ingest.adapters.db.database import give_back, renew
+from ingest.access.types import AUTOMATIC_ACTIONS, UNAUTHENTICATED_ACTIONS, AccessAction
+from ingest.adapters.db.database import release_connection, renew
 from ingest.administration.types import ActionOutcome, Actor, RingAction, ServiceUnreachableError
 from ingest.models import AuditEntry
 from ingest.text.token_text import without_tokens
@@ -16,9 +16,9 @@ log = structlog.get_logger(__name__)
 #: Older entries are deleted beyond this count. It is enough for years of a busy cluster, and takes a few megabytes.
 MAX_ENTRIES = 10_000
 #: Limit for entries caused by unauthenticated clients. Counted separately, so a flood cannot displace operator actions.
-MAX_ENTRIES_BY_STRANGERS = 1_000
+MAX_UNAUTHENTICATED_ENTRIES = 1_000
 #: Limit for entries about automatic actions.
-MAX_ENTRIES_BY_ITSELF = 2_000
+MAX_AUTOMATIC_ENTRIES = 2_000
 #: Stands for operator actions, which are all actions in neither of the other two categories.
 _NO_KIND: frozenset[AccessAction] = frozenset()
 #: Details are truncated to this many characters.
@@ -27,7 +27,7 @@ MAX_DETAIL = 1000
 BEGUN = "begun"
 #: The outcome of an action that is already complete when it is logged.
 DONE = "done"
-REFUSED = "refused"
+REJECTED = "refused"
 
 
 class OrmAuditLog:
@@ -53,7 +53,7 @@ class OrmAuditLog:
             _delete_beyond(self._max_entries, _NO_KIND)
         except DatabaseError as error:
             raise ServiceUnreachableError(f"the audit log cannot be written: {error}") from error
-        give_back()  # the action may take a minute
+        release_connection()  # the action may take a minute
         log.info("admin_action", actor=actor.name, source=actor.source, action=action.value, instance=instance)
         number: int = entry.id
         return number
@@ -76,7 +76,7 @@ def record_access(actor: Actor, action: AccessAction, tenant: str, detail: str) 
         source=actor.source[:64],
         action=action.value,
         tenant=_sanitized(tenant, 150),
-        outcome=REFUSED if action in BY_STRANGERS else DONE,
+        outcome=REJECTED if action in UNAUTHENTICATED_ACTIONS else DONE,
         detail=_sanitized(detail, MAX_DETAIL),
     )
     _delete_beyond(most, kind)
@@ -92,10 +92,10 @@ def _sanitized(text: str, most: int) -> str:
 
 def _bound_of(action: AccessAction) -> tuple[int, frozenset[AccessAction]]:
     """Return the entry limit and the category for an action."""
-    if action in BY_STRANGERS:
-        return MAX_ENTRIES_BY_STRANGERS, BY_STRANGERS
-    if action in BY_ITSELF:
-        return MAX_ENTRIES_BY_ITSELF, BY_ITSELF
+    if action in UNAUTHENTICATED_ACTIONS:
+        return MAX_UNAUTHENTICATED_ENTRIES, UNAUTHENTICATED_ACTIONS
+    if action in AUTOMATIC_ACTIONS:
+        return MAX_AUTOMATIC_ENTRIES, AUTOMATIC_ACTIONS
     return MAX_ENTRIES, _NO_KIND
 
 
@@ -103,7 +103,9 @@ def _delete_beyond(most: int, kind: frozenset[AccessAction]) -> None:
     """Delete all but the newest `most` entries of a category."""
     lines = AuditEntry.objects.filter(action__in=[action.value for action in kind])
     if not kind:
-        lines = AuditEntry.objects.exclude(action__in=[action.value for action in BY_STRANGERS | BY_ITSELF])
+        lines = AuditEntry.objects.exclude(
+            action__in=[action.value for action in UNAUTHENTICATED_ACTIONS | AUTOMATIC_ACTIONS]
+        )
     oldest = lines.order_by("-id").values_list("id", flat=True)[most : most + 1].first()
     if oldest is not None:
         lines.filter(id__lte=oldest).delete()

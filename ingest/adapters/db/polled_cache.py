@@ -12,7 +12,7 @@ import structlog
 from django.db import DatabaseError, connection
 from prometheus_client import Counter
 
-from ingest.adapters.db.database import give_back
+from ingest.adapters.db.database import release_connection
 from ingest.adapters.redis.redis_copy import RecordsSnapshot, RedisCopy
 
 log = structlog.get_logger(__name__)
@@ -96,6 +96,6 @@ class PolledCache(ABC, Generic[T]):
             time.sleep(self._period_seconds)
             try:
                 self.refresh()
-                give_back()
+                release_connection()
             except Exception:  # a bug must not kill the thread, or the cache would never update again
                 log.exception(f"{self._name}_failed")

@@ -6,10 +6,10 @@ import sys
 
 from ingest.adapters.files.reader_loop import serve_calls
 from ingest.profiles.formats.convert import convert_text
-from ingest.profiles.formats.flame_chart import time_order_of_file
+from ingest.profiles.formats.flame_chart import flame_chart_of_file
 from ingest.profiles.formats.import_file import import_file
 from ingest.profiles.formats.inspection import inspect_file
 from ingest.profiles.uploads import read_upload
 
 if __name__ == "__main__":
-    serve_calls((import_file, inspect_file, time_order_of_file, convert_text, read_upload), *map(int, sys.argv[1:]))
+    serve_calls((import_file, inspect_file, flame_chart_of_file, convert_text, read_upload), *map(int, sys.argv[1:]))

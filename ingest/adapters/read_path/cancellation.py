@@ -11,14 +11,14 @@ from uuid import UUID
 
 import redis
 
-from ingest.adapters.redis.keys import given_up_key
+from ingest.adapters.redis.keys import cancelled_key
 from ingest.querier.types import UnavailableError
 from ingest.storage.parts.cancellation import CancellationCheck
 
 #: How long a cancellation is stored. The process that runs the query polls several times per second.
 TTL_SECONDS = 60
 #: Polling interval.
-LOOK_SECONDS = 0.25
+CANCEL_POLL_SECONDS = 0.25
 
 
 class CancelledQueries:
@@ -30,7 +30,7 @@ class CancelledQueries:
     def add(self, query: UUID) -> None:
         """Mark a query as cancelled. Raises UnavailableError if Redis is unavailable."""
         try:
-            self._client.set(given_up_key(query), b"", ex=TTL_SECONDS)
+            self._client.set(cancelled_key(query), b"", ex=TTL_SECONDS)
         except redis.RedisError as error:
             raise UnavailableError(f"Redis cannot be reached: {error}") from error
 
@@ -39,8 +39,8 @@ class CancelledQueries:
 
         def is_wanted() -> bool:
             try:
-                return not self._client.exists(given_up_key(query))
+                return not self._client.exists(cancelled_key(query))
             except redis.RedisError:
                 return True
 
-        return CancellationCheck(is_wanted, LOOK_SECONDS, time.monotonic)
+        return CancellationCheck(is_wanted, CANCEL_POLL_SECONDS, time.monotonic)

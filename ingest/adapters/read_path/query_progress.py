@@ -20,7 +20,7 @@ log = structlog.get_logger(__name__)
 #: How long progress is stored.
 TTL_SECONDS = 60
 #: Minimum interval between updates. Clients poll less often than this.
-TELL_SECONDS = 1.0
+UPDATE_SECONDS = 1.0
 
 _decoder = msgspec.msgpack.Decoder(tuple[int, int])
 
@@ -40,7 +40,7 @@ class QueryProgress:
             except redis.RedisError as error:  # the query result does not depend on it
                 log.warning("query_progress_not_told", problem=str(error))
 
-        return Progress(tell, TELL_SECONDS, time.monotonic)
+        return Progress(tell, UPDATE_SECONDS, time.monotonic)
 
     def of(self, query: UUID) -> tuple[int, int]:
         """Return ``(blocks read, total blocks)``, or zeros if the progress is not known yet.

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 import msgspec
 import redis
 
-from ingest.adapters.db.database import give_back
+from ingest.adapters.db.database import release_connection
 from ingest.adapters.read_path.fair_queue import Slice, adding
 from ingest.adapters.redis.celery_messages import task_message
 from ingest.adapters.redis.keys import BLOCKS_QUEUE, REPLY_TTL_SECONDS, new_name, payload_key, read_queue, reply_key
@@ -44,7 +44,7 @@ class WireReply(msgspec.Struct, array_like=True):
 #: notice one dead replica.
 GRACE_SECONDS = 1.0
 #: Interval between checks whether the query's client is still connected.
-LOOK_SECONDS = 0.5
+CANCEL_POLL_SECONDS = 0.5
 
 _decoder = msgspec.msgpack.Decoder(WireReply)
 
@@ -167,18 +167,18 @@ class RedisSources:
             check_wanted()
             left_seconds = until_seconds - time.monotonic()
             # Wait at least a millisecond, because BLPOP with a timeout of 0 blocks indefinitely.
-            timeout = min(max(left_seconds, 0.001), LOOK_SECONDS)
+            timeout = min(max(left_seconds, 0.001), CANCEL_POLL_SECONDS)
             unsent, fanout.unsent = fanout.unsent, []
             found = fanout.line.ask(*unsent, ("BLPOP", reply_key(fanout.query), timeout))[-1]
             if found is not None:
                 reply = _decoder.decode(found[1])
                 fanout.unanswered.pop(reply.source, None)
                 return reply
-            if left_seconds <= LOOK_SECONDS:
+            if left_seconds <= CANCEL_POLL_SECONDS:
                 return None
 
     def _send(self, fanout: _Round, requests: Mapping[str, ReadRequest]) -> None:
-        give_back()  # the wait may last until the query times out
+        release_connection()  # the wait may last until the query times out
         for source, request in requests.items():
             if source == BUCKET:
                 self._send_to_workers(fanout, request)

@@ -26,7 +26,7 @@ from ingest.storage.parts.cancellation import CancellationCheck, QueryCancelledE
 log = structlog.get_logger(__name__)
 
 #: Interval between checks whether the querier is still waiting for a running read.
-LOOK_SECONDS = 0.25
+CANCEL_POLL_SECONDS = 0.25
 
 
 class IngesterWorker:
@@ -120,7 +120,7 @@ def _cancellation_check(client: redis.Redis, request_name: str) -> CancellationC
         except redis.RedisError:
             return True  # assume that the querier is still waiting
 
-    return CancellationCheck(is_kept, LOOK_SECONDS, time.monotonic)
+    return CancellationCheck(is_kept, CANCEL_POLL_SECONDS, time.monotonic)
 
 
 def _fetch_request(line: PinnedConnection, name: str) -> ReadRequest | None:

@@ -13,7 +13,7 @@ import structlog
 log = structlog.get_logger(__name__)
 
 #: Smaller differences are not reported, because a Redis round trip can take this long on a busy machine.
-TOLD_SECONDS = 2.0
+MIN_SKEW_SECONDS = 2.0
 
 
 def redis_seconds(client: redis.Redis) -> float:
@@ -24,7 +24,7 @@ def redis_seconds(client: redis.Redis) -> float:
 
 def shown_difference(whose: str, ahead_seconds: float) -> str:
     """Describe a clock skew, or return "" if it is negligible."""
-    if abs(ahead_seconds) < TOLD_SECONDS:
+    if abs(ahead_seconds) < MIN_SKEW_SECONDS:
         return ""
     return f"{whose} is {abs(ahead_seconds):.0f} s {'ahead of' if ahead_seconds > 0 else 'behind'} that of Redis"
 

@@ -117,7 +117,7 @@ def turns_key(tenant: str) -> str:
     return f"{TURNS_KEY}:{tenant}"
 
 
-def given_up_key(query: uuid.UUID) -> str:
+def cancelled_key(query: uuid.UUID) -> str:
     """Key that marks a query as cancelled."""
     return f"{_PREFIX}phlare:given-up:{query}"
 

@@ -7,7 +7,7 @@ from typing import Any
 from django.db import transaction
 
 from ingest.access.types import SCOPES_OF_ROLE, AccessAction, Principal, Role
-from ingest.adapters.db.database import give_back
+from ingest.adapters.db.database import release_connection
 from ingest.adapters.db.orm_audit import record_access
 from ingest.administration.types import Actor
 from ingest.models import Membership
@@ -20,7 +20,7 @@ def principal_of_user(user: Any, chosen_tenant: str = "") -> Principal:
     a tenant's data.
     """
     roles = list(Membership.objects.filter(user=user).values_list("tenant", "role"))
-    give_back()  # the request may go on to wait for ingesters
+    release_connection()  # the request may go on to wait for ingesters
     return Principal(
         user.get_username(),
         {tenant: SCOPES_OF_ROLE[Role(role)] for tenant, role in roles if role in set(Role)},

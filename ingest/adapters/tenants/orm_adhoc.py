@@ -14,7 +14,7 @@ from django.db.models import QuerySet
 from ingest.adapters.db.database import database
 from ingest.models import AdHocProfile
 from ingest.querier.types import UnavailableError
-from ingest.saved_items import KEEP_UPLOADS_MS, MAX_UPLOADS, MAX_UPLOADS_BYTES, AdHocUpload
+from ingest.saved_items import MAX_UPLOADS, MAX_UPLOADS_BYTES, UPLOAD_RETENTION_MS, AdHocUpload
 
 _ZSTD = pa.Codec("zstd", compression_level=3)
 
@@ -61,11 +61,11 @@ class OrmAdHocProfiles:
         return AdHocUpload(row.key, row.name, row.uploaded_at_ms), content
 
     def _unexpired(self, tenant: str) -> QuerySet:
-        rows = AdHocProfile.objects.filter(tenant=tenant, uploaded_at_ms__gt=self._now_ms() - KEEP_UPLOADS_MS)
+        rows = AdHocProfile.objects.filter(tenant=tenant, uploaded_at_ms__gt=self._now_ms() - UPLOAD_RETENTION_MS)
         return rows.order_by("-uploaded_at_ms", "-key")
 
     def _evict(self, tenant: str) -> None:
-        AdHocProfile.objects.filter(uploaded_at_ms__lte=self._now_ms() - KEEP_UPLOADS_MS).delete()
+        AdHocProfile.objects.filter(uploaded_at_ms__lte=self._now_ms() - UPLOAD_RETENTION_MS).delete()
         stored_bytes = 0
         doomed = []
         rows = self._unexpired(tenant).values_list("id", "stored_bytes")

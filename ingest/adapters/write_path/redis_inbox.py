@@ -45,7 +45,7 @@ PERIOD_SECONDS = 0.2
 #: merge into one row.
 BUSY_PERIOD_SECONDS, BUSY_ROWS = 1.0, 16
 #: Hours of push statistics to retain: a full day plus the current hour.
-HOURS_KEPT = 25
+RETAINED_HOURS = 25
 #: Suffix of the fields that count bytes.
 _BYTES = b"/bytes"
 #: Retry delay after a failed write.
@@ -98,7 +98,7 @@ local key, hour = KEYS[1], tonumber(ARGV[1])
 if tonumber(redis.call('HGET', key, 'hour') or '-1') < hour then
   for _, field in ipairs(redis.call('HKEYS', key)) do
     local of = tonumber(string.match(field, '^(%d+)/'))
-    if of and of <= hour - {HOURS_KEPT} then redis.call('HDEL', key, field) end
+    if of and of <= hour - {RETAINED_HOURS} then redis.call('HDEL', key, field) end
   end
   redis.call('HSET', key, 'hour', hour)
 end
@@ -143,7 +143,7 @@ class RedisInbox:
             found: Any = self._client.hgetall(inbox_hours_key(tenant))
         except redis.RedisError as error:
             raise UnavailableError(f"Redis cannot be reached: {error}") from error
-        since = now_ms // MS_PER_HOUR - HOURS_KEPT
+        since = now_ms // MS_PER_HOUR - RETAINED_HOURS
         counts = []
         for field, count in found.items():
             hour, *cause = field.decode().split("/")
@@ -198,7 +198,7 @@ def _hour_counts(hour: int, tallies: Sequence[tuple[Cause, Tally]]) -> list[Any]
         for name, amount in ((field, tally.count), (field + _BYTES.decode(), tally.raw_bytes)):
             counts[name] = counts.get(name, 0) + amount
     pairs = [part for pair in counts.items() for part in pair]
-    return [hour, (HOURS_KEPT + 1) * MS_PER_HOUR // 1000, *pairs]
+    return [hour, (RETAINED_HOURS + 1) * MS_PER_HOUR // 1000, *pairs]
 
 
 class InboxWriter:

@@ -21,7 +21,7 @@ HINTS_BELOW = 0.5
 #: Pushes are accepted below this fraction. The rest is for acks, queries, the ring, and pushes since the last poll.
 PUSHES_BELOW = 0.9
 #: The only maxmemory policy under which a full server rejects writes. Any other one evicts unread pushes.
-KEEPS_ALL = "noeviction"
+NO_EVICTION = "noeviction"
 #: Polling interval.
 PERIOD_SECONDS = 1.0
 
@@ -53,7 +53,7 @@ class RedisMemory:
         self._instances = instances
         self._shown: set[str] = set()
         self._share = 0.0
-        self._policy = KEEPS_ALL
+        self._policy = NO_EVICTION
         self._closing = threading.Event()
         self._thread = threading.Thread(target=self._run, name="redis-memory", daemon=True)
 
@@ -107,14 +107,14 @@ class RedisMemory:
             self._share = 0.0
         else:
             self._share = share_of(memory, self._bound_bytes)
-            self._warn_of(memory.get("maxmemory_policy", KEEPS_ALL))
+            self._warn_of(memory.get("maxmemory_policy", NO_EVICTION))
         self.depths = {name: depth for name, depth in zip(shown, depths, strict=True) if type(depth) is int}
         self._show(self._share, self.depths)
 
     def _warn_of(self, policy: str) -> None:
         """Warn about a policy that evicts keys, once per change of policy."""
-        if policy not in (KEEPS_ALL, self._policy):
-            log.warning("redis_drops_keys_when_full", policy=policy, hint=f"Set maxmemory-policy {KEEPS_ALL}.")
+        if policy not in (NO_EVICTION, self._policy):
+            log.warning("redis_drops_keys_when_full", policy=policy, hint=f"Set maxmemory-policy {NO_EVICTION}.")
         self._policy = policy
 
     def _run(self) -> None:

@@ -19,7 +19,7 @@ from django.shortcuts import render
 from ingest.access.types import Principal
 from ingest.api.access.administrators import staff_rejection
 from ingest.api.access.credentials import audit_denial, is_secret, principal_of, token_of
-from ingest.api.http.rejections import refusal
+from ingest.api.http.rejections import rejection_response
 from ingest.profiles.reasons import Reason, Rejection, http_status
 
 #: Module prefixes of the views that render HTML pages. The admin's views wrap Django's.
@@ -109,6 +109,6 @@ def _denial_response(
         return render(
             request, "ingest/refused.html", {"message": rejection.message}, status=http_status(rejection.reason)
         )
-    response = refusal(rejection)
+    response = rejection_response(rejection)
     response["Phlare-Reason"] = rejection.reason.value
     return response

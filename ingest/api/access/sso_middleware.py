@@ -21,7 +21,7 @@ from ingest.access.sso import MAX_USERNAME_CHARS, SsoConfig, parse_groups, parse
 from ingest.access.types import UNKNOWN
 from ingest.administration.types import Actor
 from ingest.api.access.credentials import audit_denial
-from ingest.api.http.rejections import refusal
+from ingest.api.http.rejections import rejection_response
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.wiring.access import note_denial, sync_rights
 
@@ -44,11 +44,13 @@ class SsoMiddleware(RemoteUserMiddleware):
         try:
             rejection = self._sign_in(request)
         except DatabaseError:
-            return refusal(Rejection(Reason.DATABASE_UNAVAILABLE, "Sign-in failed: the database is unavailable."))
+            return rejection_response(
+                Rejection(Reason.DATABASE_UNAVAILABLE, "Sign-in failed: the database is unavailable.")
+            )
         if rejection is None:
             return self.get_response(request)
         audit_denial(request, rejection, request.META.get(self.header, UNKNOWN))
-        return refusal(rejection)
+        return rejection_response(rejection)
 
     def _sign_in(self, request: HttpRequest) -> Rejection | None:
         header = self._trusted_header(request)

@@ -14,7 +14,7 @@ from ingest.api.access.tenancy import Scope
 from ingest.api.connect.selection import max_nodes
 from ingest.api.proto import adhocprofiles_pb2 as messages
 from ingest.api.rpc.codec import MessageBody
-from ingest.api.rpc.errors import ConnectError, invalid, refused
+from ingest.api.rpc.errors import ConnectError, invalid, rejection_error
 from ingest.api.rpc.method import Rpc, RpcCall, RpcResponse
 from ingest.profiles.exports.flamebearer import flamebearer, flamebearer_diff
 from ingest.profiles.flamegraph.diff import build_diff
@@ -101,7 +101,7 @@ def _fetch(tenant: str, key: str) -> tuple[AdHocUpload, tuple[UploadedProfile, .
 def _read(tenant: str, content: bytes) -> tuple[UploadedProfile, ...]:
     profiles = read_file(read_upload, content, processes.get_limits(tenant), time.time_ns())
     if isinstance(profiles, Rejection):
-        raise refused(profiles)
+        raise rejection_error(profiles)
     return profiles
 
 

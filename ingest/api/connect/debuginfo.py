@@ -16,11 +16,11 @@ from django.http import HttpRequest, HttpResponse
 
 from ingest.api.access.tenancy import Scope, only_one, tenants_of
 from ingest.api.http.body import copy_body
-from ingest.api.http.rejections import refusal
+from ingest.api.http.rejections import rejection_response
 from ingest.api.metrics import observe_request
 from ingest.api.proto import debuginfo_pb2 as messages
 from ingest.api.rpc.codec import MessageBody
-from ingest.api.rpc.errors import refused
+from ingest.api.rpc.errors import rejection_error
 from ingest.api.rpc.method import Rpc, RpcCall, RpcResponse, as_connect_error
 from ingest.debuginfo.types import STATE_HEADER, DebugFile, DebugState
 from ingest.debuginfo.uploads import Offer
@@ -41,7 +41,7 @@ def should_initiate_upload(call: RpcCall, request: messages.ShouldInitiateUpload
         return _offered(Offer(False, why_not))
     offer = debuginfo.get_uploads().offer(call.tenant, request.file.gnu_build_id, request.file.name)
     if isinstance(offer, Rejection):
-        raise refused(offer)
+        raise rejection_error(offer)
     return _offered(offer)
 
 
@@ -77,7 +77,7 @@ def upload(request: HttpRequest, build_id: str) -> HttpResponse:
         except Exception as error:
             failure = as_connect_error(error, UPLOAD_PATH)
             problem = Rejection(Reason(failure.headers.get("Phlare-Reason", Reason.INTERNAL)), failure.message)
-        response = HttpResponse() if problem is None else refusal(problem)
+        response = HttpResponse() if problem is None else rejection_response(problem)
     observe_request(request.method or "", f"/{UPLOAD_PATH}", response.status_code, time.perf_counter() - started)
     return response
 
@@ -119,7 +119,7 @@ def _offered(offer: Offer) -> RpcResponse:
 
 def _raise(rejection: Rejection | None) -> None:
     if rejection is not None:
-        raise refused(rejection)
+        raise rejection_error(rejection)
 
 
 def _metadata(file: DebugFile) -> messages.ObjectMetadata:

@@ -11,7 +11,7 @@ from ingest.api.access.tenancy import Scope
 from ingest.api.proto import push_pb2, types_pb2
 from ingest.api.push_handler import Endpoint, PushOrigin, reject_unread, store
 from ingest.api.rpc.codec import Codec, decode
-from ingest.api.rpc.errors import ConnectError, invalid, refused
+from ingest.api.rpc.errors import ConnectError, invalid, rejection_error
 from ingest.api.rpc.method import Rpc, RpcCall, RpcResponse
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
 from ingest.profiles.budget import MAX_ITEMS, too_many_items
@@ -73,7 +73,7 @@ def read(codec: Codec, body: bytes) -> list[RawSeries]:
     try:
         sent = push_pb2.PushedRequest.FromString(body).series
         if len(sent) > MAX_ITEMS:
-            raise refused(too_many_items("series", MAX_ITEMS))
+            raise rejection_error(too_many_items("series", MAX_ITEMS))
         for one in sent:
             written = tuple(one.labels)
             labels_of = _known_labels if sum(map(len, written)) <= _MAX_LABEL_BYTES else _read_labels
@@ -92,7 +92,7 @@ def _count_fields(body: bytes) -> None:
         what = "labels and profiles"
         series.inner(_MAX_SERIES_FIELDS)
     except TooManyFieldsError as error:
-        raise refused(too_many_items(what, error.limit)) from None
+        raise rejection_error(too_many_items(what, error.limit)) from None
     except MalformedMessageError:
         raise invalid(f"The body is not a {push_pb2.PushRequest.DESCRIPTOR.full_name} message.") from None
 
@@ -116,7 +116,7 @@ def push_error(result: PushResult) -> ConnectError:
     the whole request, including profiles that only need a retry. Otherwise the code is that of the first rejection.
     """
     if result.request_rejection is not None:
-        error = refused(result.request_rejection)
+        error = rejection_error(result.request_rejection)
         if result.retry_after_seconds is not None:
             error.headers["Retry-After"] = str(result.retry_after_seconds)
     else:

@@ -9,7 +9,7 @@ from typing import Any
 from django.conf import settings
 
 from ingest.api.proto import types_pb2
-from ingest.api.rpc.errors import invalid, refused
+from ingest.api.rpc.errors import invalid, rejection_error
 from ingest.api.rpc.method import RpcCall
 from ingest.profiles.frame_filter import FrameFilter
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
@@ -52,7 +52,7 @@ def all_of(selectors: Iterable[str]) -> tuple[Matcher, ...]:
     for text in selectors:
         parsed = parse_selector(text)
         if isinstance(parsed, Rejection):
-            raise refused(parsed)
+            raise rejection_error(parsed)
         matchers.extend(parsed)
     return tuple(matchers)
 
@@ -115,5 +115,5 @@ def _ids(request: Any, field: str, form: re.Pattern[str], named: str) -> tuple[b
 def _profile_type(text: str) -> ProfileType:
     parsed = parse_profile_type(text)
     if isinstance(parsed, Rejection):
-        raise refused(parsed)
+        raise rejection_error(parsed)
     return parsed

@@ -29,7 +29,7 @@ from ingest.profiles.formats.parameters import BodyFormat
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.wiring import processes
-from ingest.wiring.files import room_for
+from ingest.wiring.files import reserve_upload
 
 logger = logging.getLogger(__name__)
 
@@ -90,7 +90,7 @@ def _push(request: HttpRequest) -> HttpResponse:
         return responses.refused(tenant, responses.status_before_the_body(tenant))
     origin = PushOrigin(tenant, Endpoint.DATADOG, _client(request), content_length(environ))
     limits = processes.get_limits(tenant)
-    with room_for(origin.body_bytes) as rejection:
+    with reserve_upload(origin.body_bytes) as rejection:
         if rejection is not None:
             return _unread(origin, rejection, responses.status_before_the_body(rejection))
         body = read_body(environ, _max_body_bytes(limits))

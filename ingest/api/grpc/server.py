@@ -29,7 +29,7 @@ from ingest.api.grpc.framing import unpacked
 from ingest.api.grpc.health import HEALTH_PATH, check_health
 from ingest.api.metrics import observe_request
 from ingest.api.rpc.codec import Codec
-from ingest.api.rpc.errors import ConnectError, invalid, refused
+from ingest.api.rpc.errors import ConnectError, invalid, rejection_error
 from ingest.api.rpc.method import IncomingCall, RequestT, Rpc, as_connect_error, perform
 from ingest.api.sources import source_headers
 from ingest.profiles.budget import RequestBudget, check_response
@@ -148,7 +148,7 @@ class GrpcServer:
 
     async def _dispatch(self, rpc: Rpc[RequestT], message: bytes, context: _Context) -> tuple[bytes, _Metadata]:
         if self._pending_bytes > _MAX_PENDING_BYTES:
-            raise refused(Rejection(Reason.DEADLINE, "Too many messages are in progress. Try again later."))
+            raise rejection_error(Rejection(Reason.DEADLINE, "Too many messages are in progress. Try again later."))
         remaining = context.time_remaining()
         ended = threading.Event()
         incoming = IncomingCall(
@@ -168,7 +168,7 @@ class GrpcServer:
 
     def _perform(self, rpc: Rpc[RequestT], incoming: IncomingCall) -> tuple[bytes, _Metadata]:
         if self._why_closed is not None and (why := self._why_closed()) is not None:
-            raise refused(why)
+            raise rejection_error(why)
         # Close stale database connections before and after the call, as Django does for a request.
         close_old_connections()
         try:
@@ -178,7 +178,7 @@ class GrpcServer:
         finally:
             close_old_connections()
         if (rejection := check_response(len(response))) is not None:
-            raise refused(rejection)
+            raise rejection_error(rejection)
         headers = [*reply.headers, *(source_headers(reply.sources) if reply.sources is not None else ())]
         return response, status.metadata_of(headers)
 

@@ -35,7 +35,7 @@ class RequestRejectedError(Exception):
         self.rejection = rejection
 
 
-def refusal(rejection: Rejection, **extra: Any) -> HttpResponse:
+def rejection_response(rejection: Rejection, **extra: Any) -> HttpResponse:
     """Return the error response for ``rejection``."""
     status = _HTTP_STATUS.get(rejection.reason) or http_status(rejection.reason)
     return _error(status, CONNECT_CODE[rejection.reason], rejection.reason, rejection.message, **extra)
@@ -45,19 +45,19 @@ def handle(error: Exception, request: HttpRequest | None) -> HttpResponse:
     """Convert an exception from a view into a response. Unexpected errors are logged and become a generic 500."""
     match error:
         case RequestRejectedError() | QueryRejectedError():
-            return refusal(error.rejection)
+            return rejection_response(error.rejection)
         case UnavailableError():
             return _error(503, ConnectCode.UNAVAILABLE, Reason.INGESTER_UNAVAILABLE, str(error))
         case exceptions.ValidationError():
             reason = _reason_in(error.get_codes()) or Reason.BAD_REQUEST
-            return _error(http_status(reason), CONNECT_CODE[reason], reason, sentences(error.detail))
+            return _error(http_status(reason), CONNECT_CODE[reason], reason, flatten_errors(error.detail))
         case TooManyFieldsSent():
-            return refusal(too_many_items("parameters", settings.DATA_UPLOAD_MAX_NUMBER_FIELDS))
+            return rejection_response(too_many_items("parameters", settings.DATA_UPLOAD_MAX_NUMBER_FIELDS))
         case TooManyFilesSent():
-            return refusal(too_many_items("files", settings.DATA_UPLOAD_MAX_NUMBER_FILES))
+            return rejection_response(too_many_items("files", settings.DATA_UPLOAD_MAX_NUMBER_FILES))
         case RequestDataTooBig():
             message = f"The form is larger than {settings.DATA_UPLOAD_MAX_MEMORY_SIZE} bytes."
-            return refusal(Rejection(Reason.BODY_TOO_LARGE, message))
+            return rejection_response(Rejection(Reason.BODY_TOO_LARGE, message))
         case exceptions.MethodNotAllowed():
             return _error(405, ConnectCode.UNIMPLEMENTED, Reason.BAD_REQUEST, str(error.detail))
         case exceptions.NotFound() | Http404():
@@ -88,13 +88,13 @@ def _reason_in(codes: Any) -> Reason | None:
     return Reason(codes) if codes in set(Reason) else None
 
 
-def sentences(detail: Any) -> str:
+def flatten_errors(detail: Any) -> str:
     """Flatten DRF's nested validation errors into one string of ``field: message`` sentences."""
     if isinstance(detail, dict):
         return " ".join(
             text if name == "non_field_errors" else f"{name}: {text}"
-            for name, text in ((name, sentences(part)) for name, part in detail.items())
+            for name, text in ((name, flatten_errors(part)) for name, part in detail.items())
         )
     if isinstance(detail, list):
-        return " ".join(sentences(part) for part in detail)
+        return " ".join(flatten_errors(part) for part in detail)
     return str(detail)

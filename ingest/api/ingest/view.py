@@ -22,7 +22,7 @@ from ingest.profiles.formats.convert import convert_body, convert_text
 from ingest.profiles.formats.parameters import BodyFormat, IngestParameters, format_of, parse_parameters
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.wiring import processes
-from ingest.wiring.files import read_file, room_for
+from ingest.wiring.files import read_file, reserve_upload
 
 logger = logging.getLogger(__name__)
 
@@ -72,7 +72,7 @@ def _ingest(request: HttpRequest) -> HttpResponse:
     if isinstance(parameters, Rejection):
         return _unread(origin, parameters, responses.status_before_the_body(parameters))
     content_type = environ.get("CONTENT_TYPE", "")
-    with room_for(origin.body_bytes) as rejection:
+    with reserve_upload(origin.body_bytes) as rejection:
         if rejection is not None:
             return _unread(origin, rejection, responses.status_before_the_body(rejection))
         body = read_body(environ, processes.get_limits(tenant).ingestion_body_limit_bytes)

@@ -176,11 +176,11 @@ def amount(selection: Selection, value: int, profiles: int) -> str:
 
 def span(start_ms: int, end_ms: int) -> str:
     """Format a time range. The end date is omitted if it equals the start date."""
-    start, end = moment(start_ms), moment(end_ms)
+    start, end = format_time(start_ms), format_time(end_ms)
     return f"{start} to {end[11:] if start[:10] == end[:10] else end} UTC"
 
 
-def moment(time_ms: int) -> str:
+def format_time(time_ms: int) -> str:
     """Format a timestamp in UTC, to the minute."""
     return datetime.fromtimestamp(time_ms / 1000, UTC).strftime("%Y-%m-%d %H:%M")
 

@@ -20,7 +20,7 @@ from ingest.api.mcp.arguments import (
 )
 from ingest.api.mcp.text import TextBuilder, shown
 from ingest.profiles.flamegraph.flamegraph import top_functions as table_of
-from ingest.profiles.stacks.callers import passage_of
+from ingest.profiles.stacks.callers import callers_and_callees
 from ingest.profiles.stacks.function_lines import lines_of_function
 from ingest.profiles.stacks.projection import function_names
 from ingest.querier.types import Selection
@@ -62,7 +62,7 @@ def function_neighbors(caller: Caller, args: FunctionArguments) -> TextBuilder:
     merged = processes.get_querier().merge_by_name(selection, None)
     profile = complete(merged)
     function = function_named([name for name, _, _ in table_of(profile)], args.function)
-    found, whole = passage_of(profile, function), int(profile.node_self.sum())
+    found, whole = callers_and_callees(profile, function), int(profile.node_self.sum())
     assert found is not None
     report = TextBuilder(explore_link(caller, selection, view="sandwich", fn=function))
     report.add(

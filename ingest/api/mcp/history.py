@@ -16,8 +16,8 @@ from ingest.api.mcp.arguments import (
     about,
     complete,
     explore_link,
+    format_time,
     function_named,
-    moment,
     span,
     typed,
     untyped,
@@ -83,7 +83,9 @@ def function_history(caller: Caller, args: FunctionHistory) -> TextBuilder:
         report.add("The function was not found in this range. Give its full name, as top_functions prints it.", *notes)
         return report
     report.add(_largest_change(points), *notes, "Start of the step (UTC), self, total:")
-    report.add(*(f"{moment(one.start_ms)} {part(one.own, one.whole)} {part(one.total, one.whole)}" for one in points))
+    report.add(
+        *(f"{format_time(one.start_ms)} {part(one.own, one.whole)} {part(one.total, one.whole)}" for one in points)
+    )
     return report
 
 
@@ -152,6 +154,5 @@ def _largest_change(points: Sequence[Point]) -> str:
     at = max(range(len(changes)), key=lambda number: abs(changes[number]), default=None)
     if at is None or abs(changes[at]) < _LEAST_CHANGE:
         return f"Its total share stays between {min(shares):.1f}% and {max(shares):.1f}%."
-    return (
-        f"Largest change of its total: {shares[at]:.1f}% to {shares[at + 1]:.1f}% at {moment(points[at + 1].start_ms)}."
-    )
+    when = format_time(points[at + 1].start_ms)
+    return f"Largest change of its total: {shares[at]:.1f}% to {shares[at + 1]:.1f}% at {when}."

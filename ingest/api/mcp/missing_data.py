@@ -13,8 +13,8 @@ from ingest.api.mcp.arguments import (
     RangeArguments,
     ToolError,
     complete,
+    format_time,
     matchers_of,
-    moment,
     range_ms,
     span,
 )
@@ -116,4 +116,4 @@ def _format_row(row: Row) -> str:
     limit = f" Limit: {document['limit']}." if document["limit"] else ""
     why = shown(" ".join(words_of(document)))
     reason = document["reason"] or ", ".join(document["suspects"])
-    return f"- {moment(document['at_ms'])} {who}: {row.count} {document['verdict']} ({reason}). {why}{limit}"
+    return f"- {format_time(document['at_ms'])} {who}: {row.count} {document['verdict']} ({reason}). {why}{limit}"

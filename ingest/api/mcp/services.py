@@ -10,7 +10,7 @@ from typing import Annotated, Final
 from django.conf import settings
 from msgspec import Meta
 
-from ingest.api.mcp.arguments import Caller, RangeArguments, complete, moment, range_ms, short_type, span
+from ingest.api.mcp.arguments import Caller, RangeArguments, complete, format_time, range_ms, short_type, span
 from ingest.api.mcp.text import TextBuilder, shown
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
@@ -55,7 +55,7 @@ def list_services(caller: Caller, args: ListServices) -> TextBuilder:
     last_ms = _last_data(everything, wanted)
     report.add(f"{counted(len(wanted), 'service')} with data from {span(start_ms, end_ms)}:")
     for service in wanted:
-        last = moment(last_ms.get(service, end_ms))
+        last = format_time(last_ms.get(service, end_ms))
         report.add(f"- {shown(service)}: {_types(found[service].pop(LABEL_PROFILE_TYPE, set()))}; last data {last}")
         if labels_of := [_label(name, values) for name, values in sorted(found[service].items())]:
             report.add(f"  labels: {'; '.join(labels_of)}")

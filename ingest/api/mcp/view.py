@@ -13,7 +13,7 @@ from django.views.decorators.csrf import csrf_exempt
 from ingest.api.access.tenancy import Scope, tenants_of
 from ingest.api.http.body import read_body
 from ingest.api.http.json_responses import json_response
-from ingest.api.http.rejections import refusal
+from ingest.api.http.rejections import rejection_response
 from ingest.api.mcp.arguments import Caller
 from ingest.api.mcp.messages import reply_to
 from ingest.api.mcp.toolbox import Tools
@@ -38,13 +38,13 @@ def _handle(request: HttpRequest) -> HttpResponse:
     if request.method != "POST":
         return HttpResponse(status=405, headers={"Allow": "POST", "Content-Type": "text/plain"})
     if _is_cross_origin(request):
-        return refusal(Rejection(Reason.FORBIDDEN, "Cross-origin requests are not allowed."))
+        return rejection_response(Rejection(Reason.FORBIDDEN, "Cross-origin requests are not allowed."))
     tenants = tenants_of(request, Scope.QUERY)
     if isinstance(tenants, Rejection):
-        return refusal(tenants)
+        return rejection_response(tenants)
     body = read_body(request.META, _MAX_BODY_BYTES)
     if isinstance(body, Rejection):
-        return refusal(body)
+        return rejection_response(body)
     origin = f"{request.scheme}://{request.get_host()}{settings.BASE_PATH}"
     caller = Caller(tenants, settings.INGEST.multitenancy_enabled, origin, time.time_ns())
     headers = {name.lower(): value for name, value in request.headers.items() if name.lower().startswith("mcp-")}

@@ -10,7 +10,7 @@ from __future__ import annotations
 from ingest.api.connect.pusher import push_error
 from ingest.api.proto import otlp_metrics_pb2, otlp_pb2
 from ingest.api.push_handler import PushOrigin, reject_unread, store, store_samples
-from ingest.api.rpc.errors import MAX_MESSAGE_CHARS, ConnectError, refused
+from ingest.api.rpc.errors import MAX_MESSAGE_CHARS, ConnectError, rejection_error
 from ingest.distributor.types import Outcome, PushResult, RawSeries
 from ingest.metrics.otlp.metrics import read_metrics
 from ingest.profiles.formats.otlp.convert import ConvertedRequest, convert_otlp
@@ -37,13 +37,13 @@ def export(origin: PushOrigin, data: bytes) -> otlp_pb2.ExportProfilesServiceRes
         reject_unread(origin, converted)
         if converted.reason is Reason.NO_PROFILES:
             return _partial(0, converted.message)
-        raise refused(converted)
+        raise rejection_error(converted)
     _record_rejections(origin, converted)
     if converted.profiles:
         result = store(origin, [RawSeries(one.labels, (one.pprof,)) for one in converted.profiles])
         return _response(converted, result)
     if converted.rejected:
-        raise refused(Rejection(converted.rejected[0][1].reason, _described(converted, {})))
+        raise rejection_error(Rejection(converted.rejected[0][1].reason, _described(converted, {})))
     return _partial(0, f"None of the {converted.profile_count} profiles has a sample; there was nothing to store.")
 
 

@@ -16,7 +16,7 @@ from google.protobuf.message import Message
 
 from ingest.api.proto import otlp_metrics_pb2, otlp_pb2
 from ingest.api.rpc.codec import Codec, decode
-from ingest.api.rpc.errors import ConnectError, invalid, refused
+from ingest.api.rpc.errors import ConnectError, invalid, rejection_error
 from ingest.profiles.budget import MAX_VALUES, check_json_values
 from ingest.profiles.reasons import Reason, Rejection
 
@@ -58,7 +58,7 @@ def _document(body: bytes) -> dict[str, Any]:
     if len(body) > MAX_JSON_BYTES:
         raise invalid(f"A JSON request may have at most {MAX_JSON_BYTES} bytes; send protobuf.")
     if (rejection := check_json_values(body)) is not None:
-        raise refused(rejection)
+        raise rejection_error(rejection)
     try:
         document = msgspec.json.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:

@@ -11,7 +11,7 @@ from ingest.api.otlp.export import export, export_metrics, max_body_bytes
 from ingest.api.otlp.json_request import metrics_of, proto_of
 from ingest.api.push_handler import Endpoint, PushOrigin, reject_unread
 from ingest.api.rpc.codec import Codec, MessageBody
-from ingest.api.rpc.errors import refused
+from ingest.api.rpc.errors import rejection_error
 from ingest.api.rpc.method import Rpc, RpcCall, RpcResponse
 from ingest.profiles.reasons import Rejection
 
@@ -28,7 +28,7 @@ def _service(
     def parsed(codec: Codec, body: bytes) -> bytes:
         encoded = of_json(body) if codec is Codec.JSON else body
         if isinstance(encoded, Rejection):
-            raise refused(encoded)
+            raise rejection_error(encoded)
         return encoded
 
     return Rpc(

@@ -24,7 +24,7 @@ from ingest.api.otlp.json_request import metrics_of, proto_of
 from ingest.api.proto import rpc_status_pb2
 from ingest.api.push_handler import Endpoint, PushOrigin, reject_unread
 from ingest.api.rpc.codec import Codec, MessageBody, encode
-from ingest.api.rpc.errors import MAX_MESSAGE_CHARS, ConnectError, refused
+from ingest.api.rpc.errors import MAX_MESSAGE_CHARS, ConnectError, rejection_error
 from ingest.api.rpc.method import as_connect_error
 from ingest.profiles.reasons import HTTP_STATUS, Reason, Rejection
 from ingest.wiring import processes
@@ -89,7 +89,7 @@ def _export(request: HttpRequest, content_type: str, signal: Signal) -> Message:
     tenants = tenants_of(request, Scope.PUSH)
     tenant = tenants if isinstance(tenants, Rejection) else only_one(tenants)
     if isinstance(tenant, Rejection):
-        raise refused(tenant)
+        raise rejection_error(tenant)
     origin = PushOrigin(tenant, Endpoint.OTLP, environ.get("HTTP_USER_AGENT", ""), content_length(environ))
     limits = processes.get_limits(tenant)
     body = read_decoded_body(environ, max_body_bytes(limits), limits.max_decompression_ratio)
@@ -97,7 +97,7 @@ def _export(request: HttpRequest, content_type: str, signal: Signal) -> Message:
         body = signal.of_json(body)
     if isinstance(body, Rejection):
         reject_unread(origin, body)
-        raise refused(body)
+        raise rejection_error(body)
     return signal.export(origin, body)
 
 

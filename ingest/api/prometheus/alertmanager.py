@@ -25,7 +25,7 @@ from ingest.api.prometheus.rules import actor_in, yaml_response
 from ingest.api.prometheus.view import PrometheusView
 from ingest.profiles.formats.text import settings_text
 from ingest.profiles.reasons import Rejection
-from ingest.wiring.alertmanager import ask, config_of, delete_config, load_config
+from ingest.wiring.alertmanager import config_of, delete_config, load_config, proxy_request
 
 PREFIX: Final = "alertmanager/api/v2"
 _FILTERS: Final = ("filter", "receiver", "active", "silenced", "inhibited", "unprocessed", "muted")
@@ -78,7 +78,7 @@ class _AlertmanagerView(PrometheusView):
         """
         query = urlencode({name: request.query_params.getlist(name) for name in _FILTERS}, doseq=True)
         method = "GET" if request.method == "HEAD" else request.method
-        reply = ask(self.tenant(), method, f"/api/v2/{path}?{query}", self.body(request))
+        reply = proxy_request(self.tenant(), method, f"/api/v2/{path}?{query}", self.body(request))
         if reply is not None:
             return HttpResponse(reply.body, status=reply.status, content_type=reply.content_type)
         if blank is None:

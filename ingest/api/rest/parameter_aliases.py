@@ -29,7 +29,7 @@ _CREDENTIALS = frozenset(
 )
 
 
-def understood(pairs: Iterable[tuple[str, str]]) -> dict[str, str] | Rejection:
+def normalize_parameters(pairs: Iterable[tuple[str, str]]) -> dict[str, str] | Rejection:
     """Return parameters and labels under their canonical names, with whitespace stripped.
 
     ``name=shop{region=eu}`` sets the service and labels, but separate parameters take precedence. Returns a rejection
@@ -69,7 +69,7 @@ def labels_beside_pprof(pairs: Iterable[tuple[str, str]]) -> dict[str, str] | Re
     """Return the labels given with a pprof profile. Time and sample rate are dropped, because the profile
     has its own.
     """
-    found = understood((name, value) for name, value in pairs if name.strip() != _FROM)
+    found = normalize_parameters((name, value) for name, value in pairs if name.strip() != _FROM)
     if not isinstance(found, Rejection):
         found.pop(_SAMPLE_RATE, None)
     return found

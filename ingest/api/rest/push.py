@@ -14,7 +14,7 @@ from rest_framework.request import Request
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.body import content_length, read_decoded_body
 from ingest.api.http.json_responses import json_response
-from ingest.api.http.rejections import RETRY_AFTER_SECONDS, RequestRejectedError, refusal
+from ingest.api.http.rejections import RETRY_AFTER_SECONDS, RequestRejectedError, rejection_response
 from ingest.api.push_handler import Endpoint, PushOrigin, reject_unread, store
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.parameter_aliases import labels_beside_pprof
@@ -95,13 +95,13 @@ def push_response(result: PushResult, dropped: Mapping[str, int], notes: Sequenc
     """Return the response for a push of one file. On success it includes the converter's ``dropped`` and ``notes``."""
     if result.request_rejection is not None:
         later = {} if result.retry_after_seconds is None else {"retry_after_seconds": result.retry_after_seconds}
-        return refusal(result.request_rejection, push_id=result.push_id, **later)
+        return rejection_response(result.request_rejection, push_id=result.push_id, **later)
     failed = next((item for item in result.items if item.outcome is Outcome.FAILED), None)
     if failed is not None:
         return _failure(failed, result)
     rejected = result.first_rejection
     if rejected is not None and not any(item.profile_ids for item in result.items):
-        return refusal(_rejection_of(rejected), push_id=result.push_id)
+        return rejection_response(_rejection_of(rejected), push_id=result.push_id)
     return json_response(
         {
             "push_id": result.push_id,
@@ -133,7 +133,7 @@ def _failure(item: ItemResult, result: PushResult) -> HttpResponse:
     retry_after = result.retry_after_seconds or RETRY_AFTER_SECONDS
     reason = item.reason if item.reason in (Reason.DEADLINE, Reason.INGESTER_UNAVAILABLE) else None
     rejection = Rejection(reason or Reason.INGESTER_UNAVAILABLE, item.message)
-    return refusal(rejection, push_id=result.push_id, retry_after_seconds=retry_after)
+    return rejection_response(rejection, push_id=result.push_id, retry_after_seconds=retry_after)
 
 
 def _rejection_of(item: ItemResult) -> Rejection:

@@ -18,7 +18,7 @@ from ingest.profiles.sample_filter import EVERY_SAMPLE, ExemplarKind
 from ingest.profiles.stacks.frame_options import EVERY_FRAME
 from ingest.querier.types import ProfileExemplar, Selection
 from ingest.wiring import processes
-from ingest.wiring.named_queries import get_given_up_queries, get_query_progress
+from ingest.wiring.named_queries import get_cancelled_queries, get_query_progress
 
 _ERRORS = {400: shapes.ErrorResponse, 503: shapes.ErrorResponse}
 
@@ -35,7 +35,7 @@ class QueryView(ApiView):
     @extend_schema(operation_id="giveUpQuery", responses={204: None, **_ERRORS})
     def delete(self, request: Request, query: uuid.UUID) -> HttpResponse:
         """Cancel the query that was sent with this id in the header `Phlare-Query-Id`."""
-        get_given_up_queries().add(query)
+        get_cancelled_queries().add(query)
         return HttpResponse(status=204)
 
     @extend_schema(operation_id="queryProgress", responses={200: shapes.ProgressResponse, **_ERRORS})

@@ -23,14 +23,14 @@ from ingest.api.http.rejections import RequestRejectedError
 from ingest.api.push_handler import Endpoint, PushOrigin, reject_unread, store
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.fields import ChoiceField, CountField
-from ingest.api.rest.parameter_aliases import understood
+from ingest.api.rest.parameter_aliases import normalize_parameters
 from ingest.api.rest.push import push_response
 from ingest.api.rest.upload_retries import IDEMPOTENCY_KEY, UploadClock, upload_clock
 from ingest.api.rest.view import ApiView
 from ingest.distributor.types import RawSeries
 from ingest.profiles.formats.convert import TEXT_BYTES_PER_BYTE
 from ingest.profiles.formats.detect import FileFormat
-from ingest.profiles.formats.flame_chart import MAX_BARS, FlameChart, ThreadChart, time_order_of_file
+from ingest.profiles.formats.flame_chart import MAX_BARS, FlameChart, ThreadChart, flame_chart_of_file
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.import_file import import_file
 from ingest.profiles.formats.inspection import InspectedGraph, inspect_file
@@ -39,7 +39,7 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.text.units import no_time, parse_time_ns
 from ingest.wiring import processes
-from ingest.wiring.files import UNANNOUNCED_BYTES, read_file, room_for
+from ingest.wiring.files import UNANNOUNCED_BYTES, read_file, reserve_upload
 
 _ERRORS = {400: shapes.ErrorResponse, 413: shapes.ErrorResponse}
 _FILE = "file"
@@ -168,7 +168,7 @@ class _FileView(ApiView):
     @contextmanager
     def brought(self, request: Request, serializer: type[serializers.Serializer]) -> Iterator[_UploadedFile]:
         """Read the file within the in-flight upload limit. Its reservation is held until the block exits."""
-        with room_for(content_length(request.META) or UNANNOUNCED_BYTES) as rejection:
+        with reserve_upload(content_length(request.META) or UNANNOUNCED_BYTES) as rejection:
             if rejection is not None:
                 self.refuse(self.tenant(), rejection)
             yield self.bring(request, serializer)
@@ -188,7 +188,7 @@ class _FileView(ApiView):
         if data == b"":
             data = Rejection(Reason.NO_PROFILES, "The body is empty; send a file.")
         in_form = [(name, value) for name, value in fields.items() if name not in request.query_params]
-        parameters = understood([*in_form, *request.query_params.pairs()])
+        parameters = normalize_parameters([*in_form, *request.query_params.pairs()])
         if isinstance(data, Rejection):
             self.refuse(tenant, data)
         if isinstance(parameters, Rejection):
@@ -309,7 +309,7 @@ class TimeOrderView(_FileView):
     def post(self, request: Request) -> HttpResponse:
         """Return the calls of each thread of a file in chronological order. Nothing is stored."""
         with self.brought(request, FileQuery) as upload:
-            found = read_file(time_order_of_file, upload.data, upload.limits, upload.query["format"], MAX_BARS)
+            found = read_file(flame_chart_of_file, upload.data, upload.limits, upload.query["format"], MAX_BARS)
             if isinstance(found, Rejection):
                 raise RequestRejectedError(found)
             document = {**_fields(found), "threads": [_fields(thread) for thread in found.threads]}

@@ -24,7 +24,7 @@ from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.sources import check_complete, source_document, source_headers
 from ingest.profiles.reasons import Rejection
 from ingest.querier.types import QueryResult
-from ingest.wiring.named_queries import answering
+from ingest.wiring.named_queries import running_query
 
 
 class ApiView(APIView):
@@ -133,6 +133,6 @@ class ApiView(APIView):
 def _query_context(request: HttpRequest) -> AbstractContextManager[None]:
     """Return a context that enables cancellation and progress reports if the request has a ``Phlare-Query-Id``."""
     try:
-        return answering(UUID(request.META["HTTP_PHLARE_QUERY_ID"]))
+        return running_query(UUID(request.META["HTTP_PHLARE_QUERY_ID"]))
     except (KeyError, ValueError):
         return nullcontext()

@@ -12,7 +12,7 @@ from google.protobuf import json_format
 from google.protobuf.descriptor import Descriptor
 from google.protobuf.message import DecodeError, Message
 
-from ingest.api.rpc.errors import invalid, refused
+from ingest.api.rpc.errors import invalid, rejection_error
 from ingest.profiles.budget import MAX_ITEMS, check_json_values, too_many_items
 
 MessageT = TypeVar("MessageT", bound=Message)
@@ -61,7 +61,7 @@ def decode(codec: Codec, body: bytes, message_type: type[MessageT], max_items: i
     if not body:
         raise invalid("The JSON body is empty; an empty message is written {}.")
     if (rejection := check_json_values(body)) is not None:
-        raise refused(rejection)
+        raise rejection_error(rejection)
     try:
         document = msgspec.json.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
@@ -114,7 +114,7 @@ def encode(codec: Codec, body: Body) -> bytes:
 def _check_lists(message: Message, max_items: int) -> None:
     for field, value in message.ListFields():
         if field.is_repeated and len(value) > max_items:
-            raise refused(too_many_items(f"entries in {field.name}", max_items))
+            raise rejection_error(too_many_items(f"entries in {field.name}", max_items))
         for inner in value if field.is_repeated else (value,):
             if isinstance(inner, Message):
                 _check_lists(inner, max_items)
@@ -140,7 +140,7 @@ def _misfit(document: object, descriptor: Descriptor, max_items: int) -> str | N
         if field.is_repeated and not isinstance(value, list):
             return f"{name} must be a list"
         if field.is_repeated and len(value) > max_items:
-            raise refused(too_many_items(f"entries in {name}", max_items))
+            raise rejection_error(too_many_items(f"entries in {name}", max_items))
         if field.message_type is None:
             continue
         for one in value if field.is_repeated else (value,):

@@ -27,14 +27,14 @@ class ConnectError(Exception):
         self.headers = dict(headers or {})
 
 
-def refused(rejection: Rejection) -> ConnectError:
+def rejection_error(rejection: Rejection) -> ConnectError:
     """Return the error that reports ``rejection``."""
     return ConnectError(CONNECT_CODE[rejection.reason], rejection.message, {"Phlare-Reason": rejection.reason.value})
 
 
 def invalid(message: str) -> ConnectError:
     """Return an ``invalid_argument`` error, which clients do not retry."""
-    return refused(Rejection(Reason.BAD_REQUEST, message))
+    return rejection_error(Rejection(Reason.BAD_REQUEST, message))
 
 
 def error_response(error: ConnectError) -> HttpResponse:

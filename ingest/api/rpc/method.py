@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 
 from ingest.api.access.tenancy import Request, Scope, no_tenant, only_one, tenants_of
 from ingest.api.rpc.codec import Body, Codec, decode
-from ingest.api.rpc.errors import ConnectError, refused
+from ingest.api.rpc.errors import ConnectError, rejection_error
 from ingest.api.sources import check_complete
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import ConnectCode, Reason, Rejection
@@ -43,7 +43,7 @@ class RpcCall(NamedTuple):
             return self.tenants[0]
         tenant = only_one(self.tenants)
         if isinstance(tenant, Rejection):
-            raise refused(tenant)
+            raise rejection_error(tenant)
         return tenant
 
 
@@ -94,14 +94,14 @@ def perform(rpc: Rpc[RequestT], incoming: IncomingCall) -> RpcResponse:
     request = incoming.request
     tenants = tenants_of(request, rpc.scope) if rpc.needs_tenant else no_tenant(request)
     if isinstance(tenants, Rejection):
-        raise refused(tenants)
+        raise rejection_error(tenants)
     headers = request.META
     call = RpcCall(tenants, headers.get("HTTP_ACCEPT", ""), headers.get("HTTP_USER_AGENT", ""), incoming.body_bytes)
     limits = processes.get_tenant_settings().strictest(tenants or (DEFAULT_TENANT,))
     body = incoming.read(rpc.max_body_bytes(limits), limits.max_decompression_ratio)
     if isinstance(body, Rejection):
         rpc.on_unread(call, body)
-        raise refused(body)
+        raise rejection_error(body)
     message = rpc.parse(incoming.codec, body) if rpc.parse else decode(incoming.codec, body, rpc.request_type)
     if time.perf_counter() >= incoming.deadline:
         raise ConnectError(ConnectCode.DEADLINE_EXCEEDED, "The request timed out before it was read.")
@@ -123,10 +123,10 @@ def as_connect_error(error: Exception, path: str) -> ConnectError:
         case ConnectError():
             return error
         case QueryRejectedError():
-            return refused(error.rejection)
+            return rejection_error(error.rejection)
         case UnavailableError():
-            failure = refused(Rejection(Reason.INGESTER_UNAVAILABLE, str(error)))
+            failure = rejection_error(Rejection(Reason.INGESTER_UNAVAILABLE, str(error)))
             failure.headers["Retry-After"] = "2"
             return failure
     logger.error("rpc failed path=%s", path, exc_info=error)
-    return refused(Rejection(Reason.INTERNAL, "Internal server error; see the server's log."))
+    return rejection_error(Rejection(Reason.INTERNAL, "Internal server error; see the server's log."))

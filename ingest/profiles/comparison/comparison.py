@@ -10,19 +10,19 @@ from typing import Final
 import numpy as np
 
 from ingest.profiles.comparison.causes import ABSENT, Calls, calls_of, causes, contexts
-from ingest.profiles.comparison.observations import FunctionSums, by_instance, by_step, in_stretches
-from ingest.profiles.comparison.permutation_test import Shares, SideObservations, chances, least_chance
+from ingest.profiles.comparison.observations import FunctionSums, by_instance, by_step, in_intervals
+from ingest.profiles.comparison.permutation_test import Shares, SideObservations, min_p_value, p_values
 from ingest.profiles.stacks.columns import StackProfile
 
 #: The significance level. It is split evenly between the test of overall shares and the test of shares within a caller.
-FALSE_ALARMS: Final = 0.05
+SIGNIFICANCE_LEVEL: Final = 0.05
 #: An overall share must differ by at least this many standard errors. Workloads drift slowly, so adjacent intervals are
 #: correlated, and differ from later ones more often than a permutation test assumes.
 LOAD_CLARITY: Final = 6.0
 #: The number of intervals that each side is divided into. Adjacent profiles are correlated, and long intervals less so.
 #: Shares within a caller barely depend on the workload, so they can use more intervals.
-STRETCHES: Final = 6
-STRETCHES_OF_CALLERS: Final = 12
+INTERVALS: Final = 6
+CALLER_INTERVALS: Final = 12
 #: The minimum number of non-empty steps per side.
 LEAST_STEPS: Final = 5
 MAX_FINDINGS: Final = 50
@@ -161,19 +161,19 @@ def _certain(
     ]
     functions, callers = np.array(named, np.int64).reshape(-1, 2).T
     instances = [by_instance(side.sums, columns) for side in sides]
-    has_instances = least_chance(*map(len, instances)) <= FALSE_ALARMS / 2
+    has_instances = min_p_value(*map(len, instances)) <= SIGNIFICANCE_LEVEL / 2
     names = list(columns)
     certain: dict[str, int] = {}
     for shares, most in (
-        (Shares(np.arange(len(names)), np.full(len(names), -1), LOAD_CLARITY), STRETCHES),
-        (Shares(functions, callers, 0.0), STRETCHES_OF_CALLERS),
+        (Shares(np.arange(len(names)), np.full(len(names), -1), LOAD_CLARITY), INTERVALS),
+        (Shares(functions, callers, 0.0), CALLER_INTERVALS),
     ):
-        left, right = (in_stretches(one, most) for one in steps)
-        chance, difference = chances(left, right, shares, smallest_change, np.random.default_rng(_SEED))
-        is_certain = chance <= FALSE_ALARMS / 2
+        left, right = (in_intervals(one, most) for one in steps)
+        chance, difference = p_values(left, right, shares, smallest_change, np.random.default_rng(_SEED))
+        is_certain = chance <= SIGNIFICANCE_LEVEL / 2
         if has_instances and is_certain.any():
-            chance, _ = chances(instances[0], instances[1], shares, smallest_change, np.random.default_rng(_SEED))
-            is_certain &= chance <= FALSE_ALARMS
+            chance, _ = p_values(instances[0], instances[1], shares, smallest_change, np.random.default_rng(_SEED))
+            is_certain &= chance <= SIGNIFICANCE_LEVEL
         for at in np.flatnonzero(is_certain).tolist():
             certain[names[shares.functions[at]]] = 1 if difference[at] > 0 else -1
     return certain

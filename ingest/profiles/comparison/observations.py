@@ -34,7 +34,7 @@ def by_instance(sums: Sequence[FunctionSums], columns: Mapping[str, int]) -> Sid
     return _observed(sums, columns, of_instances=True)
 
 
-def in_stretches(steps: SideObservations, most: int) -> SideObservations:
+def in_intervals(steps: SideObservations, most: int) -> SideObservations:
     """Merge adjacent steps into at most ``most`` intervals of nearly equal length."""
     if len(steps) <= most:
         return steps

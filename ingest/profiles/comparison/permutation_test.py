@@ -41,8 +41,8 @@ class SideObservations:
         return len(self.wholes)
 
 
-def least_chance(left: int, right: int) -> float:
-    """Return the smallest p-value that :func:`chances` can return for ``left`` and ``right`` observations."""
+def min_p_value(left: int, right: int) -> float:
+    """Return the smallest p-value that :func:`p_values` can return for ``left`` and ``right`` observations."""
     return (2 if left == right else 1) / comb(left + right, left)
 
 
@@ -55,7 +55,7 @@ class Shares:
     least_clarity: float  #: minimum difference, in standard errors
 
 
-def chances(
+def p_values(
     left: SideObservations, right: SideObservations, shares: Shares, smallest_change: float, rng: np.random.Generator
 ) -> tuple[F64, F64]:
     """Return each share's p-value, adjusted for multiple comparisons, and its difference. Both are float64[m].

@@ -17,7 +17,7 @@ from ingest.profiles.formats.otlp.decode import decode_request
 from ingest.profiles.formats.perf_script import SAMPLE_LINE
 from ingest.profiles.formats.python_sampler import BYTE_ORDERS
 from ingest.profiles.formats.speedscope import SCHEMA
-from ingest.profiles.formats.text import LOOKED_AT_BYTES, is_text
+from ingest.profiles.formats.text import SNIFF_BYTES, is_text
 from ingest.profiles.formats.unsupported import RECORD_PYTHON_STACKS, describe
 from ingest.profiles.pprof.decode import decode_pprof
 from ingest.profiles.reasons import Rejection
@@ -118,7 +118,7 @@ def detect(data: bytes) -> FileFormat:
 
 
 def _detect_text(data: bytes) -> FileFormat:
-    head = data[:LOOKED_AT_BYTES]
+    head = data[:SNIFF_BYTES]
     if _PYTHON_JSONL.match(head):
         return FileFormat.PYTHON_JSONL
     if head.lstrip()[:1] in (b"{", b"[") and not _BRACKETED_LINE.match(head):

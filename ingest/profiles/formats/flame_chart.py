@@ -76,7 +76,7 @@ def may_have_times(file: ImportedFile) -> bool:
     return file.format in _READERS
 
 
-def time_order_of_file(data: bytes, limits: Limits, named: str, max_bars: int) -> FlameChart | Rejection:
+def flame_chart_of_file(data: bytes, limits: Limits, named: str, max_bars: int) -> FlameChart | Rejection:
     """Return the flame chart of a file, or a rejection if it cannot be read.
 
     ``named`` is the format name, or empty to detect it. Only the ``max_bars`` longest calls are returned.

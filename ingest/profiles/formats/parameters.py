@@ -40,7 +40,7 @@ class IngestParameters:
     spy_name: str
     units: str = ""  #: as sent; has no effect
     aggregation_type: str = ""  #: as sent; has no effect
-    says_sample_rate: bool = False  #: the client specified the rate
+    has_sample_rate: bool = False  #: the client specified the rate
 
 
 def parse_parameters(query: Mapping[str, str], now_ns: int) -> IngestParameters | Rejection:
@@ -64,7 +64,7 @@ def parse_parameters(query: Mapping[str, str], now_ns: int) -> IngestParameters 
         spy_name=query.get("spyName", "") or _UNKNOWN_SPY,
         units=query.get("units", "") or "samples",
         aggregation_type=query.get("aggregationType", "") or "sum",
-        says_sample_rate=sample_rate is not None,
+        has_sample_rate=sample_rate is not None,
     )
 
 

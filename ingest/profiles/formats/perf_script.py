@@ -26,7 +26,7 @@ from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.kinds import Meaning
 from ingest.profiles.formats.perf_events import CLOCK_EVENTS, counted_by, cpu_event_of
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
-from ingest.profiles.formats.tracks import Tracks, add_moments
+from ingest.profiles.formats.tracks import Tracks, add_timed_samples
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
 from ingest.profiles.stacks.columns import SampleType
@@ -129,7 +129,7 @@ def _add_tracks(
     """Add one track per event and thread. ``timed_samples`` has (time, node) pairs by event, program and thread."""
     for event, threads in timed_samples.items():
         tree, named = trees[event], f" · {event}" if len(trees) > 1 else ""
-        add_moments([
+        add_timed_samples([
             (tracks.track(f"{program} {thread}{named}", tree, tree.named_child(ROOT, program)), samples)
             for (program, thread), samples in threads.items()
         ])  # fmt: skip

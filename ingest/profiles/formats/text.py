@@ -32,7 +32,7 @@ _MARKS = (
 _UNMARKED = ((re.compile(rb"(?:[\t -~]\x00){4}"), "utf-16-le"), (re.compile(rb"(?:\x00[\t -~]){4}"), "utf-16-be"))
 
 #: How many leading bytes are checked to distinguish text from binary data.
-LOOKED_AT_BYTES = 1 << 16
+SNIFF_BYTES = 1 << 16
 _CONTROL = re.compile(rb"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 
 #: The base of the code points to which ``surrogateescape`` maps invalid bytes.
@@ -47,7 +47,7 @@ _PIECE_BYTES = 1 << 20
 
 def is_text(data: bytes) -> bool:
     """Return whether the start of a file is free of the control bytes that indicate a binary format."""
-    return not _CONTROL.search(data[:LOOKED_AT_BYTES])
+    return not _CONTROL.search(data[:SNIFF_BYTES])
 
 
 def utf8_file(data: bytes) -> bytes:

@@ -11,7 +11,7 @@ from ingest.profiles.formats.errors import too_large
 from ingest.profiles.formats.stack_tree import StackTree
 
 #: Maximum number of intervals (stack changes) per file; each takes about 150 bytes.
-MAX_STRETCHES: Final = 1_000_000
+MAX_INTERVALS: Final = 1_000_000
 
 
 class Tracks:
@@ -27,11 +27,11 @@ class Tracks:
         self.threads.append(Track(self, name, tree, root))
         return self.threads[-1]
 
-    def count_stretch(self) -> None:
+    def count_interval(self) -> None:
         """Count one more interval. Raises ConversionError above the limit."""
         self._stretches += 1
-        if self._stretches > MAX_STRETCHES:
-            raise too_large(f"stacks change more than {MAX_STRETCHES} times in the file; record a shorter time")
+        if self._stretches > MAX_INTERVALS:
+            raise too_large(f"stacks change more than {MAX_INTERVALS} times in the file; record a shorter time")
 
 
 class Track:
@@ -51,7 +51,7 @@ class Track:
                 self.stretches[-1] = (node, last_start_ns, end_ns)
                 return
         if start_ns < end_ns and node != self.root:
-            self._tracks.count_stretch()
+            self._tracks.count_interval()
             self.stretches.append((node, start_ns, end_ns))
 
     def add_samples(self, samples: Iterable[tuple[int, int, int]], interval_ns: int) -> None:
@@ -68,7 +68,7 @@ class Track:
             self.add(node, time_ns, end_ns)
 
 
-def add_moments(threads: Sequence[tuple[Track, Sequence[tuple[int, int]]]]) -> None:
+def add_timed_samples(threads: Sequence[tuple[Track, Sequence[tuple[int, int]]]]) -> None:
     """Add (time, node) samples of one kind whose interval is unknown. The median gap between samples is
     used instead.
     """

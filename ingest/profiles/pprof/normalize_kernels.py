@@ -29,7 +29,7 @@ from ingest.profiles.stacks.columns import I64, U8, U64
 from ingest.profiles.stacks.hash_kernels import empty_table, entry, row_at, seek
 
 #: Indices of the per-profile counters that the kernels write to ``counts``.
-KEPT, NEGATIVE, ZERO, UNKNOWN_LOCATION, TRUNCATED_STACKS, OVERFLOW_TYPE, NEGATIVE_VALUES, COUNTERS = range(8)
+SELECTED, NEGATIVE, ZERO, UNKNOWN_LOCATION, TRUNCATED_STACKS, OVERFLOW_TYPE, NEGATIVE_VALUES, COUNTERS = range(8)
 
 _SPAN_DIGITS = 16
 _SHIFT32 = np.uint64(32)
@@ -96,7 +96,7 @@ def select_samples(
                 counts[OVERFLOW_TYPE] = column + 1
         selected[used] = sample
         used += 1
-    counts[KEPT] = used
+    counts[SELECTED] = used
     return selected[:used]
 
 

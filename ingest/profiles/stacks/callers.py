@@ -31,7 +31,7 @@ class CallersAndCallees:
     path: list[str]  #: the stack of the function's largest frame, from the root to the function
 
 
-def passage_of(profile: StackProfile, function: str) -> CallersAndCallees | None:
+def callers_and_callees(profile: StackProfile, function: str) -> CallersAndCallees | None:
     """Return the callers and callees of a function, or None if its total is zero."""
     profile = by_name(profile)
     symbols, values = profile.symbols, profile.node_self

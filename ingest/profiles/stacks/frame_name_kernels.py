@@ -58,7 +58,7 @@ def is_loaded_anywhere(address: Any, start: Any, limit: Any) -> Any:
 
 
 @kernel
-def place_in_file(address: Any, start: Any, limit: Any, offset: Any) -> Any:
+def stable_address(address: Any, start: Any, limit: Any, offset: Any) -> Any:
     """Return the file offset for a randomised address, else the address, so it is the same in every process. All
     uint64.
     """
@@ -75,7 +75,7 @@ def _base_name(data: U8, start: int, end: int) -> int:
 
 
 @kernel
-def spell_places(
+def format_address_names(
     locations: I64,
     addresses: U64,
     location_mappings: U32,
@@ -123,7 +123,7 @@ def spell_places(
             if first < end:
                 text[used] = _PLUS
                 used += 1
-            place = place_in_file(address, starts[mapping], limits[mapping], offsets[mapping])
+            place = stable_address(address, starts[mapping], limits[mapping], offsets[mapping])
             used = _write_hex(text, used, place)
             build_id = build_ids[mapping]
             if keep_places and string_offsets[build_id + 1] > string_offsets[build_id]:
@@ -163,6 +163,6 @@ def warm_up() -> None:
     """Compile the kernels for the dtypes used in production."""
     u8, u32, u64, i64 = np.zeros(2, np.uint8), np.zeros(2, np.uint32), np.zeros(2, np.uint64), np.zeros(2, np.int64)
     unnamed_locations(np.ones(1, np.bool_), i64, u32, u32, i64, u64, u32, u32)
-    place_in_file(u64[0], u64[0], u64[0], u64[0])
+    stable_address(u64[0], u64[0], u64[0], u64[0])
     is_loaded_anywhere(u64[0], u64[0], u64[0])
-    spell_places(i64, u64, u32, u64, u64, u64, u32, u32, np.zeros(3, np.int64), u8, False)
+    format_address_names(i64, u64, u32, u64, u64, u64, u32, u32, np.zeros(3, np.int64), u8, False)

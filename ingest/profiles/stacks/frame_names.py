@@ -8,7 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.profiles.stacks.columns import I64, U32, Symbols
-from ingest.profiles.stacks.frame_name_kernels import spell_places, unnamed_locations
+from ingest.profiles.stacks.frame_name_kernels import format_address_names, unnamed_locations
 
 
 def with_named_frames(symbols: Symbols, wanted: NDArray[np.bool_], keep_places: bool = False) -> Symbols:
@@ -20,7 +20,7 @@ def with_named_frames(symbols: Symbols, wanted: NDArray[np.bool_], keep_places: 
     locations = locations_without_name(symbols, wanted)
     if not len(locations):
         return symbols
-    name_offsets, name_bytes = spell_places(
+    name_offsets, name_bytes = format_address_names(
         locations, symbols.location_address, symbols.location_mapping, symbols.mapping_start, symbols.mapping_limit,
         symbols.mapping_offset, symbols.mapping_filename, symbols.mapping_build_id, symbols.string_offsets,
         symbols.string_bytes, keep_places,

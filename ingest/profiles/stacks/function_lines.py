@@ -9,7 +9,7 @@ from numpy.typing import NDArray
 
 from ingest.profiles.stacks.columns import StackProfile, Symbols
 from ingest.profiles.stacks.frame_names import with_named_frames
-from ingest.profiles.stacks.line_kernels import at_or_below, sum_places
+from ingest.profiles.stacks.line_kernels import at_or_below, sum_by_line
 from ingest.profiles.stacks.projection_kernels import node_totals
 from ingest.profiles.stacks.symbols import writable
 
@@ -45,7 +45,7 @@ def lines_of_function(profile: StackProfile, name: str, most: int) -> FunctionLi
     line_places = np.full(len(symbols.line_function), -1, np.int64)
     line_places[lines] = place_of_line.ravel()
     count = places.shape[1]
-    selves, sums = sum_places(
+    selves, sums = sum_by_line(
         symbols.node_parent, symbols.node_location, values, node_totals(symbols.node_parent, values),
         symbols.location_line_offsets, line_places, count,
     )  # fmt: skip

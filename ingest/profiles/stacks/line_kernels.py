@@ -20,7 +20,7 @@ def at_or_below(parents: U32, locations: U32, is_wanted: Any) -> Any:
 
 
 @kernel
-def sum_places(
+def sum_by_line(
     parents: U32, locations: U32, values: I64, totals: I64, line_offsets: I64, line_places: I64, places: int
 ) -> tuple[I64, I64]:
     """Return the self and total values per source line, as int64[places + 1]. The last entry is the whole function.
@@ -62,4 +62,4 @@ def warm_up() -> None:
     """Compile every kernel of this file on a tree of two nodes."""
     u32, i64 = np.zeros(2, np.uint32), np.ones(2, np.int64)
     at_or_below(u32, u32, np.ones(1, np.bool_))
-    sum_places(u32, u32, i64, i64, np.array([0, 1], np.int64), np.zeros(1, np.int64), 1)
+    sum_by_line(u32, u32, i64, i64, np.array([0, 1], np.int64), np.zeros(1, np.int64), 1)

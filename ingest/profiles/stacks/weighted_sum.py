@@ -19,7 +19,7 @@ _FINE: Final = 2.0**-20
 _LARGEST: Final = 2.0**60
 
 
-def merge_weighed(profiles: Iterable[tuple[StackProfile, float]]) -> tuple[StackProfile, float]:
+def merge_weighted(profiles: Iterable[tuple[StackProfile, float]]) -> tuple[StackProfile, float]:
     """Return the weighted sum of ``profiles``, and the factor by which its integer values must be multiplied.
 
     Profiles are consumed one at a time, so a generator's need not all be in memory. A single profile is returned

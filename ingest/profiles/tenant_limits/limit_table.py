@@ -16,7 +16,7 @@ from ingest.profiles.labels.relabel_text import parse_position, parse_rules, par
 from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.repositories import parse_repositories
-from ingest.profiles.retention_rules import MAX_RETENTION_NS, parse_retention_rules, unclear_period
+from ingest.profiles.retention_rules import MAX_RETENTION_NS, legacy_period_error, parse_retention_rules
 from ingest.text.units import (
     format_bytes,
     format_duration,
@@ -230,7 +230,7 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
         "matching rule applies. New rules apply to profiles that are compacted from now on.",
         short_option="retention-rules",
         check=lambda text: _error_message(parse_retention_rules(text)),
-        check_written=unclear_period,
+        check_written=legacy_period_error,
     ),
     LimitInfo(
         "max_query_lookback_ns",
@@ -274,13 +274,13 @@ def parse_limit(info: LimitInfo, text: str) -> int | str | InvalidLimit:
     value = _parse(info.kind, text)
     if isinstance(value, InvalidLimit):
         return value
-    wrong = what_is_wrong(info, value)
+    wrong = limit_error(info, value)
     if wrong is None and isinstance(value, str) and info.check_written is not None:
         wrong = info.check_written(value)
     return value if wrong is None else InvalidLimit(wrong)
 
 
-def what_is_wrong(info: LimitInfo, value: int | str) -> str | None:
+def limit_error(info: LimitInfo, value: int | str) -> str | None:
     """Return an error message if a value is invalid or out of bounds, else None."""
     if isinstance(value, str):
         if len(value) > info.maximum:

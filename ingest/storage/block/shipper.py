@@ -19,7 +19,7 @@ from ingest.storage.files.errors import AccessDeniedError, BlockIncompleteError,
 META_NAME: Final = "meta.json"
 #: Files of at least this size are checked for in the bucket first. For smaller ones, the check costs as much as the
 #: put.
-ASKED_BYTES: Final = 64 * 1024
+SIZE_CHECK_BYTES: Final = 64 * 1024
 
 #: Errors that can mean that an object does not exist. Without list permission, S3 reports a missing object as access
 #: denied. The object is then uploaded: that is harmless if it exists, and fails if access really is denied.
@@ -70,7 +70,7 @@ def ship_block(block_dir: Path, bucket: Bucket, prefix: str, on_visible: Callabl
     objects_put = bytes_put = 0
     for file in files:
         key = block_key(prefix, block_id, file.path)
-        if file.size_bytes < ASKED_BYTES or _size_in_bucket(bucket, key) != file.size_bytes:
+        if file.size_bytes < SIZE_CHECK_BYTES or _size_in_bucket(bucket, key) != file.size_bytes:
             bytes_put += bucket.put(key, block_dir / file.path)
             objects_put += 1
     bytes_put += bucket.put(meta_key, content)

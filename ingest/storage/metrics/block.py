@@ -156,7 +156,7 @@ class SampleBlock:
     """Reads the samples of a metrics block. Methods that read may raise BlockDamagedError."""
 
     block: Block
-    keeps_series: bool = False  #: whether to cache the series on the block for later queries
+    caches_series: bool = False  #: whether to cache the series on the block for later queries
 
     @property
     def part_id(self) -> str:
@@ -279,8 +279,8 @@ class SampleBlock:
             path = self.block.directory / name
             if footer_checksum(path) != self.block.meta.file(name).footer_xxh64:
                 raise ValueError("footer differs from the one meta.json knows")
-            cached.files[name] = MetricBlockSeries(path, use_cache=self.keeps_series)
-            if self.keeps_series:
+            cached.files[name] = MetricBlockSeries(path, use_cache=self.caches_series)
+            if self.caches_series:
                 self.block.attached = cached
         return cached.files[name]
 

@@ -24,7 +24,7 @@ def add_rows(node: U32, value: I64, offset: I64, count: I64, node_self: I64) -> 
 
 
 @kernel
-def add_kept(node: U32, value: I64, mask: Any, offset: I64, count: I64, node_self: I64) -> None:
+def add_selected(node: U32, value: I64, mask: Any, offset: I64, count: I64, node_self: I64) -> None:
     """Like :func:`add_rows`, but only for the samples that ``mask`` (bool[n]) selects."""
     for i in range(len(offset)):
         for j in range(offset[i], offset[i] + count[i]):
@@ -72,7 +72,7 @@ def span_totals(
 
 
 @kernel
-def kept_traces(trace: U64, wanted: U64) -> Any:
+def match_traces(trace: U64, wanted: U64) -> Any:
     """Return bool[n]: whether each id in ``trace`` (uint64[n, 2]) is in ``wanted`` (uint64[k, 2], sorted)."""
     mask = np.zeros(len(trace), np.bool_)
     for i in range(len(trace)):
@@ -95,7 +95,7 @@ def warm_up() -> None:
     u32, i64, u64 = np.zeros(1, np.uint32), np.ones(1, np.int64), np.ones(1, np.uint64)
     zero, mask = np.zeros(1, np.int64), np.ones(1, np.bool_)
     add_rows(u32, i64, zero, i64, zero.copy())
-    add_kept(u32, i64, mask, zero, i64, zero.copy())
-    kept_traces(np.zeros((1, 2), np.uint64), np.zeros((1, 2), np.uint64))
+    add_selected(u32, i64, mask, zero, i64, zero.copy())
+    match_traces(np.zeros((1, 2), np.uint64), np.zeros((1, 2), np.uint64))
     row_totals(u32, i64, mask, mask, zero, i64, zero, zero.copy())
     span_totals(u32, i64, u64, mask, mask, zero, i64)

@@ -18,7 +18,7 @@ from ingest.profiles.stacks.go_pgo import nearest_the_leaf
 from ingest.profiles.stacks.projection import by_name as project
 from ingest.profiles.stacks.projection import project_by_name, prune
 from ingest.profiles.stacks.stack_selection import selected_nodes
-from ingest.storage.parts.sample_kernels import add_kept, add_rows, kept_traces, row_totals, span_totals
+from ingest.storage.parts.sample_kernels import add_rows, add_selected, match_traces, row_totals, span_totals
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +79,7 @@ def merge_samples(part: SampleSource, row_index: I64, by_name: bool, choice: Sam
         if not len(mask):
             add_rows(run.node, run.value, run.offset, run.count, node_self)
         else:
-            add_kept(run.node, run.value, mask, run.offset, run.count, node_self)
+            add_selected(run.node, run.value, mask, run.offset, run.count, node_self)
     symbols, node_self = part.symbols_for(node_self)
     if choice.picks_stacks:
         node_self[~selected_nodes(symbols, choice)] = 0
@@ -131,7 +131,7 @@ def _sample_mask(run: SampleRun, choice: SampleFilter) -> NDArray[np.bool_]:
         mask &= np.isin(run.span, np.array(choice.spans, np.uint64)) if len(run.span) else False
     if choice.traces:
         wanted = np.frombuffer(b"".join(choice.traces), ">u8").reshape(-1, 2).astype(np.uint64)
-        mask &= kept_traces(run.trace, wanted) if len(run.trace) else False
+        mask &= match_traces(run.trace, wanted) if len(run.trace) else False
     if choice.span_band is not None:
         mask &= _of_spans_in(run, choice.span_band) if len(run.span) else False
     return mask

@@ -43,7 +43,7 @@ class Command(BaseCommand):
         names = kernel_cache.core_kernel_modules() if options["core"] else kernel_cache.kernel_modules()
         if missing := kernel_cache.missing(names):
             self._compile_side_by_side(missing, started, options["background"])
-        kernel_cache.remove_forgotten()
+        kernel_cache.remove_unused_caches()
         took = time.monotonic() - started
         if took > _QUIET_SECONDS:
             self.stdout.write(f"compiled [{'#' * _BAR_WIDTH}] in {took:.0f} s")

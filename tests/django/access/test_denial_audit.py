@@ -21,7 +21,7 @@ from ingest.access.tokens import RANDOM_BYTES, new_token
 from ingest.access.types import AccessAction, Scope
 from ingest.adapters import login_backend
 from ingest.adapters.db import orm_audit
-from ingest.adapters.db.orm_audit import MAX_ENTRIES_BY_STRANGERS, OrmAuditLog, record_access
+from ingest.adapters.db.orm_audit import MAX_UNAUTHENTICATED_ENTRIES, OrmAuditLog, record_access
 from ingest.adapters.login_backend import AUDIT_LINES, LoginLimiter
 from ingest.adapters.tenants.tenant_records import delete_tenant, save_tenant
 from ingest.administration.types import Actor, RingAction
@@ -171,7 +171,7 @@ def test_a_flood_from_many_addresses_makes_few_lines(site: Site) -> None:
 
 
 def test_lines_of_strangers_displace_only_one_another(db: None, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(orm_audit, "MAX_ENTRIES_BY_STRANGERS", 5)
+    monkeypatch.setattr(orm_audit, "MAX_UNAUTHENTICATED_ENTRIES", 5)
     number = OrmAuditLog().begin(BY, RingAction.FLUSH, "ingester-0")
     record_access(BY, AccessAction.CREATE_TOKEN, "ours", "x")
     for count in range(20):
@@ -180,13 +180,13 @@ def test_lines_of_strangers_displace_only_one_another(db: None, monkeypatch: pyt
     assert list(kept[:2]) == [("flush", ""), ("create-token", "x")]
     assert [detail for _, detail in kept[2:]] == ["15", "16", "17", "18", "19"]
     assert AuditEntry.objects.get(id=number).instance == "ingester-0"
-    assert MAX_ENTRIES_BY_STRANGERS == 1000
+    assert MAX_UNAUTHENTICATED_ENTRIES == 1000
 
 
 def test_lines_of_what_the_system_does_by_itself_displace_only_one_another(
     db: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(orm_audit, "MAX_ENTRIES_BY_ITSELF", 3)
+    monkeypatch.setattr(orm_audit, "MAX_AUTOMATIC_ENTRIES", 3)
     record_access(BY, AccessAction.CREATE_TOKEN, "ours", "by hand")
     record_access(STRANGER, AccessAction.DENIED, "ours", "no role")
     for number in range(10):

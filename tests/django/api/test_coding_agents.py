@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from jsonschema import Draft202012Validator
 
-from ingest.api.mcp.arguments import moment
+from ingest.api.mcp.arguments import format_time
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.inbox.types import Cause, PushStatus
 from ingest.profiles.reasons import Reason
@@ -66,7 +66,7 @@ def test_the_client_of_the_sdk_lists_and_calls_tools(shop: Site, mode: str) -> N
 
 def test_services_are_listed_with_what_can_be_asked_of_them(shop: Site) -> None:
     assert ask("list_services", **{"from": "now-2h"}).splitlines()[1:3] == [
-        f"- checkout: process_cpu:cpu; last data {moment(shop.now_ms)}",
+        f"- checkout: process_cpu:cpu; last data {format_time(shop.now_ms)}",
         "  labels: version=1.4.0, 1.5.0",
     ]
 
@@ -74,7 +74,7 @@ def test_services_are_listed_with_what_can_be_asked_of_them(shop: Site) -> None:
 def test_a_service_that_stopped_is_listed_with_its_last_data(shop: Site) -> None:
     lines = ask("list_services", **{"from": "now-2h", "until": "now-30m"}).splitlines()
     stopped_ms = shop.now_ms - 90 * 60_000
-    assert lines[1] in {f"- checkout: process_cpu:cpu; last data {moment(stopped_ms + ms)}" for ms in (0, 90_000)}
+    assert lines[1] in {f"- checkout: process_cpu:cpu; last data {format_time(stopped_ms + ms)}" for ms in (0, 90_000)}
 
 
 def test_functions_are_listed_by_their_shares(shop: Site) -> None:
@@ -111,7 +111,7 @@ def test_a_service_is_compared_with_the_time_before_when_nothing_else_is_said(sh
     before_ms, after_ms = (shop.now_ms - hours * 3_600_000 for hours in (2, 1))
     lines = [line for line in text.splitlines() if line.startswith(("Before", "After"))]
     assert [line.rpartition('checkout"}, process_cpu:cpu, ')[2][:16] for line in lines] in (
-        [moment(before_ms + ms), moment(after_ms + ms)] for ms in (0, 60_000)
+        [format_time(before_ms + ms), format_time(after_ms + ms)] for ms in (0, 60_000)
     )
     assert "Services with data there" in refused("compare", service="checkout", base="version=1.3.0")
 

@@ -36,7 +36,7 @@ def frozen() -> Iterator[None]:
     """A process that has loaded what it needs."""
     thresholds = gc.get_threshold()
     loaded = [[] for _ in range(LOADED_OBJECTS)]
-    processes.spare_what_stays()
+    processes.freeze_loaded_objects()
     try:
         yield
     finally:

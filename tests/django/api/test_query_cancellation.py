@@ -65,7 +65,7 @@ def test_it_is_known_how_many_blocks_a_query_has_read(site: Site, monkeypatch: p
         raise UnavailableError("Enough.")
 
     monkeypatch.setattr(site.querier, "label_names", label_names)
-    monkeypatch.setattr(query_progress, "TELL_SECONDS", 0)
+    monkeypatch.setattr(query_progress, "UPDATE_SECONDS", 0)
     assert site.client.get("/api/v1/labels", headers={"Phlare-Query-Id": QUERY}).json()["message"] == "Enough."
 
 

@@ -12,7 +12,7 @@ from ulid import ULID
 from ingest.adapters.tenants import orm_adhoc
 from ingest.adapters.tenants.orm_adhoc import OrmAdHocProfiles
 from ingest.models import AdHocProfile
-from ingest.saved_items import KEEP_UPLOADS_MS
+from ingest.saved_items import UPLOAD_RETENTION_MS
 
 pytestmark = pytest.mark.django_db
 
@@ -85,7 +85,7 @@ def test_the_bytes_of_a_tenant_are_bounded(shelf: Shelf, monkeypatch: pytest.Mon
 def test_old_ones_are_gone_at_once_and_removed_by_the_next(shelf: Shelf) -> None:
     entry = shelf.uploads.add("t", "old", b"x")
     assert entry is not None
-    shelf.now_ms += KEEP_UPLOADS_MS
+    shelf.now_ms += UPLOAD_RETENTION_MS
     assert shelf.names() == []
     assert shelf.uploads.get("t", entry.key) is None
     shelf.uploads.add("other", "new", b"x")

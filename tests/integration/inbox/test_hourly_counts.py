@@ -6,7 +6,7 @@ import pytest
 import redis
 
 from ingest.adapters.redis.keys import inbox_hours_key
-from ingest.adapters.write_path.redis_inbox import HOURS_KEPT
+from ingest.adapters.write_path.redis_inbox import RETAINED_HOURS
 from ingest.distributor.types import Outcome
 from ingest.querier.types import UnavailableError
 from tests.integration.inbox.test_redis_inbox import Process
@@ -64,15 +64,15 @@ def test_counts_without_bytes_of_a_version_before_are_read(client: redis.Redis) 
 
 def test_hours_of_more_than_a_day_ago_are_neither_shown_nor_kept(client: redis.Redis) -> None:
     process = Process(client)
-    for hour in range(100, 100 + 3 * HOURS_KEPT):
+    for hour in range(100, 100 + 3 * RETAINED_HOURS):
         process.now_ms = hour * HOUR_MS
         process.push(1)
         assert process.writer.write()
-        assert client.hlen(inbox_hours_key("team-a")) <= 2 * HOURS_KEPT + 1
+        assert client.hlen(inbox_hours_key("team-a")) <= 2 * RETAINED_HOURS + 1
     hours = [hour for hour, *_ in counted(process)]
-    assert hours == list(range(100 + 2 * HOURS_KEPT, 100 + 3 * HOURS_KEPT))
+    assert hours == list(range(100 + 2 * RETAINED_HOURS, 100 + 3 * RETAINED_HOURS))
     process.now_ms += 10 * HOUR_MS  # nothing was pushed meanwhile
-    assert counted(process)[0][0] == 110 + 2 * HOURS_KEPT
+    assert counted(process)[0][0] == 110 + 2 * RETAINED_HOURS
 
 
 def test_counts_of_a_tenant_go_with_its_inbox(client: redis.Redis) -> None:
@@ -88,7 +88,7 @@ def test_the_counts_end_a_day_after_the_last_push(client: redis.Redis) -> None:
     process = Process(client)
     process.push(1)
     assert process.writer.write()
-    assert 0 < client.ttl(inbox_hours_key("team-a")) <= (HOURS_KEPT + 1) * 3600
+    assert 0 < client.ttl(inbox_hours_key("team-a")) <= (RETAINED_HOURS + 1) * 3600
 
 
 def test_a_redis_that_is_away_is_said(server: Server, client: redis.Redis) -> None:

@@ -19,7 +19,7 @@ from ingest.adapters.redis.redis_pipeline import PinnedConnection
 from ingest.querier.ports import BUCKET
 from ingest.querier.types import UnavailableError
 from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest
-from ingest.reading.progress import telling
+from ingest.reading.progress import reporting_progress
 from ingest.reading.slices import SLICE_BLOCKS
 from ingest.storage.parts.cancellation import reading_while
 from tests.support.cluster.cluster import wait_for
@@ -59,13 +59,13 @@ def test_another_query_goes_on(client: redis.Redis) -> None:
 
 
 def test_each_answered_slice_is_progress(client: redis.Redis, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(query_progress, "TELL_SECONDS", 0)
+    monkeypatch.setattr(query_progress, "UPDATE_SECONDS", 0)
     progress = QueryProgress(client)
     blocks = [BlockRef(str(number), "team", "team", 1) for number in range(SLICE_BLOCKS + 2)]
     request = ReadRequest(ReadOp.MERGE, "team", "[]", 0, 1, blocks=blocks)
 
     def ask_bucket() -> object:
-        with telling(progress.count(QUERY)):
+        with reporting_progress(progress.count(QUERY)):
             return RedisSources(client).ask({BUCKET: request}, 60.0, lambda silent: False)
 
     with ThreadPoolExecutor(1) as pool:

@@ -39,8 +39,8 @@ for key in block_keys(bucket, "tenant", block.name):
 LOOK = """
 import django
 django.setup()
-from ingest.adapters.catalogue.storages_bucket import look_at_blocks
-print(look_at_blocks())
+from ingest.adapters.catalogue.storages_bucket import check_block_storage
+print(check_block_storage())
 """
 
 KEYS = {"AWS_ACCESS_KEY_ID": KEY_ID, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_SESSION_TOKEN": TOKEN}

@@ -13,7 +13,7 @@ import pytest
 from prometheus_client import CollectorRegistry
 from prometheus_client.multiprocess import MultiProcessCollector
 
-from ingest.adapters.cluster.service_checks import look_at_rounds
+from ingest.adapters.cluster.service_checks import check_periodic_runs
 from ingest.adapters.redis.keys import TICK_KEY
 from ingest.wiring.queues import TICK_TTL_SECONDS
 from tests.integration.ring.conftest import Server, eventually
@@ -90,5 +90,5 @@ def test_every_round_is_run_and_the_difference_is_told(log: Path, environment: d
     first_round = retained_seconds(folder)
     eventually(lambda: retained_seconds(folder) > first_round, "and the next one")
     assert f"{AHEAD_SECONDS} s ahead of that of Redis" in log.read_text()
-    told = look_at_rounds(client, TICK_TTL_SECONDS, patience_seconds=60)
+    told = check_periodic_runs(client, TICK_TTL_SECONDS, patience_seconds=60)
     assert f"the worker's clock is {AHEAD_SECONDS} s ahead of that of Redis" in told

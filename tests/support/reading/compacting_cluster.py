@@ -12,7 +12,7 @@ from ingest.profiles.record.record import decode_stack_profile
 from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.querier.fanout import FanoutResult, QueryFanout
 from ingest.querier.ports import BUCKET, BlockTotals, CanDoWithout, ReadSet
-from ingest.reading.executor import answer
+from ingest.reading.executor import execute_read
 from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest
 from ingest.reading.slices import joined, sliced
 from ingest.storage.block.meta import COMPACTED
@@ -126,12 +126,12 @@ class CompactingCluster:
             elif source == BUCKET:
                 replies[source] = joined([self.read_slice(one) for one in sliced(request)])
             else:
-                replies[source] = answer(request, [held.part.snapshot() for held in self.parts[source]])
+                replies[source] = execute_read(request, [held.part.snapshot() for held in self.parts[source]])
         self.between()
         return replies
 
     def read_slice(self, request: ReadRequest) -> ReadReply:
-        return answer(request, [self.bucket[ref.part_id].part.snapshot() for ref in request.blocks])
+        return execute_read(request, [self.bucket[ref.part_id].part.snapshot() for ref in request.blocks])
 
     def read(self, start_ns: int, end_ns: int, rotation: int = 0) -> tuple[dict[str, int], FanoutResult]:
         """Return how often each profile counts in a query, by the name of its stack, and what the query gathered."""

@@ -9,7 +9,7 @@ from ingest.profiles.limits import Limits
 from ingest.querier.fanout import QueryFanout
 from ingest.querier.ports import BlockTotals, CanDoWithout, ReadSet
 from ingest.querier.service import Querier
-from ingest.reading.executor import answer
+from ingest.reading.executor import execute_read
 from ingest.reading.messages import (
     BlockRef,
     ReadReply,
@@ -62,7 +62,7 @@ class MemorySources:
 
     def _travelled(self, request: ReadRequest, head: Head) -> ReadReply:
         """Ask and answer in the bytes that would travel."""
-        return decode_reply(encode_reply(answer(decode_request(encode_request(request)), [head.snapshot()])))
+        return decode_reply(encode_reply(execute_read(decode_request(encode_request(request)), [head.snapshot()])))
 
     def querier(self, limits: Limits | None = None) -> Querier:
         chosen = limits if limits is not None else Limits()

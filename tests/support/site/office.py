@@ -71,7 +71,7 @@ class ScriptedIngesters:
     heard: set[str] = field(default_factory=set)
     told: list[tuple[str, IngesterCommand, float]] = field(default_factory=list)
 
-    def is_heard(self, instance: str) -> bool:
+    def has_recent_status(self, instance: str) -> bool:
         return instance in self.heard
 
     def tell(self, instance: str, order: IngesterCommand, timeout_seconds: float) -> ActionResult:

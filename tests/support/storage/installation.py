@@ -33,7 +33,7 @@ from ingest.querier.fanout import QueryFanout
 from ingest.querier.ports import BUCKET, CanDoWithout, ReadSet
 from ingest.querier.service import Querier
 from ingest.reading.blocks import execute_on_blocks
-from ingest.reading.executor import answer
+from ingest.reading.executor import execute_read
 from ingest.reading.messages import ReadReply, ReadRequest
 from ingest.reading.slices import joined, sliced
 from ingest.retention.service import Retention
@@ -154,7 +154,7 @@ class Installation:
 
     def _answer(self, source: str, request: ReadRequest) -> ReadReply:
         if source != BUCKET:
-            return answer(request, self.stores[source].parts(request.tenant))
+            return execute_read(request, self.stores[source].parts(request.tenant))
         return joined([self._answer_slice(one) for one in sliced(request)])
 
     def _answer_slice(self, request: ReadRequest) -> ReadReply:

@@ -15,7 +15,7 @@ from ingest.profiles.labels.selector import matchers_to_json
 from ingest.profiles.record.acks import AckCode
 from ingest.profiles.record.record import encode_record
 from ingest.profiles.sample_filter import SampleFilter
-from ingest.reading.executor import answer
+from ingest.reading.executor import execute_read
 from ingest.reading.messages import ReadOp, ReadRequest
 from ingest.storage.wal.format import SEGMENT_HEADER_BYTES
 from tests.soak.replay import MIB, Run, measure
@@ -232,7 +232,7 @@ def test_a_head_without_rows_is_not_sealed_and_takes_the_next_push(ingesters: In
 
 def label_names(store: IngesterStore, tenant: str) -> list[str]:
     request = ReadRequest(ReadOp.LABEL_NAMES, tenant, matchers_to_json(()), 0, 1000)
-    return answer(request, store.parts(tenant)).strings
+    return execute_read(request, store.parts(tenant)).strings
 
 
 def test_an_unknown_tenant_has_no_labels_and_comes_into_being_by_a_push_only(ingesters: Ingesters) -> None:
@@ -253,9 +253,9 @@ def test_values_of_one_tenant_are_no_values_of_another(ingesters: Ingesters) -> 
     store.write_blocks()
     for tenant, number in (("team-a", 1), ("team-b", 2)):
         request = ReadRequest(ReadOp.DIGESTS, tenant, matchers_to_json(()), number, number + 1)
-        assert len(answer(request, store.parts(tenant)).digests) == 1
+        assert len(execute_read(request, store.parts(tenant)).digests) == 1
         other = ReadRequest(ReadOp.DIGESTS, tenant, matchers_to_json(()), 3 - number, 4 - number)
-        assert answer(other, store.parts(tenant)).digests == []
+        assert execute_read(other, store.parts(tenant)).digests == []
 
 
 TRACE = 0x7C9E66797425440DE944BE07FC1F90AE

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ingest.profiles.source_links import Repository, page_pattern, source_address, web_address
+from ingest.profiles.source_links import Repository, page_pattern, repository_web_url, source_address
 
 SHOP = Repository("https://github.com/acme/shop", "3f2a9c1", folder="/srv/shop")
 VIEWS = "/srv/shop/orders/views.py"
@@ -61,7 +61,7 @@ def test_an_unknown_line_opens_the_file() -> None:
     ],
 )
 def test_a_repository_is_written_in_any_way_git_takes(text: str, address: str | None) -> None:
-    assert web_address(text) == address
+    assert repository_web_url(text) == address
 
 
 @pytest.mark.parametrize(

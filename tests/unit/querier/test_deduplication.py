@@ -10,7 +10,7 @@ import pytest
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.ports import BUCKET, CanDoWithout
 from ingest.querier.types import Selection
-from ingest.reading.executor import answer
+from ingest.reading.executor import execute_read
 from ingest.reading.messages import BlockRef, ReadReply, ReadRequest
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
@@ -84,7 +84,7 @@ class InTheBucket(MemorySources):
         rest = {source: request for source, request in requests.items() if source != BUCKET}
         replies = dict(super().ask(rest, timeout_seconds, can_do_without))
         if BUCKET in requests:
-            replies[BUCKET] = answer(requests[BUCKET], self._blocks)
+            replies[BUCKET] = execute_read(requests[BUCKET], self._blocks)
         return replies
 
 

@@ -16,7 +16,7 @@ from ingest.ingester.store import IngesterStore
 from ingest.profiles.record.acks import AckCode
 from ingest.querier.fanout import QueryFanout
 from ingest.querier.ports import CanDoWithout, ReadSet
-from ingest.reading.executor import answer
+from ingest.reading.executor import execute_read
 from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest, i64_column
 from tests.support.storage.stores import STORED, TENANT, TOO_OLD, Ingesters, payload
 
@@ -43,7 +43,7 @@ class StoreSources:
     def ask(
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, can_do_without: CanDoWithout
     ) -> Mapping[str, ReadReply | str]:
-        return {name: answer(request, self.stores[name].parts(TENANT)) for name, request in requests.items()}
+        return {name: execute_read(request, self.stores[name].parts(TENANT)) for name, request in requests.items()}
 
     def profiles_at(self, *times: int) -> list[int]:
         """Return how many profiles a query finds at each of these times."""

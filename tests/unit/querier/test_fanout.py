@@ -15,7 +15,7 @@ from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.querier.fanout import FanoutResult, QueryFanout
 from ingest.querier.ports import BUCKET, CanDoWithout, ReadSet
 from ingest.querier.types import MissingSource, UnavailableError
-from ingest.reading.executor import answer
+from ingest.reading.executor import execute_read
 from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest
 from ingest.storage.head.head import Head
 from ingest.storage.parts.part import Part
@@ -69,7 +69,7 @@ class Cluster:
             self.asked.append((source, request.op))
             failed = self.fault(source, request)
             replies[source] = (
-                failed if failed is not None else answer(request, list(map(view_of, self.parts.get(source, []))))
+                failed if failed is not None else execute_read(request, list(map(view_of, self.parts.get(source, []))))
             )
         self.after()
         return replies
@@ -271,7 +271,7 @@ def with_blocks_of_three(damaged: str, owners: str = "abc", at: ReadOp = ReadOp.
         if source != BUCKET or not found or request.op not in (at, ReadOp.MERGE):
             return None
         readable = [one for one in blocks if one.part_id in asked and one.part_id[-1] not in damaged]
-        return msgspec.structs.replace(answer(request, list(map(view_of, readable))), damaged=found)
+        return msgspec.structs.replace(execute_read(request, list(map(view_of, readable))), damaged=found)
 
     refs = [BlockRef(one.part_id, TENANT, "team-a", 1, one.owner if one.owner in owners else "") for one in blocks]
     return Cluster({"a": [], "b": [], "c": [], BUCKET: list(blocks)}, refs, fault=fault).read()

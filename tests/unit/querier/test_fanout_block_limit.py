@@ -11,7 +11,7 @@ from ingest.profiles.reasons import Reason
 from ingest.querier.fanout import FanoutResult, QueryFanout
 from ingest.querier.ports import BUCKET, CanDoWithout, ReadSet
 from ingest.querier.types import QueryRejectedError
-from ingest.reading.executor import answer
+from ingest.reading.executor import execute_read
 from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest
 from ingest.storage.head.head import Head
 from ingest.storage.head.view import HeadView
@@ -49,7 +49,7 @@ class BlocksInABucket:
     ) -> Mapping[str, ReadReply]:
         self.asked += requests
         return {
-            source: answer(
+            source: execute_read(
                 request,
                 self.held
                 if source != BUCKET

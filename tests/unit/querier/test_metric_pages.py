@@ -51,7 +51,7 @@ def parts(tmp_path_factory):
         for number in range(DAYS):
             ulid = f"01{number:024d}"
             write_samples(day(number), BlockIdentity(ulid, "a", "ingester-1", 7), folder)
-            found[ulid] = SampleBlock(Block.open(folder / ulid), keeps_series=True)
+            found[ulid] = SampleBlock(Block.open(folder / ulid), caches_series=True)
     head = SampleHead(f"02{0:024d}", "a", "ingester-2", 7)
     head.append(SampleRecord("a", day(DAYS - 1)))
     return found, head

@@ -14,7 +14,7 @@ from ingest.querier.fanout import FanoutResult, QueryFanout
 from ingest.querier.ports import BUCKET, CanDoWithout, MinimizedReads, ReadSet
 from ingest.querier.quorum_read import QuorumGroup, QuorumReadTracker
 from ingest.querier.types import MissingSource
-from ingest.reading.executor import answer
+from ingest.reading.executor import execute_read
 from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest
 from ingest.storage.head.head import Head
 from ingest.storage.parts.part import Part
@@ -185,7 +185,7 @@ class Cluster:
         self.asked.append((source, request.op))
         if source in self.damaged and request.op is ReadOp.DIGESTS:
             return ReadReply(damaged=[f"head-{source} checksum differs"])
-        return answer(request, list(map(view_of, self.parts.get(source, []))))
+        return execute_read(request, list(map(view_of, self.parts.get(source, []))))
 
     def ask(
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, can_do_without: CanDoWithout

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from ingest.reading.executor import answer
+from ingest.reading.executor import execute_read
 from ingest.reading.messages import PartSelection, ReadOp, ReadRequest
 from ingest.storage.head.head import Head
 from ingest.storage.head.view import HeadView
@@ -42,6 +42,6 @@ def test_each_part_is_read_before_the_next_is_opened(op: ReadOp) -> None:
             yield Counted(head.snapshot(), read)
 
     parts = [PartSelection(head.part_id, whole=whole) for head in heads]
-    reply = answer(ReadRequest(op, "team-a", "[]", 0, 100, parts=parts, step_ns=100), opened())
+    reply = execute_read(ReadRequest(op, "team-a", "[]", 0, 100, parts=parts, step_ns=100), opened())
     assert read == [head.part_id for head in heads]
     assert not reply.damaged

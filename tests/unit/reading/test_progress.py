@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from ingest.reading.progress import Progress, current, telling
+from ingest.reading.progress import Progress, current, reporting_progress
 
 
 def test_it_is_told_now_and_then() -> None:
     told: list[tuple[int, int]] = []
     times = iter([0.0, 0.5, 1.0, 1.5, 2.5])
-    with telling(Progress(lambda read, blocks: told.append((read, blocks)), 1.0, lambda: next(times))):
+    with reporting_progress(Progress(lambda read, blocks: told.append((read, blocks)), 1.0, lambda: next(times))):
         current().begin(20)
         for blocks in (1, 2, 4, 8):
             current().add(blocks)

@@ -7,7 +7,7 @@ import pytest
 
 from ingest.profiles.record.record import decode_stack_profile
 from ingest.reading import slices as read_slices
-from ingest.reading.executor import answer
+from ingest.reading.executor import execute_read
 from ingest.reading.messages import BlockRef, PartSelection, ReadOp, ReadReply, ReadRequest, distinct_labels
 from ingest.reading.samples import OF_SAMPLES
 from ingest.reading.slices import LIGHT_TIMES, SLICE_BLOCKS, SLICE_BYTES, joined, sliced
@@ -76,4 +76,4 @@ def test_a_question_that_reads_no_samples_comes_in_fewer_slices() -> None:
 def test_a_question_without_blocks_is_asked_all_the_same() -> None:
     request = ReadRequest(ReadOp.LABEL_NAMES, TENANT, "[]", 0, 1)
     assert sliced(request) == [request]
-    assert joined([answer(request, [])]) == ReadReply()
+    assert joined([execute_read(request, [])]) == ReadReply()

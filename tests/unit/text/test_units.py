@@ -12,7 +12,6 @@ from hypothesis import strategies as st
 from ingest.text.number_parser import readings
 from ingest.text.units import (
     format_duration,
-    kept_duration,
     no_count,
     no_duration,
     no_size,
@@ -21,6 +20,7 @@ from ingest.text.units import (
     parse_count,
     parse_duration,
     parse_percentage,
+    parse_stored_duration,
     parse_time_ns,
 )
 
@@ -156,7 +156,7 @@ def test_percentages_have_no_thousands():
 
 
 def test_what_was_stored_keeps_its_meaning():
-    assert [kept_duration(text) for text in ("7", "1.000h", "5M")] == [7, 3600, 300]
+    assert [parse_stored_duration(text) for text in ("7", "1.000h", "5M")] == [7, 3600, 300]
 
 
 @given(st.integers(0, 10**18))

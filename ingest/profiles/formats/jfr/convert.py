@@ -39,7 +39,7 @@ def convert_jfr(
     ``labels_part`` is a LabelsSnapshot message, or empty. A kind whose events all lack a known stack yields a profile
     without samples. Raises ConversionError.
     """
-    period_ns = _period_ns(parameters.sample_rate) if parameters.says_sample_rate else None
+    period_ns = _period_ns(parameters.sample_rate) if parameters.has_sample_rate else None
     times = Times(parameters.from_ns, max(parameters.until_ns - parameters.from_ns, 0))
     recording = read_recording(_gunzipped(data, limits), limits.max_profile_size_bytes, period_ns)
     return _profiles(recording, read_labels(_gunzipped(labels_part, limits)), times, limits)

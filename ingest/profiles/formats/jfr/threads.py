@@ -7,7 +7,7 @@ from collections import defaultdict
 from ingest.profiles.formats.jfr.event_types import EVENT_TYPES
 from ingest.profiles.formats.jfr.recording import read_timed_samples
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
-from ingest.profiles.formats.tracks import Tracks, add_moments
+from ingest.profiles.formats.tracks import Tracks, add_timed_samples
 from ingest.profiles.limits import Limits
 
 
@@ -21,7 +21,7 @@ def track_jfr(data: bytes, limits: Limits, tracks: Tracks) -> None:
         of_kind[kind][thread].append((time_ns, nodes[stack]))
     for kind, threads in of_kind.items():
         named = f" · {EVENT_TYPES[kind].name}" if len(of_kind) > 1 else ""
-        add_moments([(tracks.track(samples.threads[at] + named, tree, ROOT), own) for at, own in threads.items()])
+        add_timed_samples([(tracks.track(samples.threads[at] + named, tree, ROOT), own) for at, own in threads.items()])
 
 
 def _node(tree: StackTree, names: list[str]) -> int:

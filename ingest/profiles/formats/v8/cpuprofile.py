@@ -16,7 +16,7 @@ from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.json_file import decode_json
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
 from ingest.profiles.formats.tracks import Tracks
-from ingest.profiles.formats.v8.tree import CallFrame, Node, add_samples, places_of
+from ingest.profiles.formats.v8.tree import CallFrame, Node, add_samples, tree_nodes_of
 from ingest.profiles.formats.v8.wrapped import unwrapped
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
@@ -74,7 +74,7 @@ def convert_cpuprofile(
 
 def _add_hits(tree: StackTree, nodes: list[Node], duration_us: float) -> None:
     """Divide the duration among the nodes in proportion to their hit counts."""
-    tree_nodes = places_of(nodes, tree, ROOT)
+    tree_nodes = tree_nodes_of(nodes, tree, ROOT)
     hits = sum(node.hit_count for node in nodes)
     if not hits:
         return

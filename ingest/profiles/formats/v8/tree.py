@@ -57,8 +57,8 @@ def add_samples(
         raise malformed(f"{len(samples)} samples have {len(deltas_us)} times")
     if any(abs(one) > _MAX_US for one in deltas_us):
         raise malformed("a time between samples is out of range: it makes more than 64 bits of nanoseconds")
-    tree_nodes = places_of(nodes, tree, root)
-    seen = [place_of(tree_nodes, ident) for ident in samples]
+    tree_nodes = tree_nodes_of(nodes, tree, root)
+    seen = [tree_node_of(tree_nodes, ident) for ident in samples]
     timestamps_ns = [round(one * NS_PER_US) for one in accumulate(deltas_us)]
     # The clocks of different cores differ by microseconds, so samples may be out of order.
     in_order = sorted(range(len(seen)), key=timestamps_ns.__getitem__)
@@ -68,7 +68,7 @@ def add_samples(
             track.add(seen[one], start_ns + timestamps_ns[one], start_ns + timestamps_ns[following])
 
 
-def places_of(nodes: Sequence[Node], tree: StackTree, root: int) -> dict[int, int]:
+def tree_nodes_of(nodes: Sequence[Node], tree: StackTree, root: int) -> dict[int, int]:
     """Map the id of each V8 node that is reachable from the first to its node in ``tree``."""
     by_id = {node.id: node for node in nodes}
     children: dict[int, list[int]] = {node.id: list(node.children) for node in nodes}
@@ -92,7 +92,7 @@ def places_of(nodes: Sequence[Node], tree: StackTree, root: int) -> dict[int, in
     return tree_nodes
 
 
-def place_of(tree_nodes: dict[int, int], ident: int) -> int:
+def tree_node_of(tree_nodes: dict[int, int], ident: int) -> int:
     """Return the tree node for a sample's V8 node id. Raises ConversionError if it is unknown."""
     tree_node = tree_nodes.get(ident)
     if tree_node is None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ingest.adapters.cluster.ingester_status import PeriodicWork, StatusSnapshot, parsed, word_of
+from ingest.adapters.cluster.ingester_status import PeriodicWork, StatusSnapshot, parsed, report_from_status
 from ingest.administration.facts import IngesterReport, Service
 
 TTL_SECONDS, PATIENCE_SECONDS = 3600, 60
@@ -55,4 +55,4 @@ def test_patience_begins_with_the_process_and_again_after_redis_was_away() -> No
     ],
 )
 def test_ingesters_of_every_version_are_understood(said: bytes | None, word: IngesterReport) -> None:
-    assert word_of(parsed(said)) == word
+    assert report_from_status(parsed(said)) == word

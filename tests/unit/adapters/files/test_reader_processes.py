@@ -13,7 +13,7 @@ import pytest
 
 from ingest.adapters.files.reader_processes import ReaderLimits, ReaderProcesses
 from ingest.profiles.formats.convert import convert_text
-from ingest.profiles.formats.flame_chart import time_order_of_file
+from ingest.profiles.formats.flame_chart import flame_chart_of_file
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.import_file import ImportedFile, import_file
 from ingest.profiles.formats.inspection import inspect_file
@@ -70,7 +70,7 @@ def test_the_answer_is_that_of_the_function(readers: Callable[..., ReaderProcess
     assert inspected.graphs[0].graph.names == expected.graphs[0].graph.names
     np.testing.assert_array_equal(inspected.graphs[0].graph.levels[-1], expected.graphs[0].graph.levels[-1])
     trace = (b'[{"ph": "X", "name": "work", "ts": 1, "dur": 2}]', DEFAULT_LIMITS, "", 100)
-    assert pool.call(time_order_of_file, *trace) == time_order_of_file(*trace)
+    assert pool.call(flame_chart_of_file, *trace) == flame_chart_of_file(*trace)
     (uploaded,) = pool.call(read_upload, FILE, DEFAULT_LIMITS, NOW_NS)
     assert collapsed(uploaded.profile) == [("main;wait", 4), ("main;work", 3)]
     assert below() - before == {process}, "one process reads one file after the other"

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from ingest.adapters.read_path.block_cache import BlockCache, claim_folder
 from ingest.profiles.record.record import decode_stack_profile
-from ingest.reading.executor import answer
+from ingest.reading.executor import execute_read
 from ingest.reading.messages import BlockRef, PartSelection, ReadOp, ReadRequest
 from ingest.storage.block.shipper import ship_block
 from ingest.storage.block.writer import BlockIdentity, write_block
@@ -67,10 +67,10 @@ def test_a_query_over_more_blocks_than_there_is_room_for_reads_them_all(tmp_path
     cache = BlockCache(bucket, None, tmp_path / "copies", max_cache_bytes=2 * refs[0].size_bytes)
     damaged: list[str] = []
     request = ReadRequest(ReadOp.DIGESTS, "team-a", "[]", 0, 100, blocks=refs)
-    digests = answer(request, cache.each(refs, damaged), damaged).digests
+    digests = execute_read(request, cache.each(refs, damaged), damaged).digests
     parts = [PartSelection(digest.part_id, whole=digest.fingerprint) for digest in digests]
     request = ReadRequest(ReadOp.MERGE, "team-a", "[]", 0, 100, blocks=refs, parts=parts)
-    reply = answer(request, cache.each(refs, damaged), damaged)
+    reply = execute_read(request, cache.each(refs, damaged), damaged)
     assert (reply.rows, reply.gone, reply.damaged) == (5, [], [])
     assert decode_stack_profile(reply.profile).node_self.sum() == 5
     assert len(list((tmp_path / "copies").iterdir())) <= 2
@@ -83,6 +83,6 @@ def test_a_block_that_cannot_be_opened_is_named_and_the_others_are_read(tmp_path
     damaged: list[str] = []
     cache = BlockCache(bucket, None, tmp_path / "copies", 1 << 30)
     request = ReadRequest(ReadOp.DIGESTS, "team-a", "[]", 0, 100, blocks=refs)
-    reply = answer(request, cache.each(refs, damaged), damaged)
+    reply = execute_read(request, cache.each(refs, damaged), damaged)
     assert [digest.part_id for digest in reply.digests] == [refs[0].part_id, refs[2].part_id]
     assert [note.split(" ")[0] for note in reply.damaged] == [refs[1].part_id]

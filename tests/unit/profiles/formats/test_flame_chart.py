@@ -9,7 +9,7 @@ import pytest
 
 from ingest.api.http.form import read_parts
 from ingest.api.proto import profile_pb2
-from ingest.profiles.formats.flame_chart import MAX_BARS, MAX_THREADS, FlameChart, time_order_of_file
+from ingest.profiles.formats.flame_chart import MAX_BARS, MAX_THREADS, FlameChart, flame_chart_of_file
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.inspection import InspectedFile, inspect_file
 from ingest.profiles.formats.speedscope import SCHEMA
@@ -28,7 +28,7 @@ Bar = tuple[int, str, float, float]
 
 def read(file: object, max_bars: int = MAX_BARS) -> FlameChart:
     data = file if isinstance(file, bytes) else json.dumps(file).encode()
-    found = time_order_of_file(data, DEFAULT_LIMITS, "", max_bars)
+    found = flame_chart_of_file(data, DEFAULT_LIMITS, "", max_bars)
     assert isinstance(found, FlameChart), found
     return found
 
@@ -193,7 +193,7 @@ def test_of_too_many_calls_and_threads_the_largest_are_kept_and_the_rest_is_told
 
 
 def test_a_picture_that_is_said_to_be_text_is_refused() -> None:
-    refused = time_order_of_file(b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR", DEFAULT_LIMITS, "perf_script", MAX_BARS)
+    refused = flame_chart_of_file(b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR", DEFAULT_LIMITS, "perf_script", MAX_BARS)
     assert isinstance(refused, Rejection)
     assert "is a text format" in refused.message
 
@@ -201,6 +201,6 @@ def test_a_picture_that_is_said_to_be_text_is_refused() -> None:
 def test_a_file_without_times_has_no_threads_and_one_of_years_is_refused() -> None:
     assert read(b"main;work 3\n").threads == []
     years = json.dumps({"traceEvents": [span("a", 0, 1), span("b", 10**11, 1)]}).encode()
-    refused = time_order_of_file(years, DEFAULT_LIMITS, "", MAX_BARS)
+    refused = flame_chart_of_file(years, DEFAULT_LIMITS, "", MAX_BARS)
     assert isinstance(refused, Rejection)
     assert "104 days" in refused.message

@@ -33,7 +33,7 @@ def test_everything_said():
         "gospy",
         "bytes",
         "average",
-        says_sample_rate=True,
+        has_sample_rate=True,
     )
 
 

@@ -7,12 +7,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ingest.profiles.flamegraph.flamegraph import top_functions
-from ingest.profiles.stacks.callers import nearest, passage_of
+from ingest.profiles.stacks.callers import callers_and_callees, nearest
 from tests.support.profiles.stack_model import build_profile, plain
 
 
 def test_callers_and_callees_each_sum_up_to_the_total() -> None:
-    found = passage_of(
+    found = callers_and_callees(
         build_profile(
             [
                 (plain("main", "cart", "price", "tax"), 5),
@@ -31,7 +31,9 @@ def test_callers_and_callees_each_sum_up_to_the_total() -> None:
 
 
 def test_a_function_that_calls_itself_counts_each_sample_once() -> None:
-    found = passage_of(build_profile([(plain("main", "walk", "walk", "visit"), 5), (plain("walk", "walk"), 2)]), "walk")
+    found = callers_and_callees(
+        build_profile([(plain("main", "walk", "walk", "visit"), 5), (plain("walk", "walk"), 2)]), "walk"
+    )
     assert found is not None
     assert (found.own, found.total) == (2, 7)
     assert found.callers == [("main", 5), ("", 2)]
@@ -39,15 +41,15 @@ def test_a_function_that_calls_itself_counts_each_sample_once() -> None:
 
 
 def test_a_function_on_no_stack_has_no_passage() -> None:
-    assert passage_of(build_profile([(plain("main"), 1)]), "gone") is None
-    assert passage_of(build_profile([]), "gone") is None
+    assert callers_and_callees(build_profile([(plain("main"), 1)]), "gone") is None
+    assert callers_and_callees(build_profile([]), "gone") is None
 
 
 @given(st.lists(st.tuples(st.lists(st.sampled_from("abc"), min_size=1, max_size=6), st.integers(1, 9)), max_size=12))
 def test_values_are_those_of_the_table_of_functions(stacks: list[tuple[list[str], int]]) -> None:
     profile = build_profile([(plain(*stack), value) for stack, value in stacks])
     for name, own, total in top_functions(profile):
-        found = passage_of(profile, name)
+        found = callers_and_callees(profile, name)
         assert found is not None
         assert (found.own, found.total) == (own, total)
         assert sum(value for _, value in found.callers) == total

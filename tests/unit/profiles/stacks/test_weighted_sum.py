@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from ingest.profiles.stacks.columns import StackProfile, empty_symbols
 from ingest.profiles.stacks.projection_kernels import node_totals
-from ingest.profiles.stacks.weighted_sum import merge_weighed, scaled
+from ingest.profiles.stacks.weighted_sum import merge_weighted, scaled
 from tests.support.profiles.stack_model import build_profile, plain
 from tests.support.storage.pushes import read_names
 
@@ -27,7 +27,7 @@ def of(**stacks: int) -> StackProfile:
 )
 def test_values_count_as_much_as_their_weights(weights: tuple[float, float]) -> None:
     first, second = of(main__a=3, main=LARGE), of(main__a=5, main__b=1)
-    merged, unit = merge_weighed(iter(((first, weights[0]), (second, weights[1]))))
+    merged, unit = merge_weighted(iter(((first, weights[0]), (second, weights[1]))))
     found = {stack: value * unit for stack, value in read_names(merged).items()}
     expected = {
         ("main",): LARGE * weights[0], ("main", "a"): 3 * weights[0] + 5 * weights[1], ("main", "b"): weights[1],
@@ -37,8 +37,8 @@ def test_values_count_as_much_as_their_weights(weights: tuple[float, float]) -> 
 
 def test_a_lone_profile_stays_as_it_is() -> None:
     profile = of(main=7)
-    assert merge_weighed([(profile, 3.0)]) == (profile, 3.0)
-    assert merge_weighed([])[0].node_self.tolist() == [0]
+    assert merge_weighted([(profile, 3.0)]) == (profile, 3.0)
+    assert merge_weighted([])[0].node_self.tolist() == [0]
 
 
 trees = st.lists(st.tuples(st.integers(0, 1000), st.integers(0, 10**6)), min_size=1, max_size=40)

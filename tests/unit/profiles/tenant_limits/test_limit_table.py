@@ -17,8 +17,8 @@ from ingest.profiles.tenant_limits.limit_table import (
     LimitInfo,
     LimitKind,
     format_limit,
+    limit_error,
     parse_limit,
-    what_is_wrong,
 )
 
 NUMBERS = [info for info in LIMIT_TABLE if info.kind is not LimitKind.TEXT]
@@ -33,7 +33,7 @@ def test_every_field_has_one_row_and_every_row_a_field() -> None:
 def test_a_row_says_what_it_bounds_in_sentences_and_its_default_may_be_set(info: LimitInfo) -> None:
     assert info.meaning.endswith(".")
     assert info.title[0].isupper()
-    assert what_is_wrong(info, info.value_in(DEFAULT_LIMITS)) is None
+    assert limit_error(info, info.value_in(DEFAULT_LIMITS)) is None
 
 
 @pytest.mark.parametrize(
@@ -97,4 +97,4 @@ def test_what_is_formatted_is_read_back(info: LimitInfo, data: st.DataObject) ->
 @given(st.sampled_from(NUMBERS), st.text(max_size=40))
 def test_any_text_is_a_limit_within_its_bounds_or_refused(info: LimitInfo, text: str) -> None:
     found = parse_limit(info, text)
-    assert isinstance(found, InvalidLimit) or what_is_wrong(info, found) is None
+    assert isinstance(found, InvalidLimit) or limit_error(info, found) is None

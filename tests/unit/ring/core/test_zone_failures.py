@@ -19,7 +19,7 @@ from ingest.profiles.record.record import decode_record, iter_records
 from ingest.querier.fanout import FanoutResult, QueryFanout
 from ingest.querier.ports import CanDoWithout, ReadSet
 from ingest.querier.types import MissingSource
-from ingest.reading.executor import answer
+from ingest.reading.executor import execute_read
 from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest
 from ingest.storage.head.head import Head
 from ring.core.replication import RingRejection
@@ -69,7 +69,7 @@ class Cluster:
     def ask(
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, can_do_without: CanDoWithout
     ) -> Mapping[str, ReadReply | str]:
-        return {source: answer(request, [self.heads[source].snapshot()]) for source, request in requests.items()}
+        return {source: execute_read(request, [self.heads[source].snapshot()]) for source, request in requests.items()}
 
     def _place(self, placement: str) -> ReplicaSet | NoReplicaSet:
         members = [instance(one.id, one.tokens, "S" if one.id in self.dead else "A", ZONES[one.id]) for one in MEMBERS]

@@ -10,7 +10,7 @@ import pytest
 from ingest.profiles.labels.selector import Matcher, matchers_to_json
 from ingest.profiles.sample_filter import SampleFilter
 from ingest.reading.blocks import execute_on_blocks
-from ingest.reading.executor import answer
+from ingest.reading.executor import execute_read
 from ingest.reading.messages import PartSelection, ReadOp, ReadReply, ReadRequest
 from ingest.reading.samples import OF_SAMPLES
 from ingest.storage.block.reader import Block
@@ -76,7 +76,7 @@ def test_questions_that_differ_in_anything_have_their_own_answers(blocks: list[B
     for more in ({}, *DIFFERENCES, {}):
         for block, unread in zip(blocks, fresh(blocks), strict=True):
             request = question([block], op, **more)
-            assert execute_on_blocks(request, [block], []) == answer(request, [unread]), more
+            assert execute_on_blocks(request, [block], []) == execute_read(request, [unread]), more
 
 
 def test_what_cannot_be_read_is_named_and_asked_again(blocks: list[Block]) -> None:

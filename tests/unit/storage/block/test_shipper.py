@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from ingest.storage.block.shipper import ASKED_BYTES, Meta, UploadStats, block_key, ship_block
+from ingest.storage.block.shipper import SIZE_CHECK_BYTES, Meta, UploadStats, block_key, ship_block
 from ingest.storage.files.bucket import LocalBucket
 from ingest.storage.files.errors import AccessDeniedError, BlockIncompleteError, BucketError
 from tests.support.storage.memory_bucket import MemoryBucket
 
 BLOCK_ID = "01JD0000000000000000000000"
-LARGE = {"profiles.parquet": b"p" * (ASKED_BYTES + 300), "symbols/strings.parquet": b"s" * ASKED_BYTES}
+LARGE = {"profiles.parquet": b"p" * (SIZE_CHECK_BYTES + 300), "symbols/strings.parquet": b"s" * SIZE_CHECK_BYTES}
 FILES = {**LARGE, "empty": b""}
 PREFIX = "tenant-a"
 KEYS = {f"{PREFIX}/{BLOCK_ID}/{name}": content for name, content in FILES.items()}

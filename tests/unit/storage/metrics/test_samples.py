@@ -64,7 +64,7 @@ def test_whatever_comes_a_head_and_its_block_hold_each_sample_once(
     head = filled(*pushes)
     part = written(head, tmp_path)
     monkeypatch.setattr(block_series, "MAX_CACHED_BYTES", 12_000)  # room for some of the row groups
-    remembering = SampleBlock(part.block, keeps_series=True)
+    remembering = SampleBlock(part.block, caches_series=True)
     for one in (head, part, remembering):
         assert read(one) == expected
         for matchers in (
@@ -93,7 +93,7 @@ def test_whatever_comes_a_head_and_its_block_hold_each_sample_once(
 def test_one_series_costs_its_row_group_up_to_its_row(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(blocks, "ROW_GROUP_SAMPLES", 15)
     samples: Spelled = {f"m;pod=p{pod:02}": [(time, float(pod)) for time in range(3)] for pod in range(20)}
-    part = SampleBlock(written(filled(samples), tmp_path).block, keeps_series=True)
+    part = SampleBlock(written(filled(samples), tmp_path).block, caches_series=True)
     assert read(part) == samples
     decoded_rows, iter_batches = [], pq.ParquetFile.iter_batches
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ingest.reading.executor import answer
+from ingest.reading.executor import execute_read
 from ingest.reading.messages import ReadOp, ReadRequest
 from ingest.storage.head.head import Head
 from ingest.storage.parts.cancellation import CancellationCheck, QueryCancelledError, check_wanted, reading_while
@@ -26,7 +26,7 @@ def test_a_reading_ends_between_two_parts_once_nobody_waits() -> None:
 
     request = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1)
     with pytest.raises(QueryCancelledError), reading_while(lambda: len(read) < 3):
-        answer(request, parts())
+        execute_read(request, parts())
     assert read == [0, 1, 2]
 
 

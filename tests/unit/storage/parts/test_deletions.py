@@ -11,7 +11,7 @@ import pytest
 
 from ingest.profiles.labels.selector import Matcher, matchers_to_json
 from ingest.profiles.record.record import decode_stack_profile
-from ingest.reading.executor import answer
+from ingest.reading.executor import execute_read
 from ingest.reading.messages import (
     PartSelection,
     ReadOp,
@@ -72,7 +72,7 @@ def parts(request: pytest.FixtureRequest, tmp_path: Path) -> tuple[Part, Part]:
 def ask(part: Part, op: ReadOp, deleted: list[Deletion], **more: object) -> ReadReply:
     whole = [PartSelection(PART, u64_bytes(part.series.fingerprints()))]
     request = ReadRequest(op, "team-a", "[]", *ALWAYS, parts=whole, step_ns=7, deleted=deleted)
-    return answer(msgspec.structs.replace(request, **more), [part])
+    return execute_read(msgspec.structs.replace(request, **more), [part])
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ import pytest
 
 from ingest.profiles.record.record import decode_stack_profile
 from ingest.profiles.stacks.columns import Labels
-from ingest.reading.executor import MAX_INSTANCES, answer
+from ingest.reading.executor import MAX_INSTANCES, execute_read
 from ingest.reading.messages import (
     PartSelection,
     ReadOp,
@@ -55,7 +55,7 @@ def _asked(part: Part, functions: bool) -> ReadReply:
         ReadOp.MERGE, "team-a", matchers, 1000, 1200, [whole], step_ns=STEP_NS, origin_ns=1000, labels=["pod"],
         functions=functions,
     )  # fmt: skip
-    return decode_reply(encode_reply(answer(request, [part])))
+    return decode_reply(encode_reply(execute_read(request, [part])))
 
 
 def test_every_value_is_in_a_step_and_in_an_instance_and_recursion_counts_once(part: Part) -> None:
