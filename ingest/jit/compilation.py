@@ -1,7 +1,7 @@
-"""Tracks which kernels a first start must wait for, and whether a process is compiling them. Does not import numba.
+"""Tracks the compilation of the kernels that the server needs before it can start. Does not import numba.
 
-``manage.py compile_kernels`` holds a lock on the cache while it runs. Other processes then wait for it, instead of
-spending minutes on the same work on the same cores. If the lock is free, a process compiles kernels on demand.
+``manage.py compile_kernels`` holds a lock on the cache while it runs. Other processes then wait for that command,
+instead of spending minutes compiling the same kernels. If the lock is free, a process compiles kernels on demand.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _CAN_WAIT = frozenset(
 
 
 class CompilationProgress(NamedTuple):
-    """How many of the kernel modules that startup waits for are compiled."""
+    """Compilation progress of the kernel modules that are required at startup."""
 
     done: int
     total: int
@@ -49,7 +49,7 @@ def first_kernel_modules() -> tuple[str, ...]:
 
 @contextmanager
 def announced() -> Iterator[None]:
-    """Hold a shared lock that shows other processes that this one is compiling. It is released if the process dies."""
+    """Hold a shared lock to signal that this process is compiling kernels. The lock is released if the process dies."""
     with ExitStack() as stack:
         with suppress(OSError):  # without file locks, each process compiles for itself
             _lock(stack, fcntl.LOCK_SH)
@@ -74,21 +74,24 @@ def _lock(until: ExitStack, how: int) -> None:
 
 
 def progress() -> CompilationProgress | None:
-    """Return another process's progress on the first kernel modules, or None if there is nothing to wait for."""
+    """Return another process's progress in compiling the startup kernels, or None if there is nothing to wait for."""
     first = first_kernel_modules()
     missing = kernel_cache.missing(first)
     return CompilationProgress(len(first) - len(missing), len(first)) if missing and is_under_way() else None
 
 
 class OptionalKernels:
-    """A kernel module that the caller can work without. True while another process has yet to compile it."""
+    """A kernel module that the caller can work without.
+
+    The object is truthy while the module is waiting to be compiled by another process.
+    """
 
     def __init__(self, module: str) -> None:
         self._module = module
         self._is_awaited = True
 
     def __bool__(self) -> bool:
-        """Return whether another process is about to compile the module. Once false, it is not checked again."""
+        """Return whether another process is about to compile the module. A result of False is cached."""
         if self._is_awaited:
             self._is_awaited = bool(kernel_cache.missing([self._module])) and is_under_way()
         return self._is_awaited

@@ -4,9 +4,8 @@ A kernel is a function over numpy arrays that numba compiles once, for one signa
 ``*kernels.py`` and define ``warm_up()``, which calls each public kernel once with its production dtypes. Kernels never
 raise: they return a status, which Python code turns into a :class:`~ingest.profiles.reasons.Rejection` or an exception.
 
-numba's own cache is invalidated when a kernel's file changes, but not when a function or constant imported from another
-file does, so it would run stale code. :mod:`ingest.jit.kernel_cache` therefore chooses the cache directory for each
-file.
+numba's own cache is invalidated when a kernel's file changes, but not when an imported function or constant changes, so
+numba could run stale code. :mod:`ingest.jit.kernel_cache` therefore chooses the cache directory for each file.
 """
 
 from __future__ import annotations
@@ -48,7 +47,8 @@ def checked_kernel(function: Kernel) -> Kernel:
 
 
 def inlined_kernel(function: Kernel) -> Kernel:
-    """Like :func:`kernel`, but inlined into each calling kernel, whose bounds-check setting it inherits.
+    """Like :func:`kernel`, but the function is inlined into each calling kernel and uses the caller's bounds-check
+    setting.
 
     Use this for small steps in hot loops. A call between kernels atomically increments and decrements the reference
     count of each array, which costs about ten times as much as reading a varint. Inlining avoids that.
@@ -67,7 +67,9 @@ def warm_up_core() -> None:
 
 
 def warm_up_module(name: str) -> str:
-    """Import one kernel module, run its ``warm_up()`` and return its name. Several processes may do so at once."""
+    """Import one kernel module, run its ``warm_up()`` and return its name. Safe to call from several
+    processes at once.
+    """
     warm_up = getattr(importlib.import_module(name), "warm_up", None)
     if warm_up is not None:
         warm_up()

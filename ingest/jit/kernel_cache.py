@@ -1,8 +1,8 @@
 """Finds cached and missing kernels without importing numba, which takes a second.
 
-Each kernel module has a cache directory named by a hash of its source, of all project files that it imports directly or
-indirectly, and of the compiler versions. Stale code is therefore never loaded, and neither an unrelated change nor
-another checkout that shares the cache causes recompilation.
+Each kernel module has a cache directory that is named after a hash. The hash covers the module's source, all project
+files that the module imports directly or indirectly, and the compiler versions. Stale code is therefore never loaded.
+Unrelated changes cause no recompilation, and several checkouts can share the cache.
 """
 
 from __future__ import annotations
@@ -41,14 +41,16 @@ def kernel_modules() -> list[str]:
 def core_kernel_modules() -> list[str]:
     """Return the kernel modules that every push and query needs.
 
-    The others parse client-specific formats, compact blocks or evaluate PromQL. They take a third of the compile time,
-    and ingesters never run them.
+    The remaining kernel modules parse client-specific formats, compact blocks or evaluate PromQL. They take a third of
+    the compile time, and ingesters never run them.
     """
     return [name for name in kernel_modules() if not name.startswith(_LATER)]
 
 
 def needs(modules: Iterable[str]) -> dict[str, set[str]]:
-    """Map each of these kernel modules to the others among them that it imports, directly or indirectly."""
+    """Return the dependencies among the given kernel modules: for each module, the modules that it imports directly or
+    indirectly.
+    """
     names = {source_file(name): name for name in modules}
     return {name: {names[path] for path in _dependencies(file) & names.keys()} - {name} for file, name in names.items()}
 

@@ -14,7 +14,8 @@ _PAUSE_SECONDS = 0.2
 def warm_up_core_once() -> None:
     """Load the core kernels, compiling any that are missing.
 
-    If another process is compiling them, wait only for those that startup needs. The rest are loaded on first use.
+    If another process is compiling kernels, wait only for the kernels required at startup. The other kernels are loaded
+    on first use.
     """
     while compilation.progress() is not None:
         time.sleep(_PAUSE_SECONDS)

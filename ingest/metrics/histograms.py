@@ -40,7 +40,7 @@ _ODD: Final = np.uint64(0x9E37_79B9_7F4A_7C15)
 
 
 def _octave() -> F64:
-    """Return the finest schema's bucket bounds in [1, 2), computed so that they match Prometheus' digits."""
+    """Return the bucket bounds in [1, 2) at the highest resolution. The values match Prometheus' bounds exactly."""
     bounds = [1.0, math.nextafter(math.sqrt(2), 0)]
     for schema in range(2, FINEST + 1):
         bounds = [bound * factor for bound in bounds for factor in (1.0, 2**2**-schema)]
@@ -126,7 +126,7 @@ class Histograms:
 
     @property
     def rows(self) -> I64:
-        """The histogram index of each bucket."""
+        """For each bucket, the index of the histogram that the bucket belongs to."""
         return np.repeat(np.arange(len(self)), self.sizes)
 
     @property
@@ -198,7 +198,7 @@ def bounds(indices: I64, schemas: I64) -> F64:
 
 
 def offsets_of(sizes: I64 | Flags) -> I64:
-    """Return the start offsets of consecutive runs of the given sizes, followed by the end of the last."""
+    """Convert sizes to offsets: return the start of each consecutive range, followed by the end of the last range."""
     offsets = np.zeros(len(sizes) + 1, np.int64)
     np.cumsum(sizes, out=offsets[1:])
     return offsets

@@ -40,7 +40,7 @@ _LOW_32: Final = 0xFFFF_FFFF
 
 
 def read_histograms(found: Fields, series: int) -> tuple[SentHistograms | None, list[tuple[Rejection, int]]]:
-    """Return the valid histograms, and (rejection, count) pairs for the others.
+    """Return the valid histograms, and (rejection, count) pairs for the invalid histograms.
 
     ``series`` is the number of series in the request. Raises MalformedMessageError.
     """
@@ -80,7 +80,10 @@ def _floats(fields: Fields, number: int) -> tuple[I64, F64]:
 
 
 def _side(fields: Fields, number: int, is_float: Flags) -> tuple[BucketSide, Flags]:
-    """Return one side's buckets, and a mask of the histograms whose spans do not match them. Those get no buckets."""
+    """Decode the positive or the negative buckets of each histogram.
+
+    Also returns a mask of the histograms whose spans do not match their bucket counts. These histograms get no buckets.
+    """
     count = len(is_float)
     differences, offsets = fields.repeated(number + 1).lists(count)
     of_integers = np.repeat(np.arange(count), np.diff(offsets))

@@ -64,7 +64,10 @@ def read_request(message: bytes) -> Sequence[RemoteReadQuery] | Rejection:
 
 
 def _spans(message: bytes, start: int, end: int, number: int) -> list[tuple[int, int]]:
-    """Return the start and end of each embedded message with this field number, up to one beyond either limit."""
+    """Return the start and end of each embedded message with this field number.
+
+    Stops after ``max(MAX_QUERIES, MAX_MATCHERS) + 1`` messages, which is enough to detect an exceeded limit.
+    """
     fields = walk(message, start, end)
     spans = ((first, last) for field, kind, first, last in fields if (field, kind) == (number, BYTES))
     return list(islice(spans, max(MAX_QUERIES, MAX_MATCHERS) + 1))
@@ -107,7 +110,7 @@ def written_series(
 ) -> Iterator[bytes]:
     """Yield an encoded ``TimeSeries`` for each series that has samples, sorted by labels.
 
-    ``histograms`` is a mask of the samples that are histograms, and those histograms in order.
+    ``histograms`` is a pair: a mask that marks the histogram samples, and the histograms in sample order.
     """
     written: list[bytes] = []
     before = np.zeros_like(offsets)  # number of histograms before each series

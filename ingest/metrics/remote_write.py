@@ -158,8 +158,10 @@ def _points(samples: Fields) -> tuple[I64, NDArray[np.float64]]:
 
 
 def _exemplars(found: Fields, labels_of: Callable[[Fields, int], Iterable[Labels]]) -> list[Exemplar]:
-    """Decode a sample of the exemplars. ``labels_of`` takes their label fields and their count, and returns their
-    labels.
+    """Decode at most ``MOST_EXEMPLARS`` evenly spaced exemplars.
+
+    ``labels_of`` is called with the exemplars' label fields and the number of exemplars, and returns the labels of each
+    exemplar.
     """
     if not len(found):
         return []
@@ -191,7 +193,9 @@ def _joined(texts: list[bytes], names: I64, bounds: I64) -> list[bytes]:
 
 
 def _described(texts: list[bytes], names: I64, bounds: I64, metadata: Fields) -> Iterator[Metadata]:
-    """Yield the distinct metadata of a request. In remote write 2.0, every series repeats that of its metric."""
+    """Yield the distinct metadata of a request. In remote write 2.0, every series repeats the metadata of
+    its metric.
+    """
     fields, count = metadata.inner(), len(metadata)
     about = [fields.of(number, VARINT).numbers(count) for number in (1, 3, 4)]
     named = np.concatenate(about[1:])
@@ -214,7 +218,7 @@ def _family(metric: bytes, kind: int, help_text: bytes, unit: bytes) -> Metadata
 
 
 def _metadata(message: bytes) -> Metadata:
-    """Decode a ``MetricMetadata``. Prometheus sends these separately from samples, once a minute."""
+    """Decode a ``MetricMetadata``. Prometheus sends metadata separately from samples, once a minute."""
     found = {field: (start, message[start:end]) for field, _, start, end in walk(message, 0, len(message))}
     name, help_text, unit = (_shown(found.get(number, (0, b""))[1]) for number in (2, 4, 5))
     return Metadata(name, _word(found.get(1, (0, b""))[0]), help_text, unit)

@@ -69,7 +69,10 @@ class UncheckedHistograms(NamedTuple):
 
 
 def checked(draft: UncheckedHistograms, series: int) -> tuple[SentHistograms, list[tuple[Rejection, int]]]:
-    """Return the valid histograms, and (rejection, count) pairs for the others. ``series`` is the number of series."""
+    """Return the valid histograms, and (rejection, count) pairs for the invalid histograms.
+
+    ``series`` is the number of series in the request.
+    """
     has_ended = draft.heads[:, SUM].view(np.uint64) == STALE  # stale markers are not validated
     is_good, rejected = ~has_ended, []
     for why, is_bad in _faults(draft):
@@ -82,7 +85,7 @@ def checked(draft: UncheckedHistograms, series: int) -> tuple[SentHistograms, li
 
 
 def _faults(draft: UncheckedHistograms) -> Iterator[tuple[str, Flags]]:
-    """Yield each possible fault, with a mask of the histograms that have it."""
+    """Yield each kind of validation error, with a mask of the histograms that have this error."""
     heads = draft.heads
     rows, indices, counts = draft.negative.joined(draft.positive)
 
@@ -112,13 +115,16 @@ def _faults(draft: UncheckedHistograms) -> Iterator[tuple[str, Flags]]:
 
 
 def _coarser(indices: I64, schemas: F64) -> I64:
-    """Reduce bucket indexes to the finest stored schema. Indexes of coarser schemas are unchanged."""
+    """Convert the bucket indexes of histograms whose resolution is too high to the highest supported schema.
+
+    The bucket indexes of all other histograms are unchanged.
+    """
     shifts = np.clip(schemas - FINEST, 0, _FINEST_SENT).astype(np.int64)
     return ((indices - 1) >> shifts) + 1
 
 
 def _histograms(draft: UncheckedHistograms, is_good: Flags) -> Histograms:
-    """Build all histograms. Only those in ``is_good`` get buckets."""
+    """Build all histograms. Histograms that are not marked in ``is_good`` get no buckets."""
     heads = draft.heads.copy()
     is_custom = is_good & (heads[:, SCHEMA] == CUSTOM)
     parts = [_custom(draft, is_custom)]

@@ -51,8 +51,8 @@ class SentSamples:
 
     keys: Sequence[bytes]  #: the encoded labels of each series, which are the same in every request
     labels_of: Callable[[bytes], Labels]
-    """Decodes a key to labels sorted by name, without empty values. Invalid UTF-8 becomes lone surrogates. Raises
-    MalformedMessageError.
+    """A function that decodes a series key to labels. The labels are sorted by name, and empty values are omitted.
+    Invalid UTF-8 becomes lone surrogates. Raises MalformedMessageError.
     """
     offsets: I64  #: int64[series + 1], the first is 0
     times_ms: I64  #: int64[n]
@@ -62,6 +62,7 @@ class SentSamples:
     exemplars: Sequence[Exemplar] = ()
     histograms: SentHistograms | None = None
     deltas: I64 | None = None
-    """int64[series]: 0 for a cumulative series. For a delta series, a non-zero id of the sample's interval, which is
-    more precise than its timestamp.
+    """One int64 per series: 0 for a cumulative series, and a non-zero id for a delta series.
+
+    The id identifies the sample's time interval more precisely than the sample's timestamp does.
     """

@@ -75,7 +75,7 @@ def _signed(value: int) -> int:
 
 @checked_kernel
 def read_numbers(data: Any, at: int, end: int, numbers: Any) -> int:
-    """Read the varints from ``at`` to ``end``. Return their count, or -1 if the last is truncated."""
+    """Read the varints from ``at`` to ``end``. Return their count, or -1 if the last varint is truncated."""
     count = 0
     while at < end:
         value, at = _unsigned(data, at, end)
@@ -98,9 +98,10 @@ def find_symbols(data: Any, at: int, end: int, starts: Any, ends: Any) -> bool:
 
 @checked_kernel
 def find_entries(data: Any, positions: Any, extra: int, starts: Any, ends: Any) -> tuple[int, int]:
-    """Fill ``starts`` and ``ends`` with the content spans of the entries at ``positions``, and verify their checksums.
+    """Locate the entries at ``positions`` and verify their checksums.
 
-    An entry is a length, ``length + extra`` bytes of content, and a checksum.
+    The start and end of each entry's content are written to ``starts`` and ``ends``. An entry consists of a length,
+    ``length + extra`` bytes of content, and a checksum.
     """
     size = data.shape[0] - _CHECKSUM_BYTES - extra
     for index in range(positions.shape[0]):
@@ -164,7 +165,10 @@ def _bits(data: Any, bit: int, count: int, end: int) -> int:
 
 @checked_kernel
 def _in_window(data: Any, bit: int, end: int, window: int, is_new: bool) -> tuple[int, int, int]:
-    """Like :func:`_flipped`, but starting after the control bits. If ``is_new``, a new window is read first."""
+    """Read an XOR-encoded float like :func:`_flipped`, when the control bits have already been read.
+
+    If ``is_new`` is set, a new window of significant bits is read first.
+    """
     if is_new:
         width = _bits(data, bit + 5, 6, end) or 64
         trailing = 64 - _bits(data, bit, 5, end) - width
@@ -176,10 +180,10 @@ def _in_window(data: Any, bit: int, end: int, window: int, is_new: bool) -> tupl
 
 @inlined_kernel
 def _flipped(data: Any, bit: int, end: int, window: int) -> tuple[int, int, int]:
-    """Read a float's XOR with the previous one. Return it, the next bit offset and the window.
+    """Read the XOR of a float with the previous float. Return the XOR, the next bit offset and the window.
 
-    A window is the number of significant bits times 256, plus the number of trailing zeros. For a malformed window, the
-    returned offset is beyond ``end``.
+    The window says which bits are stored. It is encoded as the number of significant bits times 256, plus the number of
+    trailing zeros. For a malformed window, the returned offset is beyond ``end``.
     """
     if not _bits(data, bit, 1, end):
         return 0, bit + 1, window
@@ -216,7 +220,7 @@ def _read_chunk(data: Any, at: int, end: int, times: Any, values: Any) -> bool:
 
 @checked_kernel
 def _leading_ones(data: Any, bit: int, most: int, end: int) -> tuple[int, int]:
-    """Count the leading ones of a prefix, which ends at a zero or after ``most`` ones. Also return the next
+    """Count consecutive 1 bits, stopping at a 0 bit or after ``most`` bits. Return the count and the next
     bit offset.
     """
     prefix, ones = _bits(data, bit, most, end), 0
@@ -236,10 +240,10 @@ def _varbit(data: Any, bit: int, end: int, is_signed: bool) -> tuple[int, int]:
 
 @checked_kernel
 def _skip_start_time(data: Any, bit: int, end: int, header: int, sample: int) -> int:
-    """Skip a sample's start timestamp, if the chunk's ``header`` says that it has one, and return the next bit offset.
+    """Skip a sample's start timestamp, if there is one, and return the next bit offset.
 
-    The header's top bit is set if the first sample has one, as a varint. The other bits give the index from which all
-    samples have one.
+    The top bit of the chunk's ``header`` is set if the first sample has a start timestamp, stored as a varint. The
+    other bits give the index of the sample from which on every sample has a start timestamp.
     """
     if sample == 0 and header & 0x80:
         while _bits(data, bit, 1, end):
@@ -250,8 +254,10 @@ def _skip_start_time(data: Any, bit: int, end: int, header: int, sample: int) ->
 
 @checked_kernel
 def _read_xor2_chunk(data: Any, at: int, end: int, times: Any, values: Any) -> bool:
-    """Like :func:`_read_chunk`, for XOR2: one prefix covers time and value, and stale markers do not change the
-    baseline.
+    """Like :func:`_read_chunk`, for the XOR2 encoding.
+
+    In XOR2, time and value share one control prefix, and a stale marker does not change the value that the next sample
+    is XORed with.
     """
     header = _bits(data, 8 * at, 8, end)
     time, at = _unsigned(data, at + 1, end)
@@ -288,8 +294,9 @@ def _read_xor2_chunk(data: Any, at: int, end: int, times: Any, values: Any) -> b
 def read_chunks(
     data: Any, starts: Any, ends: Any, are_xor2: Any, firsts: Any, counts: Any, times: Any, values: Any
 ) -> tuple[int, int]:
-    """Decode the float chunks at ``starts``. Each writes ``counts`` samples to ``times`` and ``values`` at
-    ``firsts``.
+    """Decode the float chunks at ``starts`` into ``times`` and ``values``.
+
+    Chunk i has ``counts[i]`` samples, which are written starting at index ``firsts[i]``.
     """
     for index in range(starts.shape[0]):
         first, stop = firsts[index], firsts[index] + counts[index]
@@ -360,9 +367,9 @@ def measure_histograms(data: Any, starts: Any, ends: Any, widths: Any) -> tuple[
 
 @checked_kernel
 def _read_histogram(data: Any, bit: int, end: int, is_first: bool, is_float: bool, numbers: Any, steps: Any) -> int:
-    """Update ``numbers`` (count, zero count, sum, buckets) to the next histogram, and return the next bit offset.
+    """Decode the next histogram into ``numbers`` (count, zero count, sum, buckets), and return the next bit offset.
 
-    ``steps`` has the last delta of each integer, and the XOR window of each float.
+    ``steps`` is the decoder state: the last delta of each integer, and the XOR window of each float.
     """
     for at in range(numbers.shape[0]):
         if at == _BUCKETS_AT and numbers[_SUM_AT] == _STALE:  # a stale marker has no buckets

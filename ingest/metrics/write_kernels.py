@@ -88,9 +88,9 @@ def read_series(
 ) -> Any:  # fmt: skip
     """Decode the series at ``raw[start:end]``. Return a negative status if one is malformed.
 
-    A series' key is its bytes from the first to the last label, including tags. ``others`` receives the remaining
-    length-delimited fields, int64[TABLE_ROWS, n] as in :mod:`ingest.profiles.formats.field_kernels`. Output that does
-    not fit is only counted, in ``counts`` (int64[3]).
+    A series' key is the raw bytes of its label fields, including their protobuf tags. ``others`` receives the remaining
+    length-delimited fields, int64[TABLE_ROWS, n] as in :mod:`ingest.profiles.formats.field_kernels`. Items that do not
+    fit in the output arrays are not written, but are still counted in ``counts`` (int64[3]).
     """
     samples = key_bytes = other = np.int64(0)
     for series in range(len(starts)):

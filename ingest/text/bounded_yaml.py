@@ -1,4 +1,5 @@
-"""Parses untrusted YAML in bounded time and memory. The limits also protect a program that expands its aliases.
+"""Parses untrusted YAML in bounded time and memory. The limits also apply to the size of the document with its aliases
+expanded.
 
 libyaml scans the text: PyYAML's own scanner takes a minute for a megabyte of small values. Nodes are composed in
 Python, where they can be counted and other threads get the GIL.
@@ -28,7 +29,7 @@ class YamlLimitError(ValueError):
 class BoundedComposer(Composer, CParser, BaseResolver):  # type: ignore[misc]
     """Composes one document with ``get_single_node``, which raises YamlLimitError and yaml.YAMLError.
 
-    Scalars are strings as they were typed, unless a subclass adds implicit resolvers. Subclasses set the limits.
+    All scalars are left as strings, unless a subclass adds implicit resolvers. Subclasses set the limits.
     """
 
     max_depth: int
@@ -48,7 +49,7 @@ class BoundedComposer(Composer, CParser, BaseResolver):  # type: ignore[misc]
         self._sizes: dict[str, tuple[int, int]] = {}
 
     def compose_node(self, parent: yaml.Node | None, index: object) -> yaml.Node:
-        """Return the next node, and count it with everything that it contains."""
+        """Return the next node. The node and all its descendants count towards the limits."""
         event = self.peek_event()
         if event.anchor is not None and not self.allows_aliases:
             raise _exceeded(event, "anchors and aliases are not supported; write every value out")

@@ -1,7 +1,7 @@
-"""Parses numbers in local notations, alone or within a string, and detects those that are ambiguous.
+"""Parses numbers in local notations, alone or within a string, and detects ambiguous numbers.
 
 ``1'000``, ``1 000``, ``1,5`` and ``1.234,5`` each have one meaning. ``1.000`` can mean one or a thousand, so the user
-must clarify it. ``written_numbers.js`` implements the same rules for the pages.
+must clarify it. ``written_numbers.js`` implements the same rules for the web UI.
 """
 
 from __future__ import annotations
@@ -19,7 +19,9 @@ _UNSEEN = "\ufeff\u200b\u200e\u200f\u2060"
 
 
 def _written_with(decimal_mark: str, group_mark: str) -> re.Pattern[str]:
-    """Return the pattern for numbers with this decimal mark, in which ``group_mark`` can only separate thousands."""
+    """Return the regular expression for numbers with the given decimal mark and the thousands separator
+    ``group_mark``.
+    """
     groups = rf"[1-9][0-9]{{0,2}}(?:(?P<mark>[{group_mark}{_GROUP_MARKS}])[0-9]{{3}}(?:(?P=mark)[0-9]{{3}})*)"
     return re.compile(rf"(?P<whole>[0-9]+|{groups})(?:{re.escape(decimal_mark)}(?P<fraction>[0-9]+))?")
 
@@ -33,7 +35,9 @@ def trimmed(text: str) -> str:
 
 
 def readings(text: str) -> tuple[str, ...]:
-    """Return each possible reading of the text, with its numbers normalized, as in 64 MiB, 1.5h or 1000."""
+    """Return each possible interpretation of the text, with numbers in normalized form (``64 MiB``, ``1.5h``,
+    ``1000``).
+    """
     candidates = dict.fromkeys(_read(text, convention) for convention in _CONVENTIONS)
     return tuple(candidate for candidate in candidates if candidate is not None)
 
@@ -56,7 +60,9 @@ def _read(text: str, convention: re.Pattern[str]) -> str | None:
 
 
 def _plain(whole: str, fraction: str) -> str:
-    """Format a number unambiguously. A fraction that could be read as a thousands group gets a fourth digit."""
+    """Format a number unambiguously. A fourth decimal is added if three decimals could be mistaken for a group of
+    thousands.
+    """
     digits, fraction = re.sub("[^0-9]", "", whole), fraction.rstrip("0")
     if len(fraction) == 3 and len(digits) <= 3 and digits[0] != "0":
         fraction += "0"

@@ -1,4 +1,4 @@
-"""Parses rule files in YAML or JSON. Plain scalars remain strings as typed, and aliases are not allowed."""
+"""Parses rule files in YAML or JSON. Unquoted scalars are left as strings, and aliases are not allowed."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ class InvalidYamlError(ValueError):
 
 
 class _RuleComposer(BoundedComposer):
-    """Resolves only null: 1.10, 0123, no and 12:30:15 are strings, as in Prometheus' rules."""
+    """A YAML composer whose only implicit type is null.
+
+    Values such as ``1.10``, ``0123``, ``no`` and ``12:30:15`` remain strings, as in Prometheus rule files.
+    """
 
     #: Enough for file, groups, rules and labels, plus spare levels so that the caller can report a misplaced value.
     max_depth = 10

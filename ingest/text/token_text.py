@@ -26,7 +26,7 @@ def clean_token(text: str) -> str:
 def header_problem(text: str, what: str) -> str:
     """Return an error message if ``text`` cannot be sent in an HTTP header, or an empty string if it can.
 
-    The message calls the value ``what`` and never quotes it, because it may be a secret.
+    ``what`` is the name of the value in the message. The message never includes ``text``, which may be a secret.
     """
     for position, char in enumerate(text, 1):
         if not char.isprintable() or char > "\u00ff":

@@ -1,9 +1,9 @@
 """Parses and formats sizes, durations, counts and times. Input is parsed exactly; output is rounded to three digits.
 
-This is the single grammar for user input on pages and in URLs, commands and settings. ``time_range.js`` implements it
-for the pages, and ``tests/page/written_times.json`` tests both. Size suffixes are powers of 1024. The output of
-:func:`format_bytes` and :func:`format_duration` parses back to the same number, while :func:`quantity`, :func:`share`
-and the ``shown_*`` functions round.
+This is the single grammar for user input in the web UI, URLs, commands and settings. ``time_range.js`` implements the
+same grammar for the web UI, and ``tests/page/written_times.json`` tests both implementations. Size suffixes are powers
+of 1024. The output of :func:`format_bytes` and :func:`format_duration` parses back to the same number, while
+:func:`quantity`, :func:`share` and the ``shown_*`` functions round.
 """
 
 from __future__ import annotations
@@ -82,7 +82,10 @@ def parse_count(text: str) -> int | None:
 
 
 def parse_percentage(text: str) -> float | None:
-    """Parse a percentage, or return None. Values from 1000 up are invalid, so 1.125 is unambiguous."""
+    """Parse a percentage, or return None if ``text`` is invalid.
+
+    Values of 1000 or more are invalid, so the point in ``1.125`` is always a decimal point.
+    """
     ways = readings(trimmed(text)) if len(text) <= _MAX_CHARS else ()
     found = (float(plain) for plain in ways if _NUMBER.fullmatch(plain))
     return next((points for points in found if points < 1000), None)
@@ -120,7 +123,8 @@ def parse_duration(text: str, *, needs_unit: bool = False) -> float | None:
 def parse_period(text: str) -> float | None:
     """Like :func:`parse_duration`, for periods that are usually hours or days long.
 
-    Programs send bare seconds, but a bare number below 60 probably lacks its unit by mistake and is rejected.
+    A number without a unit means seconds. Such a number is rejected if it is below 60, because the user probably forgot
+    the unit.
     """
     seconds = parse_duration(text)
     return seconds if seconds is not None and seconds >= _LEAST_BARE_SECONDS else parse_duration(text, needs_unit=True)
@@ -201,8 +205,8 @@ def _rejection(
 ) -> str:
     """Return an error message that says why ``text`` was rejected and what to write instead.
 
-    Each function in ``ways`` proposes corrections, of which only those that ``parse`` accepts are suggested. If there
-    is none, the message lists the valid ``forms``.
+    Each function in ``ways`` proposes corrections. The message suggests the corrections that ``parse`` accepts. If
+    ``parse`` accepts no correction, the message lists the valid ``forms``.
     """
     text = trimmed(text)
     shown = repr(text[:_SHOWN_CHARS])
@@ -222,12 +226,12 @@ def _only_reading(text: str) -> str | None:
 
 
 def _spans(text: str) -> tuple[str, ...]:
-    """Return each reading of a duration, appending ``s`` to bare numbers."""
+    """Return each possible interpretation of a duration. A number without a unit gets the unit ``s``."""
     return tuple(f"{one}s" if _NUMBER.fullmatch(one) else one for one in readings(text))
 
 
 def _months_or_minutes(text: str) -> tuple[str, ...]:
-    """Return both readings (months and minutes) of a duration with a capital M."""
+    """Return both interpretations of a duration with the unit ``M``: months and minutes."""
     return (_MONTHS.sub(r"\1mon", text), _MONTHS.sub(r"\1m", text)) if _MONTHS.search(text) else ()
 
 
@@ -299,7 +303,7 @@ def _calendar(*parts: str) -> int | None:
 
 
 def format_bytes(size: int) -> str:
-    """Return ``size`` with the largest suffix that divides it, which :func:`parse_bytes` reads back."""
+    """Format ``size`` with the largest unit that divides it evenly. :func:`parse_bytes` accepts the result."""
     for suffix, power in (("TiB", 4), ("GiB", 3), ("MiB", 2), ("KiB", 1)):
         if size and size % 1024**power == 0:
             return f"{size // 1024**power}{suffix}"
@@ -307,7 +311,7 @@ def format_bytes(size: int) -> str:
 
 
 def format_duration(seconds: float) -> str:
-    """Return ``seconds`` with the largest unit that divides it, which :func:`parse_duration` reads back."""
+    """Format ``seconds`` with the largest unit that divides it evenly. :func:`parse_duration` accepts the result."""
     for unit in ("d", "h", "m"):
         size_seconds = _UNIT_NS[unit] // NS_PER_SECOND
         if seconds and seconds % size_seconds == 0:

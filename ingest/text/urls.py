@@ -1,6 +1,6 @@
 """Parses user-supplied server URLs of the form ``https://user:password@host:port/path``.
 
-Clients get the URL without its credentials, and a matching Authorization header. This is needed because HTTP libraries
+The credentials are removed from the URL and put into an Authorization header. This is needed because HTTP libraries
 silently ignore credentials in a URL, yet include them in error messages.
 """
 

@@ -38,7 +38,10 @@ def read_exponential(fields: Fields, series: I64, times_ms: I64, is_stale: Flags
 
 
 def _side(found: Fields, points: int) -> tuple[BucketSide, Flags]:
-    """Return the positive or negative buckets, and a mask of the points in which that field is repeated."""
+    """Decode the positive or the negative buckets of each data point.
+
+    Also returns a mask of the data points in which the buckets field occurs more than once.
+    """
     fields = found.inner()
     counts, offsets = fields.repeated(2).lists(len(found))
     sizes = np.diff(offsets)

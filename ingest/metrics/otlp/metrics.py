@@ -159,7 +159,7 @@ class _Conversion:
     def _points(
         self, kind: int, data: Fields, texts: Sequence[Sequence[str]], owners: Sequence[_Target]
     ) -> tuple[_Points, I64]:
-        """Return the supported points of one kind, and each one's row in ``data``."""
+        """Return the supported data points of one metric kind, and the row of each point in ``data``."""
         inner = data.inner(2 * MAX_SERIES)
         is_counter = inner.of(3, VARINT).numbers(len(data)) > 0
         metrics = [
@@ -198,13 +198,17 @@ class _Conversion:
         return found, points.message
 
     def _add(self, points: _Points, rows: I64, values: F64, ending: str = "", more: Sequence[bytes] = ()) -> None:
-        """Add one series with one float sample per row. ``more`` has an extra label for each."""
+        """For each of ``rows``, add a series with a single float sample. ``more`` optionally has one extra label per
+        row.
+        """
         self._add_series(points, rows, ending, more)
         self._times_ms.append(points.times_ms[rows])
         self._values.append(np.where(points.is_stale[rows], STALE.view(np.float64), values))
 
     def _check_series(self, count: int) -> None:
-        """Raise TooManyFieldsError if ``count`` more series are too many, before anything is built for them."""
+        """Raise TooManyFieldsError if adding ``count`` series would exceed the limit. Called before the series are
+        built.
+        """
         if len(self._keys) + count > MAX_SERIES:
             raise TooManyFieldsError(MAX_SERIES)
 
@@ -224,7 +228,10 @@ class _Conversion:
         self._deltas.append(points.deltas[rows])
 
     def _add_exponential(self, points: _Points) -> SentHistograms:
-        """Add the series of exponential histograms, which must come last, and return their native histograms."""
+        """Add a series for each exponential histogram, and return the native histograms.
+
+        These series must be added after all other series.
+        """
         first, every = len(self._keys), np.arange(len(points))
         self._add_exemplars(points.fields.of(11), lambda row, value: first + row)
         self._add_series(points, every)
@@ -283,7 +290,10 @@ class _Conversion:
         return counts
 
     def _add_exemplars(self, found: Fields, series_of: Callable[[int, float], int]) -> None:
-        """Add a sample of the exemplars that have a trace id. ``series_of`` maps a point and a value to a series."""
+        """Add a subset of the exemplars, skipping exemplars without a trace id.
+
+        ``series_of`` returns the series index for a data point and an exemplar value.
+        """
         some = found.some(MOST_EXEMPLARS)
         for row, data in zip(some.message.tolist(), some.texts(), strict=True):
             fields = walk(data, 0, len(data))
@@ -297,7 +307,7 @@ class _Conversion:
                 self._exemplars.append(Exemplar(series_of(row, value), own, time_ms, value))
 
     def _add_targets(self, targets: dict[int, _Target], newest_ms: I64) -> None:
-        """Add the remaining attributes of the resources, as ``target_info``."""
+        """Add a ``target_info`` series for each resource that has attributes beyond its job and instance."""
         rows = [row for row, target in targets.items() if newest_ms[row] and target.has_target_info]
         start = b"%d\xfftarget_info\xff" % _RESOURCE
         self._keys += [b"".join((start, targets[row].owner, b"\xff", targets[row].attributes)) for row in rows]
@@ -340,7 +350,10 @@ def _lists(fields: Fields, messages: int) -> tuple[I64, I64]:
 
 
 def _with_numbers(start: bytes, numbers: F64) -> list[bytes]:
-    """Return ``start`` followed by each number. Repeated numbers are formatted only once."""
+    """Return one byte string per number: the prefix ``start`` plus the formatted number.
+
+    Each distinct number is formatted only once.
+    """
     distinct, inverse = np.unique(numbers, return_inverse=True)
     texts = [start + _number(one).encode() for one in distinct.tolist()]
     return [texts[index] for index in inverse.tolist()]
@@ -369,7 +382,10 @@ def _labels_of(key: bytes) -> Labels:
 
 
 def _attributes(data: bytes, wanted: int) -> Iterator[tuple[str, Any]]:
-    """Yield the attributes in field number ``wanted`` of a whole or partial message. Raises MalformedMessageError."""
+    """Yield the attributes stored in field number ``wanted``. Raises MalformedMessageError.
+
+    The input may be a whole message or a slice of its fields.
+    """
     for field, kind, start, end in walk(data, 0, len(data)):
         if (field, kind) == (wanted, BYTES):
             yield _pair(data, start, end, 0)
