@@ -1,8 +1,8 @@
 """Celery bootsteps that run an ingester, drain legacy queues, check storage and resend firing alerts.
 
-The ingester step replays the WAL and joins the ring before the first message, and leaves at shutdown. These are
-*worker* steps, because consumer steps restart whenever the broker connection drops. They depend on the pool, so that
-they start before the consumer receives its first message and stop after its last.
+The ingester step replays the WAL and joins the ring before the first message, and leaves the ring at shutdown. These
+are *worker* steps, because consumer steps restart whenever the broker connection drops. The steps depend on the pool,
+so they start before the consumer receives any message and stop after it has handled the last message.
 """
 
 from __future__ import annotations
@@ -86,7 +86,7 @@ class IngesterStep(bootsteps.StartStopStep):
         log.info("ingester_serving", ingester=settings.INGEST.instance_id, zone=settings.INGEST.zone)
 
     def register_with_event_loop(self, parent: Any, hub: Any) -> None:
-        """Give Celery's event loop a descriptor to wait on. Without one it would poll ten times per second."""
+        """Give Celery's event loop a file descriptor to wait on. Otherwise the loop would poll ten times per second."""
         hub.add_reader(_signals(), os.read, _signals(), _SIGNALS_AT_ONCE)
 
     def close(self, parent: Any) -> None:
@@ -124,7 +124,7 @@ class LegacyQueuesStep(bootsteps.StartStopStep):
         self._earlier: LegacyQueues | None = None
 
     def start(self, parent: Any) -> None:
-        """Start polling the legacy queues, unless those names are still in use."""
+        """Start polling the legacy queues, unless they have the same names as the current queues."""
         instance = settings.INGEST.instance_id if settings.ROLE == "ingester" else ""
         served = (write_queue(instance), read_queue(instance)) if instance else (GENERAL_QUEUE, BLOCKS_QUEUE)
         self._earlier = queues.earlier_queues(*served)
@@ -141,7 +141,9 @@ class LegacyQueuesStep(bootsteps.StartStopStep):
 
 
 class StorageStep(bootsteps.StartStopStep):
-    """Checks the database against the bucket at startup, because retention and compaction wait for the result."""
+    """Checks at startup that the database matches the bucket. Retention and compaction do not run until this is
+    checked.
+    """
 
     requires = ("celery.worker.components:Pool",)
 
@@ -152,9 +154,10 @@ class StorageStep(bootsteps.StartStopStep):
 
 
 class RulesStep(bootsteps.StartStopStep):
-    """Prevents alerts from expiring across a restart.
+    """Prevents alerts from expiring during a restart.
 
-    Firing alerts are resent to Alertmanagers before the first tick, because they are close to their expiry.
+    After a restart, firing alerts are close to their expiry in the Alertmanagers. They are therefore resent
+    immediately, without waiting for the first periodic tick.
     """
 
     requires = ("celery.worker.components:Pool",)
@@ -165,7 +168,7 @@ class RulesStep(bootsteps.StartStopStep):
             rules.repeat_alerts()
 
     def stop(self, parent: Any) -> None:
-        """Release the rule groups under evaluation to the next worker."""
+        """Release the leases on the rule groups that are being evaluated, so that another worker can claim them."""
         rules.hand_over()
 
     terminate = stop

@@ -39,8 +39,9 @@ class IngestConfig:
     """
 
     max_queue_messages: int = 2_000
-    """Queue length above which an ingester counts as overloaded. It still gets messages, but pushes do not
-    wait for it.
+    """Queue length above which an ingester counts as overloaded.
+
+    An overloaded ingester still receives messages, but pushes do not wait for its acks.
     """
 
     max_outstanding_bytes: int = 256 * MIB
@@ -63,7 +64,9 @@ class IngestConfig:
     """Size at which a WAL segment is closed and a new one started."""
 
     wal_checkpoint_bytes: int = 256 * MIB
-    """WAL size above which a checkpoint copies the records that heads still need out of the oldest segments."""
+    """WAL size that triggers a checkpoint. A checkpoint copies the records that are still needed out of the oldest
+    segments.
+    """
 
     min_free_disk_bytes: int = 512 * MIB
     """Free space in the data directory below which an ingester becomes read-only."""
@@ -83,7 +86,9 @@ class IngestConfig:
     """
 
     leave_timeout_seconds: float = 60.0
-    """How long an ingester may take to flush and upload its heads at shutdown. The rest stays in its WAL."""
+    """How long an ingester may take to flush and upload its heads at shutdown. Data that is left over stays
+    in the WAL.
+    """
 
     # -------------------------------------------------------------------------------------------------- read path
 
@@ -110,8 +115,10 @@ class IngestConfig:
     """
 
     shard_lookback_seconds: float = 43_200.0
-    """How long an ingester is still queried for a tenant after it last received its writes. This must cover the time
-    during which data exists only on ingesters. It is extended if an ingester reports older data that is not uploaded.
+    """How long a tenant's queries are still sent to an ingester after the ingester last received that tenant's writes.
+
+    This period must cover the time during which data exists only on ingesters. The period is extended if an ingester
+    reports older data that is not uploaded.
     """
 
     debuginfo_max_bytes: int = GIB
@@ -151,8 +158,10 @@ class IngestConfig:
     """Interval between checks for blocks that are past their retention period."""
 
     retention_delay_seconds: float = 43_200.0
-    """Delay between hiding a block from queries and deleting its objects, during which a wrong setting can be reverted.
-    Must be longer than any query that may still read the block.
+    """Delay between hiding a block from queries and deleting its objects.
+
+    A wrong retention setting can be reverted during this delay. The delay must be longer than any query that may still
+    read the block.
     """
 
     # ------------------------------------------------------------------------------------------------------ compaction
@@ -175,8 +184,9 @@ class IngestConfig:
     """
 
     compaction_grace_seconds: float = 900.0
-    """How long the source blocks of a compaction stay in the bucket for running queries; at least three query
-    deadlines.
+    """How long compacted source blocks stay in the bucket, so that running queries can finish.
+
+    Must be at least three times the query deadline.
     """
 
     # -------------------------------------------------------------------------------------------------------- roll-ups
@@ -188,7 +198,7 @@ class IngestConfig:
         "version", "service_version", "env", "environment", "deployment_environment", "deployment_environment_name",
         "region", "cloud_region", "cluster", "k8s_cluster_name", "namespace", "k8s_namespace_name",
     )  # fmt: skip
-    """Labels that roll-ups preserve. A high-cardinality label makes them as large as the profiles."""
+    """Labels that roll-ups preserve. A high-cardinality label makes the roll-ups as large as the profiles."""
 
     # ------------------------------------------------------------------------------------------------------ push inbox
 
@@ -196,8 +206,10 @@ class IngestConfig:
     """Rows in a tenant's push inbox, counted separately for successful and failed pushes; 0 disables the inbox."""
 
     inbox_tenants: int = 100
-    """Maximum tenants with an inbox; those that pushed most recently are retained. All inboxes together take at most
-    ``2 * inbox_rows * inbox_tenants`` times 2.5 KiB in Redis, and typically a quarter of that.
+    """Maximum number of tenants with a push inbox. The inboxes of the tenants that pushed most recently are retained.
+
+    All inboxes together take at most ``2 * inbox_rows * inbox_tenants`` times 2.5 KiB in Redis, and typically a quarter
+    of that.
     """
 
     inbox_keep_seconds: float = 86_400.0
@@ -210,8 +222,9 @@ class IngestConfig:
 
     @property
     def upload_seconds(self) -> float:
-        """Maximum time that a profile exists only on ingesters, if the bucket is writable and one upload
-        attempt fails.
+        """Maximum time for which a profile exists only on ingesters.
+
+        This assumes that the bucket is writable, and allows for one failed upload attempt.
         """
         return self.head_max_age_seconds + self.upload_interval_seconds + self.upload_retry_max_seconds
 

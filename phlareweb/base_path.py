@@ -11,9 +11,9 @@ Application = Callable[[dict[str, Any], Callable[..., object]], Iterable[bytes]]
 class BasePath:
     """WSGI middleware that strips the URL prefix from the request path.
 
-    Some proxies strip the prefix themselves, and agents may push to this server directly, so a path without the prefix
-    is passed on unchanged. With a prefix such as ``/pyroscope`` or ``/api``, a path can be ambiguous. It is left
-    unchanged if it matches a route only with the prefix.
+    A path without the prefix is passed on unchanged, because some proxies strip the prefix themselves and agents may
+    push to this server directly. If the prefix is ``/pyroscope`` or ``/api``, it may also be the start of a real route.
+    A path is therefore left unchanged if stripping the prefix would turn a valid route into an invalid one.
     """
 
     def __init__(self, application: Application, path: str, is_address: Callable[[str], bool]) -> None:

@@ -32,7 +32,10 @@ app.config_from_object("django.conf:settings", namespace="CELERY")
 
 @setup_logging.connect
 def _leave_logging_alone(**_kwargs: Any) -> None:
-    """Stop Celery from configuring logging, which Django has already done. Connecting any receiver has that effect."""
+    """Stop Celery from configuring logging, because Django has already configured it.
+
+    Celery skips its logging setup whenever this signal has a receiver, so the function needs no body.
+    """
 
 
 if settings.ROLE:

@@ -65,9 +65,10 @@ def admin_token(data_dir: Path) -> str | DataDirUnusable:
 
 
 def _stored_secret(path: Path) -> str | DataDirUnusable:
-    """Read a secret from a file, generating it first if the file is missing.
+    """Read a secret from a file, generating the file first if it is missing.
 
-    Concurrent processes get the same secret: each writes a temporary file, and only the first hard link succeeds.
+    Concurrent processes get the same secret: each process writes a temporary file and tries to hard-link it to the
+    final name, and only the first link succeeds.
     """
     try:
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)

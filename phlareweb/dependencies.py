@@ -1,8 +1,12 @@
-"""Installs the packages of the server and of the client on first use, without changing an application's environment.
+"""Installs the dependencies of the server and of the client on first use, without changing an application's
+environment.
 
-The distribution depends on none of them, because projects install it for the profiler beside their own versions of
-Django, Celery and urllib3. Missing packages go into a private virtual environment in the user's cache folder. The only
-exception is the server in an environment that contains nothing else. This module imports the standard library only.
+The distribution does not declare these dependencies, because projects that install it for the profiler have their own
+versions of Django, Celery and urllib3. Missing packages are installed into a private virtual environment in the user's
+cache folder. There is one exception: if the current environment contains no other packages, the server's dependencies
+are installed directly into it.
+
+This module imports only the standard library.
 """
 
 from __future__ import annotations
@@ -98,7 +102,7 @@ def is_ready(needs: Needs) -> bool:
 
 
 def ensure(needs: Needs) -> str:
-    """Install missing packages. Return the interpreter to run the command with, or "" for the current one.
+    """Install missing packages. Return the Python interpreter for the command, or "" to use the current interpreter.
 
     Exits with a message if pip fails.
     """

@@ -39,7 +39,7 @@ class Environment(Variables):
         return self._read(name, default, parse)
 
     def env_token(self, name: str) -> str:
-        """Read a token like :meth:`env_secret`, and strip stray characters from editors and shells."""
+        """Read a token like :meth:`env_secret`, and strip the stray characters that editors and shells may add."""
         token = clean_token(self.env_secret(name))
         problem = header_problem(token, "token")
         if problem:

@@ -194,7 +194,10 @@ def measured(names: Collection[str]) -> Iterator[Mapping[str, Stopwatch]]:
 
 
 def cost_of_a_call() -> tuple[float, float]:
-    """Return the overhead of one measured call in CPU seconds, as seen by the stopwatch and by the caller."""
+    """Return the overhead of one measured call in CPU seconds, as two values.
+
+    The first is the overhead that the stopwatch records, and the second is the overhead that the caller experiences.
+    """
     inside, outside = [], []
     for _ in range(_SAMPLES):
         watch = Stopwatch()

@@ -52,8 +52,8 @@ def server_url() -> str:
 def meant(servers: Sequence[LocalServer], home: str) -> LocalServer | None:
     """Choose the default server, or return None if ``servers`` is empty.
 
-    Servers that run the code in ``home`` are preferred. Among several candidates, the one at the default URL wins; if
-    there is no such server, ``AmbiguousServerError`` is raised.
+    Servers that run from the code in ``home`` are preferred. If several candidates remain, the server at the default
+    URL is chosen. If no candidate has that URL, ``AmbiguousServerError`` is raised.
     """
     ours = [server for server in servers if server.home == home] or servers
     if len(ours) <= 1:

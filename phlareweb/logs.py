@@ -49,7 +49,7 @@ def render_console(_logger: Any, _method: str, event: Event) -> str:
 
 
 def _hide_tokens(_logger: Any, _method: str, line: Any) -> str:
-    """Redact API tokens in a log line, such as one in a logged URL. Only the token's prefix remains."""
+    """Redact API tokens in a log line, for example in a logged URL. Only each token's prefix remains."""
     return without_tokens(line)
 
 
@@ -83,8 +83,9 @@ def formatter(render: str) -> logging.Formatter:
 def is_news(record: logging.LogRecord) -> bool:
     """Return whether a library's log record is useful to the operator. All handlers use this filter.
 
-    Django's records of 503 responses are dropped, because those are deliberate (not ready, no quorum) and their cause
-    is logged elsewhere. So is Granian's warning about the thread count, since our threads mostly wait for a quorum.
+    Django's records of 503 responses are dropped, because these responses are deliberate (not ready, no quorum) and
+    their cause is logged elsewhere. Granian's warning about the high thread count is also dropped, because our threads
+    mostly wait for a quorum.
     """
     if record.name == "django.request":
         return getattr(record, "status_code", None) != 503 or record.exc_info is not None

@@ -56,7 +56,7 @@ def run(argv: Sequence[str]) -> None:
 
 
 def share_kernels(checkout: Path, cache: Path) -> None:
-    """Symlink a checkout's kernel cache to ``cache``, unless the checkout already has its own.
+    """Make a checkout's kernel cache folder a symlink to ``cache``, unless that folder already exists.
 
     A symlink also works for tests and scripts, which load kernels without calling this function.
     """

@@ -38,8 +38,9 @@ class Took:
         return f"{self.what} took {self.time:.1f} ms of CPU{error}{elsewhere}"
 
     def judge(self, budget: float) -> tuple[str, str]:
-        """Return a failure message and a warning. The warning is set if the result is inconclusive; a pass
-        has neither.
+        """Return a failure message and a warning.
+
+        The warning is set if the measurement is inconclusive. If the budget is met, neither is set.
         """
         if self.time > budget:
             return f"{self}; the budget is {budget:g} ms.", ""
@@ -55,7 +56,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Generator[None, Any, Any]:
-    """Run a test, and fail it if it exceeds a budget or never calls a function that has one."""
+    """Run a test. Fail the test if it exceeds a budget, or if a function with a budget is never called."""
     budgets = [_budget(*marker.args, **marker.kwargs) for marker in item.iter_markers(_MARKER)]
     if not budgets:
         return (yield)

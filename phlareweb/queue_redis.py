@@ -15,9 +15,11 @@ _HINT = "Write zone-a=redis://host-a:6379/0,zone-b=redis://host-b:6379/0; a comm
 
 
 def queue_redis(env: Environment, main_url: str, zone: str) -> tuple[Mapping[str, str], str]:
-    """Return the URLs of the additional Redis servers by name, and the name of the server for this process's queue.
+    """Return the URLs of the additional Redis servers by name, and the name of the server that has this process's
+    queue.
 
-    A URL with several names gets the alphabetically first one, so that the ring shows which ingesters share a server.
+    If several names have the same URL, only the alphabetically first name is used. The ring then shows which ingesters
+    share a server.
     """
     listed = _listed(env)
     names = {main_url: MAIN_REDIS}

@@ -39,7 +39,9 @@ def _serve_worker(sender: Any, **_kwargs: Any) -> None:
     pulse = _serve_pulse(PATIENCE_SECONDS)
 
     class PulseStep(bootsteps.StartStopStep):
-        """Sends heartbeats from the consumer loop. It restarts with each Redis connection."""
+        """A Celery bootstep that sends heartbeats from the consumer loop. It restarts whenever Celery reconnects to
+        Redis.
+        """
 
         requires = ("celery.worker.consumer.tasks:Tasks",)
 
@@ -77,7 +79,9 @@ def _responds(client: redis.Redis) -> bool:
 
 
 def _serve(checks: Checks) -> None:
-    """Start the HTTP server. If the port is taken, log an error and continue; probes and scrapes will reveal it."""
+    """Start the HTTP server. If the port is in use, log an error and continue; failing probes will reveal
+    the problem.
+    """
     tokens = (settings.METRICS_TOKEN, settings.ADMIN_TOKEN) if settings.ACCESS_ENABLED else None
     try:
         RoleServer(settings.METRICS_BIND, settings.METRICS_PORT, checks, tokens).start()

@@ -73,7 +73,7 @@ class RoleServer(socketserver.ThreadingTCPServer):
     allow_reuse_address = daemon_threads = True
 
     def __init__(self, bind: str, port: int, checks: Checks, tokens: Collection[str] | None) -> None:
-        """``/metrics`` requires one of ``tokens``, or no token if that is None."""
+        """``/metrics`` requires one of ``tokens``. If ``tokens`` is None, no token is required."""
         self.address_family = socket.AF_INET6 if ":" in bind else socket.AF_INET
         self.checks = checks
         self._tokens = tokens

@@ -38,9 +38,9 @@ def record(data_dir: Path, variables: Mapping[str, str]) -> None:
 
 
 def unset_in(shell: Mapping[str, str], data_dir: Path) -> dict[str, str]:
-    """Return the recorded variables that ``shell`` does not set; none if ``up`` has never run on the directory.
+    """Return the recorded variables that are not set in ``shell``. The result is empty if ``up`` has never run here.
 
-    ``NAME`` and ``NAME_FILE`` count as one variable. Raises OSError and ValueError if the file cannot be read.
+    ``NAME`` and ``NAME_FILE`` count as one variable. Raises OSError or ValueError if the file cannot be read.
     """
     try:
         text = os.fsdecode((data_dir / FILE_NAME).read_bytes())

@@ -79,8 +79,9 @@ def _sqlite(file: Path) -> dict[str, Any]:
     """Return Django's database settings for a SQLite file.
 
     WAL mode lets readers and a writer work concurrently. ``synchronous = FULL`` makes commits durable, which matters
-    because an ingester deletes its own WAL once a block is in the catalogue. IMMEDIATE takes the write lock when a
-    transaction starts, where SQLite can wait for it; in mid-transaction it would fail immediately.
+    because an ingester deletes its own WAL once a block is in the catalogue. IMMEDIATE takes the write lock at the
+    start of a transaction, when SQLite can still wait for the lock. Taking a busy lock later in the transaction would
+    fail at once.
     """
     return {
         "ENGINE": "django.db.backends.sqlite3",

@@ -36,7 +36,10 @@ class SharedStatic:
         self._client = client
 
     def share(self, version: str, folder: Path, names: Collection[str]) -> None:
-        """Store a version's collected files unless they are present. Raises ``redis.RedisError`` and ``OSError``."""
+        """Store this version's collected files in Redis, unless they are already there.
+
+        Raises ``redis.RedisError`` and ``OSError``.
+        """
         if self._client.exists(static_version_key(version)):
             return
         pipeline = self._client.pipeline(transaction=True)

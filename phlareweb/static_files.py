@@ -1,8 +1,8 @@
-"""Serves compressed static files under content-hashed names, and falls back to the originals.
+"""Serves compressed static files under content-hashed names, and falls back to the original files.
 
 ``manage.py collect_static`` copies the files into the data directory under hashed names, each with a gzipped variant.
-``up``, the container image and the web server's systemd unit all run it, and it does nothing if no file has changed. If
-it has not run or its output is stale, pages use the plain names and the original files are served.
+The command does nothing if no file has changed. ``up``, the container image and the web server's systemd unit all run
+it. If the collected files are missing or stale, pages use the plain names and the original files are served.
 """
 
 from __future__ import annotations
@@ -105,7 +105,7 @@ class StaticFilesMiddleware(WhiteNoiseMiddleware):
             super().add_files(root, prefix)
 
     def add_files_from_finders(self) -> None:
-        """Register the original files, unless they were collected. Scanning them is slow, as there are a thousand."""
+        """Register the original files, unless collected copies exist. Scanning the thousand or so originals is slow."""
         if not is_collected():
             super().add_files_from_finders()
 

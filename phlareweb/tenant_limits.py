@@ -14,7 +14,10 @@ from phlareweb.env import Environment, Problem, ProblemId
 
 
 def variable_name(info: LimitInfo) -> str:
-    """Return a limit's variable name. It is based on the column name, because a duration value includes its unit."""
+    """Return the environment variable for a limit.
+
+    The name is derived from the column name, without a unit suffix, because a duration is written with its unit.
+    """
     return "PHLARE_LIMIT_" + info.column.upper()
 
 

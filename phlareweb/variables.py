@@ -140,8 +140,8 @@ class Variables:
     def env_secret(self, name: str) -> str:
         """Return the value of the variable, or the content of the file named by its ``_FILE`` variant, or ``""``.
 
-        Setting both is a problem, and so is an unreadable file: a wrong mount must not make the server use a default
-        key.
+        A problem is recorded if both variables are set or if the file is unreadable. A wrong volume mount must not make
+        the server fall back to a default key.
         """
         file_name = f"{name}_FILE"
         self._declare(name, "", "secret")

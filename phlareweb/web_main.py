@@ -1,7 +1,7 @@
 """Runs the web server with the production settings: ``python -m phlareweb.web_main --host 0.0.0.0 --port 4040``.
 
-``granian phlareweb.wsgi:application`` serves the same site, but without the request budget of :mod:`phlareweb.gateway`.
-It also allows only 1 024 connections, idle ones included, and closes idle connections after a minute.
+``granian phlareweb.wsgi:application`` serves the same site, but without the request limits of :mod:`phlareweb.gateway`.
+That command also allows only 1 024 connections, including idle connections, and closes idle connections after a minute.
 """
 
 from __future__ import annotations

@@ -4,9 +4,9 @@ from django.contrib.admin.apps import SimpleAdminConfig
 
 
 class OperatorsAdminConfig(SimpleAdminConfig):
-    """Django's admin with a custom site.
+    """Configures Django's admin with a custom site.
 
-    The pages are only loaded with the URL configuration, because they take 15 MiB and only the web server needs them.
+    The admin pages take 15 MiB and only the web server needs them, so they are not imported until the URLs are loaded.
     """
 
     default_site = "ingest.admin_pages.site.OperatorsSite"

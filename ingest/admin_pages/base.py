@@ -1,4 +1,4 @@
-"""Base classes of the admin pages, the current actor, and confirmation of bulk actions."""
+"""Base classes for the admin pages, and helpers that identify the acting user and confirm bulk actions."""
 
 from __future__ import annotations
 

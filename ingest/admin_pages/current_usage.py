@@ -1,4 +1,4 @@
-"""The current usage of a tenant's limits, which is only available in web processes.
+"""Reads how much of each limit a tenant currently uses. This information is only available in web processes.
 
 The admin pages import this module lazily, because its imports take tens of megabytes.
 """

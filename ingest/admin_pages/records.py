@@ -53,7 +53,7 @@ class BlockRecordAdmin(ReadOnlyAdmin):
 
     @display(description="tenant", ordering="tenant")
     def of_tenant(self, block: BlockRecord) -> str:
-        """Return the tenant, with a link to its settings if it has any."""
+        """Return the tenant's name, linked to the tenant's settings page if that page exists."""
         found = Tenant.objects.filter(name=block.tenant).values_list("pk", flat=True).first()
         if found is None:
             return str(block.tenant)
@@ -115,7 +115,10 @@ class AuditEntryAdmin(ReadOnlyAdmin):
 
 
 class TenantChangeAdmin(ReadOnlyAdmin):
-    """Settings history. Queries use former shard sizes to find older data, so rows cannot be deleted."""
+    """The admin for the settings history.
+
+    Rows cannot be deleted, because queries use former shard sizes to find older data.
+    """
 
     list_display = ("changed_at", "of_tenant", "name", "new_value", "effective_at", "changed_by")
     list_filter = (SettingFilter, TenantNameFilter, ("changed_at", RangeDateTimeFilter))

@@ -1,4 +1,4 @@
-"""Tenants in the admin: limits, their history, a test of relabelling rules, and a preview of retention."""
+"""The admin pages for tenants: limits, the settings history, a relabelling rule tester and a retention preview."""
 
 from __future__ import annotations
 
@@ -72,17 +72,17 @@ class TenantAdmin(EditableAdmin):
     )
 
     def get_fieldsets(self, request: HttpRequest, obj: Tenant | None = None) -> Any:
-        """A new tenant has no effective limits and no history yet."""
+        """Omit the effective limits and the history from the form for a new tenant."""
         known = ("effective_limits", "changes")
         return [row for row in self.fieldsets if obj is not None or not set(row[1]["fields"]) & set(known)]
 
     def get_urls(self) -> list[Any]:
-        """Add a URL that finds a tenant by its ID, since other pages do not know its primary key."""
+        """Add a URL that finds a tenant by its tenant ID, because other pages do not know the row's primary key."""
         by_name = self.admin_site.admin_view(self.form_of)
         return [path("of/<str:name>/", by_name, name="ingest_tenant_of"), *super().get_urls()]
 
     def form_of(self, request: HttpRequest, name: str) -> HttpResponseRedirect:
-        """Redirect to a tenant's change form, or to a prefilled add form if it has no row."""
+        """Redirect to a tenant's change form. If the tenant has no database row, redirect to a prefilled add form."""
         tenant = Tenant.objects.filter(name=name).first()
         if tenant is None:
             return HttpResponseRedirect(f"{reverse('admin:ingest_tenant_add')}?{urlencode({'name': name})}")
@@ -144,7 +144,7 @@ class TenantAdmin(EditableAdmin):
 
     @display(description="")
     def changes(self, tenant: Tenant) -> str:
-        """Return a table of the latest changes, with a link to all."""
+        """Return a table of the latest changes, with a link to the full history."""
         all_url = f"{list_url('ingest.tenantchange')}?tenant={tenant.name}"
         return render_to_string(
             "ingest/admin/changes_table.html", {"changes": shown_changes(tenant.name), "all_url": all_url}

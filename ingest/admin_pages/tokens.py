@@ -1,4 +1,4 @@
-"""API tokens in the admin: create, show once, rename, revoke."""
+"""The admin pages for creating, renaming and revoking API tokens."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ class ApiTokenAdmin(NewTenantConfirmationAdmin, EditableAdmin):
         return "expired" if is_expired else "active"
 
     def get_fieldsets(self, request: HttpRequest, obj: ApiToken | None = None) -> Any:
-        """A new token has no status yet."""
+        """Omit the status fields from the form for a new token."""
         return self.add_fieldsets if obj is None else self.fieldsets
 
     def get_readonly_fields(self, request: HttpRequest, obj: ApiToken | None = None) -> tuple[str, ...]:
@@ -68,7 +68,7 @@ class ApiTokenAdmin(NewTenantConfirmationAdmin, EditableAdmin):
         return False
 
     def save_model(self, request: HttpRequest, obj: ApiToken, form: Any, change: bool) -> None:
-        """Create the token, to be shown in this response, or save the changes."""
+        """Create a new token, or save the changes to an existing token. A new token is shown in the response."""
         if change:
             change_token(obj, actor_of(request))
             return

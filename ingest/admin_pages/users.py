@@ -56,9 +56,9 @@ class RolesOfUser(TabularInline):
 
 
 class OperatorUserAdmin(NewTenantConfirmationAdmin, UserAdmin, EditableAdmin):
-    """Users of this site. Roles grant access to tenants; staff status and permissions grant access to the admin.
+    """The admin for users. Roles grant access to tenants; staff status and permissions grant access to the admin.
 
-    Only superusers change privileges, so that users cannot grant what they do not have.
+    Only superusers may change privileges, so that users cannot grant privileges that they do not have themselves.
     """
 
     effect_note = "Changes apply to the user's next request. Changing the password signs the user out everywhere."
@@ -101,7 +101,9 @@ class OperatorUserAdmin(NewTenantConfirmationAdmin, UserAdmin, EditableAdmin):
         return shown if _is_superuser(request) else (*shown, *self.privileged_fields)
 
     def has_change_permission(self, request: HttpRequest, obj: Any = None) -> bool:
-        """Changing a password allows signing in as that user, so only superusers change staff users."""
+        """Allow only superusers to edit staff users, because changing a user's password allows signing in
+        as that user.
+        """
         return super().has_change_permission(request, obj) and _can_edit(request, obj)
 
     def has_delete_permission(self, request: HttpRequest, obj: Any = None) -> bool:
@@ -113,7 +115,7 @@ class OperatorUserAdmin(NewTenantConfirmationAdmin, UserAdmin, EditableAdmin):
         return _with_short_names(super().formfield_for_manytomany(db_field, request, **{**kwargs, **_useful(db_field)}))
 
     def get_inlines(self, request: HttpRequest, obj: Any) -> Any:
-        """Roles are added after the user was created."""
+        """Hide the roles on the form for a new user. Roles can be added once the user exists."""
         return self.inlines if obj is not None else ()
 
     def save_formset(self, request: HttpRequest, form: Any, formset: Any, change: bool) -> None:
@@ -219,7 +221,7 @@ class MembershipAdmin(NewTenantConfirmationAdmin, EditableAdmin):
 
 
 def _useful(db_field: Any) -> dict[str, Any]:
-    """Return the options of a many-to-many field: accessible checkboxes, limited to ``USEFUL_PERMISSIONS``."""
+    """Return the form options for a many-to-many field, which shows ``USEFUL_PERMISSIONS`` as accessible checkboxes."""
     checkboxes = {"widget": UnfoldAdminCheckboxSelectMultipleWidget}
     if db_field.related_model is not Permission:
         return checkboxes

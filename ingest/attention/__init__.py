@@ -1,1 +1,1 @@
-"""Findings of the first page: slower releases, memory growth, unusual load, stopped senders and server problems."""
+"""The findings on the home page: slower releases, memory growth, unusual load, stopped senders and server problems."""

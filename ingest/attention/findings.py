@@ -1,4 +1,4 @@
-"""Findings: a message with a chart, a start time and a link to the page that explains it."""
+"""Defines a finding, which is a message about a problem together with a chart, a start time and a link to details."""
 
 from __future__ import annotations
 
@@ -87,9 +87,9 @@ def worst_first(findings: Iterable[Finding]) -> list[Finding]:
 
 
 def explore(sel: Selection, from_ms: int = 0, until_ms: int = 0, function: str = "") -> str:
-    """Return the Explore page path for a selection or, with ``function``, for that function's sandwich view.
+    """Return the path of the Explore page for a selection. If ``function`` is given, link to its callers and callees.
 
-    Without ``from_ms``, the selection's range is used. With ``from_ms`` but no ``until_ms``, the range ends now.
+    The time range defaults to that of the selection. If ``from_ms`` is given without ``until_ms``, the range ends now.
     """
     ends = {"from": from_ms, "until": until_ms} if from_ms else {"from": sel.start_ms, "until": sel.end_ms}
     place = {"view": "sandwich", "fn": function} if function else {}

@@ -36,10 +36,12 @@ class UnusualLoad(NamedTuple):
 
 
 def unusual(cores: Hours) -> UnusualLoad | None:
-    """Return a service's recent load if it is unusually high. Return None if it is not, or data is lacking.
+    """Return a service's recent load if it is unusually high. Return None if the load is normal or there is too little
+    data.
 
-    ``cores`` covers the current week and the ``WEEKS`` before it. The baseline for an hour of the week is the median of
-    the earlier weeks. Their deviation from that baseline determines how large an increase is significant.
+    ``cores`` covers the current week and the ``WEEKS`` preceding weeks. The baseline for each hour of the week is the
+    median of the preceding weeks. The more those weeks deviate from the baseline, the larger an increase must be to
+    count.
     """
     weeks = np.log(np.maximum(cores, LEAST_CORES)).reshape(WEEKS + 1, HOURS_OF_WEEK)
     is_known = (~np.isnan(weeks[:-1])).sum(axis=0) >= LEAST_WEEKS
@@ -89,7 +91,9 @@ def _to_read(profiles: HourlyProfiles, one: ProfileType, cores: Mapping[str, Hou
 
 
 def _finding(profiles: HourlyProfiles, one: ProfileType, service: str, weeks: Hours, found: UnusualLoad) -> Finding:
-    """Build the finding, naming the functions that grew since last week if those profiles still exist."""
+    """Build the finding. If last week's profiles still exist, the finding names the functions that have grown since
+    then.
+    """
     matchers = (Matcher(LABEL_SERVICE_NAME, "=", service),)
     before = profiles.selection(one, matchers, HOURS_OF_WEEK + found.hours, HOURS_OF_WEEK)
     now = profiles.selection(one, matchers, found.hours)

@@ -46,8 +46,8 @@ class Growth(NamedTuple):
 def growth(memory: Hours, cores: Hours) -> Growth | None:
     """Return the memory growth of a process, or None if there is no significant growth.
 
-    Memory follows load, so it is regressed on both time and cores. If the load only rises, the two effects cannot be
-    separated and the standard error is large. ``cores`` is all NaN if the CPU usage is unknown.
+    Memory use depends on load, so it is regressed on both time and CPU cores. If the load rises steadily over time, the
+    two effects cannot be separated and the standard error is large. ``cores`` is all NaN if the CPU usage is unknown.
     """
     alive = np.flatnonzero(~np.isnan(memory))
     if not len(alive) or alive[-1] != len(memory) - 1:

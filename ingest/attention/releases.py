@@ -1,4 +1,7 @@
-"""Detects slower releases by comparing each new release with its predecessor. Using shares cancels out the load."""
+"""Detects slower releases by comparing each new release with its predecessor.
+
+Functions are compared by their share of the total, so that a change in load has no effect.
+"""
 
 from __future__ import annotations
 
@@ -55,10 +58,10 @@ def judge_releases(
     now_ms: int,
     known: Mapping[str, ReleaseAssessment],
 ) -> dict[str, ReleaseAssessment]:
-    """Assess a tenant's releases, keyed by service and version. Raises QueryRejectedError and UnavailableError.
+    """Assess a tenant's releases. The result is keyed by service and version.
 
     A release is compared again whenever its number of profiles has doubled, because more profiles give a more reliable
-    result and some arrive late.
+    result and some profiles arrive late. Raises QueryRejectedError and UnavailableError.
     """
     start_ms = now_ms - LAST_RELEASE_MINUTES * MS_PER_MINUTE
     found = dict(known)

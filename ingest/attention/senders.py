@@ -19,7 +19,10 @@ _MOST_ALONE: Final = 3
 
 
 def hours_since_stopped(sent: Hours) -> int:
-    """Return the hours since a service's last profile, or 0 unless it sent in each of the ``SENT_HOURS`` before."""
+    """Return the number of hours since a service's last profile.
+
+    Returns 0 unless the service had sent profiles in each of the ``SENT_HOURS`` hours before it stopped.
+    """
     has_sent = ~np.isnan(sent)
     last = np.flatnonzero(has_sent)
     if not len(last):
@@ -31,10 +34,10 @@ def hours_since_stopped(sent: Hours) -> int:
 def judge_senders(
     sent: Mapping[str, Hours], resting: Collection[str], last_push_ms: Mapping[str, int], until_ms: int
 ) -> Iterator[Finding]:
-    """Yield findings for the services that stopped sending. ``sent`` is NaN for hours without profiles.
+    """Yield findings for the services that stopped sending profiles. ``sent`` is NaN for hours without profiles.
 
-    ``resting`` services are skipped, because they had no profiles at this hour a week ago either. So are services that
-    still push according to ``last_push_ms``: they are idle and send empty profiles.
+    Two kinds of service are skipped. The services in ``resting`` also had no profiles at this hour a week ago. Services
+    that still push according to ``last_push_ms`` are merely idle, and send empty profiles.
     """
     stopped: dict[int, list[str]] = defaultdict(list)
     for service, hours in sent.items():

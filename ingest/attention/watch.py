@@ -41,7 +41,11 @@ class AttentionState(msgspec.Struct, frozen=True, omit_defaults=True):
     charts: dict[str, Sparkline] = {}  #: alert charts, keyed by finding subject
 
     def is_due(self, last_push_ms: int, now_ms: int, pause_ms: int) -> bool:
-        """Return whether to check again: the pause is over, and there are new profiles or an hour has ended."""
+        """Return whether another check is due.
+
+        A check is due if enough time has passed since the last attempt, and either new profiles have arrived or an hour
+        has ended.
+        """
         is_new = last_push_ms > self.judged_ms - pause_ms or _last_hour(now_ms) > _last_hour(self.judged_ms)
         return is_new and now_ms - self.tried_ms >= max(pause_ms, _PAUSE_FACTOR * self.took_ms)
 

@@ -18,7 +18,7 @@ WHICH_SERVER = f"Address of the server. Default: the one that runs on this machi
 
 
 class TokenType(click.ParamType):
-    """An API token option. Stray characters from editors and shells are stripped."""
+    """The Click type of an API token. It strips the stray characters that editors and shells may add."""
 
     name = "text"
 
@@ -61,7 +61,7 @@ class Context:
 
 
 def found_url() -> str:
-    """Return the URL to use when none is given, and print it if it differs from the default."""
+    """Return the default server URL. If a local server is found at a non-standard URL, print that URL."""
     try:
         url = server_url()
     except AmbiguousServerError as error:

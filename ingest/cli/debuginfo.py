@@ -109,7 +109,9 @@ def _upload_and_wait(server: Server, name: str, build_id: str, file: IO[bytes]) 
 
 
 def _offer(server: Server, build_id: str, name: str) -> tuple[str, str]:
-    """Call ``ShouldInitiateUpload``. Return the state of the last upload and, if that is unusable, the reason."""
+    """Call ``ShouldInitiateUpload``. Return the state of the last upload, and the reason if the uploaded file is
+    unusable.
+    """
     response = server.call(f"{_SERVICE}/ShouldInitiateUpload", {"file": {"gnuBuildId": build_id, "name": name}})
     state = response.headers.get(STATE_HEADER.lower(), "")
     return state, str(response.document().get("reason", "")) if state == DebugState.UNUSABLE else ""

@@ -253,7 +253,7 @@ def _push(server: Server, profile: _TestProfile) -> CheckResult:
 
 
 def _push_as_agents(server: Server, profile: _TestProfile) -> CheckResult:
-    """Push the same profile through the agents' endpoint. It must be accepted and deduplicated."""
+    """Push the test profile again, through the endpoint that agents use. The server must accept and deduplicate it."""
     labels = [
         types_pb2.LabelPair(name="__name__", value="process_cpu"),
         types_pb2.LabelPair(name="service_name", value=SERVICE),
@@ -321,7 +321,7 @@ def _is_healthy(found: list[CheckResult]) -> bool:
 
 
 def judge_data(findings: list[dict[str, Any]]) -> Iterator[CheckResult]:
-    """Yield a warning or a note for each inbox finding about accepted pushes."""
+    """Yield a warning or a note for each problem that the push inbox has found in accepted profiles."""
     for one in findings:
         names = list(dict.fromkeys(service["service_name"] for service in one["services"]))
         rest = len(names) - _SHOWN_SERVICES

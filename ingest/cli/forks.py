@@ -40,7 +40,7 @@ class UnprofiledForks:
 
 
 def profiled_processes() -> Iterator[ProfiledProcess]:
-    """Yield the processes that have loaded an agent, skipping those that we cannot inspect."""
+    """Yield the processes that have loaded a profiling agent. Processes that we cannot inspect are skipped."""
     for pid in processes.all_pids():
         folder = Path("/proc", str(pid))
         try:
@@ -57,7 +57,7 @@ def profiled_processes() -> Iterator[ProfiledProcess]:
 
 
 def without_sampler(found: Iterable[ProfiledProcess]) -> list[UnprofiledForks]:
-    """Return the busy children that lack a sampler although their parent has one, grouped by parent."""
+    """Return the busy child processes that have no sampler thread although their parent does, grouped by parent."""
     by_pid = {one.pid: one for one in found}
     forks: dict[int, list[ProfiledProcess]] = {}
     for one in by_pid.values():

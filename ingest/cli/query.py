@@ -238,7 +238,9 @@ def earlier(time_text: str, by: str) -> str:
 
 
 def _type_of(server: Server, chosen: QueryOptions) -> str:
-    """Return the default profile type for the selection: CPU if it has data, else the only type that does."""
+    """Return the default profile type for the selection: CPU if there are CPU profiles, or else the only type with
+    data.
+    """
     known = _types_of(server, chosen)
     if _PREFERRED in known:
         return _PREFERRED
@@ -264,7 +266,7 @@ def _types_of(server: Server, chosen: QueryOptions) -> list[str]:
 
 
 def _warn_if_empty(server: Server, chosen: QueryOptions, profiles: object) -> None:
-    """List the existing profile types if the chosen one has no profiles."""
+    """If the chosen profile type has no profiles, print a warning that lists the available types."""
     if profiles or not chosen.profile_type:
         return
     known = _types_of(server, chosen)

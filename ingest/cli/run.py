@@ -59,7 +59,10 @@ def run(arguments: Sequence[str]) -> NoReturn:
 
 
 def isolating_flag(command: Sequence[str], shebang: Sequence[str] = ()) -> str:
-    """Return the interpreter option, in the command or in its script's first line, that disables the injection."""
+    """Return the Python option that would prevent the profiler from being injected, if there is one.
+
+    Both the command line and the script's shebang line are checked.
+    """
     words = unwrap([*shebang, *command])
     arguments = iter(words[1:] if is_python(words) else ())
     for word in arguments:
@@ -99,7 +102,9 @@ def _default_service(command: Sequence[str]) -> str:
 
 
 def _settings(options: argparse.Namespace, service: str) -> dict[str, str]:
-    """Return the variables that configure the profiler in the program. Raises ValueError, never with a secret."""
+    """Return the environment variables that configure the profiler. Raises ValueError, whose message contains no
+    secrets.
+    """
     url = options.url or _variable("PHLARE_URL") or _variable("PHLARE_AGENT_URL") or _local_url()
     if not is_server_url(url):
         raise ValueError("--url is not valid. Write http://host:4040, and percent-encode / ? # in a password.")
@@ -128,7 +133,7 @@ def _local_url() -> str:
 
 
 def _writable_path(output: str) -> str:
-    """Return the absolute path. Raises ValueError now rather than after a long run."""
+    """Return the absolute output path. Raises ValueError if it is not writable, so that a long run is not wasted."""
     path = os.path.abspath(output)
     if os.path.isdir(path) or not os.access(path if os.path.exists(path) else os.path.dirname(path), os.W_OK):
         raise ValueError(f"cannot write to {output}")

@@ -1,4 +1,4 @@
-"""Resolves code addresses to functions with uploaded symbols, and caches the results."""
+"""Uses uploaded symbols to resolve code addresses to functions, and caches the results."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ class SymbolCache:
         return found | new
 
     def _want(self, tenant: str, names: Mapping[str, str]) -> None:
-        """Record binaries without symbols as wanted, at most once per process."""
+        """Record that debug information is needed for these binaries. Each process records a binary at most once."""
         with self._lock:
             new = {build: name for build, name in names.items() if (tenant, build) not in self._wanted}
             if len(self._wanted) < _MAX_WANTED:

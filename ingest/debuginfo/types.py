@@ -1,4 +1,4 @@
-"""Debug information of binaries, and the port to its storage."""
+"""The types that describe the debug information of binaries, and the interface for storing it."""
 
 from __future__ import annotations
 

@@ -58,8 +58,9 @@ class DebugUploads:
         return Offer(True, "its symbols are missing")
 
     def receive(self, tenant: str, build_id: str, file: IO[bytes], path: Path) -> Rejection | None:
-        """Store an uploaded file, or reject it unless it is an ELF binary with this build ID. ``file`` is
-        at ``path``.
+        """Store an uploaded file. Reject the file unless it is an ELF binary with this build ID.
+
+        ``file`` is the open file, and ``path`` is its location on disk.
         """
         build_id = build_id.lower()
         if not is_build_id(build_id):

@@ -34,7 +34,9 @@ class DemoRecording:
 
     @property
     def load(self) -> int:
-        """The total of the last sample type (the default in pprof), used to rank recordings of the same kind."""
+        """The total of the last sample type, which is pprof's default type. It is used to rank recordings of the same
+        kind.
+        """
         return self.totals[-1]
 
     def raw(self) -> bytes:

@@ -44,7 +44,9 @@ class SampleAdmission:
         self.left_out: Counter[str] = Counter()
 
     def admitted(self, series: Series, histograms: Histograms | None) -> Samples[Any]:
-        """Return the samples to store, sorted and deduplicated. ``histograms`` is as in ``SampleBatch``."""
+        """Return the samples to store, sorted and deduplicated. ``histograms`` has the same format as in
+        ``SampleBatch``.
+        """
         counts = np.diff(series.offsets)
         labels = list(map(self._completed, series.labels))
         is_valid = np.array(list(map(self._is_valid, labels, counts.tolist())), np.bool_)

@@ -89,7 +89,9 @@ class Importer:
         self.publish(meta, prefix)
 
     def _name(self, source: ImportSource) -> str:
-        """Return a deterministic ULID from the source and all settings that affect which samples are stored."""
+        """Return a deterministic ULID for an import. It depends on the source and on the settings that filter its
+        samples.
+        """
         limits, periods = self.policy.limits, self.policy.periods
         decisive = (
             _READER_VERSION,

@@ -40,7 +40,7 @@ class Staging:
     def __init__(
         self, folder: Path, identity: BlockIdentity, new_ulid: Callable[[], str], limits: MemoryLimits
     ) -> None:
-        """``identity`` is used for every run, each with a new ULID."""
+        """``identity`` is the template for the identity of each sorted run. Every run gets a new ULID."""
         self._folder = folder
         self._identity = identity
         self._new_ulid = new_ulid
@@ -49,14 +49,17 @@ class Staging:
         self._runs: dict[int, list[BlockMeta]] = defaultdict(list)  # by day
 
     def add(self, samples: Samples[Any]) -> None:
-        """Buffer sorted samples, and write a run if the buffer is full."""
+        """Buffer sorted samples. When the buffer is full, write it to disk as a sorted run."""
         self._waiting.append(samples)
         series = sum(len(one.series) for one in self._waiting)
         if sum(one.weight for one in self._waiting) >= self._limits.samples or series >= self._limits.series:
             self._write()
 
     def days(self, rule_for: Callable[[Labels], str]) -> Iterator[tuple[Sequence[BlockMeta], float]]:
-        """Yield each day's blocks and its share of all samples. The blocks are deleted when the iterator advances."""
+        """Yield the blocks of each day, with that day's fraction of all samples.
+
+        A day's blocks are deleted when the iterator advances.
+        """
         self._write()
         all_samples = sum(run.stats.samples for runs in self._runs.values() for run in runs)
         for _, runs in sorted(self._runs.items()):

@@ -118,7 +118,9 @@ class Index:
         return Entries(references, labels, offsets, chunks[: offsets[-1]])
 
     def _all_series(self, data: Bytes, table: int) -> I64:
-        """Return the references of all series. They are the postings of the empty label, the table's first entry."""
+        """Return the references of all series. The index stores them under the empty label, first in the postings
+        table.
+        """
         count, start, end = self._section(data, table, "table of postings")
         if not count:
             return _zeros(0)
@@ -193,7 +195,10 @@ class Chunks:
             self._histograms.append(file.of(~are_floats & (file.counts > 0)))
 
     def floats(self) -> tuple[I64, I64, F64]:
-        """Return the float samples as (offsets per chunk with a final end offset, timestamps in ms, values)."""
+        """Return the float samples as three arrays: chunk offsets, timestamps in milliseconds, and values.
+
+        The offsets array has the start of each chunk's samples, followed by the end of the last chunk's samples.
+        """
         counts = _zeros(self._count)
         for file in self._floats:
             counts[file.numbers] = file.counts

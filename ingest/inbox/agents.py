@@ -71,7 +71,7 @@ def faults_of(client: str, version: str, runtime: str) -> list[Fault]:
 
 
 def waits(function: str) -> bool:
-    """Return whether a function only waits."""
+    """Return whether a function is known to wait rather than use the CPU."""
     return re.split(r"[.:]+", function)[-1] in WAITING
 
 

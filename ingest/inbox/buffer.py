@@ -1,4 +1,4 @@
-"""A bounded in-memory buffer of push results. Recording one costs a dictionary lookup."""
+"""A bounded in-memory buffer of push results. Recording a result costs one dictionary lookup."""
 
 from __future__ import annotations
 
@@ -141,7 +141,7 @@ def _verdict(item: ItemResult, dropped: Sequence[str]) -> PushStatus:
 
 
 def _clipped(labels: Labels) -> Labels:
-    """Truncate the labels to the size limits, preferring those that identify the sender."""
+    """Truncate the labels to the size limits. Labels that identify the sender take priority."""
     if len(labels) <= MAX_LABELS and len("".join(chain.from_iterable(labels))) <= _MAX_WHOLE_CHARS:
         return labels
     examined = sorted(labels[:_MAX_EXAMINED], key=lambda pair: pair[0] not in _NAMING)

@@ -1,7 +1,7 @@
 """Lists the agents that send profiles, with warnings about problems that do not cause rejected pushes.
 
-An idle program is indistinguishable from one whose agent sees nothing, so each note states the facts and their possible
-causes.
+The server cannot distinguish an idle program from a busy program whose agent misses its work. Each warning therefore
+states the observed facts and their possible causes.
 """
 
 from __future__ import annotations
@@ -114,7 +114,9 @@ def senders_of(rows: Iterable[Row]) -> list[Sender]:
 
 
 def notes_on(sender: Sender, work: Work | None, is_latest: bool, now_ms: int) -> list[Note]:
-    """Return the notes for a sender. ``is_latest`` means that it sent the service's most recent profile."""
+    """Return the notes for a sender. ``is_latest`` is true if the service's most recent profile came from
+    this sender.
+    """
     notes = [
         Note(Topic.FAULT, fault.text, fault.advice)
         for fault in faults_of(sender.client, sender.version, sender.runtime)
@@ -137,7 +139,10 @@ def notes_on(sender: Sender, work: Work | None, is_latest: bool, now_ms: int) ->
 
 
 def shared_series_note(label: str, value: str) -> Note:
-    """Return the note for a service whose processes should be distinguished by ``label``, set to ``value``."""
+    """Return the note for a service whose processes all write to one series.
+
+    The note advises setting ``label`` to ``value`` to distinguish the processes.
+    """
     text = "Several processes send profiles with the same labels, so memory in use and other gauges may be too low."
     return Note(Topic.SHARED, text, f"Add the label `{label}` in the agent, with {value} as its value.")
 

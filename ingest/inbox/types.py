@@ -1,8 +1,8 @@
 """Types of the push inbox, which shows a tenant's push results to help diagnose missing data.
 
-Pushes from one source with the same outcome share a row with a count, so a row lasts as long as its cause and a busy
-sender cannot evict the others. Problem rows and successful rows have separate limits, so that a healthy fleet cannot
-hide one failing sender.
+Pushes with the same sender and outcome are counted in one row. A busy sender therefore cannot evict the rows of other
+senders, and a row stays for as long as its outcome recurs. Rows for problems and rows for successes have separate
+limits, so that many healthy senders cannot hide one failing sender.
 """
 
 from __future__ import annotations
@@ -27,7 +27,9 @@ class PushStatus(StrEnum):
 
 
 class Cause(NamedTuple):
-    """The properties that all pushes in one row share. A tuple, because one is created for every push."""
+    """The properties that all pushes in one inbox row share. This is a tuple for speed, as every push creates an
+    instance.
+    """
 
     tenant: str
     endpoint: str
@@ -54,7 +56,7 @@ class LatestPush(NamedTuple):
 
 @dataclass(slots=True)
 class Tally:
-    """The pushes with one cause since the last flush."""
+    """The count of pushes that have had the same :class:`Cause` since the buffer was last drained."""
 
     first_ms: int
     count: int

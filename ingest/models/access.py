@@ -57,7 +57,11 @@ class ApiToken(models.Model):
         return self.expires_at is not None and self.expires_at <= datetime.now(UTC)
 
     def clean(self) -> None:
-        """Reject a token with no scope or a past expiry, or above ``MAX_TOKENS`` (processes cache all tokens)."""
+        """Reject a token that has no scope or has already expired, and a new token if the tenant already has
+        ``MAX_TOKENS``.
+
+        The number of tokens is limited because every process caches all tokens.
+        """
         if self._ends_in_the_past() and not ApiToken.objects.filter(pk=self.pk, expires_at=self.expires_at).exists():
             raise ValidationError(
                 {
@@ -99,7 +103,10 @@ class Membership(models.Model):
 
 
 class AuditEntry(models.Model):
-    """One audit log entry: an action on an ingester, token, role or setting, or a denied access, with its result."""
+    """One audit log entry with its result.
+
+    An entry records either a denied access, or an action on an ingester, token, role or setting.
+    """
 
     at = models.DateTimeField("time", auto_now_add=True)
     actor = models.CharField(

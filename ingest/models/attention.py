@@ -18,7 +18,7 @@ class AttentionRecord(models.Model):
 
 
 class PutAsideRecord(models.Model):
-    """A finding that was dismissed, for one user or for all."""
+    """A finding that was dismissed, either for one user or for all users."""
 
     tenant = models.CharField(max_length=MAX_TENANT_BYTES)
     finding = models.CharField(max_length=16, help_text="Its id.")

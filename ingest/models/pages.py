@@ -1,4 +1,4 @@
-"""Tables for data that pages store for a tenant."""
+"""Tables for the settings and ad hoc uploads that the web UI stores for a tenant."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from ingest.profiles.tenant import MAX_TENANT_BYTES
 
 
 class PageSetting(models.Model):
-    """A setting that pages store for a tenant, such as those of a plugin."""
+    """A setting that the web UI or a plugin stores for a tenant."""
 
     tenant = models.CharField(max_length=MAX_TENANT_BYTES)
     name = models.CharField(max_length=255)

@@ -65,7 +65,10 @@ def comparison_document(one: Explanation, style: Style) -> Document:
 def comparison_section(
     title: str, one: Explanation, captions: tuple[str, str], style: Style, cores: float | None = None
 ) -> Section:
-    """Return a section with a comparison's summary, functions and flame graphs. ``cores`` is the right side's usage."""
+    """Return a report section with a comparison's summary, functions and flame graphs.
+
+    ``cores`` is the CPU usage of the comparison's right side.
+    """
     return Section(
         title,
         verdict=one.found.verdict.value,

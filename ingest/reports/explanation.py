@@ -1,4 +1,4 @@
-"""Adds the details that explain a comparison: source lines of the causes, and both flame graphs."""
+"""Adds explanatory details to a comparison: the source lines that caused the change, and a flame graph of each side."""
 
 from __future__ import annotations
 
@@ -48,13 +48,13 @@ class Explanation:
 
     @property
     def functions(self) -> list[FunctionChange]:
-        """The largest causes, or the largest changes if there are no causes."""
+        """The functions that caused most of the change. If no cause was identified, the functions that changed most."""
         return ([one for one in self.found.findings if one.is_cause] or list(self.found.findings))[:_MOST_FUNCTIONS]
 
     def added_share(self, one: FunctionChange) -> float:
-        """Return the share of the right side that a function added, compared with its cost at the same load.
+        """Return the cost that a function added at equal load, as a share of the total on the right side.
 
-        The difference in shares understates this: a function that grows from 10 to 55 % has added 50 % of the new
+        The plain difference in shares would be too low: a function that grows from 10 to 55 % has added 50 % of the new
         total, not 45 %. The load is estimated from the code that did not change.
         """
         causes = [cause for cause in self.found.findings if cause.is_cause]
@@ -77,7 +77,7 @@ class Explainer:
         return Explanation(left, right, whole(self.querier.compare(left, right, SMALLEST_CHANGE)))
 
     def with_lines(self, one: Explanation) -> Explanation:
-        """Add the source lines of the changed functions. Those of removed functions come from the left side."""
+        """Add the source lines of the changed functions. For a removed function, the lines come from the baseline."""
         gone = [found.function for found in one.functions if found.change is ChangeKind.GONE]
         there = [found.function for found in one.functions if found.change is not ChangeKind.GONE]
         return replace(one, lines=self._lines(one.left, gone) | self._lines(one.right, there))

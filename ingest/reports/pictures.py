@@ -52,7 +52,7 @@ class FlameGraphPicture:
 
 
 def flames(graph: FlameGraph, caption: str, marks: Mapping[str, str], shown: Callable[[str], str]) -> FlameGraphPicture:
-    """Lay out a flame graph. A deep graph is cropped to the rows around its widest marked frame."""
+    """Lay out a flame graph. A graph that is too deep is cropped to the rows around its widest highlighted frame."""
     drawn = [one for one in frames(graph) if one.total > 0 and one.total >= _LEAST_DRAWN * graph.total]
     rows = max((one.depth + 1 for one in drawn), default=0)
     widest = max((one for one in drawn if one.depth and one.name in marks), key=lambda one: one.total, default=None)
@@ -112,7 +112,7 @@ class Chart:
 
     @property
     def area(self) -> str:
-        """The line as a closed SVG path."""
+        """The chart's values as a closed SVG path."""
         return f"M0 100{_stairs(self.line, self.top)}V100Z"
 
     @property
@@ -122,7 +122,7 @@ class Chart:
 
     @property
     def bars(self) -> str:
-        """The line as Unicode block characters, for formats without images."""
+        """The chart's values as Unicode block characters, for formats without images."""
         parts = np.array(
             [part.mean() for part in np.array_split(np.nan_to_num(self.line), min(self.steps, _MOST_BARS))]
         )

@@ -51,7 +51,9 @@ class Event:
 
     @property
     def added_cores(self) -> float | None:
-        """The cores that the largest cause added at equal load, or None if there is no cause."""
+        """The CPU cores added at equal load by the function that contributed most, or None if no cause was
+        identified.
+        """
         causes = [one for one in self.explanation.functions if one.is_cause]
         return self.of.cores * self.explanation.added_share(causes[0]) if causes else None
 
@@ -152,10 +154,10 @@ class Reporter:
             yield Candidate(usage, None, left, right, average(usage.line[first : first + steps]), rise)
 
     def _of_release(self, usage: Usage, period: Period, release: Release) -> Candidate:
-        """Return a candidate that compares a release's first day, or its whole run if shorter, with the previous
-        release.
+        """Return a candidate that compares a release with the previous release.
 
-        The baseline starts equally long before the release, but at least one hour before.
+        The new side covers the release's first day, or less if the release ran for less than a day. The baseline starts
+        the same length of time before the release, with a minimum of one hour.
         """
         first = period.step_of(release.first_seen_ms)
         line = usage.by_release[release.value][first : first + max(1, _SIDE_MS // period.step_ms)]

@@ -1,4 +1,4 @@
-"""Reads the CPU and memory usage of services over a period and over the previous one."""
+"""Reads the CPU and memory usage of services in a report's period and in the previous period."""
 
 from __future__ import annotations
 
@@ -45,7 +45,9 @@ class Period:
 
     @classmethod
     def of(cls, from_ms: int, until_ms: int) -> Period:
-        """Return the period that covers a range. To fit whole steps, it may start up to one step earlier."""
+        """Return the period that covers a time range. The period may start up to one step earlier, so that its steps
+        are whole.
+        """
         step_ms = MS_PER_MINUTE * -(-(until_ms - from_ms) // (_STEPS * MS_PER_MINUTE))
         steps = -(-(until_ms - from_ms) // step_ms)
         return cls(until_ms - steps * step_ms, step_ms, steps)
@@ -105,7 +107,7 @@ class Usage:
 
     @property
     def release(self) -> str:
-        """The most recently seen release. On a tie, the one that started last."""
+        """The most recently seen release. If several were seen in the same step, the release that started last."""
         seen = {value: np.flatnonzero(np.isfinite(line)) for value, line in self.by_release.items() if value}
         return max(seen, key=lambda value: (seen[value][-1], seen[value][0], value), default="")
 
@@ -128,13 +130,15 @@ class Usage:
 
 
 def added(lines: list[Steps]) -> Steps:
-    """Sum lines step by step. A step is NaN only if it is NaN in all of them."""
+    """Sum several time series step by step. A step of the sum is NaN only if that step is NaN in every series."""
     found: Steps = np.where(np.isfinite(lines).any(axis=0), np.nansum(lines, axis=0), np.nan)
     return found
 
 
 def _to_compare(lines_before: list[Steps], now: Steps) -> Steps | None:
-    """Return the sum of ``lines_before``, or None if it has data in too few steps compared with ``now``."""
+    """Return the sum of the previous period's series, or None if the sum has data in too few steps to compare with
+    ``now``.
+    """
     before = added(lines_before) if lines_before else None
     return before if before is not None and np.isfinite(before).sum() >= _ENOUGH * np.isfinite(now).sum() else None
 
@@ -145,7 +149,7 @@ def average(line: Steps) -> float:
 
 
 class CoreUsage(NamedTuple):
-    """The cores of all services."""
+    """The CPU usage of all services, in cores."""
 
     period: Period  #: the period that the figures cover
     services: list[Usage]  #: sorted by cores, highest first
@@ -165,8 +169,8 @@ class UsageReader:
     def read(self, requested: Period) -> CoreUsage:
         """Return the CPU usage of the services.
 
-        If the previous period has no profiles, the period is trimmed to the part that has some. Otherwise the days
-        before profiling began would make services look idle.
+        If the previous period has no profiles, the requested period is trimmed to the part that has profiles. Otherwise
+        the days before profiling began would make services look idle.
         """
         now, before = self._cores(requested), self._cores_before(requested)
         period = requested

@@ -1,4 +1,4 @@
-"""Sends each tenant a report on all its services every Monday, covering the previous week."""
+"""Sends a report for each tenant every Monday. The report covers all the tenant's services in the previous week."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Shared code of the fleet-wide pages, which are rendered on the server and work without JavaScript."""
+"""Shared code of the pages that cover all services. These pages are rendered on the server and need no JavaScript."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _LEAST_CORES: Final = 0.001
 
 @dataclass(slots=True)
 class FleetPage:
-    """The state of one request for a fleet page."""
+    """The state of one request for a page that covers all services."""
 
     tenants: tuple[str, ...]
     given: Mapping[str, str]  #: the non-empty query parameters, merged over the page's defaults

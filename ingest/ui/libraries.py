@@ -32,7 +32,7 @@ _PRESERVED_PARAMETERS: Final = ("from", "until", "service", "order")
 
 @require_safe
 def libraries(request: HttpRequest) -> HttpResponse:
-    """Show the cost of all libraries or functions, or the services, functions and callers of one."""
+    """Show the CPU cost of all libraries or functions. If one is selected, show its services, functions and callers."""
     return fleet_page(request, "libraries", _RANGES, {"from": "now-24h"}, _filled)
 
 
@@ -93,13 +93,13 @@ class _RowFormatter:
     report: CostReport
 
     def own(self, **parameters: str | None) -> str:
-        """Return the URL of another list with the same range, service and order."""
+        """Return the URL of another view of this page, with the same time range, service and sort order."""
         return self.page.link(
             "/libraries", {**{name: self.page.given.get(name) for name in _PRESERVED_PARAMETERS}, **parameters}
         )
 
     def row(self, kind: str, one: Cost) -> dict[str, Any]:
-        """Return a row of one of the lists."""
+        """Format one table row for the template."""
         language, library = language_and_name(one.library)
         cores = one.total_cores if kind == "callers" or self.query.order == "total" else one.self_cores
         of_library = {"library": one.library or UNKNOWN_LIBRARY}
@@ -130,7 +130,7 @@ class _RowFormatter:
         }
 
     def _explore(self, one: Cost) -> str:
-        """Return the Explore URL of a row's function, in the service that spends the most on it."""
+        """Return the Explore URL for a row's function, in the service where that function uses the most CPU."""
         selector = selector_text((Matcher(LABEL_SERVICE_NAME, "=", one.service),))
         times = {"from": self.report.from_ms, "until": self.query.selection.end_ms}
         place = {"view": "sandwich", "fn": one.function} if one.function else {}

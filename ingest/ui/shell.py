@@ -57,7 +57,7 @@ def shell(request: HttpRequest) -> dict[str, Any]:
 
 
 def _is_non_staff(request: HttpRequest) -> bool:
-    """Return whether the user is signed in without staff rights. Before a sign-in every page is listed."""
+    """Return whether the user is signed in but is not staff. Anonymous users see every page in the navigation."""
     user: Any = getattr(request, "user", None)
     return settings.ACCESS_ENABLED and user is not None and user.is_authenticated and not user.is_staff
 

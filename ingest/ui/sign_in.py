@@ -9,9 +9,9 @@ from ingest.api.access.middleware import Audience, audience
 
 
 class SignInForm(AuthenticationForm):
-    """Username and password. The error is the same for every cause, so that it reveals no user names.
+    """The sign-in form. Every failure shows the same error, so that the error does not reveal which usernames exist.
 
-    The page does not repeat what was typed as the name, which may have been the password.
+    The username field is cleared after a failure, in case the user typed the password into it.
     """
 
     error_messages = {

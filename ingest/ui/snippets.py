@@ -1,7 +1,7 @@
-"""Configuration snippets for each language and tool, to copy from the "Get started" page.
+"""Configuration snippets for each language and tool, which users copy from the "Get started" page.
 
-Placeholders are ``@URL@``, ``@USER@`` (any name works), ``@TOKEN@`` and ``@TENANT@``. Lines with ``@USER@`` or
-``@TOKEN@`` are for servers that require a token, lines with ``@TENANT@`` for multi-tenant servers that do not.
+The placeholders are ``@URL@``, ``@USER@`` (any name works), ``@TOKEN@`` and ``@TENANT@``. Lines with ``@USER@`` or
+``@TOKEN@`` are for servers that require a token. Lines with ``@TENANT@`` are for multi-tenant servers without tokens.
 :func:`filled` removes the lines that a server does not need.
 """
 
@@ -206,7 +206,10 @@ AGENT_COMMAND = """claude mcp add \\
 
 
 def filled(code: str, url: str, *, needs_token: bool, needs_tenant: bool) -> str:
-    """Return a snippet with the URL and the lines that this server needs. The page fills in token and tenant."""
+    """Fill in a snippet's URL, and remove the lines that this server does not need.
+
+    The token and the tenant are filled in later by the page.
+    """
     lines = []
     for line in code.splitlines():
         is_for_token = "@USER@" in line or "@TOKEN@" in line

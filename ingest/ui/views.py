@@ -87,7 +87,9 @@ def limits(request: HttpRequest) -> HttpResponse:
 @audience(Audience.STAFF)
 @require_safe
 def status(request: HttpRequest) -> HttpResponse:
-    """Show the health of every component; JSON or plain text if the Accept header prefers them."""
+    """Show the health of every component. The response is JSON or plain text if the Accept header prefers
+    that format.
+    """
     accept = request.META.get("HTTP_ACCEPT", "")
     if preferred(accept, "application/json"):
         response = json_response(status_document())
@@ -104,7 +106,9 @@ def status(request: HttpRequest) -> HttpResponse:
 @csrf_exempt  # administrator_of checks the CSRF token of requests that use a session
 @require_http_methods(["GET", "HEAD", "POST"])
 def ring(request: HttpRequest) -> HttpResponse:
-    """Show the ring and its ingesters; JSON if the Accept header prefers it. POST forgets an ingester."""
+    """Show the ring and its ingesters, as JSON if the Accept header prefers it. A POST removes an ingester from the
+    ring.
+    """
     if request.method == "POST":
         return _forget(request)
     if not preferred(request.META.get("HTTP_ACCEPT", ""), "application/json"):

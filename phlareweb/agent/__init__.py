@@ -25,15 +25,17 @@ if TYPE_CHECKING:
 
 
 def start(application: str = "", url: str = "") -> bool:
-    """Profile this program and its forks from now on; return whether that works.
+    """Profile this program and the processes that it forks from now on. Return whether the profiler is running.
 
-    ``url`` is the server's URL, by default ``PHLARE_AGENT_URL`` or that of the server on this machine.
+    ``url`` is the server's URL. It defaults to ``PHLARE_AGENT_URL``, or else to the URL of the server on this machine.
     """
     return import_module("phlareweb.agent.process").profile_program(application, url)
 
 
 class labelled:
-    """Labels the samples of a block, or of each call of a function. Does nothing without a profiler."""
+    """A context manager and decorator that adds labels to the samples taken inside it. Does nothing without
+    a profiler.
+    """
 
     def __init__(self, **labels: str) -> None:
         self._labels = labels

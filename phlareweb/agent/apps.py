@@ -1,4 +1,6 @@
-"""The application that profiles a Django project: ``"phlareweb.agent"`` in INSTALLED_APPS, PHLARE_AGENT_URL set."""
+"""The Django app that profiles a project. To use it, add ``"phlareweb.agent"`` to INSTALLED_APPS and set
+PHLARE_AGENT_URL.
+"""
 
 from __future__ import annotations
 

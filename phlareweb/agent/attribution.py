@@ -1,6 +1,6 @@
-"""Divides the CPU time that the kernel counted for each thread among the stacks that were sampled in it.
+"""Divides each thread's CPU time, as measured by the kernel, among the stacks sampled in that thread.
 
-The totals are therefore exact, however few samples there are. Samples only decide the shares.
+The totals are therefore exact, however few samples there are. Samples only determine each stack's share.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _WAITING_FILES = ("/threading.py", "/queue.py", "/concurrent/futures/thread.py")
 
 
 class CallerState(IntEnum):
-    """What a Python thread was doing while a library's thread worked."""
+    """What a Python thread was doing while a native library's thread was running."""
 
     RUNS = 0  #: running or runnable, without the GIL
     WAITS = 1  #: waiting on a futex that is neither the GIL nor a Python lock
@@ -37,7 +37,7 @@ class CallerState(IntEnum):
 
 
 class PossibleCaller(NamedTuple):
-    """A Python thread at the time of a native thread's sample."""
+    """The state of a Python thread at the time when a native thread was sampled."""
 
     key: SampleKey
     state: int
@@ -52,7 +52,9 @@ class CallerFinder:
         self._sleeps: defaultdict[Frame, int] = defaultdict(int)
 
     def stacks(self, candidates: Sequence[PossibleCaller]) -> list[SampleKey]:
-        """Return the stacks that share a sample: one per caller, or ``[native threads]`` alone."""
+        """Return one stack for each Python caller of a native thread. Without a caller, return only ``[native
+        threads]``.
+        """
         callers = [one for one in candidates if self._is_caller(one)]
         if not callers:
             return [_UNATTRIBUTED_NATIVE]
@@ -68,7 +70,7 @@ class CallerFinder:
 
 
 class _Account:
-    """The samples and the CPU time of a thread, or of a pool of short threads, that are not yet reported."""
+    """The unreported samples and CPU time of one thread, or of a pool of short-lived threads."""
 
     def __init__(self) -> None:
         self.sampled: Samples = {}  #: weight and count
@@ -78,7 +80,11 @@ class _Account:
         self.has_ended = False
 
     def settle(self, samples: Samples, name: str | None, is_last: bool) -> None:
-        """Move the CPU time to ``samples``. Without a new sample it waits for one, unless none can be expected."""
+        """Divide the unreported CPU time among the sampled stacks, and add the result to ``samples``.
+
+        If no stack was sampled, the time is carried over, unless this is the last call or too much time has
+        accumulated.
+        """
         is_overdue = self.unreported_ns >= MAX_UNSAMPLED_NS
         if not self.unreported_ns or not (self.sampled or is_overdue or is_last):
             return
@@ -108,7 +114,10 @@ class CpuAttribution:
         add_sample(self._threads[thread].sampled, key, weight, 1)
 
     def add_native_sample(self, thread: int, keys: Sequence[SampleKey], ticks: int) -> None:
-        """Add a sample of a library's thread, shared equally by ``keys``. It also represents the unknown threads."""
+        """Add a sample of a native library's thread, divided equally among the stacks in ``keys``.
+
+        The sample is also used to attribute the CPU time of threads that the sampler does not know.
+        """
         for key in keys:
             weight = ticks * TICK_WEIGHT // len(keys)
             self.add_sample(thread, key, weight)
@@ -122,7 +131,9 @@ class CpuAttribution:
         account.has_ended = has_ended
 
     def take(self, names: Mapping[int, str], is_last: bool) -> Samples:
-        """Return the CPU time since the last call. ``names`` has the label value of each Python thread."""
+        """Return the CPU time per stack since the last call. ``names`` maps each Python thread to its
+        ``thread`` label.
+        """
         samples: Samples = {}
         if (unknown := self._threads.pop(UNKNOWN_THREADS, None)) is not None:
             unknown.settle(samples, None, is_last=True)

@@ -44,7 +44,10 @@ class AgentConfig:
 
 
 def agent_config(env: Variables, application: str, folder: str = "") -> AgentConfig:
-    """Read the variables. ``application`` is the default service name, ``folder`` the root of the source code."""
+    """Read the ``PHLARE_AGENT_*`` variables.
+
+    ``application`` is the default service name, and ``folder`` is the root of the source code.
+    """
     url = env.env_text("PHLARE_AGENT_URL", unit="URL")
     if url and not is_server_url(url):
         message = "PHLARE_AGENT_URL: not an address of a server."
@@ -99,7 +102,7 @@ def _token(env: Variables) -> str:
 
 
 def _source_labels(env: Variables, folder: str) -> dict[str, str]:
-    """Return the labels by which source lines are found in their repository; the first three are Pyroscope's."""
+    """Return the labels that link source lines to their repository. The first three labels are defined by Pyroscope."""
     repository = env.env_text("PHLARE_AGENT_REPOSITORY")
     if repository.startswith("http") and "@" in repository.partition("://")[2].partition("/")[0]:
         message = "PHLARE_AGENT_REPOSITORY: has credentials, which every reader of the profiles could see."

@@ -47,7 +47,7 @@ class SamplerEvent(NamedTuple):
 
 @lru_cache(maxsize=4096)
 def _line_ranges(table: bytes, first_line: int) -> tuple[list[int], list[int]]:
-    """Return the start offset and the line of each range of instructions."""
+    """Return the start offset and the source line number of each range of bytecode instructions."""
     starts, lines = [0], [first_line]
     for start, _, line in _EMPTY_CODE.replace(co_linetable=table, co_firstlineno=first_line).co_lines():
         if line and line != lines[-1]:
@@ -57,7 +57,9 @@ def _line_ranges(table: bytes, first_line: int) -> tuple[list[int], list[int]]:
 
 
 class _Locations(dict[int, Frame]):
-    """Frames by their encoding in the log: the function's id, then 32 bits of instruction offset."""
+    """Maps encoded frames to decoded frames. The event log encodes a frame as a function id and a 32-bit instruction
+    offset.
+    """
 
     def __init__(self) -> None:
         self.functions: dict[int, tuple[str, str, bytes, int, int]] = {}  #: name, file, line table, first line, flags
@@ -73,13 +75,13 @@ class _Locations(dict[int, Frame]):
 
 
 class EventDecoder:
-    """Decodes the logs of one process, in order: a log refers to functions that earlier ones define."""
+    """Decodes the event logs of one process. Logs must be decoded in order, since earlier logs define the functions."""
 
     def __init__(self) -> None:
         self._locations = _Locations()
 
     def decode(self, log: bytes) -> Iterator[SamplerEvent]:
-        """Yield the events from ``CPU_TIME`` on."""
+        """Yield the events of a log. Kinds below ``CPU_TIME`` only update the decoder's state and are not yielded."""
         stacks: dict[bytes, tuple[Stack, bool]] = {}
         texts: list[tuple[bytes, int]] = []
         exception_type, position = "", 0

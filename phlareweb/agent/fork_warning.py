@@ -1,6 +1,7 @@
-"""Suppresses the warning about a fork in a multi-threaded process, if the profiler's threads are its only cause.
+"""Suppresses Python's warning about forking a multi-threaded process, if only the profiler's threads cause it.
 
-Python 3.12 and later count the kernel's threads. The profiler's are safe, because a child resets all that they touch.
+Python 3.12 and later count all operating system threads for this warning. Forking is safe with the profiler's threads,
+because the child process resets all the state that those threads use.
 """
 
 from __future__ import annotations
@@ -34,6 +35,6 @@ def add_fork_filter(profiler_threads: int) -> None:
 
 
 def remove_fork_filter() -> None:
-    """Undo :func:`add_fork_filter`, if the warning has not done so."""
+    """Remove the filter that :func:`add_fork_filter` added, unless it has already matched and removed itself."""
     with suppress(ValueError):
         warnings.filters.remove(_FILTER)  # type: ignore[attr-defined]

@@ -12,7 +12,7 @@ _PEAK_STEP = 1.01
 
 
 class ResidentMemory(NamedTuple):
-    """Anonymous resident memory in bytes. Mapped files are left out: processes share them."""
+    """Anonymous resident memory in bytes. Memory-mapped files are excluded, because processes share them."""
 
     current: int
     peak: int
@@ -41,7 +41,7 @@ class SampledHeap:
         self._peak_total = 0
 
     def allocate(self, address: int, key: SampleKey, size: int, objects: int) -> None:
-        """Add a block that represents ``size`` bytes in ``objects`` objects."""
+        """Record a sampled memory block, which represents ``objects`` objects with a total of ``size`` bytes."""
         self._blocks[address] = (key, size, objects)
         add_sample(self._in_use, key, size, objects)
         self._total += size
@@ -59,7 +59,10 @@ class SampledHeap:
         self._total -= size
 
     def in_use(self, resident: int) -> Samples:
-        """Return the bytes and objects in use. Resident memory beyond that is attributed to a separate frame."""
+        """Return the bytes and objects in use, by stack.
+
+        Resident memory that the samples do not account for is attributed to a separate frame.
+        """
         return _with_rest(self._in_use, resident - self._total)
 
     def peak(self, resident: int) -> Samples:

@@ -1,7 +1,7 @@
-"""The labels of the running request, task or block.
+"""The labels of the running request, task or ``with`` block.
 
-They are the value of one context variable, so asyncio tasks, greenlets and ``to_thread`` calls have the right labels
-without further help. The compiled part looks the variable up when it takes a sample, and records the value's address.
+The labels are stored in one context variable, so they automatically follow asyncio tasks, greenlets and ``to_thread``
+calls. When the C extension takes a sample, it records the memory address of the variable's value.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ def without_numbers(name: str) -> str:
 
 
 def with_defaults(pairs: LabelPairs, defaults: LabelPairs) -> LabelPairs:
-    """Return ``pairs`` and those of ``defaults`` whose names it lacks."""
+    """Return the labels in ``pairs``, plus each label in ``defaults`` that ``pairs`` does not set."""
     return tuple(dict(defaults + pairs).items()) if pairs else defaults
 
 
 class ActiveLabels:
-    """An immutable set of labels. Each is created once and never freed, so its address identifies it."""
+    """An immutable set of labels. Each set is created once and never freed, so its memory address identifies it."""
 
     __slots__ = ("_by_address", "_children", "is_task_name", "pairs")
 
@@ -48,14 +48,14 @@ class ActiveLabels:
         return self._add_child(pairs, merged, is_task_name=False)
 
     def for_task(self, name: str) -> ActiveLabels:
-        """Return the labels of a new task with this name: those that it inherits, or else its name."""
+        """Return the labels for a new task. A task that inherits no labels is labelled with its name."""
         if self.pairs and not self.is_task_name:
             return self
         name = without_numbers(name)
         return self._children.get(name) or self._add_child(name, (("task", name),), is_task_name=True)
 
     def at_address(self, address: int) -> ActiveLabels:
-        """Return the related set whose ``id`` is ``address``, or this set if there is none."""
+        """Return the label set whose ``id()`` is ``address``. If the address is unknown, return this set."""
         return self._by_address.get(address, self)
 
     def _add_child(self, key: LabelPairs | str, pairs: LabelPairs, is_task_name: bool) -> ActiveLabels:

@@ -1,7 +1,7 @@
-"""The offsets in CPython's private structures that the compiled part reads, for 64-bit builds with the GIL.
+"""The field offsets that the C extension uses to read CPython's private structures, for 64-bit builds with the GIL.
 
-They come from ``offsetof`` with each version's headers. The sampler verifies them against ``sys._getframe()`` before it
-starts, so a version or build with another layout gets the pure-Python sampler.
+The offsets were computed with ``offsetof`` from each version's headers. Before sampling starts, the stacks read with
+them are compared with ``sys._getframe()``. If the layout differs, the pure-Python sampler is used instead.
 """
 
 from __future__ import annotations

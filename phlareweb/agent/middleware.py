@@ -18,13 +18,13 @@ from phlareweb.agent.process import installed_profiler
 def AgentMiddleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[HttpRequest], Any]:
     """The first middleware of a profiled project. ``phlareweb.agent`` adds it to the settings.
 
-    It consists of closures, because each method call would cost a small application a third of a per cent.
+    It uses closures instead of methods, because each method call would slow a small application down by about 0.3 %.
     """
     is_async = iscoroutinefunction(get_response)
     labels_by_route: dict[tuple[str | None, str], LabelPairs] = {}
 
     def process_view(request: Any, view: Callable[..., Any], _arguments: Any, _keywords: Any) -> None:
-        """Set the labels: the route is known from here on."""
+        """Set the view and route labels. This is the earliest point at which Django knows the route."""
         if (profiler := installed_profiler()) is None:  # a fork may get one later
             return
         match = request.resolver_match
@@ -44,7 +44,7 @@ def AgentMiddleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[Htt
             current.set(outer)
 
     async def process_view_async(*arguments: Any) -> None:
-        """Django would run the synchronous version in a thread."""
+        """The asynchronous ``process_view``. Without it, Django would run the synchronous version in a thread."""
         process_view(*arguments)
 
     async def respond_async(request: Any) -> Any:

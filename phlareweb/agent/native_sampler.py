@@ -127,7 +127,7 @@ class NativeSampler(StackSampler):
 
 
 def _reads_stacks_correctly() -> bool:
-    """Verify the C extension's view of the interpreter against Python's own."""
+    """Return whether the C extension reads the same stack as Python itself reports."""
     expected_labels = NO_LABELS.extended((("probe", ""),))
     token = current.set(expected_labels)
     log, expected_stack = _native.probe(), stack_of(sys._getframe())
@@ -137,8 +137,10 @@ def _reads_stacks_correctly() -> bool:
 
 
 def _hook_signals() -> None:
-    """Release the timer signal if the program installs a handler for it, and detect when SIGTERM is reset to its
-    default.
+    """Wrap ``signal.signal`` to detect changes to the program's signal handlers.
+
+    If the program installs a handler for the sampler's timer signal, the sampler stops using that signal. If the
+    program resets SIGTERM to its default, the sampler installs its SIGTERM hook again.
     """
     set_handler = _signal.signal
 

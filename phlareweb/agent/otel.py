@@ -1,7 +1,7 @@
-"""Keeps ``opentelemetry-instrument`` from displacing the profiler in the processes that it starts.
+"""Prevents ``opentelemetry-instrument`` from disabling the profiler in the processes that it starts.
 
-Python imports only the first ``sitecustomize`` on its path. The profiler's goes on to the next one; OpenTelemetry's
-does not, and puts itself first.
+Python imports only the first ``sitecustomize`` module on its path. The profiler's module also runs the next module of
+that name, but OpenTelemetry's module does not. OpenTelemetry puts its module first, so the order must be restored.
 """
 
 from __future__ import annotations

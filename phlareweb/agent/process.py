@@ -1,4 +1,4 @@
-"""Creates and starts the one profiler of this process."""
+"""Creates and starts the profiler. There is at most one profiler per process."""
 
 from __future__ import annotations
 
@@ -26,13 +26,17 @@ def installed_profiler() -> ProcessProfiler | None:
 
 
 def configuration(application: str, folder: str = "") -> tuple[AgentConfig, list[Problem]]:
-    """Return the configuration from the environment, and its problems. ``folder`` is the root of the source code."""
+    """Return the settings from the environment, and a list of invalid settings. ``folder`` is the source
+    code's root.
+    """
     env = Variables(os.environ)
     return agent_config(env, application, folder), env.problems
 
 
 def install(config: AgentConfig) -> None:
-    """Create the profiler, unless there is one. It starts with :func:`start`, or with the first request or job."""
+    """Create the profiler if it does not exist. Sampling begins with :func:`start`, or with the first
+    request or job.
+    """
     if not _installed:
         _installed.append(profiler := ProcessProfiler(config))
         label_frameworks(profiler)
@@ -40,9 +44,9 @@ def install(config: AgentConfig) -> None:
 
 
 def start() -> bool:
-    """Start the installed profiler, in a program that serves neither requests nor jobs. Return whether it runs.
+    """Start the installed profiler without waiting for a request or job. Return whether the profiler is running.
 
-    In a uWSGI master this returns True, and the workers are profiled.
+    In a uWSGI master, this returns True but only the workers are profiled.
     """
     if (profiler := installed_profiler()) is None:
         return False

@@ -1,6 +1,6 @@
 """The life cycle of profiling in one process: start, periodic flush, fork and exit.
 
-No error leaves this module for the program. The first one is reported, and the program runs on unprofiled.
+Errors never propagate to the profiled program. The first error is reported, and the program continues unprofiled.
 """
 
 from __future__ import annotations
@@ -63,12 +63,15 @@ class ProcessProfiler:
 
     @property
     def _lock(self) -> Any:
-        """Held to start, flush and stop. A fork gets a new one, since the parent's may be held forever there."""
+        """The lock for starting, flushing and stopping.
+
+        A forked child gets a new lock, because an inherited lock that was held at the fork would never be released.
+        """
         pid = os.getpid()
         return self._locks.get(pid) or self._locks.setdefault(pid, _new_lock())
 
     def ensure_started(self) -> None:
-        """Profile this process from now on, and its forks. Each process makes one attempt."""
+        """Start profiling this process and its future forks. Each process attempts to start only once."""
         if (pid := os.getpid()) == self._attempted_pid:
             return
         with self._lock:
@@ -91,7 +94,10 @@ class ProcessProfiler:
         return outer
 
     def stop(self) -> None:
-        """Hand over the last samples. A master that was never sampled waits for those of its workers."""
+        """Send the last samples to the uploader.
+
+        A master process that was never sampled still waits for the upload of its workers' samples.
+        """
         with suppress(KeyboardInterrupt):
             if self.is_running:
                 self._flush(self._channel.close, is_last=True)
@@ -99,7 +105,7 @@ class ProcessProfiler:
                 self._channel.close()
 
     def pause(self) -> None:
-        """Stop, with no thread left, until the next :meth:`ensure_started`."""
+        """Stop sampling and end the profiler's threads, until the next call of :meth:`ensure_started`."""
         if self.is_running:
             self._flush(self._channel.submit, is_last=True)
             self._thread_ended.acquire(timeout=_LOCK_SECONDS)
@@ -232,7 +238,11 @@ class ProcessProfiler:
 
 
 def _best_sampler(config: AgentConfig, import_hooks: ImportHooks) -> StackSampler:
-    """Import only the sampler that is used: one needs the C extension, the other ``ctypes``."""
+    """Return the best available sampler.
+
+    Samplers are imported lazily, because the native sampler needs the C extension and the Python sampler needs
+    ``ctypes``.
+    """
     try:
         return import_module("phlareweb.agent.native_sampler").NativeSampler(config, import_hooks)
     except ImportError:
@@ -245,7 +255,10 @@ def _best_sampler(config: AgentConfig, import_hooks: ImportHooks) -> StackSample
 
 
 def _memory_gauges(sampler: StackSampler, is_short_program: bool) -> SamplesBySchema:
-    """Return memory in use and its peak. A short program has freed its data at exit, so its peak counts as in use."""
+    """Return the profiles of memory in use and of peak memory.
+
+    A short-lived program has already freed its data when it exits, so its peak is also reported as memory in use.
+    """
     resident = read_resident_memory()
     peak = sampler.heap.peak(resident.peak)
     return {

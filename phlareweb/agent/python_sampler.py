@@ -1,8 +1,8 @@
-"""The sampler for installations without the compiled part.
+"""The pure-Python sampler, for installations without the C extension.
 
-Python runs signal handlers on the main thread only, so only that thread has a CPU timer. The others are seen from the
-flush thread, which gets the GIL mostly when they block. Their CPU time is attributed only where the stack is certain to
-be working, and is ``[not sampled]`` otherwise.
+Python runs signal handlers only on the main thread, so only the main thread has a CPU timer. Other threads are sampled
+by the flush thread, which usually gets the GIL when they block. Such samples are biased, so a thread's CPU time is
+attributed only to stacks that were certainly using the CPU. Otherwise the time is reported as ``[not sampled]``.
 """
 
 from __future__ import annotations
@@ -39,10 +39,10 @@ _SIGEV_THREAD_ID = 4
 
 
 class _MainThreadTimer:
-    """A POSIX timer on the calling thread's CPU clock. Unlike ``setitimer``, it ends at exec."""
+    """A POSIX timer on the calling thread's CPU clock. Unlike a ``setitimer`` timer, it does not survive ``exec``."""
 
     def __init__(self, period_ns: int) -> None:
-        """Raises OSError."""
+        """Create the timer. Raises OSError on failure."""
         libc = ctypes.CDLL(None, use_errno=True)
         self._libc = libc if hasattr(libc, "timer_create") else ctypes.CDLL("librt.so.1", use_errno=True)
         self._id = ctypes.c_void_p()
@@ -160,7 +160,7 @@ def _is_preempted(frame: FrameType) -> bool:
 
 
 def _cpu_time(thread: int) -> int | None:
-    """Return the CPU time of a thread by its kernel id; None if it has ended."""
+    """Return the CPU time of the thread with this kernel thread id, or None if the thread has exited."""
     try:
         return time.clock_gettime_ns(~thread << 3 | 6)
     except OSError:

@@ -48,15 +48,21 @@ class StackSampler(ABC):
 
     @abstractmethod
     def wait(self, seconds: float, finish: Callable[[], None]) -> None:
-        """Let the flush thread wait. If a signal is about to end the process, call ``finish`` first."""
+        """Block the flush thread between flushes. If a signal is about to terminate the process, call
+        ``finish`` first.
+        """
 
     @abstractmethod
     def collect(self, is_last: bool) -> SamplesBySchema:
-        """Return what was sampled since the last call, and update :attr:`heap`. With ``is_last``, also stop."""
+        """Return the samples taken since the last call, and update :attr:`heap`. If ``is_last`` is true, also stop
+        sampling.
+        """
 
     @abstractmethod
     def prepare_hard_exit(self) -> None:
-        """Prevent signals from killing the process before the last flush, after the program has called ``os._exit``."""
+        """Called when the program calls ``os._exit``. Prevents signals from killing the process before the
+        last flush.
+        """
 
 
 def frame_of(frame: FrameType) -> Frame:
@@ -74,7 +80,7 @@ def stack_of(frame: FrameType | None) -> Stack:
 
 
 def unpatched(module: str, name: str) -> Any:
-    """Return a function of a loaded module as it was before gevent or eventlet replaced it."""
+    """Return the original version of a module's function, even if gevent or eventlet has monkey-patched it."""
     if (monkey := sys.modules.get("gevent.monkey")) is not None:
         return monkey.get_original(module, name)
     if (patcher := sys.modules.get("eventlet.patcher")) is not None:

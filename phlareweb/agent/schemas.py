@@ -31,7 +31,7 @@ OTHER_RESIDENT: Frame = ("[resident memory without a stack]", "", 0)
 
 
 def add_sample(samples: Samples, key: SampleKey, amount: int, count: int) -> None:
-    """Add to the values of a stack with labels."""
+    """Add values to the sample that has the given stack and labels."""
     values = samples.setdefault(key, [0, 0])
     values[0] += amount
     values[1] += count

@@ -1,4 +1,4 @@
-"""Asyncio tasks and greenlets: their names as labels, and the wall time that they spend suspended."""
+"""Labels asyncio tasks and greenlets with their names, and measures the wall time that they spend suspended."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _MAX_TASKS = 50
 
 
 class SuspendedTasks:
-    """Samples the stacks of tasks that wait. No thread's stack shows them."""
+    """Samples the stacks of suspended tasks, which do not appear in the stack of any thread."""
 
     def __init__(self) -> None:
         self._asyncio: Any = None
@@ -39,7 +39,7 @@ class SuspendedTasks:
         return bool(self._loops or self._greenlets)
 
     def hook_asyncio(self, asyncio: Any) -> None:
-        """Wrap the functions that create a named task: a sample cannot read the name, but can read the context."""
+        """Wrap asyncio's task creation to store each task's name in its context, where the sampler can read it."""
         self._asyncio = asyncio
         asyncio.create_task = asyncio.tasks.create_task = self._naming(asyncio.tasks.create_task)
         for owner in (asyncio.BaseEventLoop, asyncio.TaskGroup):
@@ -58,7 +58,7 @@ class SuspendedTasks:
         gevent.Greenlet.add_spawn_callback(on_spawn)
 
     def note_running_loop(self) -> None:
-        """Include the tasks of the calling thread's event loop, if it has one."""
+        """Register the calling thread's event loop, if there is one, so that its tasks are sampled."""
         if self._asyncio and (loop := self._asyncio._get_running_loop()) is not None and id(loop) != self._noted_loop:
             self._noted_loop = id(loop)
             with suppress(TypeError):  # a loop that does not support weak references
@@ -89,7 +89,7 @@ class SuspendedTasks:
         return samples
 
     def reset(self) -> None:
-        """Start again, in a new process. The parent's event loops do not run here."""
+        """Clear all state after a fork, because the parent's event loops do not run in the child."""
         self._loops.clear()
         self._noted_loop = 0
         self._samples, self._sampled_at_ns = {}, time.clock_gettime_ns(time.CLOCK_MONOTONIC)
@@ -123,7 +123,7 @@ def _inspect(task: Any) -> tuple[Stack, Context | None, str]:
 
 
 def _name_of_greenlet(greenlet: Any) -> str:
-    """Reading the property would assign the greenlet its number earlier than the program does."""
+    """Return a greenlet's name without reading its ``name`` property, which would assign a number as a side effect."""
     return str(vars(greenlet).get("name", "Greenlet-_"))
 
 

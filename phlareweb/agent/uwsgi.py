@@ -1,7 +1,7 @@
-"""uWSGI forks its workers in C, by default without Python's fork hooks.
+"""Support for uWSGI, which forks its workers in C and by default does not run Python's fork hooks.
 
-A Python thread in the master could leave a worker with a GIL that is never released. So the master is not profiled, and
-each worker starts from uWSGI's own hook, or else with its first request.
+If the master had a Python thread, a worker could inherit a GIL that is never released. The master is therefore not
+profiled. Each worker starts its profiler in uWSGI's post-fork hook, or else on its first request.
 """
 
 from __future__ import annotations
@@ -14,8 +14,9 @@ from phlareweb.agent.profiler import ProcessProfiler
 
 
 def defer_to_workers(profiler: ProcessProfiler) -> bool:
-    """Return whether this is a uWSGI master that has not forked yet. If it is or later becomes one, profile its
-    workers.
+    """Return whether this process is a uWSGI master that has not forked yet.
+
+    Also installs hooks that profile the workers, in case the process is a master now or becomes one later.
     """
 
     def hook_workers(uwsgi: Any) -> None:
@@ -29,7 +30,7 @@ def defer_to_workers(profiler: ProcessProfiler) -> bool:
         uwsgi.post_fork_hook = post_fork_hook
 
     def on_pyuwsgi(_module: Any) -> None:
-        """The distribution pyuwsgi runs the server inside an ordinary Python process."""
+        """Handle the import of the pyuwsgi package, which runs the uWSGI server inside an ordinary Python process."""
         profiler.pause()
         hook_workers(sys.modules["uwsgi"])
 

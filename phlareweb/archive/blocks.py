@@ -44,7 +44,7 @@ class StoredBlock:
 
 @dataclass(frozen=True, slots=True)
 class BucketListing:
-    """The readable blocks of a bucket, and the errors for the others."""
+    """The readable blocks of a bucket, and an error message for each unreadable block."""
 
     blocks: tuple[StoredBlock, ...]
     left_out: tuple[str, ...]  #: one message per unreadable block
@@ -98,10 +98,10 @@ def _block(meta: Any, folder: str) -> StoredBlock:
 
 
 def overlapping(blocks: Iterable[StoredBlock]) -> set[str]:
-    """Return the ULIDs of blocks that overlap in time with another block of their tenant, and so may have duplicates.
+    """Return the ULIDs of the blocks that overlap in time with another block of the same tenant.
 
-    This applies to replicas, and to compacted blocks and their sources. Sources cannot simply be skipped: while a
-    compaction is still uploading, only some of its output is in the bucket, and the rest exists only in the sources.
+    Such blocks may contain duplicates: replicas overlap, and so do a compacted block and its source blocks. The source
+    blocks cannot simply be skipped, because a running compaction may have uploaded only part of its output.
     """
     found: set[str] = set()
     by_tenant: dict[str, list[StoredBlock]] = {}

@@ -19,7 +19,10 @@ from phlareweb.archive.tables import BlockSlice, dataset, stack_range
 
 @dataclass(frozen=True, slots=True)
 class ArchiveFilter:
-    """Selects the profiles of an archive. None matches all. Times are Unix nanoseconds; ``until_ns`` is exclusive."""
+    """Selects the profiles of an archive. A field that is None matches everything.
+
+    Times are Unix nanoseconds, and ``until_ns`` is exclusive.
+    """
 
     tenant: str | None = None
     service: str | None = None
@@ -150,7 +153,7 @@ def _create(connection: Any, place: BucketLocation, wanted: ArchiveFilter, block
 def _register(
     connection: Any, place: BucketLocation, table: str, parts: Sequence[BlockSlice], names: tuple[str, str]
 ) -> bool:
-    """Register two tables: one for the blocks that overlap no other block in time, and one for the rest.
+    """Register the blocks with DuckDB as two tables: blocks that overlap another block in time, and blocks that do not.
 
     Returns whether any blocks overlap.
     """

@@ -1,12 +1,12 @@
-"""Serves the WSGI application over RSGI, Granian's asynchronous interface, with one budget per request.
+"""Serves the WSGI application over RSGI, Granian's asynchronous interface, with time and size limits on each request.
 
-Under Granian's WSGI interface a thread blocks in ``wsgi.input.read`` without a timeout, so as many stalled clients as
-there are threads stop a process. Here the application only reads bodies that have arrived in full.
+Under Granian's WSGI interface, a thread blocks in ``wsgi.input.read`` without a timeout, so stalled clients can occupy
+every thread of a process. With this gateway, the application only reads bodies that have arrived in full.
 
-A large body is not received until the application asks for it, as with ``Expect: 100-continue``. The application is
-called without it, and either responds (wrong credentials, too large, not wanted) or starts to read. The read unwinds
-the call; the body is received up to the size that the endpoint allows, and the application is called again. A view must
-therefore not change anything before it has read its body.
+A large body is not received until the application needs it, as with ``Expect: 100-continue``. The application is first
+called without the body. It may respond at once, for example to reject wrong credentials or an oversized request. If it
+tries to read the body instead, the read aborts the call. The gateway then receives the body, up to the size that the
+endpoint allows, and calls the application again. A view must therefore have no side effects before it reads the body.
 """
 
 from __future__ import annotations
@@ -48,7 +48,9 @@ _BODY_ERRORS: Final = {
 
 
 class _BodyRequested(BaseException):
-    """Unwinds the application, past its error handlers, when it reads a body that has not been received."""
+    """Raised when the application reads a body that has not been received. It bypasses the application's error
+    handlers.
+    """
 
 
 class _PendingInput:
@@ -105,9 +107,10 @@ class Gateway:
         self._receiver.abort_overdue()
 
     def _respond_without_body(self, environ: dict[str, Any], length: int, protocol: HTTPProtocol) -> int | None:
-        """Call the application for a body of at least ``length`` bytes.
+        """Call the application before receiving the request body, which has at least ``length`` bytes.
 
-        Returns None if it has responded, else the size of the largest body that it accepts. Raises BodyError.
+        Returns None if the application responded without the body. Otherwise returns the maximum body size that the
+        endpoint accepts. Raises BodyError.
         """
         with RequestBudget() as budget:
             try:
@@ -129,7 +132,7 @@ class Gateway:
             self._respond(environ, protocol)
 
     def _respond(self, environ: dict[str, Any], protocol: HTTPProtocol) -> None:
-        """Hand the whole response to the web server, so that a client that reads slowly holds no thread either."""
+        """Pass the whole response to the web server at once, so that a slow client does not occupy a request thread."""
         head: list[Any] = []
         parts = self._application(environ, lambda *arguments: head.extend(arguments))
         try:
@@ -145,7 +148,10 @@ class Gateway:
 
 
 def load_gateway(module: str, settings: WebServer) -> Gateway:
-    """Return the gateway to the WSGI ``application`` of a module. Called in each worker: the import sets up Django."""
+    """Import a module and return a gateway for its WSGI ``application``.
+
+    Each worker calls this function, because the import sets up Django.
+    """
     application = import_module(module).application
     return Gateway(application, settings, import_module("ingest.api.metrics").observe_request)
 

@@ -20,10 +20,10 @@ _CONSTANTS: Final = {
 
 
 def build_environ(scope: Scope) -> dict[str, Any]:
-    """Return the environment without ``wsgi.input``.
+    """Return the WSGI environment of a request, without ``wsgi.input``.
 
-    Headers with an underscore in their name are dropped, as by nginx and gunicorn: WSGI cannot distinguish them from
-    those with a hyphen, so a client could use them to forge a header that a proxy has set.
+    Like nginx and gunicorn, this drops headers whose name contains an underscore. WSGI cannot distinguish underscores
+    from hyphens, so a client could use such a header to forge a header that a proxy sets.
     """
     host, _, port = scope.server.rpartition(":")
     environ: dict[str, Any] = {

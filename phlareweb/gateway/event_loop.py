@@ -1,10 +1,10 @@
-"""An event loop that resumes a request's coroutine on the thread that completed what it awaited.
+"""An event loop that resumes a request's coroutine directly on the thread that completed the awaited operation.
 
-Granian does its I/O in Rust and hands every event to Python on one thread of its own. A standard loop would pass each
-event on to the loop's thread: three more thread switches per request, which cost 0.3 ms of CPU time on a server that is
-not saturated. Request coroutines therefore bypass the loop's thread, which is left with signals and timers.
+Granian does its I/O in Rust and delivers all events to Python on one dedicated thread. A standard loop would forward
+each event to the loop's own thread. That adds three thread switches per request, which cost 0.3 ms of CPU time on an
+unsaturated server. Request coroutines therefore bypass the loop's thread, which only handles signals and timers.
 
-In return, a request coroutine must be thread-safe, and may only await Granian's futures and a
+As a consequence, a request coroutine must be thread-safe. It may only await Granian's futures and a
 :class:`~phlareweb.gateway.thread_pool.ThreadPool`.
 """
 
@@ -24,26 +24,28 @@ _REQUEST_CONTEXT = Context()
 
 
 class InlineEventLoop(asyncio.SelectorEventLoop):
-    """Runs the tasks and callbacks that other threads schedule for a request at once, on those threads."""
+    """An event loop that runs a request's tasks and callbacks immediately, on the thread that schedules them."""
 
     def __init__(self) -> None:
         super().__init__()
         self._owner = threading.get_ident()
 
     def call_soon(self, callback: Callable[..., object], *args: Any, context: Context | None = None) -> Any:  # type: ignore[override]
-        """Run a callback of another thread now; schedule one of the loop's own thread."""
+        """Schedule the callback normally if called on the loop's thread. On any other thread, run it immediately."""
         if threading.get_ident() == self._owner:
             return super().call_soon(callback, *args, context=context)
         return callback(*args)
 
     def call_soon_threadsafe(self, callback: Callable[..., object], *args: Any, context: Context | None = None) -> Any:  # type: ignore[override]
-        """Run a callback of a request now; schedule any other on the loop's thread."""
+        """Run the callback immediately if it belongs to a request. Otherwise schedule it on the loop's thread."""
         if context is None:
             return super().call_soon_threadsafe(callback, *args)
         return callback(*args)
 
     def create_task(self, coro: Any, **options: Any) -> Any:
-        """Start the coroutine of a request now; one of the loop's own thread becomes an ordinary task."""
+        """Create an ordinary task if called on the loop's thread. On any other thread, start the coroutine
+        immediately.
+        """
         if threading.get_ident() == self._owner:
             return super().create_task(coro, **options)
         task = _InlineTask(coro)
@@ -72,7 +74,7 @@ class _InlineTask:
 
 @loops.register(Loops.auto)
 def _build_loop() -> asyncio.AbstractEventLoop:
-    """Return the loop of a worker. Registered on import, so that it also applies to workers that are not forked."""
+    """Return a worker's event loop. This factory is registered at import time, so spawned workers have it too."""
     loop = InlineEventLoop()
     asyncio.set_event_loop(loop)
     return loop

@@ -30,10 +30,10 @@ class BodyError(Exception):
 
 
 class BodyBuffer:
-    """Accounts for the bodies in one kind of storage. Thread-safe.
+    """Tracks the total size of the request bodies in memory or on disk. Thread-safe.
 
-    When it is full, the incomplete bodies that have made no progress for longest are evicted, so stalled clients cannot
-    keep others out. A single body may exceed the capacity: its endpoint has allowed its size.
+    When the buffer is full, it evicts the incomplete bodies that have been stalled longest, so stalled clients cannot
+    block other clients. A single body may exceed the capacity, because its endpoint has already allowed that size.
     """
 
     def __init__(self, capacity_bytes: int) -> None:
@@ -43,7 +43,7 @@ class BodyBuffer:
         self._sizes: dict[RequestBody, int] = {}  #: least recent progress first
 
     def reserve(self, body: RequestBody, size_bytes: int) -> None:
-        """Set the size of ``body``. Raises BodyError if evicting others does not free enough."""
+        """Reserve space for ``body``. Raises BodyError if evicting other bodies does not free enough space."""
         with self._lock:
             self.used_bytes += size_bytes - self._sizes.pop(body, 0)
             self._sizes[body] = size_bytes
@@ -67,7 +67,7 @@ class BodyBuffer:
 
 
 class BodyReceiver:
-    """What the bodies of a process share: the buffers and the read timeout."""
+    """The buffers and the read timeout that all request bodies of a process share."""
 
     def __init__(self, timeout_seconds: float, clock_seconds: Callable[[], float]) -> None:
         self.timeout_seconds = timeout_seconds
@@ -96,7 +96,7 @@ class RequestBody:
     )  # fmt: skip
 
     def __init__(self, receiver: BodyReceiver, protocol: Any, length: int | None, empty_chunk_is_error: bool) -> None:
-        """``length`` is the announced one. ``protocol`` is Granian's object for the request."""
+        """``length`` is the Content-Length, if known. ``protocol`` is Granian's object for the request."""
         self._receiver = receiver
         self._protocol = protocol
         self._length = length
@@ -112,11 +112,13 @@ class RequestBody:
 
     @property
     def is_waiting(self) -> bool:
-        """Whether it is waiting for the client."""
+        """Whether the body is waiting for more data from the client."""
         return self._future is not None and self._error is None
 
     async def receive_if_small(self) -> None:
-        """Receive the body unless it is known or turns out to be large. Raises BodyError."""
+        """Receive the body if it is small. If its length is unknown, stop once it proves to be large.
+        Raises BodyError.
+        """
         if self._length is None:
             await self.receive(SMALL_BODY_BYTES)
         elif 0 < self._length <= SMALL_BODY_BYTES:
@@ -148,13 +150,15 @@ class RequestBody:
             self.deadline_seconds = min(extended_seconds, clock_seconds() + timeout_seconds)
 
     def abort(self, error: BodyError) -> None:
-        """Make the current or the next wait for the client raise ``error``."""
+        """Abort receiving the body. The current or next wait for data raises ``error``."""
         self._error = error
         if (future := self._future) is not None:
             future.cancel()
 
     def release(self) -> None:
-        """Stop counting the body in its buffer: the number of threads bounds the bodies that are being processed."""
+        """Release the body's space in its buffer. Bodies that are being processed are limited by the thread count
+        instead.
+        """
         self._buffer.release(self)
 
     async def _wait(self, future: Any) -> bytes:

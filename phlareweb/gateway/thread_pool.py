@@ -11,10 +11,11 @@ Task = Callable[[], None]
 
 
 class ThreadPool:
-    """At most ``size`` threads, started on demand. ``await pool`` continues a request's coroutine on one of them.
+    """A pool of at most ``size`` threads, started on demand. ``await pool`` moves a request's coroutine to a pool
+    thread.
 
-    Tasks start in order of arrival. The thread that became idle last is reused first, so its caches are warm, and the
-    threads of a burst exit after ``idle_seconds``. Tasks must not raise.
+    Tasks start in order of arrival, and must not raise. The most recently idle thread is reused first, because its
+    caches are warm. Surplus threads therefore stay idle after a burst, and exit after ``idle_seconds``.
     """
 
     def __init__(self, size: int, idle_seconds: float = 30.0) -> None:
@@ -29,7 +30,9 @@ class ThreadPool:
         yield self
 
     def add_done_callback(self, task: Task, context: object = None) -> None:
-        """Run ``task`` on a thread of the pool. The name is that of futures, which makes the pool awaitable."""
+        """Run ``task`` on a thread of the pool. The method is named as in ``Future``, so that the pool can
+        be awaited.
+        """
         with self._lock:
             if self._idle:
                 self._idle.pop().put(task)

@@ -1,7 +1,8 @@
 """Django's PostgreSQL backend, with a limit on the connections per process.
 
-A web process has hundreds of threads that occasionally query the database, and one connection each would exhaust the
-server's limit. A thread returns its connection to the pool by closing it, after a request or before a long wait.
+A web process has hundreds of threads that occasionally query the database. One connection per thread would exceed
+PostgreSQL's connection limit. A thread returns its connection to the pool by closing it, after a request or before a
+long wait.
 """
 
 from __future__ import annotations

@@ -61,7 +61,7 @@ class ConnectionPool:
                 self._wake_next()
 
     def give(self, connection: Connection, is_reusable: bool) -> None:
-        """Return a connection to the pool, and close those that have been idle too long."""
+        """Return a connection to the pool, and close any pooled connections that have been idle too long."""
         now = self._clock_seconds()
         with self._lock:
             self._lent.discard(connection)

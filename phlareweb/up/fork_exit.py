@@ -1,6 +1,6 @@
 """Exits a forked process cleanly, but without the interpreter's teardown.
 
-A normal exit frees every object. For the code and kernels inherited from the parent, that takes 0.3 s of CPU time and
+A normal exit frees every object. Freeing the code and kernels inherited from the parent takes 0.3 s of CPU time and
 triggers copy-on-write of the shared memory.
 """
 

@@ -61,9 +61,10 @@ PRELOADED = (
 
 
 def serve(requests: socket.socket) -> ForkRequest | None:
-    """Fork a process for each request, and reply with its pid.
+    """Fork a process for each request, and reply with the new pid.
 
-    Returns the request in each forked process. In the server itself, returns None when the supervisor exits.
+    In each forked process, this function returns the request. In the fork server, it returns None when the supervisor
+    exits.
     """
     is_warm = not kernel_cache.missing(kernel_cache.core_kernel_modules())
     if is_warm:

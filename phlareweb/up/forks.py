@@ -96,9 +96,10 @@ class ForkedProcess:
 def execute(
     command: Sequence[str], environment: Mapping[str, str], work_dir: Path, inherited: socket.socket | None = None
 ) -> subprocess.Popen[bytes]:
-    """Start a program that is killed when this process exits. It gets its own session, so Ctrl-C does not reach it.
+    """Start a program that is killed when this process exits.
 
-    The file descriptor of ``inherited`` is passed as the last argument.
+    The program runs in its own session, so it does not receive Ctrl-C. The file descriptor of ``inherited`` is passed
+    as the last argument.
     """
     return subprocess.Popen(
         [*launcher(), *command, *([str(inherited.fileno())] if inherited else [])],
@@ -124,7 +125,7 @@ _ahead: list[_PrestartedServer] = []
 
 
 def start_ahead() -> None:
-    """Start a fork server early, so that it loads while the supervisor reads its settings."""
+    """Start a fork server early, so that it imports its libraries while the supervisor reads the settings."""
     if sys.platform == "linux":
         requests, theirs = _connection()
         environment = {**os.environ, **WHILE_LOADING}

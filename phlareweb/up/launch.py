@@ -23,8 +23,8 @@ def launcher() -> list[str]:
 def die_with_parent(parent: int) -> None:
     """Make the kernel kill this process when ``parent`` exits. Linux only; the setting survives ``exec``.
 
-    The signal is SIGKILL, because Redis dies at the same time, which rules out a graceful shutdown. The WAL covers
-    crashes.
+    The signal is SIGKILL. A graceful shutdown would be impossible anyway, because the embedded Redis dies at the same
+    time. Ingesters recover their data from the WAL.
     """
     if sys.platform != "linux":
         return

@@ -1,4 +1,6 @@
-"""Deduplicates repeated warnings, as during a Redis outage. The first is shown and the rest are counted."""
+"""Deduplicates repeated warnings, for example during a Redis outage. The first is shown, and repeats are
+only counted.
+"""
 
 from __future__ import annotations
 

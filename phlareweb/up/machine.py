@@ -261,7 +261,9 @@ class Supervision:
         yield Print(f"{name} {describe_exit(code)}; starting it again in {pause:.1f} s")
 
     def _reload(self, what: str, now: float) -> Iterator[Instruction]:
-        """Restart the processes that run project code. Those in backoff are retried immediately."""
+        """Restart the processes that run project code. Processes that are waiting in backoff are restarted
+        immediately.
+        """
         ours = [process for process in self._processes.values() if process.rules.is_reloaded]
         running = [process for process in ours if process.state in (ProcessState.STARTING, ProcessState.READY)]
         yield Print(f"{what} changed; restarting {', '.join(process.rules.name for process in ours)}")
@@ -292,7 +294,9 @@ class Supervision:
         yield Print("stopping")
 
     def _continue_stop(self, now: float) -> Iterator[Instruction]:
-        """Terminate the earliest stop stage that has live processes, and kill those that exceed their timeout."""
+        """Terminate the processes of the earliest unfinished stop stage. Kill any process that exceeds its stop
+        timeout.
+        """
         alive = [process for process in self._processes.values() if process.state in _ALIVE]
         stage = min((process.rules.stop_stage for process in alive), default=0)
         for process in alive:

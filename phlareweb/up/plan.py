@@ -63,7 +63,7 @@ class Options:
 
     @property
     def is_zone_aware(self) -> bool:
-        """Whether replicas are placed in different zones, which needs at least as many zones as replicas."""
+        """Whether replicas are placed in different zones. This requires at least as many zones as replicas."""
         return self.zones >= self.replication_factor
 
     def zone_of(self, number: int) -> str:
@@ -168,7 +168,11 @@ def _fork_server() -> Process:
 
 
 def _kernels() -> Process:
-    """The kernel compiler. It is ready once a push and a flame graph can be served, and continues in the background."""
+    """Define the kernel compiler process.
+
+    It counts as ready once the kernels for a push and a flame graph are compiled, and compiles the rest in the
+    background.
+    """
     rules = Rules("kernels", _STAGE_PREPARE, _STOP_WEB, is_task=True, overlaps_stages=1)
     return Process(rules, (sys.executable, "manage.py", "compile_kernels", "--background"), Probe.KERNELS)
 

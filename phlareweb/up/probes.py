@@ -63,9 +63,10 @@ def health_of(url: str) -> dict[str, Any] | None:
 
 
 def web_has_started(url: str, processes: int = 1) -> bool:
-    """Return whether the server at ``url`` has left the starting state, sampling each of its ``processes``.
+    """Return whether the web server at ``url`` has finished starting.
 
-    An unhealthy server counts as started, because later processes may fix it, for example by deleting expired data.
+    Several requests are sent, in order to reach each of its ``processes``. An unhealthy server counts as started,
+    because processes that start later may fix the problem, for example by deleting expired data.
     """
     requests = _REQUESTS_PER_PROCESS * processes if processes > 1 else 1
     return all((found := health_of(url)) is not None and found["state"] != "starting" for _ in range(requests))

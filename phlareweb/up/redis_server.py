@@ -1,4 +1,4 @@
-"""Locates and configures the embedded Redis that ``up`` runs if no other is configured."""
+"""Locates and configures the embedded Redis, which ``up`` runs if no external Redis is configured."""
 
 from __future__ import annotations
 
@@ -34,11 +34,11 @@ def _package_folders(package: str) -> list[Path]:
 
 
 def server_command(program: Path, socket: Path, work_dir: Path, max_memory_bytes: int) -> list[str]:
-    """Return the command for a server that listens only on ``socket``.
+    """Return the command for a Redis server that listens only on ``socket``.
 
-    Persistence is off: heartbeats rebuild the ring, ring tokens are stored in files, and queued pushes are not yet
-    acknowledged. Eviction is off too: a full Redis rejects new pushes, which clients retry, whereas eviction would lose
-    them unnoticed.
+    Persistence is off, because no data in Redis needs it: heartbeats rebuild the ring, ring tokens are stored in files,
+    and queued pushes are not yet acknowledged. Eviction is off too, because it would lose queued pushes unnoticed. A
+    full Redis instead rejects new pushes, and clients retry them.
     """
     options = {
         "port": "0",

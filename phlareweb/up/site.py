@@ -1,6 +1,6 @@
-"""Loads the Django apps, URLs and tasks that all roles share, once, in the fork server.
+"""Preloads the Django apps, URLs and tasks in the fork server, so that all forked processes share them.
 
-Roles differ in their environment variables, so each fork reloads the settings.
+Each role has different environment variables, so each forked process reloads the settings.
 """
 
 from __future__ import annotations

@@ -94,7 +94,7 @@ class Supervisor:
         self._changed.clear()
 
     def _newly_ready(self) -> list[str]:
-        """Return the starting processes that now pass their probe. A task without a probe is never ready, only done."""
+        """Return the starting processes that now pass their probe. A one-off task without a probe is never returned."""
         starting = (self._plan[name] for name in self._supervision.names_in(ProcessState.STARTING))
         probed = (one for one in starting if not (one.rules.is_task and one.probe is Probe.RUNS))
         return [one.rules.name for one in probed if self._probes[one.probe]()]
@@ -109,7 +109,9 @@ class Supervisor:
 
     @contextlib.contextmanager
     def _signals_wake_the_loop(self) -> Iterator[None]:
-        """Count SIGINT and SIGTERM, and make them and SIGCHLD wake the event loop."""
+        """Install signal handlers that wake the event loop on SIGINT, SIGTERM and SIGCHLD, and count the
+        stop signals.
+        """
 
         def count(_number: int, _frame: object) -> None:
             self._stop_signals += 1

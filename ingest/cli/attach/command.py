@@ -129,7 +129,7 @@ def _why(pid: int, said: str, children: bool) -> str:
 
 
 def _show(window: Window, time_type: str, waiting: str, as_json: bool) -> None:
-    """Print the total of a window, and why earlier windows have not been sent yet."""
+    """Print the total time of a sampling window. If uploads are delayed, also print the reason."""
     total_ns = window.times.total()
     if as_json:
         told = {"from_ms": window.began_ns // 1_000_000, "type": time_type, "total_ns": total_ns, "waiting": waiting}

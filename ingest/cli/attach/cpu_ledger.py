@@ -18,11 +18,11 @@ class _Account:
 
 
 class CpuLedger:
-    """Divides the CPU time of each thread among its samples.
+    """Divides the CPU time of each thread among the thread's samples.
 
-    Samples of a thread that was running at that instant are proportional to CPU time. Samples of a thread that waits
-    for a core are not: long bursts of work are preempted and short ones are not. They only fill in for missing samples
-    of the first kind.
+    Samples of a running thread are proportional to CPU time. Samples of a thread that is waiting for a core are biased,
+    because long bursts of work are preempted more often than short bursts. They are therefore only used to make up for
+    missing samples of the running thread.
     """
 
     def __init__(self, period_ns: int) -> None:
@@ -37,7 +37,7 @@ class CpuLedger:
         self._accounts[thread].cpu_ns += cpu_ns
 
     def sample(self, thread: Hashable, stack: Stack, is_running: bool) -> None:
-        """Record the stack of a thread that is running, or that was preempted there."""
+        """Record a stack sample of a thread that is either running or preempted."""
         account = self._accounts[thread]
         (account.running if is_running else account.waiting)[stack] += 1
         self._last[thread] = stack
@@ -48,10 +48,11 @@ class CpuLedger:
             self._ended[stack] += 1
 
     def take(self, total_ns: int) -> Counter[Stack]:
-        """Return the time per stack since the previous call, given the kernel's total for all threads.
+        """Return the CPU time per stack since the previous call. ``total_ns`` is the kernel's total for all threads.
 
-        What the threads' own counters lack was used by threads that have ended. Their last stacks get up to two periods
-        each, which also covers the short threads that no sample hit. The rest is reported as unsampled.
+        Any time that is missing from the per-thread counters was used by threads that have exited. The last stack of
+        each such thread gets up to two sampling periods, which also accounts for short threads that were never sampled.
+        The remaining time is reported as unsampled.
         """
         times: Counter[Stack] = Counter()
         for account in self._accounts.values():

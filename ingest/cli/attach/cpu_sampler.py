@@ -1,7 +1,8 @@
 """The CPU sampler for CPython 3.11 and later.
 
-py-spy counts a thread that waits for a core as running, even if it has only just woken from a sleep, and finds forks
-too late. This sampler asks the scheduler which threads really use the CPU, and for how long.
+py-spy counts a thread as running while it waits for a core, even just after waking from a sleep. py-spy also detects
+forks too late. This sampler instead reads from the kernel's scheduler which threads really use the CPU, and for how
+long.
 """
 
 from __future__ import annotations
@@ -29,7 +30,9 @@ _EXIT_CHECK_TICKS = 10
 
 
 def can_sample(pid: int, with_children: bool) -> bool:
-    """Return whether this sampler can read the Python of a process, or every Python among its descendants."""
+    """Return whether this sampler supports a process's Python. With ``with_children``, all descendants are
+    checked too.
+    """
     if not has_scheduler_statistics():
         return False
     found, symbols = False, SymbolCache()
@@ -58,7 +61,7 @@ class CpuSampler:
     def windows(
         self, seconds: int, stop: threading.Event, jitter: Callable[[float, float], float] = random.uniform
     ) -> Iterator[Window]:
-        """Yield a window every ``seconds``, the last one when the process ends or ``stop`` is set."""
+        """Yield a profile window every ``seconds``. The last window ends when the process exits or ``stop`` is set."""
         with suppress(OSError, ValueError):  # one file stays open per thread
             resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
         for pid in processes.family_of(self._pid) if self._with_children else [self._pid]:
@@ -113,7 +116,7 @@ class CpuSampler:
                     pids.append(child)
 
     def _total_ns(self) -> int:
-        """Return the CPU time of all sampled processes, and of the descendants that they have waited for."""
+        """Return the CPU time of all sampled processes, including that of the exited children that they have reaped."""
         total_ns = 0
         for pid in self._samplers:
             with suppress(OSError):

@@ -15,9 +15,9 @@ _PT_LOAD, _SHT_DYNSYM = 1, 11
 
 
 def symbol_offsets(path: str, names: Collection[str]) -> dict[str, int]:
-    """Return the distance from the start of the loaded file to each of ``names`` that it defines.
+    """Return the offset from the load address of each symbol in ``names`` that the file defines.
 
-    The result is empty for any other kind of file. Raises OSError.
+    The result is empty if the file is not a 64-bit little-endian ELF file. Raises OSError.
     """
     with open(path, "rb") as file:
         if file.read(len(_MAGIC)) != _MAGIC:

@@ -1,4 +1,4 @@
-"""The offsets of the fields of CPython's structures that a stack is read from, for 64-bit builds with a GIL."""
+"""The field offsets that are needed to read a stack from CPython's structures, for 64-bit builds with a GIL."""
 
 from __future__ import annotations
 
@@ -47,7 +47,9 @@ RUNTIME_HEADER_BYTES = 512
 
 
 def layout_for(hex_version: int, runtime: bytes) -> StructLayout | None:
-    """Return the layout for a ``sys.hexversion`` and the start of ``_PyRuntime``; None if it is not supported."""
+    """Return the layout for a ``sys.hexversion`` and the first bytes of ``_PyRuntime``, or None for an unsupported
+    Python.
+    """
     minor = hex_version >> 16 & 0xFF
     if hex_version & 0xFF != _FINAL_RELEASE:
         return None

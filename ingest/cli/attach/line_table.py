@@ -6,7 +6,7 @@ _FIRST_ONE_LINE_FORM, _NO_COLUMNS_FORM, _LONG_FORM, _NO_LOCATION = 10, 13, 14, 1
 
 
 def line_of(table: bytes, first_line: int, instruction: int) -> int:
-    """Return the line of the code unit with the index ``instruction``; 0 if it has none."""
+    """Return the source line of the bytecode unit at index ``instruction``, or 0 if that unit has no line."""
     line, end = first_line, 0
     for at, byte in enumerate(table):
         if byte & 0x80:  # only the first byte of an entry has this bit

@@ -17,7 +17,7 @@ class CpuInterval:
 
 
 class Meter:
-    """Polls the counters, because those of a thread disappear when it ends."""
+    """Polls CPU time counters repeatedly, because a thread's counters disappear when the thread exits."""
 
     def __init__(self, pids: Callable[[], Iterable[int]], spent_by: Callable[[int], CpuTimes | None]) -> None:
         self._pids, self._spent_by = pids, spent_by
@@ -25,7 +25,7 @@ class Meter:
         self._last = dict(self._before)
 
     def look(self) -> dict[int, CpuTimes]:
-        """Poll the counters; return those of the live processes."""
+        """Poll the CPU time counters, and return the counters of the processes that are still running."""
         now = self._now()
         for pid, spent in now.items():
             former = self._last.get(pid, CpuTimes())

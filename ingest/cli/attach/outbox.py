@@ -16,7 +16,7 @@ MAX_WAITING = 60
 
 
 class Outbox:
-    """The queue for one series. A profile that the server cannot take now is retried with the next one."""
+    """The upload queue for one series. If an upload fails temporarily, it is retried when the next profile is added."""
 
     def __init__(self, server: Server, labels: list[tuple[str, str]]) -> None:
         self._server, self._labels = server, labels
@@ -32,7 +32,10 @@ class Outbox:
 
     @contextmanager
     def sending(self, stop: threading.Event) -> Iterator[None]:
-        """Upload during the block, and once more at its end. A rejection sets ``stop`` and is raised at the end."""
+        """Upload in the background during the ``with`` block, and once more when the block ends.
+
+        If the server rejects a profile, ``stop`` is set and the error is raised when the block ends.
+        """
         with ThreadPoolExecutor(1) as executor:
             sender = executor.submit(self._run)
             sender.add_done_callback(lambda _: stop.set())

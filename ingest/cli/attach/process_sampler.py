@@ -1,4 +1,4 @@
-"""Takes one CPU sample of each thread of a process that has run since the previous tick."""
+"""Samples a process on each tick, taking one stack from every thread that has run since the previous tick."""
 
 from __future__ import annotations
 
@@ -39,7 +39,9 @@ class ProcessSampler:
     """The sampler of one process."""
 
     def __init__(self, pid: int, ledger: CpuLedger, blocking_lines: set[Frame], symbols: SymbolCache) -> None:
-        """``blocking_lines`` collects the lines at which threads were seen blocked; forks share it."""
+        """``blocking_lines`` collects the source lines at which threads were seen blocked. Forked processes share this
+        set.
+        """
         self._pid, self._ledger, self._blocking_lines, self._symbols = pid, ledger, blocking_lines, symbols
         self._threads: dict[int, _Thread] = {}
         self._reader: StackReader | None = None
@@ -47,7 +49,7 @@ class ProcessSampler:
         self._native_start_tick = self._native_tick = 0  #: the first and the latest tick of native threads' work
 
     def close(self) -> None:
-        """Close all files, and end the threads in the ledger."""
+        """Close all files, and record in the CPU ledger that the threads have ended."""
         for tid in list(self._threads):
             self._remove(tid)
         self._ledger.end(self)
@@ -62,10 +64,10 @@ class ProcessSampler:
                 thread.counters = thread.probe.counters()
 
     def children(self) -> list[int]:
-        """Return the children of the threads that have just run.
+        """Return the child processes of the threads that have just run.
 
-        At the first tick and then at intervals, return those of all threads, which may have forked before the sampler
-        started, or have adopted an orphan.
+        On the first tick, and periodically afterwards, the children of all threads are returned. An idle thread may
+        have forked before the sampler started, or may have adopted an orphan.
         """
         found = []
         for thread in self._threads.values():
@@ -75,7 +77,10 @@ class ProcessSampler:
         return found
 
     def sample(self, switch_ms: float | None) -> None:
-        """Sample for a tick that got its core at ``switch_ms``. Raises OSError if the process has ended."""
+        """Sample the threads for one tick. Raises OSError if the process has exited.
+
+        ``switch_ms`` is the time at which the sampler's own thread was scheduled onto its core for this tick.
+        """
         self._tick += 1
         self._update_threads()
         states: dict[int, int] | None = None
@@ -162,7 +167,7 @@ class ProcessSampler:
             thread.call, thread.last_sample = stack if stack == thread.last_sample else (), stack
 
     def _sample_native(self, states: list[RunState]) -> None:
-        """Sample all native threads as one, at the Python call that has started their work."""
+        """Sample all native threads as a group, and attribute their time to the Python call that started their work."""
         if not (active := [state for state in states if state in (*_RUNNING, RunState.PREEMPTED)]):
             return
         if self._tick - self._native_tick > _CALL_TICKS:

@@ -20,7 +20,9 @@ class CpuTimes:
 
 
 def command_of(pid: int) -> tuple[str, ...]:
-    """Return the command line of a process, or the title that has replaced it; empty if the process has ended."""
+    """Return a process's command line, or its title if it has set one. The result is empty if the process
+    has exited.
+    """
     try:
         text = (_PROC / str(pid) / "cmdline").read_bytes().rstrip(b"\0")
     except OSError:
@@ -29,7 +31,7 @@ def command_of(pid: int) -> tuple[str, ...]:
 
 
 def folder_of(pid: int) -> Path:
-    """Return the working directory of a process; the root directory if that is not permitted."""
+    """Return the working directory of a process, or the root directory if we lack permission to read it."""
     try:
         return Path(os.readlink(_PROC / str(pid) / "cwd"))
     except OSError:
@@ -67,7 +69,7 @@ def family_of(pid: int) -> list[int]:
 
 
 def running(command: tuple[str, ...], owner: int | None) -> set[int]:
-    """Return the processes of a user that have this command."""
+    """Return a user's processes that have the given command line."""
     return {pid for pid in all_pids() if command_of(pid) == command and owner_of(pid) == owner}
 
 
@@ -94,7 +96,7 @@ def is_running(pid: int) -> bool:
 
 
 def children_cpu_ns(pid: int) -> int:
-    """Return the CPU time of the descendants that a process has waited for."""
+    """Return the CPU time of the exited descendants that a process has reaped."""
     return sum(map(int, _stat(_PROC / str(pid) / "stat")[13:15])) * _TICK_NS
 
 
@@ -103,7 +105,10 @@ def _time_ns(fields: list[str]) -> int:
 
 
 def _stat(path: Path) -> list[str]:
-    """Return the fields after the name, which may contain spaces and parentheses; none when the process is gone."""
+    """Return the fields of ``/proc/<pid>/stat`` that follow the process name, which may contain spaces and parentheses.
+
+    The result is empty if the process has exited.
+    """
     try:
         return path.read_text(encoding="utf-8", errors="replace").rpartition(")")[2].split()
     except OSError:

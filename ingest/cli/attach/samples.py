@@ -1,4 +1,4 @@
-"""Reads py-spy's samples from speedscope files, its only format in which names may contain any text."""
+"""Reads py-spy's samples from speedscope files. This is the only py-spy format that allows any character in names."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _THREAD = re.compile(r"(?:Process ([0-9]+) )?Thread ([0-9]+) ")
 
 
 def read_samples(document: bytes, pid: int) -> Samples:
-    """Return how often each thread was seen in each stack; ``pid`` is the process of threads without one."""
+    """Return the sample count of each stack in each thread. ``pid`` is used for threads whose process is not named."""
     read: dict[str, Any] = json.loads(document)
     frames = [Frame(one["name"], one["file"] or "", one["line"] or 0) for one in read["shared"]["frames"]]
     samples: Samples = {}

@@ -51,7 +51,11 @@ class ThreadStatus(NamedTuple):
 
 
 def run_state(counters: ThreadCounters, status: ThreadStatus, previous: ThreadStatus | None) -> RunState:
-    """Classify a thread. ``/proc`` shows every runnable thread as running, but the counters distinguish them."""
+    """Return a thread's scheduling state.
+
+    ``/proc`` shows every runnable thread as running. The scheduler's counters reveal whether the thread is really on a
+    core.
+    """
     if not status.is_runnable:
         return RunState.BLOCKED
     if counters.timeslices > status.voluntary_switches + status.involuntary_switches:
@@ -86,7 +90,11 @@ class ThreadProbe:
         return ThreadStatus(state[1] == b"R", int(inner_tid[1]), int(switches[1]), int(switches[2]))
 
     def left_core_at(self, switch_ms: float | None) -> bool:
-        """Return whether the thread last ran at the time that :func:`last_switch_ms` returned for this one."""
+        """Return whether this thread left its core at ``switch_ms``.
+
+        ``switch_ms`` is the result of :func:`last_switch_ms` for the sampler's thread, so a match means that the
+        sampler displaced this thread.
+        """
         own_ms = None if switch_ms is None else last_switch_ms(self._folder)
         return switch_ms is not None and own_ms is not None and abs(switch_ms - own_ms) < _SWITCH_MS
 
@@ -100,7 +108,10 @@ class ThreadProbe:
 
 
 def last_switch_ms(folder: str = "/proc/thread-self") -> float | None:
-    """Return when a thread last got or left a core, on that core's clock; None if the kernel does not report it."""
+    """Return when a thread was last switched onto or off a core, or None if the kernel does not report this.
+
+    The time is on that core's clock.
+    """
     with suppress(FileNotFoundError):
         if found := _EXEC_START.search(_read(f"{folder}/sched")):
             return float(found[1])
@@ -111,7 +122,8 @@ def last_switch_ms(folder: str = "/proc/thread-self") -> float | None:
 def prompt_wakeups() -> Iterator[None]:
     """Give the calling thread the lowest real-time priority or, if that is not permitted, the shortest timeslice.
 
-    Either lets it wake on time. Otherwise, on a busy machine, it tends to get a core only when the program pauses.
+    Both settings let the sampler wake on time. Without them, on a busy machine, the sampler tends to get a core only
+    when the profiled program pauses.
     """
     policy, parameters = os.sched_getscheduler(0), os.sched_getparam(0)
     try:

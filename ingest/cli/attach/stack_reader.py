@@ -43,7 +43,9 @@ class RawFrame(NamedTuple):
 
 
 class StackReader:
-    """The reader for one process. Its methods raise OSError if the memory is gone or has changed meanwhile."""
+    """Reads the stacks of one process. Methods raise OSError if the process has exited or its memory changes during a
+    read.
+    """
 
     def __init__(self, memory: int, runtime: int, code_type: int, layout: StructLayout) -> None:
         self._memory, self._runtime, self._code_type, self._layout = memory, runtime, code_type, layout
@@ -54,7 +56,9 @@ class StackReader:
         os.close(self._memory)
 
     def thread_states(self) -> dict[int, int]:
-        """Return the address of each ``PyThreadState`` by the thread id, as the process's PID namespace has it."""
+        """Return the address of each ``PyThreadState``, keyed by thread id. The ids are from the process's own PID
+        namespace.
+        """
         layout = self._layout
         return {
             self._pointer(state + layout.thread_native_id): state
@@ -63,7 +67,7 @@ class StackReader:
         }
 
     def raw_frames(self, thread_state: int) -> list[RawFrame]:
-        """Return the frames, innermost first. The thread must not run meanwhile."""
+        """Return a thread's frames, innermost first. The thread must not run during this call."""
         layout, frames = self._layout, list[RawFrame]()
         address = self._pointer(thread_state + layout.thread_frame)
         if address and layout.cframe_frame is not None:
@@ -79,7 +83,9 @@ class StackReader:
         return frames
 
     def resolve(self, frames: list[RawFrame]) -> Stack:
-        """Return the stack with names and lines, outermost frame first. The thread may run again by now."""
+        """Resolve raw frames to function names and lines, outermost frame first. The thread does not need
+        to be paused.
+        """
         resolved = {frame: self._resolve(frame) for frame in set(frames)}
         # The specializing interpreter puts a helper frame, without a source file, below each __init__.
         return tuple(resolved[frame] for frame in reversed(frames) if resolved[frame].file != "__init__")

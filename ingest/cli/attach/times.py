@@ -1,7 +1,7 @@
 """Scales py-spy's samples to the time that the kernel measured.
 
-py-spy cannot see whether a thread is running or waiting for a core, and on a busy machine it falls behind. The samples
-therefore determine only the shares of a thread's time, and the kernel its amount.
+py-spy cannot see whether a thread is running or waiting for a core, and it falls behind on a busy machine. A thread's
+total time therefore comes from the kernel. The samples only determine how that time is divided among stacks.
 """
 
 from __future__ import annotations
@@ -37,7 +37,9 @@ def processor_time(samples: Samples, spent: Mapping[int, CpuTimes], period_ns: i
 
 
 def wall_time(samples: Samples, lasting: Container[tuple[int, int]], elapsed_ns: int, period_ns: int) -> Counter[Stack]:
-    """Return the time that threads spent in each stack, running or not. Those in ``lasting`` were there throughout."""
+    """Return the wall time that threads spent in each stack. The threads in ``lasting`` existed for the
+    whole window.
+    """
     times: Counter[Stack] = Counter()
     for thread, stacks in samples.items():
         times.update(divided(elapsed_ns if thread in lasting else stacks.total() * period_ns, stacks))

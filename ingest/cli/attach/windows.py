@@ -1,4 +1,4 @@
-"""Consecutive profiles from py-spy, without a gap in the CPU time that the kernel measured."""
+"""Records consecutive profiles with py-spy. Together they cover all the CPU time that the kernel measured."""
 
 from __future__ import annotations
 
@@ -30,7 +30,10 @@ class Window:
 
 
 def windows(sampler: Sampler, seconds: int, stop: threading.Event) -> Iterator[Window]:
-    """Yield a window every ``seconds``, the last one when the process ends or ``stop`` is set. Raises SamplerError."""
+    """Yield a profile window every ``seconds``. The last window ends when the process exits or ``stop`` is set.
+
+    Raises SamplerError.
+    """
     meter = Meter(lambda: family_of(sampler.pid) if sampler.with_children else [sampler.pid], spent_by)
     recording: Recording | None = Recording(sampler, seconds)
     began_ns = time.time_ns()

@@ -23,7 +23,7 @@ from ingest.wiring import installation
 
 
 class Command(BaseCommand):
-    """Shows the identities, or accepts a database or a bucket that was replaced."""
+    """Shows the installation ids of the database and the bucket, or accepts a replaced database or bucket."""
 
     help = (
         "Show whether the database and the bucket belong together (exit code 1 if not), or continue with both as they "
@@ -84,7 +84,7 @@ class Command(BaseCommand):
 
 
 def _commands(differences: Sequence[RetentionDifference]) -> str:
-    """Return the commands that restore the recorded settings, each on a new line."""
+    """Return the ``manage.py`` commands that restore the recorded retention settings, one command per line."""
     settings = []
     for one in differences:
         period_ns, rules = one.recorded.period_ns, one.recorded.rules

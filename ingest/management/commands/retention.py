@@ -49,7 +49,7 @@ class Command(CommandWithExamples):
         )
 
     def handle(self, *args: Any, **options: Any) -> None:
-        """Print the preview of one tenant or of all."""
+        """Print the retention preview for one tenant or for all tenants."""
         try:
             selected = options["tenant"]
             for tenant in [selected] if selected else tenants_with_blocks(also_of_metrics=True):

@@ -194,7 +194,9 @@ def _verdict() -> HealthStatus:
 
 
 def _last_status(client: redis.Redis, instance: str) -> Mapping[str, Any]:
-    """Return an ingester's last published status. It is empty if none was published in the last minute."""
+    """Return an ingester's last published status. The result is empty if the ingester published none in the last
+    minute.
+    """
     raw: Any = client.get(ingester_status_key(instance))
     return parsed(raw)
 

@@ -120,7 +120,9 @@ class Command(CommandWithExamples):
         self._show_shard(name, int(own.get(SHARD_SIZE, settings.LIMITS.ingestion_tenant_shard_size)))
 
     def _show_shard(self, name: str, size: int) -> None:
-        """Print the ingesters of the tenant's shard, using ``size`` even if it has not taken effect yet."""
+        """Print the ingesters in the tenant's shard for the shard size ``size``, even if that size has not taken effect
+        yet.
+        """
         config: RingConfig = settings.RING
         client = redis_client(settings.REDIS_URL, _TIMEOUT_SECONDS, _TIMEOUT_SECONDS)
         try:
@@ -174,7 +176,7 @@ def _shown(change: TenantChange) -> str:
 
 
 def _who() -> str:
-    """Return the user who runs the command, for the history."""
+    """Return the name of the user who runs the command, to be recorded in the settings history."""
     try:
         return f"{getpass.getuser()} with manage.py"
     except (KeyError, OSError):

@@ -16,7 +16,7 @@ class ProfileAccumulator:
         self.profile = ProcessProfile(schema, 0, 0, {})
 
     def add(self, profile: ProcessProfile) -> None:
-        """Merge ``profile``, which is neither changed nor referenced afterwards."""
+        """Merge ``profile`` into the total. The argument is not modified, and no reference to it is stored."""
         schema, start_ns, end_ns, samples = self.profile
         if schema.is_gauge and profile.end_ns < end_ns:
             return
@@ -36,10 +36,10 @@ def add_samples(total: Samples, samples: Samples) -> None:
 
 
 def truncate(samples: Samples, limit: int) -> Samples:
-    """Return at most ``limit`` + 1 samples with the same totals.
+    """Reduce the samples to at most ``limit`` + 1, without changing the totals.
 
-    The largest stay whole. The others lose their callers and labels but keep their innermost function, so self values
-    stay exact unless there are more functions than half of ``limit``.
+    The largest samples are unchanged. Smaller samples lose their callers and labels, and retain only their innermost
+    function. Self values therefore stay exact, unless the number of functions exceeds half of ``limit``.
     """
     ranked = sorted(samples.items(), key=lambda item: max(item[1]), reverse=True)
     result = dict(ranked[: limit // 2])

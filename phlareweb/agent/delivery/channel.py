@@ -26,7 +26,7 @@ _reported: set[str] = set()
 
 
 def report_once(text: str) -> None:
-    """Write a line to stderr, unless this process, or its parent before the fork, has written it. Never raises."""
+    """Write a line to stderr only once. A line that the parent wrote before the fork is not repeated. Never raises."""
     if text not in _reported:
         _reported.add(text)
         with suppress(OSError):
@@ -34,7 +34,7 @@ def report_once(text: str) -> None:
 
 
 class Channel:
-    """Hands profiles to the uploader, and starts one if none is running.
+    """Sends profiles to the uploader process, and starts an uploader if none is running.
 
     The methods never raise. They are safe in any thread, in signal handlers and after a fork.
     """
@@ -51,7 +51,7 @@ class Channel:
         self._secret = os.fsencode(secret) or os.urandom(protocol.SECRET_BYTES)
 
     def open(self) -> None:
-        """Register this process, so that the uploader is ready for its first profile and accepts its forks."""
+        """Register this process with the uploader, which then accepts profiles from the process and from its forks."""
         self._send([], is_last=False)
 
     def submit(self, profiles: Iterable[ProcessProfile]) -> None:
@@ -59,10 +59,10 @@ class Channel:
         self._send(list(profiles), is_last=False)
 
     def close(self, profiles: Iterable[ProcessProfile] = ()) -> None:
-        """Hand over the last profiles of a process that exits.
+        """Send the last profiles of an exiting process to the uploader.
 
-        A fork never waits. The last process of a program waits for the upload, up to ``EXIT_WAIT_SECONDS``, because a
-        container ends together with that process.
+        A forked process never waits for the upload. The last process of a program waits for up to
+        ``EXIT_WAIT_SECONDS``, because a container stops when that process exits.
         """
         self._send(list(profiles), is_last=True)
 
@@ -124,10 +124,10 @@ def _wait_for_release(connection: _socket.socket) -> None:
 
 
 def _shared_address() -> str:
-    """Return the address for a program that ``phlare run`` did not start.
+    """Return the uploader's socket address for a program that was not started by ``phlare run``.
 
-    Processes share an uploader if they have the same user, PID namespace and stderr, as the workers of one server do.
-    The uploader's messages then go where each process would have written them.
+    Processes share an uploader if they have the same user, PID namespace and stderr, like the workers of one server.
+    The uploader therefore writes its messages to the same stderr as the processes.
     """
     parts = [os.geteuid()]
     for path in ("/proc/self/ns/pid", 2):

@@ -16,7 +16,9 @@ _READ_BYTES = 1 << 20
 
 
 class MessageListener:
-    """A non-blocking reader, so that a process that is stopped in the middle of a message delays no other."""
+    """Reads messages without blocking, so that a process that stops in the middle of a message does not
+    delay others.
+    """
 
     def __init__(self, listener: socket.socket, secret: bytes = b"") -> None:
         self._listener = listener
@@ -27,14 +29,16 @@ class MessageListener:
         self._selector.register(listener, selectors.EVENT_READ)
 
     def wake_at_exit_of(self, pid: int) -> None:
-        """End a wait in :meth:`receive` as soon as a process exits. Does nothing before Linux 5.3."""
+        """Make :meth:`receive` stop waiting as soon as the given process exits. Does nothing before Linux 5.3."""
         with suppress(OSError, AttributeError):
             self._selector.register(os.pidfd_open(pid), selectors.EVENT_READ, pid)
 
     def receive(self, timeout: float) -> Iterator[tuple[ProcessMessage, socket.socket]]:
-        """Wait up to ``timeout`` seconds, then yield each message and its connection, which the caller closes.
+        """Wait up to ``timeout`` seconds, then yield each message with its connection. The caller closes the
+        connection.
 
-        Messages come in the order of their connections, and so those of one process in the order they were sent.
+        Messages are yielded in connection order, so the messages of one process stay in the order in which they were
+        sent.
         """
         for key, _ in self._selector.select(timeout):
             if key.data is not None:
@@ -73,7 +77,10 @@ class MessageListener:
             yield decode_message(body), connection
 
     def _read_body(self, connection: socket.socket) -> bytes | None:
-        """Return the body; None if it is cut off or not authenticated. Raises BlockingIOError to wait for more."""
+        """Return the message body, or None if it is truncated or not authenticated.
+
+        Raises BlockingIOError if the rest of the body has not arrived yet.
+        """
         buffer = self._buffers[connection]
         while data := connection.recv(_READ_BYTES):
             buffer += data

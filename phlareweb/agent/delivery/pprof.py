@@ -1,4 +1,4 @@
-"""Encodes pprof profiles and push requests. The protobuf package may be absent from the program's environment."""
+"""Encodes pprof profiles and push requests without the protobuf package, which the profiled program may not have."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def encode_pprof(profile: ProcessProfile) -> bytes:
 
 
 def encode_push_request(series: Iterable[tuple[Mapping[str, str], ProcessProfile]]) -> bytes:
-    """Return the ``push.v1.PushRequest`` for profiles with the labels of their series."""
+    """Encode profiles and their series labels as a ``push.v1.PushRequest``."""
     parts = []
     for labels, profile in series:
         pairs = {**labels, "__name__": profile.schema.name}.items()

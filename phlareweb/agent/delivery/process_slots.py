@@ -15,14 +15,17 @@ from itertools import count
 
 
 class ProcessSlots:
-    """The numbers that one uploader has reserved. It holds them until it exits, so concurrent runs share none."""
+    """The process numbers that one uploader has reserved.
+
+    The numbers stay reserved until the uploader exits, so concurrent runs never use the same number.
+    """
 
     def __init__(self) -> None:
         #: A reservation is a bound abstract socket address, which the kernel releases however the uploader ends.
         self._reserved: dict[str, dict[int, socket.socket]] = {}
 
     def acquire(self, service: str, in_use: Collection[int]) -> int:
-        """Return the lowest reserved number that is not ``in_use``, or else reserve another."""
+        """Return the lowest reserved number that is not ``in_use``. If all are in use, reserve a new number."""
         reserved = self._reserved.setdefault(service, {})
         if free := reserved.keys() - in_use:
             return min(free)

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 
 def start_time(pid: int) -> int | None:
-    """Return when a process started, which distinguishes it from a later one with its pid; None if it has ended."""
+    """Return the start time of a process, or None if it has exited. The start time reveals when a pid has
+    been reused.
+    """
     fields = _stat(pid)
     return None if not fields or fields[0] in (b"Z", b"X") else int(fields[19])
 
@@ -16,7 +18,9 @@ def parent_pid(pid: int) -> int | None:
 
 
 def _stat(pid: int) -> list[bytes]:
-    """Return the fields after the name, which may contain spaces and parentheses."""
+    """Return the fields of ``/proc/<pid>/stat`` that follow the process name. The name may contain spaces and
+    parentheses.
+    """
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:
             return file.read().rpartition(b")")[2].split()

@@ -76,13 +76,18 @@ def _celery_application(words: Sequence[str]) -> str:
 
 
 def _served_package(words: Iterable[str]) -> str:
-    """Return the package of the argument that looks most like an application; values of options are arguments too."""
+    """Return the package name from the argument that looks most like an application, such as ``shop.wsgi:app``.
+
+    The values of options are candidates too.
+    """
     likely = [match for word in words if not word.endswith(".py") and (match := re.fullmatch(_APPLICATION, word))]
     return max(likely, key=lambda match: (":" in match[0], "." in match[0]))[1] if likely else ""
 
 
 def _script(words: Sequence[str]) -> str:
-    """Return the path of the script or the name of the package that an interpreter runs; empty for neither."""
+    """Return the script path or the package name that an interpreter command runs, or an empty string if it runs
+    neither.
+    """
     for at, word in enumerate(words):
         if word == "-c":
             break

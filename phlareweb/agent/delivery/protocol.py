@@ -1,10 +1,11 @@
 """The protocol between profiled processes and their uploader: one message per connection to a Unix socket.
 
-The socket has an abstract address, so it needs no writable folder and outlasts ``chroot`` and ``setuid``. Any user
-can connect to such an address. The uploader therefore decodes a message only if the sender runs as the uploader's user
-or as root, or knows the secret of such a sender, as a fork that has dropped its privileges does.
+The socket has an abstract address, so it needs no writable folder and still works after ``chroot`` and ``setuid``. Any
+user can connect to such an address. The uploader therefore decodes a message only if the sender is trusted. A sender is
+trusted if it runs as root or as the uploader's user, or if it knows the secret of a trusted sender. The secret lets a
+forked process send profiles after it has dropped its privileges.
 
-This module uses ``_socket``, which gevent and test plugins do not patch and which imports nothing.
+This module uses ``_socket``, because gevent and test plugins do not patch that module and it has no imports.
 """
 
 from __future__ import annotations
@@ -76,9 +77,11 @@ def peer_uid(connection: _socket.socket) -> int:
 
 
 def spawn_uploader(address: str, *arguments: str) -> int:
-    """Start an uploader at ``address``; return the pid of a child that exits as soon as the uploader is detached.
+    """Start an uploader at ``address``. Return the pid of an intermediate child, which exits once the uploader is
+    detached.
 
-    The address accepts connections when this returns. Raises OSError, with EADDRINUSE if another process was first.
+    The address accepts connections when this function returns. Raises OSError; the error is EADDRINUSE if another
+    process has already started an uploader there.
     """
     listener = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
     try:
@@ -96,7 +99,9 @@ def spawn_uploader(address: str, *arguments: str) -> int:
 
 
 def _interpreter() -> str:
-    """Return the path of Python. Where it is embedded, as in uWSGI, ``sys.executable`` is the host program."""
+    """Return the path of the Python interpreter. In a program that embeds Python, ``sys.executable`` is
+    that program.
+    """
     if os.path.basename(sys.executable or "").startswith("python"):
         return sys.executable
     name = f"python{sys.version_info.major}.{sys.version_info.minor}{sys.abiflags}"

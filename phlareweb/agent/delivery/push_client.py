@@ -52,7 +52,7 @@ class PushClient:
             self._headers["X-Scope-OrgID"] = destination.tenant.encode()
 
     def push(self, body: bytes) -> None:
-        """Return once the server has stored the profiles in ``body``. Raises PushError."""
+        """Send the profiles in ``body``, and return once the server has stored them. Raises PushError."""
         try:
             response, content = self._post(body)
         except ssl.SSLCertVerificationError as error:

@@ -1,4 +1,7 @@
-"""What the uploader writes to the program's stderr: errors, and under ``phlare run`` the link and the summary."""
+"""Writes the uploader's messages to the program's stderr.
+
+Errors are always reported. Under ``phlare run``, a link to the profile and a summary are printed too.
+"""
 
 from __future__ import annotations
 
@@ -77,7 +80,7 @@ class Reporter:
 
 
 class RunReporter(Reporter):
-    """A reporter that also prints a link and a summary, and saves the profile locally if the server has none."""
+    """A reporter that also prints a link and a summary, and saves the profile locally if it could not be uploaded."""
 
     def __init__(self, options: RunOptions) -> None:
         super().__init__()
@@ -96,7 +99,7 @@ class RunReporter(Reporter):
             self._profile.add(labels["process"], profile)
 
     def checkpoint(self) -> None:
-        """Write the requested file now: the caller may read it as soon as the command exits."""
+        """Write the requested output file now, because the user may read the file as soon as the command exits."""
         if self.options.output:
             with suppress(OSError):  # reported by finish()
                 self._profile.save(self._path)
@@ -150,7 +153,10 @@ class RunReporter(Reporter):
         return lines
 
     def _run_link(self, profile: ProcessProfile) -> str:
-        """No other process of the service on this host has had these process numbers during this time range."""
+        """Return a link to this run's profile.
+
+        The host, the process numbers and the time range identify the run, because concurrent runs never share a number.
+        """
         parameters = {
             "query": _selector(self._series),
             "from": self.options.start_ns // _MS_NS,

@@ -25,7 +25,7 @@ _EMPTY = ProcessProfile(ProfileSchema(_CPU, (("cpu", "nanoseconds"),), ("cpu", "
 
 
 class RunProfile:
-    """Time and memory of all processes of a run."""
+    """The time and memory profiles of all processes of a run."""
 
     def __init__(self) -> None:
         self._sums: dict[ProfileSchema, ProfileAccumulator] = {}
@@ -40,12 +40,14 @@ class RunProfile:
             self._sums.setdefault(schema, ProfileAccumulator(profile.schema, MAX_SAMPLES)).add(profile)
 
     def time_profile(self) -> ProcessProfile:
-        """Return CPU time, or wall time if only that was sampled."""
+        """Return the CPU profile, or the wall-time profile if only wall time was sampled."""
         name = _CPU if self._has(_CPU) else _WALL
         return next((merged.profile for schema, merged in self._sums.items() if schema.name == name), _EMPTY)
 
     def save(self, path: Path) -> list[Path]:
-        """Write the time profile to ``path`` as pprof, and memory beside it if it was profiled. Raises OSError."""
+        """Write the time profile to ``path`` as pprof. A memory profile, if any, goes to a second file.
+        Raises OSError.
+        """
         files = {path: self.time_profile()}
         if (memory := self._memory_profile()) is not None:
             suffix = _SUFFIX if path.name.endswith(_SUFFIX) else path.suffix
@@ -58,7 +60,7 @@ class RunProfile:
         return any(schema.name == name for schema in self._sums)
 
     def _memory_profile(self) -> ProcessProfile | None:
-        """Return allocations and the sum of each process's last memory in use as one profile."""
+        """Return one profile that combines all allocations with the last in-use snapshot of each process."""
         parts = [merged.profile for schema, merged in self._sums.items() if schema.name == _MEMORY]
         parts += self._snapshots.values()
         if not parts:

@@ -1,4 +1,4 @@
-"""The requests that wait for one server, and the thread that sends and retries them."""
+"""The queue of push requests for one server, and the thread that sends and retries them."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class UploadQueue:
         threading.Thread(target=self._run, daemon=True).start()
 
     def put(self, body: bytes) -> None:
-        """Queue a request, and end the pause before a retry."""
+        """Queue a request. If the sender thread is waiting to retry, wake it up."""
         with self._changed:
             self._requests.append(body)
             while len(self._requests) > MAX_REQUESTS or sum(map(len, self._requests)) > MAX_BYTES:
@@ -46,10 +46,10 @@ class UploadQueue:
             return not self._requests and not self._dropped
 
     def flush(self, seconds: float) -> PushError | None:
-        """Retry at once and wait until the queue is empty; return the reason if it is not.
+        """Retry immediately and wait until the queue is empty. If requests remain, return the reason.
 
-        The wait ends early if the server is unreachable. An attempt in progress counts towards ``seconds``, so a server
-        that has been silent for that long causes no further delay.
+        The wait ends early if the server is unreachable. The time already spent on the current attempt counts towards
+        ``seconds``, so a server that has not responded for that long causes no further delay.
         """
         with self._changed:
             if not self._requests:

@@ -1,7 +1,8 @@
-"""The uploader process: merges the profiles of a program's processes and uploads them at intervals.
+"""The uploader process, which merges the profiles of a program's processes and uploads them at intervals.
 
-An uploader lives as long as its owners. Under ``phlare run`` the only owner is the command. Otherwise the owners are
-the processes that started a profiler. A process that outlives the uploader, such as a daemon, starts a new one.
+An uploader runs until all its owner processes have exited. Under ``phlare run``, the only owner is the profiled
+command. Otherwise, every process that started a profiler is an owner. A process that outlives the uploader, such as a
+daemon, starts a new uploader.
 """
 
 from __future__ import annotations
@@ -62,7 +63,7 @@ class Uploader:
         self._waiters: list[socket.socket] = []  #: of exiting processes, which continue when these are closed
 
     def run(self) -> None:
-        """Serve until the last owner has ended, then upload the rest and report."""
+        """Serve until the last owner process has exited. Then upload the remaining profiles and report the result."""
         if self._run is not None:
             self._add_owner(self._run.pid)
         else:
@@ -93,7 +94,7 @@ class Uploader:
                 connection.close()
 
     def _add_owner(self, pid: int) -> bool:
-        """Return whether the process is running, and so is an owner now."""
+        """Register a process as an owner of this uploader. Return False if the process is no longer running."""
         if pid not in self._owners and (began := start_time(pid)) is not None:
             self._owners[pid] = began
             self._listener.wake_at_exit_of(pid)
@@ -133,7 +134,7 @@ class Uploader:
         return self._streams[destination]
 
     def _end_process(self, message: ProcessMessage) -> bool:
-        """Forget a process that exits; return whether it has to wait for the upload."""
+        """Unregister an exiting process. Return whether the process has to wait for the upload."""
         del self._processes[message.pid]
         self._owners.pop(message.pid, None)
         if self._run is None or not self._owners:
@@ -179,7 +180,7 @@ class Uploader:
 
 
 def serve(arguments: Sequence[str]) -> None:
-    """Run an uploader on the listening socket that is standard input."""
+    """Run an uploader. Standard input must be its listening socket."""
     # A service manager signals all processes of a unit at once, and the program's last profiles come after that.
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)

@@ -14,7 +14,7 @@ _START_SECONDS = 0.25
 
 
 def main() -> None:
-    """Detach from the program, then serve it until it ends."""
+    """Detach from the profiled program, then upload its profiles until the program exits."""
     # The program must not see a child that it did not start, so this happens before any slow import.
     if os.fork():
         os._exit(0)

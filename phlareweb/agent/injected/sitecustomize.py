@@ -1,6 +1,7 @@
-"""Starts the profiler in each Python process under ``phlare run``, then runs the ``sitecustomize`` that this one hides.
+"""Starts the profiler in each Python process under ``phlare run``.
 
-Any interpreter that the program starts imports this file, so its syntax must be valid in old versions of Python too.
+This file shadows any other ``sitecustomize`` module, so it runs that module afterwards. Every interpreter that the
+program starts imports this file, so the syntax must also be valid in old versions of Python.
 """
 
 import os
@@ -20,10 +21,11 @@ _NEVER_HIDDEN = ("phlareweb", "threading", *sys.builtin_module_names)
 
 
 class _ProfilerModules:
-    """An importer that holds the modules that only the profiler has imported.
+    """An importer that hides the modules that only the profiler has imported.
 
-    In ``sys.modules`` they would shadow a project's own ``calendar.py`` or ``types`` package. When the program imports
-    such a name, it is resolved as usual, and if that leads to the same file, the loaded module is reused.
+    If these modules stayed in ``sys.modules``, they would shadow a project's own ``calendar.py`` or ``types`` package.
+    When the program imports one of these names, the name is resolved as usual. If it resolves to the same file, the
+    module that is already loaded is reused.
     """
 
     def __init__(self, modules: "dict[str, ModuleType]") -> None:
@@ -42,7 +44,10 @@ class _ProfilerModules:
 
 
 class _ReusingLoader:
-    """Puts a hidden module and its submodules back. For all else, such as ``python -m``, it is the module's loader."""
+    """A loader that restores a hidden module and its submodules to ``sys.modules``.
+
+    All other loader methods, such as those that ``python -m`` uses, are delegated to the module's original loader.
+    """
 
     def __init__(self, name: str, hidden: "dict[str, ModuleType]") -> None:
         self._name, self._hidden = name, hidden
@@ -62,7 +67,10 @@ class _ReusingLoader:
 
 
 class _PackageLender:
-    """Finds ``phlareweb``, and no other package of the command's environment, if the program's lacks it."""
+    """Makes ``phlareweb`` importable if the profiled program's environment does not have it.
+
+    The package comes from the environment of ``phlare run``. No other package of that environment is exposed.
+    """
 
     @staticmethod
     def find_spec(name: str, _path: object = None, _target: object = None) -> "ModuleSpec | None":

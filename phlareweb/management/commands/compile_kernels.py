@@ -80,10 +80,11 @@ class Command(BaseCommand):
 
 
 def urgencies(needs: Mapping[str, set[str]]) -> dict[str, tuple[bool, bool, int, int]]:
-    """Return a sort key per module; the largest is compiled first. ``needs`` maps each module to those it calls.
+    """Return a sort key for each module. The module with the highest key is compiled first.
 
-    Modules needed for the first profile come first, then the other core kernels, then those for file formats. Ties go
-    to the module with the most dependents, then to the largest, which takes longest to compile.
+    ``needs`` maps each module to the modules that it calls. Modules needed for the first profile come first, then the
+    other core kernels, then the kernels for file formats. Ties are broken by the number of dependent modules, and then
+    by size, because large modules take longest to compile.
     """
     first, core = compilation.first_kernel_modules(), kernel_cache.core_kernel_modules()
     return {

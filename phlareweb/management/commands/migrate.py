@@ -1,4 +1,6 @@
-"""``manage.py migrate``, which ignores changed help texts and recovers a new or older database from the bucket."""
+"""``manage.py migrate``, modified to ignore changed help texts and to recover an empty or outdated database from the
+bucket.
+"""
 
 from __future__ import annotations
 

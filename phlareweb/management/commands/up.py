@@ -144,14 +144,18 @@ class Command(BaseCommand):
 
 
 def _restart_on(data_dir: Path) -> None:
-    """Re-execute this command if ``data_dir`` differs from the settings, which are only read once."""
+    """Re-execute this command if ``data_dir`` is not the configured directory, because settings are only read at
+    startup.
+    """
     if data_dir != settings.DATA_DIR:
         os.environ["PHLARE_DATA_DIR"] = str(data_dir)
         os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
 
 
 def _kernels_are_missing() -> bool:
-    """Return whether any kernels need compiling. Without a writable cache folder, the data directory is used."""
+    """Return whether any kernels need compiling. If no cache folder is writable, kernels are cached in the data
+    directory.
+    """
     if kernel_cache.root() is None:
         os.environ["NUMBA_CACHE_DIR"] = str(settings.DATA_DIR / "run" / "kernels")
         kernel_cache.root.cache_clear()
@@ -233,9 +237,11 @@ def _why_database_is_damaged() -> str | None:
 
 
 def _must_migrate() -> bool:
-    """Return whether the database is behind the code or the bucket, or is unavailable, which ``migrate`` reports.
+    """Return whether ``migrate`` must run.
 
-    An S3 bucket is checked later by a worker, so that startup neither waits for S3 nor imports its client.
+    It must run if the database is older than the code or the bucket. It also runs if the database is unavailable, in
+    order to report that error. An S3 bucket is checked later by a worker, so that startup neither waits for S3 nor
+    imports the S3 client.
     """
     try:
         executor = MigrationExecutor(connection)
@@ -281,7 +287,8 @@ def _lock(run_dir: Path) -> Iterator[None]:
 def _why_not_free(bind: str, port: int) -> str | None:
     """Return why a port cannot be bound, or None if it is free.
 
-    This is checked up front because web processes share the gRPC port, and would share it with another ``up`` too.
+    Ports are checked before startup because web processes bind the gRPC port in shared mode. A conflict with another
+    ``up`` would otherwise go unnoticed.
     """
     try:
         family, kind, protocol, _, address = socket.getaddrinfo(bind, port, type=socket.SOCK_STREAM)[0]
@@ -294,7 +301,9 @@ def _why_not_free(bind: str, port: int) -> str | None:
 
 
 def _prepare_folders(options: Options) -> None:
-    """Create the folders that the processes need, and delete old metric files, which would be added to the new ones."""
+    """Create the folders that the processes need. Delete old metric files, so that their values are not
+    counted again.
+    """
     shutil.rmtree(options.metrics_dir, ignore_errors=True)
     for folder in (options.metrics_dir, options.data_dir / "redis", redis_socket(options.data_dir).parent):
         folder.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -326,7 +335,10 @@ def _supervisor(processes: list[Process], options: Options, reloads: bool, forks
 
 
 def _has_first_kernels() -> bool:
-    """Return whether ingesters can start. The compiler must be running, or they would compile the rest themselves."""
+    """Return whether ingesters can start: their first kernels are compiled, and the compiler is still running.
+
+    Without a running compiler, the ingesters would compile the remaining kernels themselves.
+    """
     return not kernel_cache.missing(compilation.first_kernel_modules()) and compilation.is_under_way()
 
 
