@@ -45,8 +45,9 @@ def document() -> dict[str, Any]:
 
 @cache
 def _document(base_path: str, _access_enabled: bool) -> dict[str, Any]:
-    """Generate the OpenAPI document. The second argument is only a cache key: the views read that setting
-    themselves.
+    """Generate the OpenAPI document.
+
+    ``_access_enabled`` is only part of the cache key. The views read the access control setting themselves.
     """
     generator: Any = SchemaGenerator
     with patched_settings({**_SETTINGS, "SERVERS": [{"url": base_path}]}):

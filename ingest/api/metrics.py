@@ -63,8 +63,10 @@ def observe_push(tenant: str, result: PushResult) -> None:
 
 
 def observe_rejected(tenant: str, reason: Reason, profiles: int, size_bytes: int) -> None:
-    """Count the profiles of a push that was rejected as a whole. Rate-limited ones also count as pushed and
-    rejected.
+    """Count the profiles of a push that was rejected as a whole.
+
+    The profiles count as discarded. If the reason is the rate limit, they are also added to the counter of pushed
+    profiles, with the outcome "rejected".
     """
     observe_discarded(tenant, reason, profiles, size_bytes)
     if reason is Reason.RATE_LIMITED:
@@ -87,8 +89,9 @@ def observe_discarded(tenant: str, reason: Reason, profiles: int, size_bytes: in
 
 
 def exposition(accept: str) -> tuple[bytes, str]:
-    """Return the metrics page and its content type. Covers all processes in multiprocess mode, otherwise
-    only this one.
+    """Return the metrics page and its content type.
+
+    In multiprocess mode the page covers all processes. Otherwise it covers only this process.
     """
     families = collected()
     page = CollectorRegistry()
@@ -138,7 +141,8 @@ def _limits() -> list[Metric]:
 def _write_de_amplification(families: list[Metric]) -> list[Metric]:
     """Return gauges of the objects and bytes uploaded per stored profile, which show the effect of batching.
 
-    Without batching there would be one object per replica of each profile. Empty until the first upload.
+    Without batching there would be one object per replica of each profile. No gauges are returned before the first
+    upload.
     """
     totals: dict[str, float] = {}
     for family in families:

@@ -1,7 +1,8 @@
 """A WSGI fast path for the push endpoints that bypasses Django's middleware and request handling.
 
-A push spends 50 µs in its view. Middleware would add 200 µs and Django's request handling another 100 µs, at a thousand
-requests per second. Pushes need none of it: no session, database connection management or error page.
+Pushes can arrive a thousand times per second, and each spends 50 µs in its view. Middleware would add 200 µs, and
+Django's request handling another 100 µs. Pushes need neither, because they use no session, database connection
+management or error page.
 """
 
 from __future__ import annotations

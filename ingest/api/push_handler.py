@@ -1,4 +1,4 @@
-"""Hands pushes of every endpoint to the distributor, so that all are counted and recorded in the same way."""
+"""Passes pushes from all endpoints to the distributor, so that every push is counted and recorded in the same way."""
 
 from __future__ import annotations
 
@@ -47,7 +47,9 @@ class PushOrigin(NamedTuple):
 
 
 def store(origin: PushOrigin, series: Sequence[RawSeries]) -> PushResult:
-    """Store a push. Blocks until every profile has reached quorum or been rejected, or until the deadline."""
+    """Store a push. Blocks until every profile is stored on a quorum of ingesters or rejected, or until the
+    deadline.
+    """
     result = processes.get_distributor().push(origin.tenant, series, os.urandom(16).hex())
     observe_push(origin.tenant, result)
     if result.request_rejection is not None:
@@ -60,7 +62,7 @@ def store(origin: PushOrigin, series: Sequence[RawSeries]) -> PushResult:
 
 
 def store_samples(origin: PushOrigin, message: bytes, read: Callable[[bytes], SentSamples | Rejection]) -> PushResult:
-    """Store the metrics in ``message``, which ``read`` parses. Blocks like :func:`store`."""
+    """Parse ``message`` with ``read`` and store its metrics. Blocks like :func:`store`."""
     result = processes.get_distributor().samples.push(origin.tenant, message, os.urandom(16).hex(), read)
     if result.request_rejection is not None:
         reject_unread(origin, result.request_rejection)
@@ -80,7 +82,7 @@ def reject_unread(origin: PushOrigin, rejection: Rejection) -> None:
 
 
 def log_push(tenant: str, result: PushResult) -> None:
-    """Log an unsuccessful push with its first error, and the push id that the client received."""
+    """Log an unsuccessful push. The entry has the first error and the push id that was returned to the client."""
     if result.request_rejection is not None:
         log_unread_push(tenant, result.request_rejection, result.push_id)
         return

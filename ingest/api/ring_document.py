@@ -11,9 +11,10 @@ from ingest.wiring.health_status import get_health_watch
 
 
 def ring_document(with_tokens: bool) -> dict[str, Any]:
-    """Return the current ring, or the last known ring and its age if the store is unavailable.
+    """Return the current ring as a document.
 
-    Each instance includes its ingester's latest status, and its tokens if ``with_tokens`` is set.
+    If the ring store is unavailable, return the last known ring and its age. Each instance includes its ingester's
+    latest status. With ``with_tokens``, each instance also includes its ring tokens.
     """
     view, watch = processes.get_ring_view(), get_health_watch()
     rejecting = [name for name, word in watch.facts.words.items() if word.refusal or word.queue_problem]
@@ -64,7 +65,7 @@ def _shard(member: Mapping[str, Any], now: float) -> dict[str, Any]:
 
 
 def _time(seconds: float | None) -> str:
-    """Return RFC 3339; empty for an unknown time."""
+    """Format a time as RFC 3339. Return an empty string if the time is unknown."""
     if seconds is None:
         return ""
     return datetime.fromtimestamp(seconds, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")

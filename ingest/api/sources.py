@@ -33,10 +33,10 @@ def gap_sentence(sources: SourceReport) -> str:
 
 
 def source_headers(sources: SourceReport) -> list[tuple[str, str]]:
-    """Return response headers that describe the sources, for formats that have no field for them.
+    """Return response headers that describe the query's sources, for response formats that have no field for sources.
 
-    ``Phlare-Complete`` is ``true`` if no acknowledged data can be missing. This can hold despite a missing source, if
-    another replica responded. ``Phlare-Sources-Missing`` is ``name=reason, ...``.
+    ``Phlare-Complete`` is ``true`` if no acknowledged data can be missing. A result can be complete although a source
+    is missing, if another replica responded. ``Phlare-Sources-Missing`` has the form ``name=reason, ...``.
     """
     headers = [("Phlare-Complete", "true" if sources.complete else "false")]
     if sources.resolution_ms:

@@ -47,7 +47,7 @@ def status_document() -> dict[str, Any]:
 
 
 def status_text(document: Mapping[str, Any]) -> str:
-    """Return the document without its configuration, as columns for a terminal."""
+    """Format the status document as columns for a terminal. The configuration is omitted."""
     rows = [TEXT_COLUMNS, *(_cells(one) for one in document["components"])]
     widths = [max(len(row[column]) for row in rows) for column in range(len(TEXT_COLUMNS) - 1)]
     lines = [

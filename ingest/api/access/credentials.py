@@ -1,11 +1,14 @@
 """Authenticates a request by tenant token, user account or admin token.
 
-Credentials are checked in this order: ``Authorization: Bearer <token>``; ``Authorization: Basic``, with a token as the
-password, a token as the user name and no password, or a user's name and password; the session of a signed-in user. A
-session also needs the CSRF token for unsafe methods. Passwords and sessions work only behind Django's middleware: the
-push endpoint and gRPC accept only tokens.
+Credentials are checked in this order:
 
-Used when access control is on, and always for administration.
+1. ``Authorization: Bearer <token>``.
+2. ``Authorization: Basic``. The password may be a token, or the user name may be a token if the password is empty.
+   Otherwise the header holds a user's name and password.
+3. The session of a signed-in user. For unsafe methods, the request must also have the CSRF token.
+
+Passwords and sessions work only behind Django's middleware: the push endpoint and gRPC accept only tokens. Requests
+are authenticated when access control is on. Requests for administration are always authenticated.
 
 Submitted credentials are never stored or echoed. This includes unknown user names, because a password may have been
 typed into the wrong field.
@@ -109,7 +112,7 @@ def actor_of(request: Request, name: str) -> Actor:
 def audit_denial(request: Request, rejection: Rejection, name: str = "", tenant: str = "") -> None:
     """Count a denied request, and record it in the audit log if it had credentials.
 
-    Requests without credentials are only counted, because every browser sends one before its user signs in.
+    Requests without credentials are only counted, because every browser sends such a request before its user signs in.
     """
     if name or request.META.get("HTTP_AUTHORIZATION"):
         note_denial(actor_of(request, name or UNKNOWN), tenant, rejection.reason.value, rejection.message)

@@ -38,9 +38,10 @@ class Audience(StrEnum):
 
 
 def audience(allowed: Audience, is_page: bool = False) -> Callable[[View], View]:
-    """Decorator that sets the audience of a view or view class. The default is any authenticated caller.
+    """Decorator that sets who may open a view or view class. The default is any authenticated caller.
 
-    With ``is_page``, anonymous users are redirected to the sign-in page. This is implied for views of :mod:`ingest.ui`.
+    With ``is_page``, anonymous users are redirected to the sign-in page. Views of :mod:`ingest.ui` always count as
+    pages.
     """
 
     def mark(view: View) -> View:
@@ -94,7 +95,7 @@ def audience_of(view: Any) -> Audience:
 
 
 def _is_page_request(request: HttpRequest, view: Any) -> bool:
-    """Return whether the request is a GET or HEAD of an HTML page, and does not accept JSON."""
+    """Return whether the request is a GET or HEAD of an HTML page, from a client that did not request JSON."""
     is_read = request.method in ("GET", "HEAD")
     is_ours = str(view.__module__).startswith(_PAGES) or getattr(view, "is_page", False)
     return is_read and is_ours and "application/json" not in request.META.get("HTTP_ACCEPT", "")

@@ -1,7 +1,8 @@
-"""Signs in the user whom a trusted proxy names in a header.
+"""Signs in the user whose name a trusted proxy sends in a header.
 
-Trust depends only on the TCP peer: ``X-Forwarded-For`` is as easy to forge as the user's name. The header must come
-with every request, so a session that it started is useless without the proxy, and a change of groups applies at once.
+A proxy is trusted only by its TCP peer address, because ``X-Forwarded-For`` is as easy to forge as the user name. Every
+request must have the user name header. A session therefore cannot be used without the proxy, and a change of the user's
+groups applies immediately.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ class SsoMiddleware(RemoteUserMiddleware):
         super().__init__(get_response)
 
     def __call__(self, request: HttpRequest) -> HttpResponse:
-        """Sign the user in, then pass the request on unless the named account cannot be used."""
+        """Sign the user in and handle the request. The request is rejected if the user's account cannot be used."""
         try:
             rejection = self._sign_in(request)
         except DatabaseError:
@@ -76,7 +77,7 @@ class SsoMiddleware(RemoteUserMiddleware):
         return None
 
     def _trusted_header(self, request: HttpRequest) -> str:
-        """Return the header with the user's name; empty if it is missing or comes from another peer."""
+        """Return the value of the user name header, or an empty string if it is missing or the peer is not trusted."""
         header, peer = str(request.META.get(self._config.user_key, "")), str(request.META.get("REMOTE_ADDR", ""))
         if not header or self._config.trusts(peer):
             return header

@@ -1,4 +1,4 @@
-"""Finds the tenants of a request, and checks the sender's rights in them."""
+"""Determines the tenants of a request, and checks the caller's permissions for those tenants."""
 
 from __future__ import annotations
 
@@ -14,11 +14,14 @@ __all__ = ["Request", "Scope", "no_tenant", "only_one", "tenants_of"]
 
 
 def tenants_of(request: Request, scope: Scope) -> tuple[str, ...] | Rejection:
-    """Return the tenant ids of a request, or a rejection if it names no valid tenant or lacks permission for ``scope``.
+    """Return the tenant ids of a request.
 
-    Only a query may name several tenants; they are returned sorted. With multi-tenancy off, ``X-Scope-OrgID`` is
-    ignored and the default tenant is used, so that a client configured for a hosted service works unchanged. With
-    access control on, the credentials determine the permissions, and also the tenant if the header is missing.
+    Returns a rejection if the request names no valid tenant or lacks permission for ``scope``. Only a query may name
+    several tenants; their ids are returned sorted.
+
+    With multi-tenancy off, ``X-Scope-OrgID`` is ignored and the default tenant is used, so that a client configured for
+    a hosted service works unchanged. With access control on, the credentials determine the permissions. They also
+    determine the tenant if the header is missing.
     """
     if not settings.ACCESS_ENABLED:
         return _named(request, scope)
@@ -55,7 +58,7 @@ def only_one(tenants: tuple[str, ...]) -> str | Rejection:
 
 
 def _decided(request: Request, principal: Principal, scope: Scope) -> tuple[str, ...] | Rejection:
-    """Return the tenants named by the request, falling back to those of ``principal``."""
+    """Return the tenants that the request names. If it names none, derive the tenant from ``principal``."""
     named: tuple[str, ...] | Rejection = ()
     if request.META.get("HTTP_X_SCOPE_ORGID") or not settings.INGEST.multitenancy_enabled:
         named = _named(request, scope)

@@ -1,3 +1,4 @@
-"""Pyroscope's Connect services, which agents, Grafana and profilecli call: push, query, debug information and
-settings.
+"""Pyroscope's Connect services for pushes, queries, debug information and settings.
+
+Agents, Grafana and profilecli call these services.
 """

@@ -35,8 +35,9 @@ _TIMEOUT = re.compile(r"[0-9]{1,10}", re.ASCII)
 def unary(
     rpc: Rpc[RequestT], respond: Callable[..., HttpResponse] = HttpResponse
 ) -> Callable[[HttpRequest], HttpResponse]:
-    """Return the view that serves ``rpc``. ``respond`` builds successful responses; callers that bypass middleware can
-    replace it.
+    """Return the view that serves ``rpc``.
+
+    ``respond`` builds successful responses. Callers that bypass Django's middleware can pass their own function.
     """
     route = "/" + rpc.path
 
@@ -60,7 +61,7 @@ def unary(
 
 
 def unimplemented(path: str) -> Callable[[HttpRequest], HttpResponse]:
-    """Return a view that responds with ``unimplemented``. Clients fall back to other methods on this code."""
+    """Return a view that responds with the error code ``unimplemented``, which makes clients try another method."""
 
     def view(request: HttpRequest) -> HttpResponse:
         if request.method != "POST":
@@ -74,9 +75,9 @@ def unimplemented(path: str) -> Callable[[HttpRequest], HttpResponse]:
 
 
 def _handle_other(rpc: Rpc[RequestT], request: HttpRequest, started: float) -> tuple[HttpResponse, int]:
-    """Handle a request that is not a Connect call. Return the response and the status to record in metrics.
+    """Handle a request that is not a Connect call. Return the response, and the status code to record in metrics.
 
-    The two statuses can differ, because gRPC-Web always responds with 200.
+    The recorded status can differ from the response's status, because gRPC-Web always responds with 200.
     """
     content_type = request.META.get("CONTENT_TYPE", "")
     if request.method != "POST":

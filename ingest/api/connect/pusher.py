@@ -112,8 +112,9 @@ def _origin(call: RpcCall) -> PushOrigin:
 def push_error(result: PushResult) -> ConnectError:
     """Convert a failed push into one Connect error.
 
-    If anything failed on the server side, the code is ``unavailable``: after a permanent error the client would drop
-    the whole request, including profiles that only need a retry. Otherwise the code is that of the first rejection.
+    If anything failed on the server side, the error code is ``unavailable``, so that the client retries. A permanent
+    error would make the client drop the whole request, including profiles that a retry could store. If nothing failed
+    on the server side, the first rejection determines the code.
     """
     if result.request_rejection is not None:
         error = rejection_error(result.request_rejection)

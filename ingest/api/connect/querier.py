@@ -68,7 +68,7 @@ def label_values(call: RpcCall, request: types_pb2.LabelValuesRequest) -> RpcRes
 
 
 def series(call: RpcCall, request: querier_pb2.SeriesRequest) -> RpcResponse:
-    """List the distinct label sets of the matching series, reduced to the requested names."""
+    """List the distinct label sets of the matching series, with only the labels that the request names."""
     utf8 = _utf8(call)
     selection = _selection(call, request)
     result = processes.get_querier().series(selection, tuple(request.label_names))

@@ -1,6 +1,6 @@
 """Custom encoders for large responses, for which generic protobuf serialization is too slow.
 
-A flame graph can have a million numbers, and a series list as many labels.
+A flame graph can have a million numbers, and a list of series can have a million labels.
 """
 
 from __future__ import annotations
@@ -127,7 +127,7 @@ class SeriesBody:
         return b'{"labelsSet":[' + b",".join(found) + b"]}" if found else b"{}"
 
     def _each_once(self, write: Callable[[str, str], bytes]) -> Iterable[bytes]:
-        """Return the concatenated encoded labels of each series, without duplicate series."""
+        """Return the encoded labels of each distinct series, concatenated into one byte string per series."""
         written = _EncodedLabels(lambda name, value: write(name, value) if name in self.shown else b"")
         return dict.fromkeys(b"".join(map(written.__getitem__, labels)) for labels in self.series)
 

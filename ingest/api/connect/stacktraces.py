@@ -91,6 +91,6 @@ def _dot(sel: Selection, nodes: int | None) -> RpcResponse:
 
 
 def _reject_async(request: querier_pb2.SelectMergeStacktracesRequest) -> None:
-    """Reject asynchronous queries, which are not implemented. Explicitly disabling them is allowed."""
+    """Reject asynchronous queries, which are not implemented. A request that explicitly disables them is accepted."""
     if request.async_query.type or request.async_query.request_id:
         raise ConnectError(ConnectCode.UNIMPLEMENTED, "async is not implemented.")

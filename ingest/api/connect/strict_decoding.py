@@ -1,7 +1,8 @@
 """Decodes query requests, and rejects unknown fields and enum values.
 
-Protobuf skips unknown fields, and its JSON mapping also skips unknown enum names. In a query such a field is usually a
-filter of a newer client, and ignoring it would return unfiltered data as if it were filtered.
+Protobuf skips unknown fields, and its JSON mapping also skips unknown enum names. An unknown field in a query is
+usually a filter sent by a newer client. Ignoring the filter would return unfiltered data that the client believes to be
+filtered.
 """
 
 from __future__ import annotations
@@ -25,8 +26,10 @@ _HARMLESS = frozenset({"step", "maxNodes", "max_nodes"})
 
 
 def decode_strictly(message_type: type[MessageT], codec: Codec, body: bytes) -> MessageT:
-    """Decode a request. Raises ConnectError: ``unimplemented`` for an unknown result format, which makes clients fall
-    back to another one, and ``invalid_argument`` for any other unknown field or enum value.
+    """Decode a request. Raises ConnectError if the request has an unknown field or enum value.
+
+    For an unknown result format the error code is ``unimplemented``, which makes clients try another format. In all
+    other cases the code is ``invalid_argument``.
     """
     message = decode(codec, body, message_type)
     errors = list(_check_message(message))
@@ -67,7 +70,7 @@ def _check_json(document: dict[str, Any], descriptor: Descriptor) -> Iterator[Co
 
 
 def _is_name(value: object) -> bool:
-    """An enum value may also be a number, with or without quotes."""
+    """Return whether a JSON enum value is a name. The alternative is a number, with or without quotes."""
     return isinstance(value, str) and not value.isdecimal()
 
 

@@ -40,8 +40,9 @@ _MAX_INT32 = 2**31 - 1
 
 
 def select_series(call: RpcCall, request: querier_pb2.SelectSeriesRequest) -> RpcResponse:
-    """Return one time series of totals per group, optionally with the largest profile or span as each
-    point's exemplar.
+    """Return one time series of totals per group.
+
+    If the request enables exemplars, each point includes its largest profile or span.
     """
     result = processes.get_querier().select_series(
         selected(call, request),

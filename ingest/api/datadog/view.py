@@ -104,7 +104,7 @@ def _push(request: HttpRequest) -> HttpResponse:
 
 
 def _max_body_bytes(limits: Limits) -> int:
-    """Return the size limit of a form, which also applies to the total size of its decompressed files."""
+    """Return the size limit of a form. The same limit applies to the total size of its files after decompression."""
     return min(limits.ingestion_body_limit_bytes, max(MAX_BATCH_BYTES, 2 * limits.max_profile_size_bytes))
 
 
@@ -116,7 +116,9 @@ def _converted(body: bytes, content_type: str, limits: Limits) -> list[Converted
 
 
 def _client(request: HttpRequest) -> str:
-    """Return the client's name and version. Its User-Agent only names an HTTP library, so that is the fallback."""
+    """Return the client's name and version. The User-Agent is only a fallback, because it names just an
+    HTTP library.
+    """
     name, version = (request.META.get(f"HTTP_DD_EVP_ORIGIN{end}", "") for end in ("", "_VERSION"))
     return f"{name}/{version}" if name else request.META.get("HTTP_USER_AGENT", "")
 

@@ -25,7 +25,9 @@ def frame(content: bytes, flags: int = 0) -> bytes:
 
 
 def only_message(framed: bytes, encoding: str, max_bytes: int, max_ratio: int) -> bytes | Rejection:
-    """Return the decompressed message of a unary request, or a rejection unless there is exactly one valid frame."""
+    """Return the decompressed message of a unary request. Return a rejection if the body is not exactly one valid
+    frame.
+    """
     if len(framed) < PREFIX_BYTES:
         return Rejection(Reason.BAD_REQUEST, f"The request ended after {len(framed)} of the 5 bytes of a frame header.")
     flags, length = _PREFIX.unpack_from(framed)
@@ -50,10 +52,10 @@ def only_message(framed: bytes, encoding: str, max_bytes: int, max_ratio: int) -
 
 
 def unpacked(message: bytes, max_bytes: int, max_ratio: int) -> bytes | Rejection:
-    """Decompress, within the limits, a message that the gRPC library has already unframed.
+    """Decompress a message from which the gRPC library has already removed the frame header. Size limits apply.
 
-    The compression flag is no longer available, so gzip is detected by its magic number. This is unambiguous: 0x1f
-    would be a protobuf tag with wire type 7, which does not exist.
+    The compression flag was in that header, so gzip is detected by its magic number. An uncompressed message cannot
+    start with that number: 0x1f would be a protobuf tag with wire type 7, which does not exist.
     """
     allow_body(max_bytes)
     if len(message) > max_bytes:

@@ -12,7 +12,7 @@ HEALTH_PATH = "grpc.health.v1.Health/Check"
 
 
 def check_health(message: bytes) -> bytes:
-    """Return the response to a check, which is the same for every service. Raises ConnectError."""
+    """Return the response to a health check. All services get the same response. Raises ConnectError."""
     try:
         health_pb2.HealthCheckRequest.FromString(message)
     except DecodeError:

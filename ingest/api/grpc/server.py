@@ -1,12 +1,12 @@
-"""The gRPC server: the handlers of Connect on a port of their own, inside each web process.
+"""The gRPC server. It runs inside each web process and serves the Connect handlers on a separate port.
 
-WSGI cannot send the trailers that end a gRPC response, so the web server's port cannot be used. A separate process
-would load the kernels, the ring client and the tenant settings again, 170 MB and a connection pool; inside the web
-process the server costs 23 MB and shares them. All web processes of a host listen on one port, and the kernel
-distributes new connections among them.
+The web server's port cannot be used, because WSGI cannot send the trailers that end a gRPC response. A separate gRPC
+process would cost 170 MB and a connection pool, because it would load its own copy of the compiled kernels, the ring
+client and the tenant settings. Inside the web process, the server shares all of these and costs 23 MB. All web
+processes of a host listen on the same port, and the operating system distributes new connections among them.
 
-Messages are received on an event loop, within the read timeout, so a stalled client holds no thread. They are
-decompressed here, because the library would decompress them without any bound.
+Messages are received on an event loop with a read timeout, so a stalled client does not block a thread. This module
+decompresses messages itself, because the gRPC library would decompress them without a size limit.
 """
 
 from __future__ import annotations
@@ -190,12 +190,18 @@ class _Handlers(grpc.GenericRpcHandler):
         self._handlers = {"/" + path: _handler(method) for path, method in methods.items()}
 
     def service(self, details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler | None:
-        """Return the handler, or None: the library responds with ``unimplemented`` then."""
+        """Return the method's handler. For an unknown method return None, and the library responds with
+        ``unimplemented``.
+        """
         return self._handlers.get(details.method)
 
 
 def _handler(method: Callable[[_Context], Awaitable[bytes]]) -> grpc.RpcMethodHandler:
-    """Return the handler of a unary method. It is declared as streaming, or the library would wait for the message."""
+    """Return the handler of a unary method.
+
+    The handler is registered as streaming. Otherwise the gRPC library would wait for the request message before calling
+    the handler.
+    """
 
     async def handle(_messages: object, context: _Context) -> bytes:
         try:
@@ -237,7 +243,9 @@ def _headers(context: _Context) -> dict[str, Any]:
 
 
 def _address(peer: str) -> str:
-    """Return the address in ``ipv4:192.0.2.1:5000`` or ``ipv6:%5B2001:db8::1%5D:5000``."""
+    """Return the IP address in a gRPC peer string, such as ``ipv4:192.0.2.1:5000`` or
+    ``ipv6:%5B2001:db8::1%5D:5000``.
+    """
     host = unquote(peer.partition(":")[2]).rpartition(":")[0]
     return host.strip("[]")
 

@@ -76,7 +76,7 @@ def web_error_response(kind: WebType, error: ConnectError) -> HttpResponse:
 
 
 def grpc_error_response() -> HttpResponse:
-    """Return an error, in a form that it can parse, to a native gRPC client that connected to the HTTP port."""
+    """Return an error for a native gRPC client that connected to the HTTP port. The error is in gRPC's format."""
     port = settings.GRPC_PORT
     where = f"on port {port}" if port else "nowhere: PHLARE_GRPC_PORT is 0"
     message = f"This port speaks Connect and gRPC-Web; gRPC is served {where}."

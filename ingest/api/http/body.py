@@ -29,10 +29,10 @@ def content_length(environ: Mapping[str, Any]) -> int:
 
 
 def read_body(environ: Mapping[str, Any], max_bytes: int) -> bytes | Rejection:
-    """Return the raw request body.
+    """Return the raw request body, or a rejection.
 
-    Returns ``body_too_large`` above ``max_bytes`` (without reading, if Content-Length is set), and ``bad_request`` if
-    the body is shorter than its Content-Length.
+    The rejection is ``body_too_large`` if the body exceeds ``max_bytes``; if the Content-Length already shows this, the
+    body is not read. The rejection is ``bad_request`` if the body is shorter than its Content-Length.
     """
     allow_body(max_bytes)
     announced = environ.get("CONTENT_LENGTH") or ""
@@ -96,8 +96,9 @@ def read_decoded_body(environ: Mapping[str, Any], max_bytes: int, max_ratio: int
 
 
 def _ends_by_itself(environ: Mapping[str, Any]) -> bool:
-    """Return whether the server signals the end of the body. If not, reading a body of unknown length may block
-    forever.
+    """Return whether the WSGI server signals the end of the request body.
+
+    Without that signal, reading a body of unknown length may block forever.
     """
     return bool(environ.get("wsgi.input_terminated"))
 

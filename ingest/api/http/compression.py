@@ -1,8 +1,8 @@
 """gzip compression of responses.
 
-Every client supports gzip. ISA-L at level 1 compresses the 7 MB of JSON of a 200 000-node flame graph in 12 to 18 ms.
-zlib takes four times as long at level 1 and ten times as long by default, for a size within a few percent. Django's
-GZipMiddleware is not used, because it cannot use ISA-L.
+Every client supports gzip. A flame graph with 200 000 nodes is 7 MB of JSON, which the ISA-L library compresses in 12
+to 18 ms at level 1. zlib takes four times as long at level 1, and ten times as long at its default level. The
+compressed sizes differ by only a few percent. Django's GZipMiddleware is not used, because it cannot use ISA-L.
 """
 
 from __future__ import annotations

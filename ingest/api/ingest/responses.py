@@ -1,7 +1,8 @@
-"""Responses of ``/ingest``: an empty 200, or a status that old agents understand with a JSON error.
+"""Responses of ``/ingest``.
 
-Agents treat only 200 as success. An invalid file is 422 here, whereas the push protocol uses 400. Server failures are
-503, as elsewhere, so that agents retry.
+A successful push gets an empty 200, because agents treat no other status as success. An error has a JSON body and a
+status that old agents understand. An invalid file is 422 here, whereas the push protocol uses 400. Server failures are
+503, as on the other endpoints, so that agents retry.
 """
 
 from __future__ import annotations
@@ -62,9 +63,10 @@ def status_of_body(rejection: Rejection) -> int:
 
 
 def status_of_conversion(rejection: Rejection, body_format: BodyFormat) -> int:
-    """Return the status for a body that could not be converted from its format.
+    """Return the status for a body that could not be converted to profiles.
 
-    An application name without a known suffix is a bad request, but only for formats that need the suffix.
+    Some formats need a known suffix on the application name. For those formats, a name without such a suffix is a bad
+    request.
     """
     if rejection.reason is Reason.DEADLINE:  # no reader process was free, so the agent should retry
         return http_status(rejection.reason)
@@ -99,7 +101,11 @@ def ingest_response(result: PushResult, body_format: BodyFormat) -> HttpResponse
 
 
 def _rejection_of(result: PushResult) -> Rejection:
-    """Summarize a push as one rejection: the first failure, or else the first rejection, with a count of the others."""
+    """Summarize the errors of a push as one rejection.
+
+    The rejection describes the first server failure or, if there is none, the first rejected profile. Its message also
+    counts the remaining errors.
+    """
     failed = [item for item in result.items if item.outcome is Outcome.FAILED]
     bad = failed or [item for item in result.items if item.outcome is Outcome.REJECTED]
     first: ItemResult = bad[0]

@@ -130,7 +130,9 @@ def matchers_of(text: str) -> tuple[Matcher, ...]:
 
 
 def selection_of(caller: Caller, args: ProfileArguments) -> Selection:
-    """Return the selection for a tool's arguments. Raises ToolError, listing what exists, if no profile matches."""
+    """Return the selection for a tool's arguments. If no profile matches, raise a ToolError that lists the available
+    data.
+    """
     return typed(untyped(caller, args), args.profile_type)
 
 
@@ -141,7 +143,11 @@ def untyped(caller: Caller, args: ProfileArguments) -> Selection:
 
 
 def typed(selection: Selection, wanted: str) -> Selection:
-    """Add a profile type to a selection: the most commonly used of the stored types whose id contains ``wanted``."""
+    """Add a profile type to a selection.
+
+    The candidates are the stored profile types whose id contains ``wanted``. The most commonly used candidate is
+    chosen.
+    """
     ids = complete(processes.get_querier().label_values(selection, LABEL_PROFILE_TYPE))
     types = [one for one in map(parse_profile_type, ids) if isinstance(one, ProfileType)]
     if not types:
@@ -154,7 +160,7 @@ def typed(selection: Selection, wanted: str) -> Selection:
 
 
 def short_type(one: ProfileType) -> str:
-    """Return the short name of a profile type for tool output. :func:`typed` accepts it."""
+    """Return the short name of a profile type for tool output. The name is also valid input for :func:`typed`."""
     return shown(f"{one.name}:{one.sample_type}")
 
 
@@ -194,8 +200,9 @@ def explore_link(caller: Caller, selection: Selection, **more: object) -> str:
 
 
 def function_named(names: Collection[str], wanted: str) -> str:
-    """Resolve a full, truncated or partial function name. Raises ToolError with suggestions unless exactly
-    one matches.
+    """Resolve a full, truncated or partial function name.
+
+    Raises a ToolError with suggestions if no function matches, or if several do.
     """
     if wanted in names:
         return wanted

@@ -68,7 +68,7 @@ def compare(caller: Caller, args: Compare) -> TextBuilder:
 
 
 def _base_of(caller: Caller, args: Compare, after: Selection) -> Selection:
-    """Return the baseline selection. Anything that the arguments omit is derived from ``after``."""
+    """Return the baseline selection. Values that the arguments omit are derived from the selection ``after``."""
     matchers = matchers_of(args.base) or after.matchers
     if not any(one.name == LABEL_SERVICE_NAME for one in matchers):
         matchers = (*(one for one in after.matchers if one.name == LABEL_SERVICE_NAME), *matchers)

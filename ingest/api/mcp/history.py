@@ -68,7 +68,7 @@ class Point(NamedTuple):
 
 
 def function_history(caller: Caller, args: FunctionHistory) -> TextBuilder:
-    """Return the share of a function over time, and when it changed most."""
+    """Return a function's share of the total over time, and the time at which that share changed most."""
     selection = untyped(caller, args)
     notes: list[str] = []
     if selection.end_ms - selection.start_ms <= _FROM_PROFILES_MS:
@@ -90,8 +90,10 @@ def function_history(caller: Caller, args: FunctionHistory) -> TextBuilder:
 
 
 def _outlived(selection: Selection, wanted: str) -> Selection:
-    """Add a profile type to a selection, even if only roll-ups are available because its profiles are deleted or out of
-    range.
+    """Add a profile type to a selection, also if no profiles are available to look the type up in.
+
+    Profiles may have been deleted or be outside the queryable range while their roll-ups remain. In that case
+    ``wanted`` must be a complete profile type id.
     """
     try:
         return typed(selection, wanted)
@@ -103,7 +105,10 @@ def _outlived(selection: Selection, wanted: str) -> Selection:
 
 
 def _from_profiles(selection: Selection, wanted: str) -> tuple[str, list[Point]]:
-    """Resolve the function name, and return it with its values in equal steps. Steps without profiles are omitted."""
+    """Resolve the function name. Return the full name and the function's values in time steps of equal length.
+
+    Steps without profiles are omitted.
+    """
     step_ms = max(1, -(-(selection.end_ms - selection.start_ms) // _PROFILE_STEPS))
     tables: list[tuple[int, int, dict[str, tuple[int, int]]]] = []
     for start_ms in range(selection.start_ms, selection.end_ms, step_ms):

@@ -1,8 +1,9 @@
 """Stateless handling of Model Context Protocol messages.
 
-Two generations of clients are supported. Since version 2026-07-28, each request carries its version in ``params._meta``
-and repeats routing information in headers for proxies. Older clients begin with an ``initialize`` handshake; it leaves
-no state here, so no session id is issued. Batches, which one old version allowed, are rejected.
+Two generations of clients are supported. Since protocol version 2026-07-28, each request carries its version in
+``params._meta`` and repeats routing information in headers for proxies. Older clients begin with an ``initialize``
+handshake. This server stores no state for the handshake, so it issues no session id. One old protocol version allowed
+batches of messages; they are rejected.
 """
 
 from __future__ import annotations
@@ -101,8 +102,9 @@ def _result(message: dict[str, Any], headers: Mapping[str, str], toolbox: Toolbo
 
 
 def _check_modern(method: str, params: dict[str, Any], meta: dict[str, Any], headers: Mapping[str, str]) -> None:
-    """Reject a request that lacks metadata, or whose headers contradict its body: a proxy may have acted on the
-    headers.
+    """Reject a request that lacks metadata, or whose headers contradict its body.
+
+    The headers must match the body because a proxy may have routed the request by its headers.
     """
     if missing := [key for key in ("protocolVersion", "clientCapabilities") if f"{_META}/{key}" not in meta]:
         raise _ProtocolError(INVALID_PARAMS, f"params._meta lacks {_META}/{missing[0]}.")

@@ -88,7 +88,7 @@ def _limits(tenant: str) -> list[str]:
 
 
 def _pushes(tenant: str, matchers: tuple[Matcher, ...]) -> list[str]:
-    """Return the results of recent pushes, those with problems first."""
+    """Return the results of recent pushes. Pushes with problems come first."""
     if not settings.INGEST.inbox_rows:
         return ["The push inbox is off (PHLARE_INBOX_ROWS=0), so rejected pushes are not recorded."]
     try:

@@ -1,4 +1,4 @@
-"""The ``list_services`` tool: services, their profile types, and labels to compare by."""
+"""The ``list_services`` tool: lists services, their profile types, and the labels that are useful for comparisons."""
 
 from __future__ import annotations
 
@@ -63,9 +63,10 @@ def list_services(caller: Caller, args: ListServices) -> TextBuilder:
 
 
 def _last_data(everything: Selection, services: list[str]) -> dict[str, int]:
-    """Return the time of the latest profile of each service that stopped sending before the end of the range.
+    """Find the services that stopped sending before the end of the range, and return the time of each one's last
+    profile.
 
-    Active services are found by a label lookup first, which is cheaper than reading their profiles.
+    Services that are still active are excluded first with a label lookup, which is cheaper than reading their profiles.
     """
     querier = processes.get_querier()
     newest = replace(everything, start_ms=max(everything.start_ms, everything.end_ms - _CURRENT_MS))

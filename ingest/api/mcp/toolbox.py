@@ -149,7 +149,11 @@ def read_arguments(arguments_type: type[ToolArguments], arguments: Mapping[str, 
 
 
 def _plain(name: str, value: Any, is_count: bool) -> Any:
-    """Parse a string as a number for integer arguments. Convert numbers to strings, which any argument type accepts."""
+    """Normalize the value of an argument before it is decoded.
+
+    If the argument is a count, a string is parsed as a number. A JSON number is converted to a string, because every
+    argument type can be decoded from a string.
+    """
     if is_count and isinstance(value, str):
         number = parse_count(value)
         if number is None:

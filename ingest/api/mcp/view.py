@@ -55,8 +55,8 @@ def _handle(request: HttpRequest) -> HttpResponse:
 def _is_cross_origin(request: HttpRequest) -> bool:
     """Return whether the request must be rejected as cross-origin.
 
-    With access control off and any host allowed, a matching origin must also be localhost or an IP address. This
-    prevents DNS rebinding.
+    Normally the Origin header only has to match the host. If access control is off and ``ALLOWED_HOSTS`` allows any
+    host, the origin must also be localhost or an IP address. This prevents DNS rebinding.
     """
     origin = request.headers.get("Origin")
     if origin is None or origin in settings.CSRF_TRUSTED_ORIGINS:

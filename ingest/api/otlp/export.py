@@ -1,8 +1,9 @@
 """Handles OTLP export requests for profiles and metrics, for both HTTP and gRPC.
 
-An export ends in success, partial success or an error. A partial success reports permanently rejected profiles, which
-the client must not retry, or warns that nothing was stored. (Pyroscope never reports partial success.) Any server-side
-failure makes the whole export a retryable error; profiles that were already stored are deduplicated.
+An export ends in success, partial success or an error. A partial success either reports permanently rejected profiles,
+which the client must not retry, or warns that nothing was stored. (Pyroscope never reports partial success.) If
+anything fails on the server side, the whole export gets a retryable error. On the retry, profiles that were already
+stored are deduplicated.
 """
 
 from __future__ import annotations

@@ -95,7 +95,10 @@ def _objects(document: dict[str, Any], outer: str, *names: str) -> list[dict[str
 
 
 def _list_of(document: dict[str, Any], *names: str) -> list[dict[str, Any]]:
-    """Return the objects in the first list found under ``names``. Other values are left for the decoder to reject."""
+    """Return the objects in a list field. The field is the first of ``names`` that the document has.
+
+    Values of any other type are skipped here; the decoder rejects them later.
+    """
     found = next((document[name] for name in names if name in document), None)
     return [one for one in found if isinstance(one, dict)] if isinstance(found, list) else []
 

@@ -73,8 +73,10 @@ class _AlertmanagerView(PrometheusView):
         return body
 
     def passed_on(self, request: Request, path: str, blank: object = None) -> HttpResponse:
-        """Proxy the request to the tenant's Alertmanager. If it has none, return ``blank`` as JSON, or 412 without
-        that.
+        """Proxy the request to the tenant's Alertmanager.
+
+        If the tenant has no Alertmanager, return ``blank`` as JSON. If ``blank`` is not given either, the status is
+        412.
         """
         query = urlencode({name: request.query_params.getlist(name) for name in _FILTERS}, doseq=True)
         method = "GET" if request.method == "HEAD" else request.method
@@ -113,7 +115,7 @@ class ConfigView(_AlertmanagerView):
 
     @extend_schema(operation_id="deleteAlertmanagerConfig", responses={200: None})
     def delete(self, request: Request) -> HttpResponse:
-        """Delete the configuration, and with it the tenant's Alertmanager and its silences."""
+        """Delete the configuration. This also removes the tenant's Alertmanager and its silences."""
         delete_config(self.tenant(), actor_in(request))
         return HttpResponse()
 

@@ -45,7 +45,7 @@ class TsdbStatusView(_CountView):
         operation_id="prometheusTsdbStatus", parameters=[LIMIT], responses={200: serializers.PrometheusResponse}
     )
     def get(self, request: Request) -> HttpResponse:
-        """Count the active series, by metric, label and value, the largest first."""
+        """Count the active series by metric, by label and by label value. The largest counts come first."""
         found, top = self.active(request, "{}"), self.limit(request) or _TOP_OF_STATUS
         pairs = Counter(pair for labels in found for pair in labels)
         start_ms, end_ms = self.bounds(request, _ACTIVE_MS)
@@ -73,7 +73,7 @@ class LabelNamesCountView(_CountView):
         responses={200: serializers.CardinalityResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """Count the values of each label of the active series, the largest first."""
+        """Count the distinct values of each label in the active series. The largest counts come first."""
         pairs = {pair for labels in self.active(request, self.given(request).get("selector", "{}")) for pair in labels}
         counts = Counter(name for name, _ in pairs)
         shown = _entries(counts, self.top(request), "label_name", "label_values_count")
@@ -93,7 +93,7 @@ class LabelValuesCountView(_CountView):
         responses={200: serializers.CardinalityResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """Count the active series of each value of the named labels, the largest first."""
+        """Count the active series for each value of the given labels. The largest counts come first."""
         names = [unescaped(name) for name in self.given(request).getlist("label_names[]")]
         if not names:
             raise BadParameterError("'label_names[]' param is required")

@@ -92,7 +92,7 @@ class MetadataView(PrometheusView):
         responses={200: serializers.PrometheusResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """Describe the metrics, or the one that ``metric`` names."""
+        """Return the metadata of all metrics, or only of the metric given in ``metric``."""
         found = {name: [{"type": "gauge", "help": text, "unit": ""}] for name, text in METRICS.items()}
         found |= self.source().stored.metadata(*self.bounds(request))
         wanted, each = self.given(request).get("metric"), self.limit(request, "limit_per_metric")

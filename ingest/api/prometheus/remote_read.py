@@ -41,7 +41,10 @@ class ReadView(PrometheusView):
 
 
 def _select(stored: StoredSamples, queries: Sequence[RemoteReadQuery]) -> list[Series]:
-    """Return the result of each query. Raises TooManySamplesError if together they exceed the limit of a single one."""
+    """Return the result of each query.
+
+    The sample limit for one query applies to all results together. Raises TooManySamplesError if they exceed it.
+    """
     results: list[Series] = []
     samples = 0
     for query in queries:

@@ -1,9 +1,8 @@
-"""Prometheus remote write, at Mimir's path (``/api/v1/push``) and at Prometheus' (``/api/v1/write``).
+"""Prometheus remote write, served at Mimir's path (``/api/v1/push``) and at Prometheus' path (``/api/v1/write``).
 
-The ``proto`` parameter of the ``Content-Type`` selects the protocol version.
-
-Prometheus retries on 5xx, and on 429 if configured to. On other errors it drops the request and logs only the first
-line of the response, so error messages are a single line.
+The ``proto`` parameter of the ``Content-Type`` selects the protocol version. Prometheus retries after a 5xx status, and
+can be configured to retry after a 429. After any other error, Prometheus drops the request and logs only the first line
+of the response, so error messages are a single line.
 """
 
 from __future__ import annotations
@@ -40,7 +39,7 @@ _STATUS = {Reason.BODY_TOO_LARGE: 413, Reason.UNSUPPORTED_ENCODING: 415}
 
 
 class _WriteCounts(NamedTuple):
-    """The values of the ``Written`` headers: items that do not need to be sent again."""
+    """The counts for the ``Written`` response headers, which report the items that the client need not send again."""
 
     samples: int = 0
     histograms: int = 0

@@ -205,8 +205,8 @@ class GroupView(_ConfigView):
     def _resolve_path(self, first: str, rest: str) -> tuple[str, str | None]:
         """Split a URL path into namespace and group. The group is None if the path names a whole namespace.
 
-        Either name may contain slashes, because web servers decode ``%2F``, so the path is matched against the existing
-        groups. Raises BadParameterError if it is ambiguous.
+        Both names may contain slashes, and web servers decode ``%2F``, so the path cannot simply be split at a slash.
+        It is matched against the existing groups instead. Raises BadParameterError if there are several matches.
         """
         address = f"{first}/{rest}"
         groups = [(stored.namespace, stored.group.name) for stored in groups_of((self.tenant(),))]

@@ -111,8 +111,9 @@ class PrometheusView(ApiView):
 
 
 def selected(text: str) -> Sequence[Sequence[Matcher]]:
-    """Parse a series selector into alternatives. A series is selected if it satisfies all matchers of any
-    one of them.
+    """Parse a series selector into alternative lists of matchers.
+
+    A series is selected if it satisfies every matcher in at least one of the lists.
     """
     if text.replace(" ", "") == "{}":
         return [[]]
@@ -123,7 +124,7 @@ def selected(text: str) -> Sequence[Sequence[Matcher]]:
 
 
 def both(view: Callable[..., HttpResponse]) -> Callable[..., HttpResponse]:
-    """Return a POST handler that delegates to the GET handler ``view``, and is hidden from the schema."""
+    """Return a POST handler that delegates to the GET handler ``view``. The POST handler is hidden from the schema."""
 
     def post(self: PrometheusView, request: Request, *args: Any, **kwargs: Any) -> HttpResponse:
         return view(self, request, *args, **kwargs)

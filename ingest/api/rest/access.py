@@ -84,8 +84,10 @@ class TenantAdminView(ApiView):
     actor: Actor
 
     def initial(self, request: Request, *args: object, **kwargs: object) -> None:
-        """Identify the actor. With access control off, a site administrator is required, since changes outlast that
-        setting.
+        """Identify the caller.
+
+        While access control is off, the caller must be a site administrator, because the changes still apply after
+        access control is turned on.
         """
         super().initial(request, *args, **kwargs)
         if settings.ACCESS_ENABLED:
@@ -152,8 +154,9 @@ class AccessLogView(AdministrationView):
         responses={200: shapes.AccessLogResponse, 401: ErrorResponse, 403: ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """List audit log entries, newest first: changes to tokens, roles, settings and ingesters, and
-        denied requests.
+        """List audit log entries, newest first.
+
+        The log records denied requests, and changes to tokens, roles, settings and ingesters.
         """
         limit = self.read_query(LinesQuery)["limit"]
         lines = [{**line, "at": line["at"].isoformat()} for line in AuditEntry.objects.values(*_AUDIT_FIELDS)[:limit]]

@@ -77,8 +77,9 @@ class CompareView(ApiView):
         responses={200: CompareResponse, 400: ErrorResponse, 503: ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """List the functions that changed between two selections, with their significance and whether they
-        are a cause.
+        """List the functions that changed between two selections.
+
+        Each entry says whether the change is significant, and whether the function is a cause of the difference.
         """
         query = self.read_query(CompareQuery)
         left, right = (_selection(self.tenants(), query[side]) for side in ("left", "right"))

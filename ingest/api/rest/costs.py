@@ -26,7 +26,9 @@ UNKNOWN_LIBRARY: Final = "unknown"
 
 
 class CostsQuery(shapes.RangeQuery):
-    """Parameters for listing all libraries or functions, or the details of one."""
+    """Parameters of a cost query, which lists all libraries or functions, or the details of a single library or
+    function.
+    """
 
     default_seconds = 86_400
     service = serializers.CharField(required=False, trim_whitespace=False, help_text="Only this service.")
@@ -68,7 +70,7 @@ def cost_query(tenants: tuple[str, ...], params: dict[str, Any]) -> CostQuery:
 
 
 class CostResponse(serializers.Serializer):
-    """A library, function, service or caller. Cores are averages."""
+    """The cost of a library, function, service or caller. Numbers of CPU cores are averages over the time range."""
 
     library = serializers.CharField(help_text="`language:name`, or `unknown`.")
     function = serializers.CharField(help_text="Of a service: the function with the most self time there.")
@@ -84,7 +86,9 @@ class CostResponse(serializers.Serializer):
 
 
 class CallerResponse(serializers.Serializer):
-    """A caller of the selected library or function. The values of all callers add up to its total."""
+    """A caller of the selected library or function. The values of all callers add up to the total of the
+    selected item.
+    """
 
     function = serializers.CharField(help_text="Empty for stacks whose root is the selected library or function.")
     total_cores = serializers.FloatField(help_text="Of these calls.")
@@ -123,8 +127,9 @@ class CostsView(ApiView):
         responses={200: CostsResponse, 400: shapes.ErrorResponse, 503: shapes.ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """List the CPU cores that libraries or functions use across all services, or the services and
-        callers of one.
+        """List the CPU cores that libraries or functions use across all services.
+
+        If one library or function is selected, list its services and callers instead.
         """
         query = cost_query(self.tenants(), self.read_query(CostsQuery))
         found = cost_report(processes.get_querier(), query)

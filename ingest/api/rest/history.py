@@ -94,8 +94,9 @@ class HistoryView(ApiView):
         responses={200: HistoryResponse, 400: shapes.ErrorResponse, 503: shapes.ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """Return the hourly or daily values of a function. They remain available for months after its profiles have
-        expired.
+        """Return the hourly or daily values of a function.
+
+        The values remain available for months after the underlying profiles have expired.
         """
         query = self.read_query(HistoryQueryShape)
         found = processes.get_history().of(

@@ -28,7 +28,7 @@ class OccurrencesQueryShape(shapes.SelectorQuery):
 
 
 class OccurrenceResponse(SpanResponse):
-    """A function in one service and release, with the range from the first to the last hour in which it ran."""
+    """A function in one release of one service, with the first and last hour in which the function ran."""
 
     function = serializers.CharField()
     labels = serializers.DictField(
@@ -54,7 +54,7 @@ class OccurrencesView(ApiView):
         responses={200: OccurrencesResponse, 400: shapes.ErrorResponse, 503: shapes.ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """List the services and releases in which a function ran, including those whose profiles have expired."""
+        """List the services and releases in which a function ran, even if their profiles have expired."""
         query = self.read_query(OccurrencesQueryShape)
         result = occurrences(
             processes.get_history(),

@@ -1,4 +1,4 @@
-"""Accepts the parameter names of ``/ingest`` as aliases in uploads. They would otherwise become labels."""
+"""Lets uploads use the parameter names of ``/ingest`` as aliases. Otherwise those parameters would become labels."""
 
 from __future__ import annotations
 
@@ -66,8 +66,9 @@ def _is_credential(name: str, value: str) -> bool:
 
 
 def labels_beside_pprof(pairs: Iterable[tuple[str, str]]) -> dict[str, str] | Rejection:
-    """Return the labels given with a pprof profile. Time and sample rate are dropped, because the profile
-    has its own.
+    """Return the labels that were sent with a pprof profile.
+
+    The time and sample rate parameters are dropped, because a pprof profile contains both values.
     """
     found = normalize_parameters((name, value) for name, value in pairs if name.strip() != _FROM)
     if not isinstance(found, Rejection):

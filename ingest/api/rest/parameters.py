@@ -74,10 +74,10 @@ class ApiRequest(Request):
 
 
 def values_of(parameters: Parameters, fields: Mapping[str, serializers.Field]) -> dict[str, Any]:
-    """Return parameter values by field name. Repeated values form a list for a ListField, and are joined for a
-    WordsField.
+    """Return parameter values by field name.
 
-    Raises ValidationError if any other field gets conflicting values, including through aliases.
+    The values of a repeated parameter become a list for a ListField, and are joined with commas for a WordsField. For
+    any other field, conflicting values raise ValidationError, even if they were given under different aliases.
     """
     given: dict[str, list[tuple[str, str]]] = {}
     for written in parameters:

@@ -60,9 +60,10 @@ class PushView(ApiView):
         """Store one pprof profile, gzipped or not. The content type is ignored.
 
         Returns 200 once the profile is durable on a quorum of ingesters. A profile whose samples have labels is split
-        into series; if only some of them are rejected, the status is 200 and `rejected` lists them. 4xx means that
-        nothing was stored, and only a 429 can succeed later. 503 may be retried. A profile with a timestamp is never
-        stored twice; send profiles without one to `/api/v1/upload`.
+        into series. If only some of the series are rejected, the status is still 200, and `rejected` lists them.
+
+        A 4xx status means that nothing was stored. Retry only after a 429 or a 503. A profile with a timestamp is never
+        stored twice. Send profiles that have no timestamp to `/api/v1/upload`.
         """
         tenant = self.tenant()
         limits = processes.get_limits(tenant)
@@ -122,7 +123,7 @@ def push_response(result: PushResult, dropped: Mapping[str, int], notes: Sequenc
 def _dropped_by(result: PushResult) -> Counter[str]:
     """Return the counts of what the distributor skipped or truncated, by kind.
 
-    Samples whose values are all 0 are not counted: no figure changes without them.
+    Skipped samples whose values are all 0 are not counted, because skipping them changes no query result.
     """
     dropped = sum((Counter(item.dropped) for item in result.items), Counter[str]())
     del dropped["zero_samples"]

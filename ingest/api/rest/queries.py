@@ -185,7 +185,9 @@ class HeatmapView(ApiView):
         operation_id="heatmap", parameters=[shapes.HeatmapQuery], responses={200: shapes.HeatmapResponse, **_ERRORS}
     )
     def get(self, request: Request) -> HttpResponse:
-        """Count profiles or spans by time and value. The largest in each bucket is returned as an exemplar."""
+        """Count profiles or spans by time and value. Each bucket includes its largest profile or span as an
+        exemplar.
+        """
         query = self.read_query(shapes.HeatmapQuery)
         counted = ExemplarKind(query["counted"])
         result = processes.get_querier().heatmap(

@@ -84,7 +84,7 @@ class ReceiversView(ApiView):
 
 
 class ReceiverTestView(ApiView):
-    """Tests a receiver. Requires the admin scope, as changing rules does."""
+    """Tests a receiver. Requires the admin scope, which is also the scope for changing rules."""
 
     scope = Scope.ADMIN
 

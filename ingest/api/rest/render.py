@@ -125,7 +125,7 @@ class RenderView(ApiView):
         return self.told(result, response)
 
     def asked(self, request: Request, side: str = "") -> _RenderQuery:
-        """Parse the query and range of a request. ``side`` is the prefix of their parameter names."""
+        """Parse the query and time range of a request. For a diff, ``side`` is the prefix of the parameter names."""
         query, start, end = (f"{side}{name}" if not side else f"{side}{name.title()}" for name in _PARAMETERS)
         profile_type, matchers = _query(request.query_params.get(query, ""), query)
         now_ns = time.time_ns()
@@ -245,7 +245,7 @@ def _max_nodes(request: Request) -> int:
 
 
 def _one_of(request: Request, name: str, values: tuple[str, ...]) -> str:
-    """Return the value of a parameter; the first of ``values`` is its default."""
+    """Return the value of a parameter, which must be in ``values``. The first item of ``values`` is the default."""
     value = request.query_params.get(name) or values[0]
     if value not in values:
         raise RequestRejectedError(

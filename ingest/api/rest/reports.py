@@ -93,8 +93,9 @@ class ReportView(ApiView):
         responses={**_FILES, (200, "application/json"): OpenApiTypes.OBJECT, **_ERRORS},
     )
     def get(self, request: Request) -> HttpResponse:
-        """Download a report on one service or all, by default for a week: what changed, in which release,
-        and its cost.
+        """Download a report on one service or on all services. The default period is a week.
+
+        The report shows what changed, in which release it changed, and what the change costs.
         """
         query, tenant = self.read_query(ReportQuery), self.tenant()
         report = get_report(tenant, query["service"], query["period"])
@@ -110,7 +111,9 @@ class ComparisonFileView(ApiView):
 
     @extend_schema(operation_id="diffReport", parameters=[ComparisonFileQuery], responses={**_FILES, **_ERRORS})
     def get(self, request: Request) -> HttpResponse:
-        """Return a comparison as a file, with its causes, their source lines and both flame graphs."""
+        """Download a comparison. The file shows the functions that caused the difference, their source lines and both
+        flame graphs.
+        """
         query, tenants = self.read_query(ComparisonFileQuery), self.tenants()
         found = get_explanation(*sides_of(tenants, query))
         return as_file(

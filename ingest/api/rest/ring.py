@@ -1,5 +1,6 @@
-"""REST endpoints of the ring. Reads require staff while access control is on; actions always require an
-administrator.
+"""REST endpoints of the ring.
+
+While access control is on, only staff users may read these endpoints. Actions always require an administrator.
 """
 
 from __future__ import annotations
@@ -166,8 +167,9 @@ class FlushView(AdministrationView):
 
     @_action("flush", query=shapes.FlushQuery, **{"202": shapes.ActionResponse})
     def post(self, request: Request, instance: str) -> HttpResponse:
-        """Make an ingester write its heads as blocks and upload them. Returns 202 immediately, or with `wait` 200 when
-        done.
+        """Make an ingester write its in-memory data to blocks and upload them.
+
+        Returns 202 immediately. With `wait`, returns 200 when the upload has finished.
         """
         wait = self.read_query(shapes.FlushQuery)["wait"]
         return self.report(instance, get_ring_actions().flush(self.actor, instance, wait))
@@ -178,14 +180,15 @@ class PrepareShutdownView(AdministrationView):
 
     @_action("getPreparedShutdown", shapes.PreparedResponse)
     def get(self, request: Request, instance: str) -> HttpResponse:
-        """Return whether the next stop of an ingester uploads everything."""
+        """Return whether the ingester will upload all its data the next time it stops."""
         return self.report(instance, get_ring_actions().prepared(instance))
 
     @_action("prepareShutdown", shapes.PreparedResponse)
     def post(self, request: Request, instance: str) -> HttpResponse:
-        """Make the next stop upload everything, unregister and delete the ring tokens, regardless of the settings.
+        """Prepare an ingester for permanent shutdown.
 
-        This persists across restarts until a stop has completed.
+        The next time the ingester stops, it uploads all its data, unregisters and deletes its ring tokens, regardless
+        of the settings. The preparation survives restarts until such a shutdown has completed.
         """
         return self.report(instance, get_ring_actions().prepare_shutdown(self.actor, instance))
 
@@ -205,7 +208,7 @@ class UnregisterView(AdministrationView):
 
     @_action("setUnregisterOnShutdown", shapes.UnregisterResponse, shapes.UnregisterQuery)
     def put(self, request: Request, instance: str) -> HttpResponse:
-        """Override the setting until the ingester's process ends."""
+        """Override whether the ingester leaves the ring when it stops. The override lasts until its process exits."""
         value = self.read_query(shapes.UnregisterQuery)["value"]
         return self.report(instance, get_ring_actions().set_unregister_on_shutdown(self.actor, instance, value))
 
@@ -232,10 +235,10 @@ class RestartView(AdministrationView):
 
     @_action("restart", **{"202": shapes.ActionResponse})
     def post(self, request: Request, instance: str) -> HttpResponse:
-        """Stop the idle process of an ingester that was shut down, so that its supervisor starts one that rejoins the
-        ring.
+        """Restart an ingester that was shut down.
 
-        This has no effect on an ingester that was not shut down.
+        The idle process exits, and its supervisor starts a new process that rejoins the ring. This has no effect on an
+        ingester that was not shut down.
         """
         return self.report(instance, get_ring_actions().restart(self.actor, instance))
 
@@ -245,9 +248,9 @@ class ForgetView(AdministrationView):
 
     @_action("forget", query=shapes.ForgetQuery, **{"409": ErrorResponse})
     def post(self, request: Request, instance: str) -> HttpResponse:
-        """Remove an instance that will not return, and handle its queued pushes as `queue` specifies.
+        """Remove an instance that is permanently gone, and handle its queued pushes as `queue` specifies.
 
-        Returns 409 if it still sends heartbeats, unless `force` is set.
+        Returns 409 if the instance still sends heartbeats, unless `force` is set.
         """
         query = self.read_query(shapes.ForgetQuery)
         queue_action = QueueAction(query["queue"])

@@ -51,7 +51,7 @@ class OwnersView(ApiView):
         operation_id="ringOwners", parameters=[shapes.OwnersQuery], responses={200: shapes.OwnersResponse, **_ERRORS}
     )
     def get(self, request: Request) -> HttpResponse:
-        """Show the position of one series on the ring, and the ingesters that would get a push of it now."""
+        """Show the position of a series on the ring, and the ingesters that currently receive its pushes."""
         query = self.read_query(shapes.OwnersQuery)
         tenant = _tenant(query)
         labels = _accepted(parse_series(query["labels"], processes.get_limits(tenant)))

@@ -180,7 +180,7 @@ class ShardResponse(serializers.Serializer):
 
 
 class OwnersResponse(serializers.Serializer):
-    """Ingesters that would get a push of a series now."""
+    """The ingesters that currently receive the pushes of a series."""
 
     series = serializers.CharField(help_text="The labels as they are hashed.")
     token = serializers.IntegerField(help_text="0 to 2**32 - 1.")

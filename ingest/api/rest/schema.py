@@ -42,9 +42,7 @@ class ApiSchema(AutoSchema):
     view: Any
 
     def get_auth(self) -> list[dict[str, list[str]]]:
-        """Return the operation's alternative security requirements. An empty one means that credentials are
-        optional.
-        """
+        """Return the operation's alternative security requirements. An empty requirement makes credentials optional."""
         allowed = audience_of(type(self.view))
         if allowed is Audience.EVERYBODY:
             return [{}]

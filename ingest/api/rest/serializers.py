@@ -166,7 +166,7 @@ def _band(attrs: dict[str, Any]) -> Band | None:
 
 
 class FramesQuery(serializers.Serializer):
-    """Options to hide, focus on or group frames by library or file."""
+    """Options that hide frames, focus on frames, or group frames. Each option works by library or by file."""
 
     hide = _origins_field("their frames are merged into their callers.")
     focus = _origins_field("only stacks with a frame of one of them.")
@@ -461,7 +461,7 @@ def comma_separated(text: str) -> tuple[str, ...]:
 
 
 def _split_type(matchers: tuple[Matcher, ...]) -> tuple[str | None, tuple[Matcher, ...]]:
-    """Separate the profile type id from the matchers. A metric name is an id if it contains a colon."""
+    """Separate the profile type id from the matchers. A metric name that contains a colon is a profile type id."""
     for index, one in enumerate(matchers):
         if one.name == "__name__" and one.op == "=" and ":" in one.value:
             return one.value, (*matchers[:index], *matchers[index + 1 :])
@@ -469,7 +469,9 @@ def _split_type(matchers: tuple[Matcher, ...]) -> tuple[str | None, tuple[Matche
 
 
 def _check_name(profile_type: ProfileType | None, matchers: tuple[Matcher, ...]) -> None:
-    """Reject a metric name that conflicts with the profile type. It is usually meant as a service name."""
+    """Reject a metric name that conflicts with the profile type. The user usually meant such a name as a
+    service name.
+    """
     for one in matchers:
         if profile_type is not None and (one.name, one.op) == ("__name__", "=") and one.value != profile_type.name:
             service = json.dumps(one.value, ensure_ascii=False)

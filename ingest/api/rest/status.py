@@ -28,7 +28,7 @@ class ComponentResponse(serializers.Serializer):
 
 
 class SettingResponse(serializers.Serializer):
-    """One setting of the web process. For a secret, only whether it is set is shown."""
+    """One setting of the web process. For a secret, the response only says whether it is set."""
 
     name = serializers.CharField()
     value = serializers.CharField()
@@ -60,9 +60,9 @@ class HealthView(ApiView):
 
     @extend_schema(operation_id="health", responses={200: VerdictResponse})
     def get(self, request: Request) -> HttpResponse:
-        """Return whether pushes and queries are working, since when, and the cause of any problem with advice.
+        """Return whether pushes and queries are working, and since when. Each problem comes with its cause and advice.
 
-        The status is always 200. Load balancers should use `/ready`.
+        The HTTP status is always 200, so load balancers should use `/ready` instead.
         """
         response = json_response(get_health_watch().verdict.as_json())
         response["Cache-Control"] = "no-store"

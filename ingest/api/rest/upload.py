@@ -77,8 +77,8 @@ class FileQuery(FormatQuery):
     )
 
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
-        """Add empty values for missing parameters. These cannot be field defaults, because they are not
-        valid choices.
+        """Set missing parameters to an empty string. A field default cannot do this, because "" is not a
+        valid choice.
         """
         return {"format": "", "type": "", **attrs}
 
@@ -167,7 +167,9 @@ class _FileView(ApiView):
 
     @contextmanager
     def brought(self, request: Request, serializer: type[serializers.Serializer]) -> Iterator[_UploadedFile]:
-        """Read the file within the in-flight upload limit. Its reservation is held until the block exits."""
+        """Read the file, subject to the limit on upload bytes in memory. The bytes stay reserved until the
+        block exits.
+        """
         with reserve_upload(content_length(request.META) or UNANNOUNCED_BYTES) as rejection:
             if rejection is not None:
                 self.refuse(self.tenant(), rejection)

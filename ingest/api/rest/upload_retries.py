@@ -1,4 +1,7 @@
-"""Decides what "now" means for an upload, so that a repeated upload gets the timestamp of the first and counts once."""
+"""Chooses the current time for an upload.
+
+A repeated upload gets the timestamp of the first attempt, so that its profiles are deduplicated.
+"""
 
 from __future__ import annotations
 
@@ -26,9 +29,10 @@ class UploadClock(NamedTuple):
 def upload_clock(
     tenant: str, data: bytes, parameters: Mapping[str, str], idempotency_key: str, limits: Limits, now_ns: int
 ) -> UploadClock:
-    """Return the time at which an upload with the same content, parameters and key first arrived.
+    """Return the time at which an upload with the same content, parameters and idempotency key first arrived.
 
-    With a `time` parameter and no key, the client has stated when it measured, so `time=now` is always a new profile.
+    If the upload has a `time` parameter and no idempotency key, return the current time instead. The client has then
+    stated the time of its measurement, so an upload with `time=now` is always a new profile.
     """
     if parameters.get("time") and not idempotency_key:
         return UploadClock(now_ns)

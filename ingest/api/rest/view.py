@@ -91,7 +91,8 @@ class ApiView(APIView):
     def read_query(self, serializer: type[Serializer], *, reject_others: bool = False) -> dict[str, Any]:
         """Return the validated query parameters.
 
-        ``reject_others`` makes unknown parameters an error. Use it where a misspelt one could cause lasting damage.
+        With ``reject_others``, an unknown parameter is an error. Set this option where a misspelt parameter could cause
+        lasting damage.
         """
         query = serializer(data=values_of(self.request.query_params, serializer().fields))
         if not query.is_valid() or (reject_others and self.request.unread):
@@ -102,9 +103,9 @@ class ApiView(APIView):
         return checked
 
     def check(self, result: QueryResult[Any]) -> None:
-        """Raise UnavailableError if ``result`` is partial, unless the request set ``partial`` and the result has data.
+        """Raise UnavailableError if ``result`` is partial, unless the request accepts partial results.
 
-        An empty partial result would be indistinguishable from no data.
+        An empty partial result is always an error, because the client could mistake it for a range without data.
         """
         found = result.value if isinstance(result.value, tuple) else result.profiles
         wants_partial = self.takes_partial and self.request.query_params.get("partial") in BooleanField.TRUE_VALUES

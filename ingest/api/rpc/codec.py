@@ -22,7 +22,7 @@ _MAX_JSON_DEPTH = 32
 
 
 class Codec(StrEnum):
-    """A codec, by the content type that selects it."""
+    """A codec. Its value is the content type that selects it."""
 
     PROTO = "application/proto"
     JSON = "application/json"
@@ -48,7 +48,8 @@ def codec_of(content_type: str) -> Codec | None:
 def decode(codec: Codec, body: bytes, message_type: type[MessageT], max_items: int = MAX_ITEMS) -> MessageT:
     """Decode a request. Raises ``invalid_argument`` if it is malformed or has a list longer than ``max_items``.
 
-    An empty body is the empty message in binary, but an error in JSON, where the empty message is ``{}``.
+    With the binary codec, an empty body is a valid empty message. With JSON, an empty body is an error, because an
+    empty message is written as ``{}``.
     """
     message = message_type()
     if codec is Codec.PROTO:
