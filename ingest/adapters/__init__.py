@@ -1,3 +1,4 @@
-"""Implementations of the use cases' ports on Redis, Celery, the Django ORM and object storage, one package per
-subject.
+"""Implements the application's interfaces (ports) with Redis, Celery, the Django ORM and object storage.
+
+There is one package per subject.
 """

@@ -1,4 +1,6 @@
-"""Password authentication with rate limiting. A client that guesses is rejected before any password is hashed."""
+"""Password authentication with rate limiting. After too many failures, a client is rejected without hashing its
+password.
+"""
 
 from __future__ import annotations
 
@@ -50,15 +52,15 @@ class LoginLimiter:
             return self._attempts.begin(source_of(address), time.monotonic())
 
     def succeeded(self, address: str) -> None:
-        """Refund the last attempt, because it succeeded."""
+        """Stop counting the last attempt towards the limit, because the attempt succeeded."""
         with self._lock:
             self._attempts.succeeded(source_of(address))
 
     def refused(self, actor: Actor, action: AccessAction, tenant: str, detail: str, typed_name: str = "") -> None:
         """Record a rejected request in the audit log, subject to throttling. Never raises.
 
-        ``typed_name`` is the submitted user name. It is logged only if such a user exists, because people mistakenly
-        type passwords there and programs send tokens.
+        ``typed_name`` is the submitted user name. The name is logged only if such a user exists, because the user name
+        field may contain a mistyped password or an API token.
         """
         with self._lock:
             suppressed = self._log_throttle.admit(f"{action.value} {source_of(actor.source)}", time.monotonic())

@@ -22,9 +22,10 @@ _ACTOR_NAME: Final = "single sign-on"
 
 
 class SsoBackend(RemoteUserBackend):
-    """Creates accounts without a password, and never signs in to one that has a password.
+    """The authentication backend for single sign-on. It creates and signs in only accounts that have no password.
 
-    Otherwise a user who may choose a name at the identity provider could take over a local superuser.
+    If accounts with a password were accepted, a user who can choose a name at the identity provider could take over a
+    local superuser account.
     """
 
     def authenticate(self, request: HttpRequest, remote_user: str) -> Any:

@@ -1,4 +1,4 @@
-"""Prometheus' Alertmanager as a program: checks configurations with amtool, and calls the API of a process."""
+"""Access to Prometheus' Alertmanager: checks configurations with amtool, and calls the API of a running process."""
 
 from __future__ import annotations
 
@@ -40,7 +40,10 @@ class AlertmanagerResponse(NamedTuple):
 
 
 def environment(folder: Path) -> Mapping[str, str]:
-    """Return the environment for Alertmanager and amtool, which must not use the machine's AWS role for SNS."""
+    """Return the environment variables for Alertmanager and amtool.
+
+    The variables prevent both programs from using the machine's AWS role to send SNS notifications.
+    """
     own = {"HOME": str(folder), "AWS_EC2_METADATA_DISABLED": "true"}
     return {**{name: os.environ[name] for name in _PASSED_ON if name in os.environ}, **own}
 
@@ -56,8 +59,10 @@ def write_config(config: AlertmanagerConfig, folder: Path) -> None:
 
 
 def check(program: str, config: AlertmanagerConfig) -> None:
-    """Raise InvalidConfigError unless Alertmanager would accept a configuration, and UnavailableError if amtool cannot
-    be run.
+    """Check a configuration with amtool.
+
+    Raises InvalidConfigError if Alertmanager would reject the configuration, and UnavailableError if amtool cannot be
+    run.
     """
     tool = shutil.which("amtool", path=Path(shutil.which(program) or program).parent) or shutil.which("amtool")
     if tool is None:

@@ -1,4 +1,6 @@
-"""Reads the log of a running Alertmanager: forwards its warnings to ours, and tracks its failed notifications."""
+"""Reads the log of a running Alertmanager, copies its warnings to this server's log, and tracks failed
+notifications.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +20,9 @@ _MAX_LINE_BYTES: Final = 1 << 20
 
 
 class AlertmanagerLog:
-    """Drains a pipe on its own thread until the process closes it: a full pipe would block Alertmanager."""
+    """Reads Alertmanager's output in a background thread until the pipe is closed. A full pipe would block
+    Alertmanager.
+    """
 
     def __init__(self, tenant: str, pipe: IO[bytes]) -> None:
         self._tenant = tenant
@@ -32,7 +36,7 @@ class AlertmanagerLog:
             return self._tracker.failures(time.time_ns() // 1_000_000)
 
     def reset(self) -> None:
-        """Drop all failures, because a new configuration has other integrations."""
+        """Clear all failures. Called for a new configuration, which may have different integrations."""
         with self._lock:
             self._tracker = DeliveryTracker()
 

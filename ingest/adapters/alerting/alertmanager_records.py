@@ -68,6 +68,8 @@ def delete_config(tenant: str, actor: Actor) -> None:
 
 
 def note_running(tenant: str, digest: str, address: str) -> None:
-    """Record the configuration digest and address of a tenant's Alertmanager. Both are empty after it has exited."""
+    """Record the configuration digest and address of a tenant's Alertmanager. Both values are empty if it
+    has exited.
+    """
     with database(UnavailableError):
         AlertmanagerRecord.objects.filter(tenant=tenant).update(running=digest, address=address)

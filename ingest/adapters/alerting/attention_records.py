@@ -42,7 +42,9 @@ def write_state(tenant: str, state: AttentionState) -> None:
 
 
 def aside(tenant: str, person: str) -> list[Dismissal]:
-    """Return the dismissals that apply to `person`: their own and the tenant-wide ones."""
+    """Return the dismissed findings that are hidden from `person`, both personal dismissals and tenant-wide
+    dismissals.
+    """
     with database(UnavailableError):
         rows = PutAsideRecord.objects.filter(tenant=tenant, person__in=["", person])
         return [Dismissal(row.finding, row.size, row.at_ms) for row in rows]

@@ -1,4 +1,4 @@
-"""Stores the state of alert and release receivers in Redis. Workers write it; pages and commands read it.
+"""Stores the state of notification receivers in Redis. Workers write the state; pages and commands read it.
 
 Only workers have the receivers' full URLs. The stored state contains no secrets.
 """
@@ -73,8 +73,8 @@ class ReceiverState(msgspec.Struct, frozen=True):
     def state(self, tenants: Collection[str]) -> tuple[str, str]:
         """Return the status ("failing", "working" or "untested") and an explanation.
 
-        The explanation says why and since when deliveries fail, and what to do. It includes rejected notifications only
-        for `tenants`.
+        The explanation says why deliveries fail, since when, and what to do. A rejected notification is mentioned only
+        if it belongs to one of `tenants`.
         """
         sentences = [f"Refuses {one.name}: {why}" for one, why in self.refused.items() if one.tenant in tenants]
         sentences += [
@@ -133,7 +133,7 @@ class ReceiverRecords:
     def note(self, receiver: ReceiverInfo, result: DeliveryResult, now_ms: int) -> str:
         """Record a delivery result and return the previous problem, or "" if there was none.
 
-        The update is atomic, so if several processes hit the same problem, only one sees it as new.
+        The update is atomic. If several processes hit the same problem, only one of them sees the problem as new.
         """
         key = RECEIVER_PREFIX + receiver.digest
         pipeline = self._client.pipeline(transaction=True)

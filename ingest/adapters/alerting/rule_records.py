@@ -46,9 +46,9 @@ def groups_of(tenants: Iterable[str], namespace: str | None = None) -> Sequence[
 
 
 def save_groups(tenant: str, namespace: str, groups: Sequence[Group], actor: Actor, is_all: bool = False) -> None:
-    """Add groups to a namespace, replacing groups of the same name. With `is_all`, delete its other groups.
+    """Add groups to a namespace, replacing groups of the same name.
 
-    Raises ValidationError and UnavailableError.
+    With `is_all`, also delete all other groups of the namespace. Raises ValidationError and UnavailableError.
     """
     names = [group.name for group in groups]
     rows = RuleGroup.objects.filter(tenant=tenant)
@@ -142,7 +142,7 @@ def keep(kept: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
 
 
 def is_latest(kept: StoredRuleGroup) -> bool:
-    """Return whether this is still the latest claim on the group. Raises RetryLaterError."""
+    """Return whether no other worker has claimed the group since this worker did. Raises RetryLaterError."""
     with database(RetryLaterError):
         return RuleGroup.objects.filter(id=kept.id, token=kept.token).exists()
 
@@ -169,10 +169,10 @@ def save_notifications(kept: StoredRuleGroup, state: bytes) -> None:
 
 
 def reschedule(kept: StoredRuleGroup, due_ms: int) -> None:
-    """Move the group's next evaluation forward to `due_ms`.
+    """Make the group's next evaluation due earlier, at `due_ms`.
 
-    Does nothing if it is already due earlier, or if another worker has claimed the group since. Raises RetryLaterError
-    if the database is unavailable.
+    Does nothing if the evaluation is already due before that time, or if another worker has claimed the group in the
+    meantime. Raises RetryLaterError if the database is unavailable.
     """
     with database(RetryLaterError):
         RuleGroup.objects.filter(id=kept.id, token=kept.token, due_ms__gt=due_ms).update(due_ms=due_ms)

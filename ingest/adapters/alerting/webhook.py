@@ -1,4 +1,4 @@
-"""Posts notifications to the URLs that the operator configured, and tracks which releases were notified."""
+"""Posts notifications to the URLs that the operator configured, and tracks which releases have been announced."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def post(address: ServerUrl, path: str, message: Any, headers: Mapping[str, str]
 
 
 def _beginning(response: urllib3.BaseHTTPResponse) -> str:
-    """Return the start of the response body without waiting for the rest, which may never end."""
+    """Return the start of the response body. The rest is not read, because the body could be endless."""
     try:
         read = response.read1(_MOST_READ_BYTES)
     except urllib3.exceptions.HTTPError:  # the status code is enough
@@ -116,7 +116,10 @@ def _why(error: urllib3.exceptions.HTTPError) -> str:
 
 
 class RedisNotifiedReleases:
-    """Tracks notified releases in Redis. Implements :class:`ingest.querier.release_watch.NotifiedReleases`."""
+    """Tracks in Redis which releases have been announced.
+
+    Implements :class:`ingest.querier.release_watch.NotifiedReleases`.
+    """
 
     def __init__(self, client: redis.Redis) -> None:
         self._client = client
@@ -129,7 +132,7 @@ class RedisNotifiedReleases:
             raise UnavailableError(f"Redis does not respond: {error}") from error
 
     def add(self, tenant: str, release: Release) -> None:
-        """Mark a release as notified for 30 days."""
+        """Record that a message about the release was sent. The record expires after 30 days."""
         try:
             self._client.set(_key(tenant, release), "", ex=_TTL_SECONDS)
         except redis.RedisError as error:

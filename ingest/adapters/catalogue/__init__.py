@@ -1,1 +1,4 @@
-"""The SQL block catalogue, used by compaction, retention, verification and queries, and the bucket backends."""
+"""The SQL catalogue of blocks, and the bucket backends.
+
+Compaction, retention, verification and queries all use the catalogue.
+"""

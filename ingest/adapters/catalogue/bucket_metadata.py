@@ -55,7 +55,7 @@ _RETENTION_DECODER: Final = msgspec.json.Decoder(dict[str, RetentionSettings])
 
 
 def write_deletions(bucket: Bucket) -> None:
-    """Copy to the bucket the deletions that it does not have yet."""
+    """Copy deletion records to the bucket, unless the bucket already has them."""
     objects = _deletion_objects()
     if objects:
         for key in objects.keys() - set(bucket.list(f"{DELETIONS_FOLDER}/")):
@@ -63,7 +63,10 @@ def write_deletions(bucket: Bucket) -> None:
 
 
 def recover_deletions(bucket: Bucket) -> int:
-    """Add the deletions that only the bucket has and return their number. Repairs damaged objects from the database."""
+    """Copy to the database the deletion records that exist only in the bucket, and return their number.
+
+    Damaged deletion records in the bucket are rewritten from the database.
+    """
     keys = list(bucket.list(f"{DELETIONS_FOLDER}/"))
     known = _deletion_objects()  # after the listing: a row is committed before its object is written
     added = 0
@@ -81,14 +84,17 @@ def recover_deletions(bucket: Bucket) -> int:
 
 
 def write_retention_settings(bucket: Bucket) -> None:
-    """Record the retention settings of all tenants, unless the bucket has the same."""
+    """Write the retention settings of all tenants to the bucket, unless the bucket's copy is up to date."""
     current = _current_retention()
     if current != _recorded_retention(bucket):
         bucket.put(RETENTION_SETTINGS_KEY, msgspec.json.encode(current))
 
 
 def retention_differences(bucket: Bucket) -> list[RetentionDifference]:
-    """Return the tenants whose retention settings differ from the recorded ones; none if there is no record."""
+    """Return the tenants whose retention settings differ from the copy in the bucket.
+
+    The result is empty if the bucket has no copy.
+    """
     recorded, current = _recorded_retention(bucket), _current_retention()
     if recorded is None:
         return []
@@ -97,7 +103,9 @@ def retention_differences(bucket: Bucket) -> list[RetentionDifference]:
 
 
 def _deletion_objects() -> dict[str, bytes]:
-    """Return the objects of the database's deletions by key. A key ends with the digest of the content."""
+    """Serialize the database's deletion records as bucket objects, by key. Each key ends with a digest of
+    the object.
+    """
     objects = {}
     for row in ProfileDeletion.objects.values(*_Deletion.__struct_fields__):
         content = msgspec.json.encode(_Deletion(**row))

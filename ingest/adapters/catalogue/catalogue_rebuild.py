@@ -1,11 +1,12 @@
 """Rebuilds the catalogue from the bucket while ingesters continue to upload.
 
-An ingester writes ``meta.json`` and then adds the row. However its two steps interleave with the rebuild, every
-complete block ends up with a row:
+An ingester first writes a block's ``meta.json`` and then adds the block's row. Every complete block ends up with a row,
+no matter how these two steps interleave with the rebuild:
 
-* Each listed ``meta.json`` is written to the catalogue, replacing the existing row.
-* The row of an unlisted block is removed only if its ``meta.json`` is missing, and the bucket is checked again after
-  the removal. That check sees an earlier upload, and a later upload adds the row itself.
+* Each ``meta.json`` in the bucket listing is written to the catalogue, replacing the existing row.
+* If a block is not in the listing, its row is removed only if its ``meta.json`` is missing. The bucket is checked again
+  after the removal. This second check finds an upload that finished before it. If the upload finishes later, the
+  ingester adds the row itself.
 """
 
 from __future__ import annotations
@@ -61,10 +62,11 @@ def rebuild_catalogue(
 
 
 def discard_interrupted_compactions(bucket: Bucket) -> None:
-    """Remove the jobs of a restored database, and the rows of their outputs that are complete in the bucket.
+    """Remove the compaction jobs of a restored database. Also remove the rows of their fully uploaded output blocks.
 
-    Such a job may have finished after the copy was made. Its outputs are then the only copy of their profiles, and
-    retention would delete them as abandoned uploads. A rebuild adds them again in the right state.
+    A job may have finished after the database was backed up. Its output blocks are then the only copy of their
+    profiles, but retention would delete them as abandoned uploads. A catalogue rebuild adds the rows again in the
+    correct state.
     """
     CompactionJob.objects.all().delete()
     RollupRecord.objects.filter(state=BlockState.PENDING).delete()
@@ -99,7 +101,10 @@ def _metas(bucket: Bucket) -> list[str]:
 
 
 def _put(bucket: Bucket, catalogue: OrmCatalogue, keys: Iterable[str]) -> _BucketScan:
-    """Read the metas at `keys` and add their blocks to the catalogue. Compacted blocks are only collected."""
+    """Read the ``meta.json`` files at `keys` and add their blocks to the catalogue.
+
+    Compacted profile blocks are not added yet. They are returned in the result, for :func:`_put_compacted`.
+    """
     found = _BucketScan()
     waiting: list[tuple[BlockMeta, str]] = []
     for key in keys:
@@ -120,7 +125,11 @@ def _put(bucket: Bucket, catalogue: OrmCatalogue, keys: Iterable[str]) -> _Bucke
 
 
 def _put_compacted(catalogue: OrmCatalogue, blocks: Sequence[tuple[BlockMeta, str]], whole: set[str]) -> None:
-    """Add compacted blocks. A block is marked as superseded if all its sources are in `whole`, the visible blocks."""
+    """Add compacted blocks to the catalogue.
+
+    `whole` holds the ULIDs of the visible blocks. A compacted block is marked as superseded if all its source blocks
+    are in `whole`.
+    """
     for is_superseded in (False, True):
         rows = [row for row in blocks if whole.issuperset(row[0].sources) == is_superseded]
         for start in range(0, len(rows), _ROWS_AT_ONCE):
@@ -128,7 +137,7 @@ def _put_compacted(catalogue: OrmCatalogue, blocks: Sequence[tuple[BlockMeta, st
 
 
 def _remove(bucket: Bucket, catalogue: OrmCatalogue, ulid: str, prefix: str) -> bool:
-    """Remove a row unless its block turns out to be complete. Return whether the row was removed."""
+    """Remove a block's row, unless the block is complete in the bucket. Return whether the row was removed."""
     key = f"{prefix}/{ulid}/{META_FILE}"
     if isinstance(_read(bucket, key), BlockMeta):
         return False
@@ -141,7 +150,10 @@ def _remove(bucket: Bucket, catalogue: OrmCatalogue, ulid: str, prefix: str) -> 
 
 
 def _read(bucket: Bucket, key: str) -> BlockMeta | str | None:
-    """Return the meta at `key`, an error message if it is invalid, or None if it is missing. Raises BucketError."""
+    """Return the block metadata at `key`. Raises BucketError.
+
+    Returns an error message if the file is invalid, and None if the file is missing.
+    """
     try:
         content = bucket.get(key)
     except ObjectNotFoundError:

@@ -1,4 +1,4 @@
-"""Maintains the list of damaged blocks by detecting missing files and repairs."""
+"""Maintains the list of damaged blocks: adds blocks with missing files, and removes blocks that have been repaired."""
 
 from __future__ import annotations
 
@@ -28,7 +28,9 @@ _RECHECK_BYTES_PER_SECOND: Final = 1 << 20
 
 
 class DamageMonitor:
-    """All methods raise BucketError, redis.RedisError and django.db.DatabaseError."""
+    """Detects damaged and repaired blocks. All methods raise BucketError, redis.RedisError and
+    django.db.DatabaseError.
+    """
 
     def __init__(self, bucket: Bucket, client: redis.Redis, clock_seconds: Callable[[], float]) -> None:
         self._bucket = bucket
@@ -98,7 +100,7 @@ class DamageMonitor:
         return BlockMeta.from_json(self._bucket.get(f"{folder}/{META_FILE}"), folder.rpartition("/")[2])
 
     def _verify(self, folder: str) -> tuple[str, int]:
-        """Return what is wrong with a block (empty if nothing is) and the number of bytes that were downloaded."""
+        """Return a description of the block's damage (empty if it is intact) and the number of bytes downloaded."""
         read_bytes = 0
         try:
             meta = self._meta(folder)

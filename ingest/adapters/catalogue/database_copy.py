@@ -27,7 +27,7 @@ _SQLITE_SUFFIXES: Final = ("", "-wal", "-shm")
 
 
 class DatabaseCopy:
-    """The database of this process as the source of a backup and the target of a restore."""
+    """Backs up and restores the database that this process is configured to use."""
 
     def __init__(self) -> None:
         self.kind = connection.vendor
@@ -42,7 +42,7 @@ class DatabaseCopy:
             postgresql_programs.dump(target)
 
     def check_copy(self, source: Path) -> None:
-        """Raise BackupError unless the copy can be read here."""
+        """Raise BackupError if the database snapshot cannot be read on this machine."""
         if self.kind != "sqlite":
             postgresql_programs.check_dump(source)
             return
@@ -56,7 +56,10 @@ class DatabaseCopy:
             raise BackupError(f"The copy of the database in {source} is damaged: {found}.")
 
     def quarantine(self, folder: Path) -> None:
-        """Save the current content in a new folder. SQLite's files are moved, so they may be damaged."""
+        """Save the current content of the database in a new folder.
+
+        With SQLite, the files are moved without being read, so this works even if they are damaged.
+        """
         if self.kind == "sqlite":
             connection.close()
             for path in filter(Path.exists, _sqlite_files()):
@@ -67,7 +70,7 @@ class DatabaseCopy:
             postgresql_programs.dump(folder / DATABASE_FILES[self.kind])
 
     def restore(self, source: Path) -> None:
-        """Replace everything. No other process may use the database."""
+        """Replace the whole database with a snapshot. No other process may use the database meanwhile."""
         if self.kind == "sqlite":
             connection.close()
             file, *logs = _sqlite_files()
@@ -94,7 +97,7 @@ class DatabaseCopy:
             return BlockRecord.objects.filter(state__in=_READABLE).aggregate(sum=Sum("profiles"))["sum"] or 0
 
     def is_empty(self) -> bool:
-        """Return whether replacing the database loses nothing."""
+        """Return whether the database has no data, so that it can be replaced without loss."""
         with database(BackupError):
             return not has_data()
 

@@ -81,7 +81,9 @@ def save_deletion(row: ProfileDeletion, actor: Actor) -> ProfileDeletion:
 
 
 def _copy_to_bucket() -> None:
-    """Back up new deletions to the bucket. If this fails, they still apply, and a worker copies them later."""
+    """Back up new deletions to the bucket. If the backup fails, the deletions still apply, and a worker
+    retries later.
+    """
     bucket = blocks_bucket()
     try:
         pairing = read_pairing(bucket)
@@ -117,7 +119,10 @@ def is_of_metrics(row: ProfileDeletion) -> bool:
 
 
 def dated_deletions(tenant: str, start_ns: int, end_ns: int) -> list[tuple[int, Deletion]]:
-    """Return the deletions in a range, each with the time (Unix milliseconds) from which compaction applies it."""
+    """Return the deletions in a time range.
+
+    Each deletion comes with the time (Unix milliseconds) at which compaction starts to apply it.
+    """
     rows = _in_range(tenant, start_ns, end_ns).values_list("created_ms", "selector", "start_ns", "end_ns")
     return [(created_ms + COMMIT_MS, Deletion(_matchers(selector), *times)) for created_ms, selector, *times in rows]
 

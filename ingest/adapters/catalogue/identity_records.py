@@ -1,6 +1,6 @@
 """Reads and writes the identities of the database and the bucket.
 
-All functions raise django.db.DatabaseError, and BucketError if they take a bucket.
+All functions can raise django.db.DatabaseError. Functions with a bucket argument can also raise BucketError.
 """
 
 from __future__ import annotations
@@ -57,7 +57,9 @@ def bucket_identity(bucket: Bucket) -> BucketIdentity | None:
 
 
 def database_identity() -> DatabaseIdentity:
-    """Return the identity of the database; an empty one if it has none or is not migrated yet."""
+    """Return the identity of the database. The identity is empty if none is stored or the database is not
+    migrated yet.
+    """
     try:
         row = InstallationRecord.objects.values(*(field.name for field in fields(DatabaseIdentity))).first()
     except DatabaseError:
@@ -85,7 +87,7 @@ def new_id() -> str:
 
 
 def update_database_identity(**changes: object) -> None:
-    """Change columns of the identity row. A database without one gets a new id first."""
+    """Update columns of the database's identity row. If the row does not exist, first create it with a new id."""
     InstallationRecord.objects.get_or_create(id=_ROW_ID, defaults={"database_id": new_id()})
     if changes:
         InstallationRecord.objects.update(**changes)
@@ -99,9 +101,9 @@ def write_bucket_identity(bucket: Bucket, identity: BucketIdentity) -> None:
 def advance_sequence(bucket: Bucket, bucket_id: str = "") -> None:
     """Increment the sequence number, so that existing copies of the database can be recognized as outdated.
 
-    Also pairs the bucket with this database, so the caller must have checked the pairing. Pass ``bucket_id`` to give
-    the bucket a new id. A bucket's initial id is the id of its first database, so that concurrent processes agree on
-    it.
+    This also pairs the bucket with this database, so the caller must have checked that the two belong together. Pass
+    ``bucket_id`` to give the bucket a new id. A bucket without an id takes the id of the database, so that concurrent
+    processes choose the same id.
     """
     update_database_identity(sequence=F("sequence") + 1)
     own = database_identity()
@@ -124,9 +126,10 @@ def upload_bucket() -> Bucket:
 
 
 class _MountedBucket(LocalBucket):
-    """A bucket folder that rejects writes while its identity object is missing.
+    """A bucket in a mounted folder. Writes are rejected while the bucket's identity object is missing.
 
-    Writing would create the folder again below the mount point. The blocks would be lost when the volume returns.
+    A missing identity suggests that the volume is not mounted. A write would then recreate the folder on the underlying
+    disk, and those blocks would be lost when the volume is mounted again.
     """
 
     def put(self, key: str, source: bytes | Path) -> int:
@@ -147,7 +150,7 @@ def _decode(content: bytes) -> BucketIdentity:
 
 
 def _lacks_blocks(bucket: Bucket) -> bool:
-    """Return whether the catalogue has blocks and the bucket has none of the newest."""
+    """Return whether the catalogue's newest blocks are all missing from the bucket. False if the catalogue is empty."""
     newest = [
         f"{prefix}/{ulid}/meta.json"
         for records in (BlockRecord, MetricBlockRecord)

@@ -107,9 +107,9 @@ class OrmCatalogue:
     def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Collection[str]:
         """Return the ULIDs of the level-1 blocks in the range that compaction has replaced.
 
-        A block is listed for as long as an ingester may still have it. Call this before :meth:`blocks`: a block
-        replaced between the two calls is then read twice, whereas the opposite order would miss it. Raises
-        UnavailableError like :meth:`blocks`.
+        A block is listed for as long as an ingester may still have a copy. Call this method before :meth:`blocks`. In
+        that order, a block that is replaced between the two calls is read twice; in the opposite order, its data would
+        be missed. Raises UnavailableError like :meth:`blocks`.
         """
         with _reading():
             return {ulid for (ulid,) in rows_of(_SUPERSEDED, tenant, start_ns, end_ns)}

@@ -82,7 +82,10 @@ class OrmCompaction:
             return list(rows.values_list("tenant", flat=True).distinct())
 
     def candidates(self, tenant: str) -> tuple[Sequence[CompactionCandidate], Collection[str]]:
-        """Return the visible blocks, except those of quarantined jobs, and the ULIDs of blocks that are in a job."""
+        """Return the blocks that can be compacted, and the ULIDs of the blocks that are already part of a job.
+
+        Any visible block can be compacted, unless it belongs to a quarantined job.
+        """
         with database(CompactionDatabaseError):
             quarantined, busy = _in_jobs(tenant)
             rows = self._visible().filter(tenant=tenant).order_by("-max_time_ns").values_list(*_CANDIDATE)
@@ -117,7 +120,8 @@ class OrmCompaction:
         return {tenant: list(blocks.values()) for tenant, blocks in found.items()}
 
     def to_rebuild(self) -> Mapping[str, tuple[Sequence[RolledUpBlock], Collection[str]]]:
-        """Return, by tenant, the blocks with stale gauge roll-ups and the ULIDs of blocks that are in a job.
+        """Return a pair for each tenant: the blocks whose gauge roll-ups are stale, and the ULIDs of blocks already in
+        a job.
 
         Blocks of quarantined jobs are excluded.
         """
@@ -134,7 +138,9 @@ class OrmCompaction:
         return found
 
     def let_go(self, claim: Claim, untouched: Sequence[str]) -> Claim:
-        """Return the claim without the `untouched` sources, and record that they contain no deleted profiles."""
+        """Record that the `untouched` source blocks contain no deleted profiles, and return the claim without those
+        blocks.
+        """
         with database(CompactionDatabaseError):
             for records in (self._records, RollupRecord):
                 records.objects.filter(ulid__in=untouched).update(deletions_ms=claim.deletions_ms)
@@ -250,7 +256,7 @@ class OrmCompaction:
                 swap_rollups(claim.tenant, [block.ulid for block in outputs], since_ms)
 
     def discard(self, outputs: Sequence[BlockMeta]) -> None:
-        """Schedule the outputs that are still PENDING for deletion."""
+        """Schedule the job's output blocks for deletion if they are still PENDING."""
         if outputs:
             since_ms = self.now_ns() // NS_PER_MS
             with database(CompactionDatabaseError):
@@ -298,7 +304,10 @@ class OrmCompaction:
             ]
 
     def retry(self, job: int | None) -> int:
-        """Release a quarantined job (all of them if `job` is None) for planning. Return the number released."""
+        """Release a quarantined job, so that its blocks are planned again. Return the number of released jobs.
+
+        If `job` is None, release all quarantined jobs.
+        """
         with database(CompactionDatabaseError):
             quarantined = CompactionJob.objects.filter(state=JobState.ASIDE)
             return int((quarantined if job is None else quarantined.filter(id=job)).delete()[0])
@@ -310,9 +319,9 @@ class OrmCompaction:
         return deletions_in(tenant, start_ns, end_ns)
 
     def _neighbours(self, job: CompactionJob) -> tuple[str, ...]:
-        """Return the compacted blocks outside a job that overlap its level-1 sources.
+        """Return the compacted blocks that overlap a job's level-1 source blocks but are not part of the job.
 
-        Includes blocks marked for deletion by retention, because their roll-ups remain.
+        Blocks that retention has marked for deletion are included, because their roll-ups remain.
         """
         uploads = BlockRecord.objects.filter(ulid__in=job.sources, level=1)
         times = uploads.aggregate(first=Min("min_time_ns"), last=Max("max_time_ns"))
@@ -357,7 +366,9 @@ class OrmMetricCompaction(OrmCompaction):
 
 
 def _in_jobs(tenant: str) -> tuple[set[str], set[str]]:
-    """Return the source ULIDs of the tenant's quarantined jobs and of its other jobs, as two sets."""
+    """Return two sets of block ULIDs: the sources of the tenant's quarantined jobs, and the sources of its
+    other jobs.
+    """
     quarantined: set[str] = set()
     busy: set[str] = set()
     for state, sources in CompactionJob.objects.filter(tenant=tenant).values_list("state", "sources"):
@@ -376,7 +387,7 @@ def _is_left(deletion: ProfileDeletion) -> bool:
 
 
 def _may_hold(records: type[BlockRecord] | type[MetricBlockRecord], deletion: ProfileDeletion) -> QuerySet:
-    """Return the blocks in the deletion's range to which it has not been applied yet."""
+    """Return the blocks that overlap a deletion's time range and may still contain the deleted profiles."""
     return records.objects.filter(
         tenant=deletion.tenant,
         max_time_ns__gte=deletion.start_ns,
@@ -396,8 +407,9 @@ def _held(claim: Claim) -> QuerySet[CompactionJob]:
 def _count_failure(
     held: QuerySet[CompactionJob], row: CompactionJob, now_ms: int, reason: str, pauses: bool = True
 ) -> JobState:
-    """Schedule a retry, or quarantine the job after too many failures. `held` matches the row only if it is
-    unchanged.
+    """Schedule a retry, or quarantine the job after too many failures.
+
+    `held` selects the job's row only if the row has not changed since it was read.
     """
     failures = row.failures + 1
     state = JobState.ASIDE if failures >= MAX_FAILURES else JobState.WAITING

@@ -50,9 +50,10 @@ class OrmRetention:
         now_ns: int,
         waited_since_ns: Mapping[BlockState, int],
     ) -> Sequence[str]:
-        """Return the sorted names of the tenants that have candidate blocks or invalid retention settings.
+        """Return the sorted names of the tenants whose blocks may be due for a state change, or whose settings are
+        invalid.
 
-        The number of queries depends on the number of distinct settings, not on the number of tenants.
+        The number of queries depends on the number of distinct retention settings, not on the number of tenants.
         """
         found: set[str] = set()
         with database(RetentionDatabaseError):
@@ -71,13 +72,18 @@ class OrmRetention:
     def candidates(
         self, tenant: str, periods: Periods, now_ns: int, waited_since_ns: Mapping[BlockState, int], most: int
     ) -> Sequence[CatalogueBlock]:
-        """Return the blocks that may be due for a state change: at most `most` of each kind, longest overdue first."""
+        """Return the blocks that may be due for a state change, the most overdue first.
+
+        The result has at most `most` blocks for each kind of state change.
+        """
         kinds = _kinds(self._records.objects.filter(tenant=tenant), periods, now_ns, waited_since_ns)
         with database(RetentionDatabaseError):
             return [_held(row) for kind in kinds for row in kind[:most]]
 
     def move(self, blocks: Sequence[CatalogueBlock], to: BlockState, since_ns: int) -> int:
-        """Set the state of the blocks that are unchanged since they were read, and return their number."""
+        """Change the state of blocks and return how many were changed. Rows modified since they were read
+        are skipped.
+        """
         with database(RetentionDatabaseError), transaction.atomic():
             return sum(self._as_read(block).update(state=to, state_since_ms=since_ns // NS_PER_MS) for block in blocks)
 
@@ -126,7 +132,7 @@ class OrmRetention:
 def _kinds(
     rows: QuerySet, periods: Periods, now_ns: int, waited_since_ns: Mapping[BlockState, int]
 ) -> tuple[QuerySet, ...]:
-    """Return querysets of the records that may be due for a state change, one per kind, longest overdue first."""
+    """Return one queryset for each kind of state change, with the records that may be due, the most overdue first."""
     is_old = too_old(periods, now_ns)
     is_marked, has_waited = Q(state=BlockState.MARKED), Q(state=BlockState.DELETING)
     for state in (BlockState.MARKED, BlockState.GONE, BlockState.SUPERSEDED, BlockState.PENDING):

@@ -114,7 +114,10 @@ class OrmRollups:
 def _unapplied(
     deletions: Sequence[tuple[int, Deletion]], applied_ms: int, first_ns: int, last_ns: int
 ) -> tuple[Deletion, ...]:
-    """Return the deletions in a roll-up's time range that its compaction, at ``applied_ms``, may not have applied."""
+    """Return the deletions that overlap a roll-up's time range and may not be reflected in the roll-up.
+
+    The roll-up reflects only the deletions that compaction applied at ``applied_ms``.
+    """
     return tuple(one for since_ms, one in deletions if applied_ms < since_ms and one.overlaps(first_ns, last_ns))
 
 
@@ -125,8 +128,9 @@ def _in_range(rows: Manager, tenant: str, start_ns: int, end_ns: int) -> QuerySe
 def stale_rollups() -> QuerySet:
     """Return the visible roll-ups whose gauges must be recomputed.
 
-    Their gauges were weighted by an earlier version, or without the profiles of another roll-up that overlaps in time.
-    Outputs of the same job, which became visible together, do not make each other stale.
+    Gauges are stale if an earlier version of the server weighted them, or if they were weighted without the profiles of
+    another roll-up that overlaps in time. Roll-ups from the same compaction job do not make each other stale, because
+    they became visible together.
     """
     with_gauges = RollupRecord.objects.filter(
         state=BlockState.KEPT,
@@ -145,10 +149,11 @@ def stale_rollups() -> QuerySet:
 def swap_rollups(tenant: str, outputs: Sequence[str], since_ms: int) -> None:
     """Make the roll-ups of the ``outputs`` blocks visible, and supersede the roll-ups of replaced blocks.
 
-    Call this in the transaction that replaces the blocks, after the replacement. The replacement fails if a block was
-    PENDING for too long, and a roll-up is registered after its block, so the roll-ups of ``outputs`` still exist. All
-    replaced blocks of the tenant are considered, not only this job's sources, because workers of earlier versions
-    replace blocks without superseding their roll-ups.
+    Call this function after replacing the blocks, in the same transaction. The roll-ups of ``outputs`` cannot have
+    expired by then: each was registered after its block, and the replacement fails if a block was PENDING for too long.
+
+    The function handles all replaced blocks of the tenant, not only the sources of this job. Workers of earlier
+    versions replace blocks without superseding their roll-ups.
     """
     replaced = BlockRecord.objects.filter(tenant=tenant, is_superseded=True).exclude(state=BlockState.KEPT)
     # Include MARKED roll-ups, because a longer retention period would restore them.
@@ -159,13 +164,15 @@ def swap_rollups(tenant: str, outputs: Sequence[str], since_ms: int) -> None:
 
 
 class OrmRollupRetention(OrmRetention):
-    """Retention of roll-ups. They go through the same states as blocks, but have their own period."""
+    """Retention of roll-ups. Roll-ups go through the same states as blocks, but have their own retention period."""
 
     _records = RollupRecord
     _noun = "roll-up"
 
     def _for_these(self, limits: Limits) -> Limits:
-        """Return the limits with the roll-up retention period, which is never shorter than that of blocks."""
+        """Return the limits with the retention period for roll-ups, which is never shorter than the period
+        for blocks.
+        """
         own_ns = round(settings.INGEST.rollup_retention_seconds * 1e9)
         blocks_ns = periods_of(limits).longest_ns
         period_ns = max(own_ns, blocks_ns) if blocks_ns else 0

@@ -34,7 +34,10 @@ class OrmVerification:
             return {row.ulid: _listed(row) for records in _DESCRIBED for row in records.objects.filter(ulid__in=ulids)}
 
     def readable(self, after: str, most: int) -> Sequence[str]:
-        """Return up to `most` ULIDs greater than `after`, of blocks that are visible or may become visible again."""
+        """Return the ULIDs of blocks that are visible or may become visible again.
+
+        The result is one page: at most `most` ULIDs, all greater than `after`.
+        """
         found: list[str] = []
         with database(RetentionDatabaseError):
             for records in _DESCRIBED:

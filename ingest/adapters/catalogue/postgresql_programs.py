@@ -26,8 +26,9 @@ _FIRST_OBJECT: Final = b"-- Name: "
 
 
 def dump(target: Path) -> None:
-    """Dump the database. Prefers the client that matches the server's version, so that any later client can
-    restore it.
+    """Dump the database.
+
+    A ``pg_dump`` of the server's own version is preferred, because any later client version can restore its dump.
     """
     folder = _client_folders("pg_dump")[0]
     _run(folder / "pg_dump", _dbname(), "--format=custom", "--no-owner", "--no-privileges", f"--file={target}")
@@ -42,8 +43,9 @@ def check_dump(source: Path) -> None:
 def restore(source: Path, tables: Collection[str]) -> None:
     """Drop ``tables`` and load a dump, in one transaction.
 
-    A client that is newer than the server sets parameters which the server does not know, such as
-    ``transaction_timeout``, and fails. So the dump is converted to SQL first, and those lines are left out.
+    A client that is newer than the server sets parameters that the server does not know, such as
+    ``transaction_timeout``, which makes the restore fail. The dump is therefore converted to an SQL script first, and
+    the lines that set unknown parameters are removed.
     """
     with database(BackupError):
         known = {name.encode() for (name,) in rows_of("SELECT lower(name) FROM pg_settings")}
@@ -59,7 +61,9 @@ def restore(source: Path, tables: Collection[str]) -> None:
 
 
 def without_unknown_settings(lines: Iterable[bytes], known: Collection[bytes]) -> Iterator[bytes]:
-    """Yield the lines of a script, except those of its header that set a parameter which is not in ``known``."""
+    """Yield the lines of an SQL script. Header lines that set a parameter are skipped unless the parameter is in
+    ``known``.
+    """
     remaining = iter(lines)
     for line in remaining:
         setting = _SETTING.match(line)
@@ -86,7 +90,10 @@ def _write_script(source: Path, script: Path) -> Path:
 
 
 def _client_folders(program: str) -> list[Path]:
-    """Return the folders that have a program: those of the server's major version, then the one in ``PATH``."""
+    """Return the folders that contain ``program``.
+
+    Folders for the server's major version come first, followed by the folder found through ``PATH``.
+    """
     with database(BackupError):
         major = int(rows_of("SHOW server_version_num")[0][0]) // 10_000
     folders = [Path(pattern.format(major=major)) for pattern in _VERSIONED_FOLDERS]

@@ -15,11 +15,13 @@ from ingest.storage.rollups.schema import FLAMEGRAPHS_1H, FUNCTIONS_1H
 
 
 def rebuild_rollups(bucket: Bucket) -> tuple[str, ...]:
-    """Add missing roll-up rows and remove rows whose roll-up is gone. Return a message per unreadable roll-up.
+    """Add missing roll-up rows, and remove the rows of roll-ups that no longer exist in the bucket.
 
-    Rebuild the block catalogue first: a roll-up is superseded if its block is. A roll-up without a block has outlived
-    it and is visible. It is safe to run alongside workers, which add a row before uploading and make it visible
-    afterwards. Raises BucketError and django.db.DatabaseError.
+    Returns one message per unreadable roll-up. Raises BucketError and django.db.DatabaseError.
+
+    Rebuild the block catalogue first, because a roll-up is marked as superseded if its block is superseded. A roll-up
+    whose block has been deleted is marked as visible. This function can run while workers are active, because a worker
+    adds a row before its upload and makes the row visible after the upload.
     """
     everything = {key for key in bucket.list("") if key.endswith((f"/{FUNCTIONS_1H}", f"/{FLAMEGRAPHS_1H}"))}
     keys = sorted(key for key in everything if key.endswith(f"/{FUNCTIONS_1H}"))

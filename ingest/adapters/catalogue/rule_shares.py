@@ -22,7 +22,7 @@ SeriesOf = Callable[[Bucket, str, str], Iterator[ListedSeries]]
 
 
 def rule_shares(tenant: str, limits: Limits, bucket: Bucket) -> Iterator[str]:
-    """Yield one summary line per rule, and a second one for each rule that also applies to metrics.
+    """Yield one summary line per retention rule. A rule that also applies to metrics gets a second line.
 
     Raises StorageError and django.db.DatabaseError.
     """

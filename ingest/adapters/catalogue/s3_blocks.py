@@ -51,8 +51,8 @@ class S3Blocks(S3Storage):
     def connection(self) -> Any:
         """Return this thread's connection.
 
-        The endpoint may come from boto3's own configuration, so it is known only once a connection exists. If it is not
-        Amazon's, the connection is recreated with optional checksums disabled.
+        The endpoint may come from boto3's own configuration, so the endpoint is known only once a connection exists. If
+        the endpoint does not belong to Amazon, the connection is recreated with optional checksums disabled.
         """
         connection = super().connection
         client = connection.meta.client
@@ -87,7 +87,10 @@ class S3Blocks(S3Storage):
             raise PermissionError(self._explain_forbidden()) from error
 
     def _explain_forbidden(self) -> str:
-        """Explain a 403 for a missing object. That response has no body, so list the bucket to get an error code."""
+        """Explain why a request for a missing object got a 403.
+
+        The 403 response has no body, so this method lists the bucket to obtain an error code.
+        """
         try:
             self.connection.meta.client.list_objects_v2(Bucket=self.bucket_name, Prefix=self.location, MaxKeys=1)
         except ClientError as error:

@@ -167,10 +167,10 @@ def _is_transient(error: Exception) -> bool:
 
 
 def blocks_bucket() -> Bucket:
-    """Return the bucket behind the ``blocks`` alias.
+    """Return the bucket for Django's ``blocks`` storage alias.
 
-    A folder gets :class:`~ingest.storage.files.bucket.LocalBucket`, which unlike ``FileSystemStorage``
-    flushes its writes and never shows a half-written object.
+    For a local folder, the result is a :class:`~ingest.storage.files.bucket.LocalBucket`. Unlike ``FileSystemStorage``,
+    that class flushes its writes and never exposes a half-written object.
     """
     storage = storages[BLOCKS_ALIAS]
     if isinstance(storage, FileSystemStorage):

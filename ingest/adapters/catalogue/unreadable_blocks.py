@@ -1,8 +1,8 @@
 """Tracks damaged blocks in Redis, and quarantines them.
 
-Queries, ``verify``, ``backup`` and workers add notes, the health check reports them, and a worker removes the notes of
-repaired blocks. A note has the form ``name reason``. The name is the block's ULID, or its folder if the block is not in
-the catalogue.
+Each damaged block is recorded as a note of the form ``name reason``. The name is the block's ULID, or its folder if the
+block is not in the catalogue. Notes are added by queries, by workers, and by the ``verify`` and ``backup`` commands.
+The health check reports the notes, and a worker removes the notes of repaired blocks.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ NOTE_TTL_SECONDS: Final = 3600.0
 
 
 def note_unreadable(client: redis.Redis, notes: Sequence[str], now: Callable[[], float] = time.time) -> None:
-    """Add or renew notes. Raises redis.RedisError."""
+    """Record blocks as damaged, or renew their existing notes. Raises redis.RedisError."""
     pipeline = client.pipeline(transaction=False)
     pipeline.zadd(UNREADABLE_KEY, dict.fromkeys(notes, now()))
     pipeline.zremrangebyscore(UNREADABLE_KEY, "-inf", now() - NOTE_TTL_SECONDS)
@@ -64,10 +64,10 @@ def readable_rows(ulids: Collection[str]) -> list[BlockRecord | MetricBlockRecor
 
 
 def quarantine(bucket: Bucket, ulid: str) -> bool:
-    """Exclude a block from all queries, and return whether it exists. Its files stay in the bucket.
+    """Exclude a block from all queries, and return whether the block exists. Its files stay in the bucket.
 
-    This renames ``meta.json``, without which no version treats a folder as a block. Raises BucketError and
-    DatabaseError.
+    The block's ``meta.json`` is renamed, because every server version ignores a folder without that file. Raises
+    BucketError and DatabaseError.
     """
     for records in (BlockRecord, MetricBlockRecord):
         row = records.objects.filter(ulid=ulid).first()

@@ -1,4 +1,4 @@
-"""Health monitoring in a web process: the probe that collects facts, and the election of the process that logs them."""
+"""Health monitoring in web processes: collects health facts, and elects one process to log the health status."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class HealthProbe:
         self._redis_down_since_ms: int | None = None
 
     def facts(self, now_ms: int) -> HealthFacts:
-        """Return the current health facts, excluding those about tenants and about this process."""
+        """Return the current health facts. Facts about tenants and about this process are not included."""
         ring = self._ring
         outages: dict[Service, int | None] = {**self._services.away()}
         statuses = None
@@ -60,7 +60,10 @@ class HealthLogLeader:
         self._is_ours = not metrics_folder
 
     def __call__(self) -> bool:
-        """Try to become the leader, and return whether this process is. The kernel releases the lock on exit."""
+        """Try to become the leader, and return whether this process is the leader.
+
+        The leader holds a file lock, which the kernel releases when the process exits.
+        """
         if not self._is_ours:
             with suppress(DirectoryInUseError):
                 self._lock.acquire()

@@ -1,7 +1,7 @@
-"""The lifecycle of an ingester process: start, serve, execute operator commands, leave.
+"""The lifecycle of an ingester process: start, serve, execute operator commands, leave the ring.
 
 ``start`` and ``stop`` run on the worker's main thread. Commands arrive as tasks on the read queue. Slow commands run
-one at a time on a dedicated thread; the others run in the task.
+one at a time on a dedicated thread, and fast commands run directly in their task.
 """
 
 from __future__ import annotations
@@ -95,10 +95,10 @@ class IngesterProcess:
         return shutdown_plan(self._configured, self._marker.is_set, self._unregister)
 
     def _finish(self, plan: ShutdownPlan, shipped: bool) -> bool:
-        """Unregister from the ring or stay in it, as planned. Return whether the ring store was updated.
+        """Unregister from the ring if ``plan`` says so. Return whether the ring store was updated.
 
-        An ingester unregisters only if it has uploaded everything. Otherwise its entry must remain, so that queriers
-        know that some data is unavailable.
+        An ingester unregisters only if it has uploaded everything. Otherwise its ring entry must remain, so that
+        queriers know that some data is unavailable.
         """
         unregister = plan.unregister and shipped
         is_updated = self._lifecycler.finish(STORE_SECONDS, unregister, plan.clear_tokens)

@@ -61,7 +61,7 @@ def why_not_ready(status: Mapping[str, Any]) -> str:
 
 
 def parsed(status: bytes | None) -> Mapping[str, Any]:
-    """Decode an ingester's published status. The result is empty if it has not published one for a minute."""
+    """Decode an ingester's published status. The result is empty if the ingester has published nothing for a minute."""
     found = json.loads(status) if status else {}
     return found if isinstance(found, dict) else {}
 
@@ -70,10 +70,11 @@ class PeriodicWork:
     """Detects that periodic tasks have stopped running. Not thread-safe."""
 
     def __init__(self, ttl_seconds: float, patience_seconds: float, listens_anew: bool = True) -> None:
-        """The heartbeat of a run expires after ``ttl_seconds``. A run is overdue after ``patience_seconds``.
+        """Configure the timeouts.
 
-        With ``listens_anew``, the timeout starts at the first check, because the scheduler may have only just started
-        too.
+        Each periodic run writes a heartbeat, which expires after ``ttl_seconds``. The next run is overdue after
+        ``patience_seconds``. With ``listens_anew``, that timeout is counted from this object's first check, because the
+        scheduler may have started at the same time as this process.
         """
         self._ttl_ms = round(1000 * ttl_seconds)
         self._patience_ms = round(1000 * patience_seconds)

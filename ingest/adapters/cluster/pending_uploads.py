@@ -1,7 +1,7 @@
-"""Tracks the age of each ingester's oldest data that is not uploaded yet, in a Redis sorted set.
+"""Tracks, in a Redis sorted set, the age of the oldest data that each ingester has not uploaded yet.
 
-The look-back of queries must cover that data, even after an unexpectedly long bucket outage. The entry of a dead
-ingester is not removed, because its data is still pending.
+Queries must look back far enough to read that data from the ingesters, even after an unexpectedly long bucket outage.
+The entry of a dead ingester is not removed, because its data has still not been uploaded.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
 """Sends operator commands to ingesters through Redis.
 
-A command is stored under an expiring key, and a queue message refers to it. The worker that deletes the key executes
-the command. The key disappears when the caller times out, so an ingester that returns an hour later does not execute a
-stale shutdown.
+A command is stored under an expiring key, and a queue message refers to that key. A worker claims the command by
+deleting the key, and then executes the command. The key also disappears when the caller times out, so an ingester that
+comes back an hour later does not execute a stale shutdown.
 
-A command is encoded as its name, and the result as a MessagePack array of outcome, message and details.
+A command is encoded as its name. A result is encoded as a MessagePack array of outcome, message and details.
 """
 
 from __future__ import annotations
@@ -68,7 +68,8 @@ class RedisIngesters:
     def tell(self, instance: str, order: IngesterCommand, timeout_seconds: float) -> ActionResult:
         """Send a command and wait for its result. Raises ServiceUnreachableError.
 
-        The outcome is NO_ANSWER after the timeout or, for a slow command, once the ingester stops reporting its status.
+        The outcome is NO_ANSWER if the timeout passes. For a slow command, the outcome is also NO_ANSWER if the
+        ingester stops reporting its status.
         """
         name = new_name()
         queue = read_queue(instance)
@@ -92,7 +93,7 @@ class RedisIngesters:
         return ActionResult(ActionOutcome.NO_ANSWER, f"{waited}; the request was withdrawn.")
 
     def _liveness_check(self, instance: str) -> Callable[[], bool]:
-        """Return a check that becomes False when an ingester that was reporting its status stops doing so."""
+        """Return a function that returns False once a previously reporting ingester stops reporting its status."""
         was_alive = False
 
         def ask() -> bool:

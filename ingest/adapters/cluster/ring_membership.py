@@ -152,7 +152,7 @@ class RingReaders:
         return ReadSet(tuple(readable), tuple(missing), zones, rules.replication_factor)
 
     def _shard(self, snapshot: Snapshot, now_ms: int, tenant: str) -> Snapshot:
-        """Return the subring that may have data of the tenant that is not in the bucket yet."""
+        """Return the part of the ring whose ingesters may hold data that they have not yet uploaded for the tenant."""
         oldest_ms = self._unuploaded.oldest_ms(snapshot.ring.instances.keys())
         waiting_ms = 0 if oldest_ms is None else now_ms - oldest_ms + _CLOCKS_DIFFER_MS
         lookback_ms = max(self._lookback_ms, waiting_ms)

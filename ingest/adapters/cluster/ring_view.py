@@ -57,7 +57,9 @@ class RingView:
         self._payload_ttl_seconds = payload_keep_seconds
 
     def status(self, refusing: Collection[str] = ()) -> RingStatus:
-        """Return the ring's membership. ``refusing`` names the ingesters that report that they reject writes."""
+        """Return the ring's membership. ``refusing`` lists the ingesters that, by their own status, are rejecting
+        writes.
+        """
         ring = self._ring
         return ring_status(
             ring.snapshot,

@@ -1,5 +1,6 @@
-"""Health checks of the services. Each returns a detail for the status page, or raises an error that says
-what is wrong.
+"""Health checks of the services.
+
+Each check returns a short text for the status page, or raises an error that says what is wrong.
 """
 
 from __future__ import annotations
@@ -82,8 +83,9 @@ def check_damaged_blocks(client: redis.Redis) -> str:
 
 
 def check_compaction() -> str:
-    """Return the number of pending jobs and the reasons for quarantined ones. Quarantined jobs do not
-    affect queries.
+    """Return the number of pending compaction jobs, and the reason for each quarantined job.
+
+    Quarantined jobs do not affect queries.
     """
     try:
         jobs = OrmCompaction().jobs()
@@ -94,7 +96,7 @@ def check_compaction() -> str:
 
 
 def read_from(client: redis.Redis, address: Callable[[str], str], source: str) -> str:
-    """Send a probe query to a source and return an empty detail. ``address`` maps an ingester to its queue."""
+    """Send a probe query to a source. Return an empty string on success. ``address`` maps an ingester to its queue."""
     waiting: Any = client.llen(BLOCKS_QUEUE if source == BUCKET else address(source))
     if waiting >= _MAX_WAITING_READS:
         raise TimeoutError(f"{waiting} reads wait in its queue")
@@ -106,9 +108,10 @@ def read_from(client: redis.Redis, address: Callable[[str], str], source: str) -
 
 
 def check_periodic_runs(client: redis.Redis, ttl_seconds: float, patience_seconds: float) -> str:
-    """Report the age of the last periodic run by the Redis clock, and any clocks that are skewed from it.
+    """Report how long ago the periodic tasks last ran, measured by the Redis clock.
 
-    The heartbeat of a run expires after ``ttl_seconds``. Raises if the last run is older than ``patience_seconds``.
+    Also reports any clocks that differ from the Redis clock. The heartbeat of a run expires after ``ttl_seconds``.
+    Raises if the last run is older than ``patience_seconds``.
     """
     pipeline = client.pipeline(transaction=True)
     pipeline.get(TICK_KEY)

@@ -31,7 +31,8 @@ def release_connection() -> None:
 def rows_of(sql: str, *values: str | int) -> list[tuple[Any, ...]]:
     """Run raw SQL and return the rows. Raises django.db.DatabaseError.
 
-    Meant for hot paths: the ORM takes a millisecond to build a query, many times longer than it takes to run.
+    Use this on hot paths. The ORM takes a millisecond to build a query, which is many times longer than the query takes
+    to run.
     """
     with connections[DEFAULT_DB_ALIAS].cursor() as cursor:
         cursor.execute(sql, values)

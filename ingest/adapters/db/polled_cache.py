@@ -23,8 +23,8 @@ T = TypeVar("T")
 class PolledCache(ABC, Generic[T]):
     """Base class for caches that poll the database. Call ``start`` once.
 
-    While the database is unavailable, the cache serves the last known records, or newer ones that another process has
-    copied to Redis.
+    While the database is unavailable, the cache serves the last records that it read. If another process has copied
+    newer records to Redis, the cache serves the newer records.
     """
 
     _known: object | None = None  #: last result; replaced atomically, so readers need no lock
@@ -52,7 +52,7 @@ class PolledCache(ABC, Generic[T]):
 
     @property
     def is_known(self) -> bool:
-        """Return whether the records were read at least once, from the database or their copy."""
+        """Return whether the records have been loaded at least once, from the database or from the copy in Redis."""
         return self._known is not None
 
     def start(self) -> None:
@@ -79,7 +79,7 @@ class PolledCache(ABC, Generic[T]):
         return True
 
     def _exchange(self, is_fresh: bool) -> None:
-        """Synchronize the cache and its Redis copy to whichever is newer."""
+        """Synchronize the cache with its copy in Redis. The newer records replace the older records."""
         if self._copy is None:
             return
         own = self._dated()

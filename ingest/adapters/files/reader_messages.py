@@ -1,6 +1,7 @@
-"""The protocol between a web process and its file readers: MessagePack, typed by the called function's annotations.
+"""The protocol between a web process and its file reader subprocesses.
 
-A call has three parts: the function name, the arguments other than the file, and the file. A response has two: a
+Values are encoded as MessagePack, and their types come from the annotations of the called function. A call has three
+parts: the function name, the arguments other than the file, and the file. A response has two parts: a
 :class:`Rejection` and a result, one of which is None. Each part is prefixed with its length in 8 bytes.
 """
 

@@ -8,8 +8,9 @@ from contextlib import contextmanager
 
 
 class InflightUploadLimiter:
-    """Bounds the upload bytes in memory, and the number of active or waiting requests, each of which blocks
-    a thread.
+    """Limits the total bytes of uploads in memory.
+
+    Also limits the number of active and waiting requests, because each request blocks a thread.
     """
 
     def __init__(self, most_bytes: int, most_requests: int, wait_seconds: float) -> None:
@@ -22,9 +23,10 @@ class InflightUploadLimiter:
 
     @contextmanager
     def take(self, size: int) -> Iterator[bool]:
-        """Reserve ``size`` bytes for the duration of the block. Yields False if they do not become available in time.
+        """Reserve ``size`` bytes for the duration of the block. Yields False if the bytes do not become available in
+        time.
 
-        An upload larger than the whole budget reserves all of it.
+        An upload that is larger than the whole budget reserves the whole budget.
         """
         size = min(size, self._most_bytes)
         with self._changed:

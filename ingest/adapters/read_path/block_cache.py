@@ -60,10 +60,11 @@ class BlockCache:
     def each(
         self, refs: Sequence[BlockRef], damaged: list[str], unreachable: set[str] | None = None
     ) -> Iterator[Block]:
-        """Lazily open and yield the blocks. A block's memory is accounted for when the caller moves on to the next one.
+        """Lazily open and yield the blocks.
 
-        Blocks that cannot be opened are added to ``damaged`` as ``ulid reason``. If the bucket is at fault rather than
-        the block, the ULID is also added to ``unreachable``.
+        A block's memory is added to the cache size when the caller requests the next block. A block that cannot be
+        opened is added to ``damaged`` as ``ulid reason``. If the cause is a bucket failure and not the block itself,
+        the ULID is also added to ``unreachable``.
         """
         for ref in refs:
             try:

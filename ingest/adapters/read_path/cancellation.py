@@ -1,7 +1,8 @@
-"""Cancellation of queries by the pages that started them.
+"""Lets a page cancel the queries that it started.
 
-The web server does not notify the application when a client disconnects. So the page sends a cancel request, any web
-process records it in Redis, and the process that runs the query polls for it.
+The web server does not notify the application when a client disconnects, so the page sends a cancel request. The web
+process that receives this request records the cancellation in Redis. The process that runs the query polls Redis for
+the cancellation.
 """
 
 from __future__ import annotations

@@ -1,8 +1,11 @@
 """Fair scheduling of block workers: round-robin between tenants, and between the queries of each tenant.
 
-A query is split into slices. Each slice is queued here under its tenant, and a Celery message is sent for it. The
-message only wakes a worker, which then takes the next slice in fair order, not necessarily the one in the message. A
-tenant's slices are sorted by round, so the first slice of a new query ranks with the next slices of running ones.
+A query is split into slices. Each slice is added to its tenant's queue, and one Celery message is sent per slice. The
+message only wakes a worker. The worker then takes the next slice in fair order, which may not be the slice named in the
+message.
+
+Within a tenant, slices are served in rounds. The first slice of a new query joins the current round, so it does not
+wait for running queries to finish.
 """
 
 from __future__ import annotations

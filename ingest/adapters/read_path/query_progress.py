@@ -1,5 +1,6 @@
-"""Progress of queries that have a client-assigned id. The process that runs a query writes it; any process
-can read it.
+"""Stores the progress of queries that have a client-assigned id.
+
+The process that runs a query writes the progress, and any process can read the progress.
 """
 
 from __future__ import annotations

@@ -53,7 +53,8 @@ _decoder = msgspec.msgpack.Decoder(WireReply)
 class _Round:
     """The state of one fan-out of requests.
 
-    Each request has a label, which its reply repeats: the name of the source, followed by a number for bucket slices.
+    Each request has a label, and the reply carries the same label. The label is the name of the source. For a slice of
+    a bucket query, a number is appended.
     """
 
     line: PinnedConnection
@@ -66,7 +67,7 @@ class _Round:
 
     @property
     def ttl_seconds(self) -> int:
-        """The TTL of a request, which matters only if its sender dies before removing it."""
+        """The TTL of a request in Redis. The TTL only takes effect if the sender dies before removing the request."""
         return round(self.timeout_seconds) + 1
 
     def name(self, label: str) -> str:
@@ -80,7 +81,7 @@ class _Round:
         self.unsent.append(("SET", payload_key(name), encode_request(request), "EX", self.ttl_seconds))
 
     def take_back(self) -> None:
-        """Withdraw the requests that have no reply yet. A reply that still arrives expires."""
+        """Withdraw the requests that have no reply yet. A reply that arrives later is never read, and expires."""
         if self.unanswered:
             self.line.ask(("UNLINK", reply_key(self.query), *map(payload_key, self.unanswered.values())))
 
@@ -96,10 +97,10 @@ class RedisSources:
     def ask(
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, can_do_without: CanDoWithout
     ) -> Mapping[str, ReadReply | str]:
-        """Query several sources in parallel. Return a reply or an error message for each.
+        """Query several sources in parallel. Return a reply or an error message for each source.
 
-        Once only optional sources are outstanding, they get :data:`GRACE_SECONDS` more. Raises UnavailableError if
-        Redis is unavailable.
+        Once all required sources have replied, wait at most :data:`GRACE_SECONDS` for the optional sources. Raises
+        UnavailableError if Redis is unavailable.
         """
         started_seconds = time.monotonic()
         replies: dict[str, ReadReply | str] = {}
@@ -111,7 +112,7 @@ class RedisSources:
     def query_quorum(
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, asking: QuorumReadTracker
     ) -> Mapping[str, ReadReply | str]:
-        """Send requests as the quorum tracker ``asking`` selects them.
+        """Query the sources that the quorum tracker ``asking`` selects.
 
         Returns a reply or an error message for each request that was sent. Raises UnavailableError if Redis is
         unavailable.

@@ -67,8 +67,9 @@ class BlockWorker:
         self._on_read = on_read
 
     def read(self, source: str, request_name: str, reply_to: str) -> None:
-        """Execute the next request in fair order on the calling thread. It need not be the one named by the
-        arguments.
+        """Execute the next request in fair order, on the calling thread.
+
+        That request may differ from the request that the arguments name.
         """
         called = Slice(source, request_name, reply_to)
         if source == BUCKET:  # sent by an older version without fair scheduling

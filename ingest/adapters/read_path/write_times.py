@@ -1,8 +1,11 @@
 """Tracks the timestamps of recently written samples, so that :mod:`ingest.querier.results_cache` can invalidate steps.
 
-A tenant's key exists only while its metrics are being queried. It is a sorted set. Each member is the earliest
-timestamp of a write, rounded down, and its score is the mark (a sequence number) of the last such write. Marks only
-increase. Timestamp 0 stands for unknown writes: those before the key was created, and those dropped to bound its size.
+Each tenant has a sorted set in Redis, which exists only while the tenant's metrics are being queried. Every write gets
+an increasing sequence number, called a mark. A member of the set is the earliest sample timestamp of a write, rounded
+down. The member's score is the mark of the last write with that timestamp.
+
+Timestamp 0 represents writes whose timestamps are unknown, because they happened before the set was created or were
+dropped to limit its size.
 """
 
 from __future__ import annotations
@@ -88,8 +91,9 @@ class WriteTimes:
                 owed.clear()
 
     def since(self, tenant: str, mark: int, meanwhile: Callable[[], object] | None = None) -> tuple[int, int | None]:
-        """Return the current mark and a lower bound on the timestamps written since ``mark`` (None if there were none).
+        """Return the current write sequence number, and a lower bound on the sample timestamps written since ``mark``.
 
+        ``mark`` is a sequence number from an earlier call. The lower bound is None if nothing was written.
         ``meanwhile`` is called while the Redis request is in flight. Raises UnavailableError.
         """
         # Each query uses its own connection, so that a stalled one does not block the others.

@@ -1,9 +1,10 @@
 """Builds Celery task messages directly, so that a whole batch is sent in one Redis round trip.
 
-``Task.apply_async`` costs about 0.45 ms of CPU and one round trip per message. A push batch needs one message per
-ingester plus its payloads; built here and pipelined, they cost a tenth of that. The format is version 2 of the task
-message protocol, in the envelope of kombu's Redis transport (a JSON object with a base64 body). An integration test
-checks it against a real worker.
+``Task.apply_async`` costs about 0.45 ms of CPU and one round trip per message, and a push batch needs one message per
+ingester plus its payloads. Building the messages here and pipelining them reduces the cost to a tenth.
+
+The format is version 2 of Celery's task message protocol, in the envelope of kombu's Redis transport (a JSON object
+with a base64 body). An integration test checks the format against a real worker.
 """
 
 from __future__ import annotations

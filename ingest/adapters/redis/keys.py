@@ -93,7 +93,8 @@ def instance_of_queue(key: str) -> str | None:
 def new_name() -> str:
     """Return a unique name for a payload, a process or a query.
 
-    The name is sent in messages, and the receiver derives the keys from it. Its prefix identifies the ring.
+    The name is sent in messages, and the receiver derives Redis keys from the name. The name starts with a prefix that
+    identifies the ring.
     """
     return f"{settings.RING.name}/{uuid.uuid4().hex}"
 

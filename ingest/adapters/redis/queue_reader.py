@@ -1,7 +1,7 @@
-"""A thread that consumes one queue.
+"""A thread that consumes one queue. An ingester has one such thread for pushes, and another for all other messages.
 
-An ingester has one for pushes and one for everything else. Celery's own consumer is not used: it has a single thread,
-so queries would wait behind pushes, and its overhead per message exceeds the cost of most tasks.
+Celery's own consumer is not used. It has a single thread, so queries would wait behind pushes, and its overhead per
+message exceeds the cost of most tasks.
 """
 
 from __future__ import annotations

@@ -1,8 +1,10 @@
 """The Redis connection classes that all processes use, including Celery (:mod:`ingest.adapters.redis.redis_broker`).
 
-They add two things to redis-py. A server that is demoted to a replica still responds, so connections to it would never
-be dropped: when a response reveals a demotion, the connection is closed and the next attempt resolves the host name
-again. Also, each new connection checks the server's version and fails with a clear message if it is too old.
+The classes add two checks to redis-py. The first check detects a failover. A primary that is demoted to a replica still
+responds, so redis-py would never drop its connections. When a response shows that the server is a replica, the
+connection is closed, and the next attempt resolves the host name again.
+
+The second check runs on each new connection, and fails with a clear message if the server's version is too old.
 """
 
 from __future__ import annotations
@@ -39,9 +41,10 @@ class OutdatedServerError(UnusableServerError):
 
 
 class _Demotions:
-    """Counts the demotions of a primary that this process has seen.
+    """Counts how often this process has seen a Redis primary become a replica.
 
-    Read-only connections get no error from a replica. Without this counter they would continue to read stale data.
+    A connection that only reads gets no error from a replica, and would continue to read stale data. Such a connection
+    reconnects when this counter changes.
     """
 
     count = 0
@@ -151,8 +154,8 @@ def pool_options(url: str, **options: Any) -> dict[str, Any]:
 def redis_client(url: str, timeout_seconds: float, connect_seconds: float, **options: Any) -> redis.Redis:
     """Return a client for the Redis at ``url``. ``options`` are passed to its connections.
 
-    A failed command is retried once on a new connection, in case the server had closed the old one. Further retries are
-    up to the caller.
+    A failed command is retried once on a new connection, in case the server had closed the previous connection. Further
+    retries are up to the caller.
     """
     pool = redis.ConnectionPool(
         **pool_options(

@@ -1,8 +1,9 @@
 """A copy of database records in Redis, for processes that start during a database outage.
 
-Redis is used because pushes need it anyway and web processes have no persistent disk. Every process offers its records
-after each poll, so the copy is only seconds old and is restored quickly if Redis loses it. The newer copy, by the
-database's clock, wins. Copies are signed, so write access to Redis is not enough to forge a token.
+The copy is in Redis because pushes need Redis anyway, and web processes have no persistent disk. After each database
+poll, a process writes its records to Redis unless Redis has newer records, judged by the database's clock. The copy is
+therefore only seconds old, and is restored quickly if Redis loses it. The copy is signed, so write access to Redis is
+not enough to forge a token.
 """
 
 from __future__ import annotations

@@ -41,10 +41,11 @@ class PinnedConnection:
         return replies
 
     def execute_each(self, *commands: Command, meanwhile: Callable[[], object] | None = None) -> list[Any]:
-        """Run the commands and return their replies, with exception objects for the commands that failed.
+        """Run the commands and return their replies. The reply of a failed command is an exception object.
 
-        Retries once on a new connection, in case the server had closed the old one, and then raises
-        :class:`redis.RedisError`. ``meanwhile`` is called on each attempt, between sending and reading.
+        If the connection fails, the commands are retried once on a new connection. A second failure raises
+        :class:`redis.RedisError`. On each attempt, ``meanwhile`` is called after the commands are sent and before the
+        replies are read.
         """
         with self._lock:
             try:

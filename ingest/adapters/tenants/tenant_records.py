@@ -33,7 +33,11 @@ _NOTHING: dict[str, int | str | None] = dict.fromkeys(info.column for info in LI
 
 @dataclass(frozen=True, slots=True)
 class SettingsRevision:
-    """The version of the settings. The last id alone is not enough, because transactions can commit out of order."""
+    """The version of the settings.
+
+    The id of the latest history entry is not enough to identify a version, because transactions can commit out of
+    order.
+    """
 
     changes: int
     last: int

@@ -3,9 +3,10 @@
 The push path never queries the database: :meth:`TenantSettings.limits` is a dictionary lookup. During a database outage
 the last known settings apply, even in a newly started process (:mod:`ingest.adapters.redis.redis_copy`).
 
-Two rules prevent readers from lagging behind writers. A new shard size is visible for :data:`PROPAGATION`, by the
-database's clock, before writers use it. A reader whose settings are older than :data:`TRUSTED_SECONDS` queries the
-whole ring. The margin between the two covers the duration of a commit and a read.
+Queries must learn of a new shard size before writes use it. Two rules ensure this. First, writers start using a new
+shard size only :data:`PROPAGATION` after it was saved, by the database's clock. Second, a reader whose settings are
+older than :data:`TRUSTED_SECONDS` queries the whole ring. The difference between the two durations allows time for a
+commit and a read.
 """
 
 from __future__ import annotations
@@ -76,7 +77,10 @@ class TenantSettings(PolledCache[TenantRecords]):
         clock_seconds: Callable[[], float] = time.monotonic,
         copy: RedisCopy[TenantRecords] | None = None,
     ) -> None:
-        """Set ``notes_default`` if this process routes writes. It then records its default shard size for readers."""
+        """Set ``notes_default`` if this process routes writes.
+
+        The process then records its default shard size in the database, where queriers can read it.
+        """
         super().__init__("tenant_settings", PERIOD_SECONDS, _FAILURES, copy)
         self._defaults = defaults
         self._records = records
@@ -109,7 +113,11 @@ class TenantSettings(PolledCache[TenantRecords]):
         return {tenant: own for tenant, own in found.items() if own}
 
     def write_size(self, tenant: str) -> int | None:
-        """Return the shard size for writes, or None before the first load, when it might differ from the readers'."""
+        """Return the shard size for writes.
+
+        Returns None before the settings are first loaded, because the default might differ from the size that queriers
+        use.
+        """
         return None if self._known is None else self.limits(tenant).ingestion_tenant_shard_size
 
     def read_size(self, tenant: str, lookback_ms: int) -> int:

@@ -103,7 +103,7 @@ def revoke_token(token: ApiToken, actor: Actor) -> bool:
 
 
 def _prune_revoked(tenant: str) -> None:
-    """Delete all but the tenant's MAX_TOKENS most recently revoked tokens."""
+    """Delete a tenant's oldest revoked tokens, so that at most MAX_TOKENS revoked tokens remain."""
     revoked = ApiToken.objects.filter(tenant=tenant).exclude(revoked_at=None)
     oldest = revoked.order_by("-revoked_at", "-id").values_list("id", flat=True)[MAX_TOKENS:]
     ApiToken.objects.filter(id__in=list(oldest)).delete()

@@ -77,7 +77,7 @@ class TokenTable(PolledCache[Tokens]):
     def note_use(self) -> None:
         """Record which tokens were used since the last call.
 
-        Raises django.db.DatabaseError, in which case the next call retries them.
+        Raises django.db.DatabaseError. After an error, the next call records the same tokens again.
         """
         used, self._used = self._used, set()
         if not used:

@@ -1,11 +1,11 @@
-"""Migrates messages from unprefixed queues to the queues of a named ring during an upgrade.
+"""Moves messages from unprefixed queues to the queues of a named ring during an upgrade.
 
-Up to version 0.5, all clusters used the same queue names. During a rolling upgrade, old processes still write to them,
-so new processes move those messages to their own queues. The messages need no change, because each names its payload
-and reply key.
+Up to version 0.5, all clusters used the same, unprefixed queue names. During a rolling upgrade, old processes still
+write to the unprefixed queues, so new processes move those messages to their own queues. The messages need no change,
+because each message names its payload and reply key.
 
-The unprefixed queues now belong to the ring with the default name, which may have old processes too. Nothing is moved
-while that ring is in use.
+The unprefixed queues now belong to the ring with the default name, which may have old processes too. No messages are
+moved while the default ring is in use.
 """
 
 from __future__ import annotations
@@ -80,11 +80,16 @@ class LegacyQueues:
         self._thread.join()
 
     def take(self, queues: Iterable[str]) -> int:
-        """Move messages from their unprefixed counterparts into `queues`. Return the count. Raises redis.RedisError."""
+        """Fill each of `queues` with the messages of the matching unprefixed queue.
+
+        Returns the number of moved messages. Raises redis.RedisError.
+        """
         return sum(self._take(queue) for queue in queues)
 
     def take_marks(self, instances: Iterable[str]) -> None:
-        """Migrate the pending-upload times of these ingesters, because one that is down will not publish it again."""
+        """Migrate the pending-upload times of these ingesters, because an ingester that is down cannot publish its time
+        again.
+        """
         earlier, ids = UNUPLOADED_KEY.removeprefix(self._prefix), list(instances)
         marked: Any = self._client.zrange(earlier, 0, -1)
         if not {name.decode() for name in marked}.isdisjoint(ids) and not self._default_ring_is_used():
@@ -126,7 +131,7 @@ class LegacyQueues:
 
 
 def _is_earlier(raw: bytes) -> bool:
-    """Return whether a message is a task whose arguments lack a ring name.
+    """Return whether a message was sent by an old version, whose task arguments contain no ring name.
 
     See :func:`ingest.adapters.redis.keys.new_name`.
     """

@@ -153,7 +153,9 @@ def show_compaction(jobs: Sequence[StoredJob]) -> None:
 
 
 def count_hint(ingester: str, skipped: str = "") -> None:
-    """Count a hint that was sent or, if `skipped` gives a cause, one that was skipped."""
+    """Count a hint (a write queued for an unavailable ingester). If the hint was not sent, `skipped` gives
+    the cause.
+    """
     if skipped:
         _HINTS_SKIPPED.labels(ingester, skipped).inc()
     else:

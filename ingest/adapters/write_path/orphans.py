@@ -51,7 +51,7 @@ class Orphans:
         return self._unless_present(instance, lambda: purge(self._queues, instance))
 
     def round(self, budget_seconds: float) -> None:
-        """Reroute every queue whose ingester has been absent for long enough, oldest absence first."""
+        """Reroute every queue whose ingester has been absent for long enough, starting with the longest absence."""
         ring = self._ring
         if ring.stale_since is not None or ring.snapshot.is_empty:
             self._watch.forget()
@@ -80,7 +80,9 @@ class Orphans:
     def _unless_present(
         self, instance: str, see_to: Callable[[], QueueOutcome], redis_name: str = MAIN_REDIS
     ) -> QueueOutcome:
-        """Call ``see_to`` only if a fresh read of the ring confirms that the instance does not read from that Redis."""
+        """Reload the ring, and call ``see_to`` unless the instance still reads its queue from the Redis
+        ``redis_name``.
+        """
         try:
             self._ring.refresh()
         except (redis.RedisError, RingError) as error:

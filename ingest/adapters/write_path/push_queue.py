@@ -53,7 +53,9 @@ def parse_push_message(raw: bytes) -> PushMessage | None:
 
 
 class PushQueue(QueueReader):
-    """Dequeues messages, fetches their payloads, passes them to ``write`` and sends its acks, all on one thread."""
+    """Dequeues messages, fetches their payloads, passes the payloads to ``write`` and sends the acks, all on one
+    thread.
+    """
 
     def __init__(
         self,

@@ -1,4 +1,4 @@
-"""Transport of acks: ingesters append them to a Redis list per web process, which that process reads."""
+"""Transports acks from ingesters to web processes. Each web process reads its acks from its own Redis list."""
 
 from __future__ import annotations
 
@@ -43,9 +43,9 @@ def ack_commands(acks: Sequence[tuple[str, Ack]]) -> list[Command]:
 
 
 class AckReader:
-    """Reads this process's acks in a background thread and passes each to ``deliver``.
+    """Reads this process's acks in a background thread and passes each ack to ``deliver``.
 
-    Each poll also deletes the payloads returned by ``take_discarded``, which are mostly those that were just acked.
+    Each poll also deletes the payloads that ``take_discarded`` returns. Most of these payloads have just been acked.
     """
 
     def __init__(

@@ -111,7 +111,9 @@ class RedisInbox:
     """Reads and writes inboxes."""
 
     def __init__(self, client: redis.Redis, max_rows: int, max_tenants: int, ttl_seconds: int) -> None:
-        """``max_rows`` applies per tenant, separately to successful pushes and to pushes with problems."""
+        """``max_rows`` limits each tenant's rows of successful pushes and, separately, its rows of pushes with
+        problems.
+        """
         self._client = client
         self._bounds = (max_rows, max_tenants, ttl_seconds)
         self._write_script = client.register_script(_WRITE)

@@ -149,7 +149,10 @@ class RedisLimits:
         return Lease(int(granted), int(level))
 
     def register(self, tenant: str, groups: Sequence[GroupSeries], limit: int) -> Registration | None:
-        """Register the series of the groups that fit within `limit` as active. Return None if Redis is unavailable."""
+        """Register series as active, one group at a time. A group that would exceed ``limit`` is rejected.
+
+        Returns None if Redis is unavailable.
+        """
         rejected: list[int] = []
         active = window = left_ms = 0
         try:
@@ -196,7 +199,7 @@ class RedisLimits:
 
 
 def _runs(groups: Sequence[GroupSeries]) -> list[tuple[int, list[GroupSeries]]]:
-    """Split groups into batches with a bounded number of members. Return each with the index of its first group."""
+    """Split the groups into batches with a bounded number of series. Return ``(index of first group, batch)`` pairs."""
     ends = itertools.accumulate(len(group.members) for group in groups)
     by_run = itertools.groupby(enumerate(ends), key=lambda one: one[1] // MAX_MEMBERS_A_RUN)
     spans = [[index for index, _ in run] for _, run in by_run]

@@ -1,4 +1,7 @@
-"""Monitors the memory usage of Redis, and decides whether hints and pushes are still accepted."""
+"""Monitors the memory usage of Redis, and decides whether pushes and hints are still accepted.
+
+A hint is a write that is queued for an unavailable ingester.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +47,10 @@ class RedisMemory:
         instances: Callable[[], Collection[str]],
         show: Callable[[float, Mapping[str, int]], None] = show_redis,
     ) -> None:
-        """``bound_bytes`` is the limit if the server has no maxmemory. ``instances`` lists the queues to ``show``."""
+        """``bound_bytes`` is the memory limit to assume if Redis has no ``maxmemory``.
+
+        ``instances`` lists the ingesters whose queue lengths are passed to ``show``.
+        """
         self._show = show
         self.depths: Mapping[str, int] = {}  #: queued pushes by ingester; empty if Redis is down
         self.unavailable_since_ms: int | None = None  #: Unix time of the first failed poll; None if Redis is up

@@ -58,7 +58,9 @@ class RedisPublisher:
         self._discarded: deque[str] = deque()
 
     def publish(self, batch: Batch) -> Mapping[str, AckCode]:
-        """Send a batch in one round trip. Return the ingesters not to wait for, each with the reason."""
+        """Send a batch in one round trip. Return the ingesters from which no ack should be expected, each with the
+        reason.
+        """
         return self.publish_all((batch,))[0]
 
     def publish_all(self, batches: Sequence[Batch]) -> list[Mapping[str, AckCode]]:
@@ -114,7 +116,7 @@ class RedisPublisher:
         self._discarded.extend(payload_names)
 
     def take_discarded(self) -> list[str]:
-        """Return and clear the payloads queued for deletion. A failed deletion is harmless, because they expire."""
+        """Return and clear the payloads queued for deletion. A failed deletion is harmless, because payloads expire."""
         return [self._discarded.popleft() for _ in range(len(self._discarded))]
 
     def _read_replies(

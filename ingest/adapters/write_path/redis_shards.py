@@ -46,7 +46,7 @@ class RedisShardMonitor:
     def name_for(self, instance: str) -> str:
         """Return the name of the Redis through which this process reaches an ingester.
 
-        Falls back to the main Redis, which every ingester also reads, if the ingester's own is not configured here.
+        If this process has no URL for the ingester's own Redis, return the main Redis, which every ingester also reads.
         """
         found = self._ring().get(instance)
         return found.queue_redis if found is not None and found.queue_redis in self.clients else MAIN_REDIS
@@ -75,13 +75,13 @@ class RedisShardMonitor:
         return [one.id for one in self._ring() if one.reads_from(name)]
 
     def _show(self) -> None:
-        """Export the usage of the fullest server, so that one alert covers all of them."""
+        """Export the memory usage of the fullest server, so that one alert covers all servers."""
         shares = [memory.share for memory in self.memories.values() if memory.unavailable_since_ms is None]
         show_redis(max(shares, default=0.0), self.depths())
 
 
 def with_queue_redises(facts: HealthFacts, several: RedisShardMonitor | None, max_queue_messages: int) -> HealthFacts:
-    """Add the faults and backlogs of the queue Redis servers in the ring to the health facts.
+    """Add the faults and backlogs of the ring's queue Redis servers to the health facts.
 
     ``several`` is None if this process is configured with only the main Redis.
     """

@@ -1,8 +1,9 @@
 """Stores the running totals of delta metrics in Redis. See :mod:`ingest.distributor.deltas`.
 
 After a restart from a snapshot or a failover, Redis may have totals that are older than the stored samples. Continuing
-from them would make a counter drop slightly, and queries would treat that as a reset and count it all again. So each
-total is tagged with the server's run id, and is ignored under any other.
+from an old total would make a counter drop slightly. Queries would treat the drop as a counter reset, and count the
+whole value again. Each total is therefore tagged with the Redis server's run id, and is ignored if the run id has
+changed.
 """
 
 from __future__ import annotations

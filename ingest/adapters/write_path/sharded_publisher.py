@@ -29,9 +29,10 @@ PAUSE_SECONDS = 1.0
 
 
 class RedisShard:
-    """Sends batches to the ingesters of one Redis. Thread-safe.
+    """Sends batches to the ingesters that use one Redis server. Thread-safe.
 
-    A payload is deleted once these ingesters have acked it, so an unavailable ingester does not fill other servers.
+    A payload is deleted from this server once the server's own ingesters have acked it. An unavailable ingester
+    therefore uses up memory only on its own server.
     """
 
     def __init__(
@@ -106,7 +107,9 @@ class RedisShard:
                 self._batcher.excuse(batch, codes)
 
     def _settle(self, batch_id: str, instances: Collection[str]) -> None:
-        """Record that these ingesters no longer need a batch's payloads, and discard them once none does."""
+        """Record that these ingesters no longer need a batch's payloads. Discard the payloads once no ingester needs
+        them.
+        """
         with self._changed:
             found = self._unacked.get(batch_id)
             if found is None:
@@ -128,7 +131,10 @@ class ShardedPublisher:
         self._lane_of = lane_of
 
     def publish(self, batch: Batch) -> Mapping[str, AckCode]:
-        """Pass each shard the messages and payloads for its ingesters. Return the ingesters not to wait for."""
+        """Pass each shard the messages and payloads for its ingesters.
+
+        Returns the ingesters from which no ack should be expected.
+        """
         parts: dict[str, tuple[dict[str, bytes], dict[str, tuple[str, ...]], dict[str, tuple[str, ...]]]] = {}
         for instance, names in (*batch.messages.items(), *batch.hints.items()):
             payloads, messages, hints = parts.setdefault(self._lane_of(instance), ({}, {}, {}))

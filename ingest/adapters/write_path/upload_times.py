@@ -1,7 +1,8 @@
 """The time at which each recent upload first arrived, shared by all web processes through Redis.
 
-A profile's identity includes its time. A file without a timestamp gets the current time, so a retry would be another
-profile. Giving the retry the time of the first attempt makes it the same profile, which is deduplicated like a replica.
+A profile's identity includes its timestamp. A file without a timestamp gets the current time, so a retried upload would
+be stored as a second profile. To prevent this, a retry gets the timestamp of the first attempt, and is then
+deduplicated like a replica.
 """
 
 from __future__ import annotations
@@ -20,7 +21,8 @@ class RedisUploadTimes:
     def first_arrival_ns(self, tenant: str, digest: str, now_ns: int, ttl_ms: int) -> int | None:
         """Return when the upload with `digest` first arrived, or None if Redis is unavailable.
 
-        A new upload is recorded with `now_ns` for `ttl_ms`; repeating it does not extend that time.
+        For a new upload, record `now_ns` as its arrival time. The record expires after `ttl_ms`, even if the upload is
+        repeated.
         """
         key = upload_key(tenant, digest)
         try:
