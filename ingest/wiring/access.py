@@ -56,8 +56,9 @@ def _renew_copy() -> None:
 
 
 def access_problems() -> list[str]:
-    """Return the reasons why this process cannot authenticate requests yet. Empty if it can, or access
-    control is off.
+    """Return the reasons why this process cannot authenticate requests yet.
+
+    The result is empty if authentication works or access control is off.
     """
     if not settings.ACCESS_ENABLED or get_token_table().is_known:
         return []

@@ -117,9 +117,11 @@ def ingester_process() -> IngesterProcess:
 
 
 def push_queues() -> list[PushQueue]:
-    """Return the consumers of this ingester's push queues: one on the main Redis, and one on its own if it has one.
+    """Return the consumers of this ingester's push queues.
 
-    The ingester is not ready while its own queue is unreadable, so a wrong password stops a rolling restart early.
+    There is always a queue on the main Redis. If the ingester has its own Redis, there is a second queue on that
+    server. The ingester is not ready while its own queue is unreadable, so a wrong password stops a rolling restart
+    early.
     """
     ingester, queue, name = get_ingester(), write_queue(settings.INGEST.instance_id), settings.QUEUE_REDIS
     main = PushQueue(PinnedConnection(get_redis()), queue, ingester.write)

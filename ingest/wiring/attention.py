@@ -68,7 +68,9 @@ def judge() -> None:
 
 
 def _tried(tenant: str, state: AttentionState) -> AttentionState:
-    """Return the state after an analysis. If that fails, return the previous state with the error."""
+    """Analyse a tenant's profiles and return the new state. If the analysis fails, return the previous state with the
+    error.
+    """
     now_ms = _now_ms()
     try:
         found = _judged(tenant, state, now_ms)
@@ -91,7 +93,7 @@ def _judged(tenant: str, state: AttentionState, now_ms: int) -> AttentionState:
 
 
 def _charts_of_alerts(tenant: str) -> Iterator[tuple[str, Sparkline]]:
-    """Yield the finding subject and a sparkline of the rule's expression for each firing alert."""
+    """For each firing alert, yield the subject of its finding and a sparkline of its rule's expression."""
     for expr, alerts in list(_firing(tenant))[:_MOST_DRAWN]:
         vector = _series(tenant, expr)
         rows = {} if vector is None else {frozenset(labels): row for row, labels in enumerate(vector.labels)}
@@ -140,7 +142,10 @@ class Attention:
 
 
 def get_attention(tenant: str, person: str) -> Attention:
-    """Return the current findings for a user. A failing source is reported in `unknown` and does not hide others."""
+    """Return the current findings for a user.
+
+    If one source of findings fails, the failure is reported in `unknown`, and the other findings are still returned.
+    """
     now_ms, unknown = _now_ms(), []
 
     def known(read: Callable[[], T], otherwise: T) -> T:
@@ -189,16 +194,16 @@ def dismiss(tenant: str, person: str, finding: str) -> None:
 
 
 def _has_profiles(tenant: str) -> bool:
-    """Query for recent profiles. Needed without an inbox, because profiles are analysed only once they are in a block.
+    """Return whether the tenant has recent profiles. Raises QueryRejectedError and UnavailableError.
 
-    Raises QueryRejectedError and UnavailableError.
+    This query is needed if there is no push inbox, because the analysis sees profiles only once they are in a block.
     """
     now_ms = _now_ms()
     return bool(whole(processes.get_querier().profile_types((tenant,), now_ms - _FIRST_MS, now_ms)))
 
 
 def _firing(tenant: str) -> Iterator[tuple[str, list[Alert]]]:
-    """Yield the expression and the firing alerts of each rule that has any. Raises UnavailableError."""
+    """Yield the expression and the firing alerts of each rule that is firing. Raises UnavailableError."""
     for stored in groups_of((tenant,)):
         states = stored.states()
         for key, rule in zip(stored.group.rule_keys(), stored.group.rules, strict=True):

@@ -35,9 +35,10 @@ _ASSIGNMENT = re.compile(r"^(PHLARE_\w+)=", re.MULTILINE)
 
 
 def backup_source(actor: Actor, folder: Path) -> BackupSource:
-    """Return this installation, to be backed up into ``folder``.
+    """Return this installation as the source of a backup into ``folder``.
 
-    Raises BackupError if the settings do not describe it completely or it has an incident, and BucketError.
+    Raises BackupError if the settings are incomplete, or if the database and the bucket do not match. Raises
+    BucketError if the bucket is unavailable.
     """
     try:
         if (settings.DATA_DIR / RESTORE_MARK).exists():
@@ -64,9 +65,10 @@ def backup_source(actor: Actor, folder: Path) -> BackupSource:
 
 
 def mark_copy_as_older() -> None:
-    """Advance the sequence number, so that the backed-up database is recovered from the bucket however it is restored.
+    """Advance the sequence number, so that the database backup is recognized as outdated.
 
-    Raises BucketError and django.db.DatabaseError.
+    A database restored from the backup, by any method, is then brought up to date from the bucket. Raises BucketError
+    and django.db.DatabaseError.
     """
     bucket = blocks_bucket()
     if identity_records.is_migrated() and identity_records.read_pairing(bucket).is_consistent:
@@ -94,7 +96,7 @@ def flush_running(actor: Actor) -> None:
 
 
 def is_running() -> bool:
-    """Return whether ``up`` holds the data directory or an ingester of the ring is alive."""
+    """Return whether the ``up`` command has locked the data directory, or an ingester in the ring is alive."""
     try:
         with _up_lock().open("rb") as lock:
             fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
@@ -107,7 +109,7 @@ def is_running() -> bool:
 
 
 def _flush_stopped() -> None:
-    """Replay and upload what stopped ingesters left in the data directory, as their next start would."""
+    """Replay and upload the data that stopped ingesters left in the data directory, as they would do on startup."""
     directories = {
         unescape_component(lock.parent.name) or lock.parent.name: lock.parent
         for lock in settings.DATA_DIR.glob("ingesters/*/lock")
@@ -139,9 +141,10 @@ def _checked_identity() -> DatabaseIdentity:
 
 
 def _server_settings(folder: Path) -> bytes:
-    """Return the server's environment as recorded by ``up``.
+    """Return the server's environment variables, as recorded by the ``up`` command.
 
-    Falls back to this shell's environment, provided that it sets every variable that the server is known to use.
+    If there is no record, use this shell's environment, provided that it sets every variable that the server is known
+    to use.
     """
     try:
         return Path(settings.DATA_DIR, "run", SETTINGS_FILE).read_bytes()

@@ -74,7 +74,7 @@ def _run(job: int) -> JobResult | None:
 
 
 def _due() -> Sequence[int]:
-    """Plan jobs for all tenants and return the ids of those to run next."""
+    """Plan jobs for all tenants, and return the ids of the jobs to run next."""
     return [job for planning in get_plannings() for job in planning.round()]
 
 

@@ -80,7 +80,9 @@ def get_health_watch() -> HealthWatch:
 
 
 def has_started() -> bool:
-    """Return whether this process accepts pushes, or is at least no longer in the STARTING state."""
+    """Return whether this process has finished starting: it accepts pushes, or its health state is no
+    longer STARTING.
+    """
     verdict = get_health_watch().verdict
     return verdict.is_ready or verdict.state is not HealthState.STARTING
 
@@ -121,7 +123,10 @@ def _look() -> HealthFacts:
 
 
 def _storage_period_seconds(last: StorageFacts) -> float:
-    """Poll often while a repair is expected, and rarely where requests cost money."""
+    """Return the delay before the next storage poll.
+
+    The delay is short while the storage has a problem, and long for a healthy S3 bucket, where requests cost money.
+    """
     if last != StorageFacts():
         return PERIOD_SECONDS / 2
     return SERVICE_PERIOD_SECONDS if settings.S3_BUCKET else PERIOD_SECONDS

@@ -45,13 +45,16 @@ def shared_variables() -> list[str]:
 
 
 def shared_names(variables: Iterable[str]) -> list[str]:
-    """Return the names of those settings that describe the whole installation. ``NAME_FILE`` counts as ``NAME``."""
+    """Return the names in ``variables`` that configure the whole installation, as opposed to a single process.
+
+    ``NAME_FILE`` is returned as ``NAME``.
+    """
     names = {name.removesuffix("_FILE") for name in variables if name in settings.PHLARE_ENVIRONMENT.declared}
     return sorted(name for name in names if not name.startswith(_PER_PROCESS))
 
 
 def require_own_bucket(bucket: Bucket) -> None:
-    """Raise IncidentError unless the bucket is the one whose blocks the catalogue lists."""
+    """Raise IncidentError unless the configured bucket is the bucket that the catalogue describes."""
     incident = read_pairing(bucket).incident
     if incident is not None and incident.is_about_bucket:
         raise IncidentError(incident)
@@ -87,7 +90,7 @@ def synchronize() -> Pairing:
 
 
 def recover_if_behind() -> Pairing:
-    """Recover a new database or an older copy from the bucket, and return the pairing afterwards."""
+    """If the database is new or an outdated copy, bring it up to date from the bucket. Return the resulting pairing."""
     bucket = blocks_bucket()
     pairing = read_pairing(bucket)
     if pairing.bucket is None or not pairing.is_behind:
@@ -133,7 +136,10 @@ def finish_restore(only_database: bool) -> Pairing:
 
 
 def _pair(bucket_id: str = "", has_stale_retention: bool = False) -> Pairing:
-    """Make the bucket belong to this database, whose catalogue must match it. ``bucket_id`` gives it a new id."""
+    """Pair the bucket with this database. The catalogue must already match the bucket's contents.
+
+    Pass ``bucket_id`` to give the bucket a new id.
+    """
     bucket = blocks_bucket()
     before = read_pairing(bucket)
     if before.bucket is not None:

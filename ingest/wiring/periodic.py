@@ -31,12 +31,14 @@ RECHECK_SECONDS = 2.0
 
 
 def watch_clock() -> None:
-    """Log a warning when the clock of this process differs from that of Redis."""
+    """Log a warning when this process's clock differs from the Redis clock."""
     once("clock_watch", lambda: ClockWatch(processes.get_redis())).look()
 
 
 def tick() -> None:
-    """Trigger maintenance on every ingester, reroute orphaned queues, and run the other per-tick tasks."""
+    """Handle one scheduler tick: trigger maintenance on every ingester, reroute orphaned queues, and run other periodic
+    work.
+    """
     once("ticks", lambda: PeriodicRunner(settings.INGEST.tick_seconds, time.monotonic)).run(_tick)
 
 

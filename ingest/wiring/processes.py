@@ -110,7 +110,7 @@ def named_redis(name: str, timeout_seconds: float, **options: Any) -> redis.Redi
 
 
 def queue_clients() -> Mapping[str, redis.Redis]:
-    """Return a client for monitoring each Redis that may have push queues, by name."""
+    """Return one monitoring client for each Redis server that may have push queues, keyed by server name."""
     urls = settings.QUEUE_REDIS_URLS
     others = _once("queue_clients", lambda: {name: named_redis(name, MONITOR_TIMEOUT_SECONDS) for name in urls})
     return {MAIN_REDIS: get_redis(), **others}
@@ -137,7 +137,9 @@ get_tenant_settings = tenants.get_tenant_settings
 
 
 def write_address(instance: str) -> str:
-    """Return an ingester's push queue as advertised in the ring, because older versions use other names."""
+    """Return the name of an ingester's push queue. The name comes from the ring, because older versions use other
+    names.
+    """
     found = get_ring().snapshot.ring.get(instance)
     return write_queue(instance) if found is None else found.addr
 
@@ -153,7 +155,9 @@ def get_placement() -> RingPlacement:
 
 
 def get_write_times() -> WriteTimes:
-    """Return the record of recent metric writes. Commits wait for it, but proceed if it fails."""
+    """Return the tracker of recent metric writes. An ingester's commit waits for the tracker, but proceeds
+    if it fails.
+    """
     timeout_seconds = LIMITS_TIMEOUT_SECONDS if settings.ROLE == "ingester" else REDIS_TIMEOUT_SECONDS
     return _once("write_times", lambda: WriteTimes(_redis(timeout_seconds), time.monotonic))
 
@@ -195,13 +199,13 @@ def get_shared_limits() -> RedisLimits:
 def redis_rejection() -> Callable[[], Rejection | None]:
     """Return a function that rejects pushes while Redis is nearly full.
 
-    With several Redis servers it never rejects, because a full server affects only its own ingesters.
+    With several Redis servers, the function never rejects a push, because a full server affects only its own ingesters.
     """
     return (lambda: None) if settings.QUEUE_REDIS_URLS else _get_redis_memory().refusal
 
 
 def get_queue_redises() -> RedisShardMonitor | None:
-    """Return the monitor of all Redis servers with push queues, or None if there is only the main one."""
+    """Return the monitor of all Redis servers with push queues, or None if only the main Redis is configured."""
 
     def build() -> RedisShardMonitor:
         ring = get_ring()
@@ -442,9 +446,10 @@ def block_worker() -> BlockWorker:
 
 
 def request_maintenance(flush: bool) -> tuple[str, ...]:
-    """Make every ingester seal the heads that are due (all of them with ``flush``) and upload its blocks.
+    """Make every ingester write the in-memory heads that are due to blocks, and upload its blocks.
 
-    Returns the ids of the ingesters. Raises redis.RedisError if the messages cannot be sent.
+    With ``flush``, all heads are written. Returns the ids of the ingesters. Raises redis.RedisError if the messages
+    cannot be sent.
     """
     instances = tuple(instance.id for instance in get_ring().snapshot.instances)
     pipeline = get_redis().pipeline(transaction=False)

@@ -42,9 +42,9 @@ def get_orphans() -> dict[str, Orphans]:
 
 
 def earlier_queues(*queues: str) -> LegacyQueues | None:
-    """Return the migrator for the queues of older versions, whose thread serves ``queues``.
+    """Return the object that moves messages from the queues of older versions into ``queues``.
 
-    Returns None if this ring has no key prefix, because its queue names have not changed.
+    Returns None if this ring has no key prefix, because its queue names are then the same as in older versions.
     """
     prefix = settings.RING.key_prefix
     return LegacyQueues(get_redis(), prefix, settings.INGEST.payload_keep_seconds, queues) if prefix else None

@@ -62,7 +62,10 @@ def endpoint_for(endpoint: ReceiverEndpoint, tenant: str) -> ReceiverEndpoint | 
 
 
 def named_for(receiver: ReceiverInfo, tenant: str) -> ReceiverInfo:
-    """Return a receiver's identity for a tenant. Each tenant's own Alertmanager has a separate state."""
+    """Return the identity under which a receiver's state is stored for a tenant.
+
+    Each tenant's own Alertmanager has a separate identity.
+    """
     if receiver != OF_TENANT.named:
         return receiver
     return msgspec.structs.replace(receiver, digest=f"own:{tenant or DEFAULT_TENANT}")
@@ -95,9 +98,10 @@ def listed() -> Sequence[tuple[ReceiverInfo, ReceiverState]] | None:
 
 
 def listed_for(tenants: Sequence[str]) -> Sequence[tuple[ReceiverInfo, ReceiverState]] | None:
-    """Like :func:`listed`, but only the receivers that get the alerts of `tenants`.
+    """Like :func:`listed`, but return only the receivers that get the alerts of `tenants`. Raises UnavailableError.
 
-    Of the tenants' own Alertmanagers only one is included, preferring one that fails. Raises UnavailableError.
+    If several tenants have their own Alertmanager, only one of these Alertmanagers is included. A failing Alertmanager
+    is preferred.
     """
     known = listed()
     if known is None:

@@ -1,4 +1,4 @@
-"""Wires up reports. Web processes build them on request, and workers send the weekly one to the webhook."""
+"""Wires up reports. Web processes build reports on request, and workers send the weekly report to the webhook."""
 
 from __future__ import annotations
 
@@ -60,7 +60,9 @@ def _repositories(tenant: str) -> tuple[RepositoryRule, ...]:
 
 
 def send_weekly(now_ms: int) -> None:
-    """Send last week's report for each tenant that has not had it yet. Errors are logged, and the next run retries."""
+    """Send each tenant's report for last week, unless it was already sent. Errors are logged, and the next
+    run retries.
+    """
     for endpoint in receivers.endpoints(ReceiverKind.RELEASE_WEBHOOK) if settings.INGEST.weekly_report else ():
         _send_reports(endpoint, now_ms)
 

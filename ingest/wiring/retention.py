@@ -69,7 +69,9 @@ def _retention(records: RetentionCatalogue, folder_of: Callable[[str], str]) -> 
 
 
 def retain() -> RetentionResult | None:
-    """Run retention and return the result. Return None if another run is active, or after logging an error."""
+    """Run retention and return the result. Return None if another run is active or an error occurs. Errors
+    are logged.
+    """
     lock = processes.get_redis().lock(RETENTION_KEY, timeout=LOCK_SECONDS, blocking=False)
     try:
         if not lock.acquire():

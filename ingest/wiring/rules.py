@@ -1,4 +1,4 @@
-"""Wires up rules. Workers evaluate them and send alerts; web processes display and edit them."""
+"""Wires up rules. Workers evaluate the rules and send alerts; web processes display and edit the rules."""
 
 from __future__ import annotations
 

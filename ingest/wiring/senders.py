@@ -21,7 +21,10 @@ MAX_WITHOUT_CPU = 10
 
 
 def noted_senders(tenant: str, now_ms: int) -> list[Sender]:
-    """Return the senders with their notes, most recent first. Raises UnavailableError if Redis is unavailable."""
+    """Return the clients that push profiles, most recent first, each with notes on possible problems.
+
+    Raises UnavailableError if Redis is unavailable.
+    """
     senders = senders_of(get_inbox().rows(tenant))
     try:
         work = _work(tenant, {sender.service_name for sender in senders}, now_ms)
@@ -41,7 +44,9 @@ def noted_senders(tenant: str, now_ms: int) -> list[Sender]:
 
 
 def _work(tenant: str, services: Collection[str], now_ms: int) -> Mapping[str, Work]:
-    """Return each service's recent activity, by CPU time or else wall time. Empty if any query result is incomplete."""
+    """Return each service's recent activity, measured in CPU time. The result is empty if any query result is
+    incomplete.
+    """
     querier = processes.get_querier()
     types = querier.profile_types((tenant,), now_ms - RECENT_MS, now_ms)
     release_label = processes.get_limits(tenant).release_label
