@@ -28,7 +28,7 @@ _UNREGISTER = {
 
 
 class RingActions:
-    """The operator actions on a single instance. Thread-safe if its ports are."""
+    """The operator actions on a single instance. Thread-safe if the injected dependencies are thread-safe."""
 
     def __init__(
         self, entries: RingEntries, ingesters: Ingesters, queues: InstanceQueues, audit: AuditLog, timeouts: Timeouts
@@ -95,7 +95,10 @@ class RingActions:
         )
 
     def set_unregister_on_shutdown(self, actor: Actor, instance: str, unregister: bool | None) -> ActionResult:
-        """Override, until the process exits, whether it unregisters on shutdown. None restores the configured value."""
+        """Override whether the ingester unregisters on shutdown. None restores the configured value.
+
+        The override lasts until the ingester's process exits.
+        """
         command = _UNREGISTER[unregister]
         return self._audited(actor, RingAction.SET_UNREGISTER, instance, lambda: self._send_command(instance, command))
 
@@ -106,16 +109,18 @@ class RingActions:
         )
 
     def restart(self, actor: Actor, instance: str) -> ActionResult:
-        """Undo :meth:`shutdown`: the idle process exits, and its supervisor starts a new one that joins the ring."""
+        """Undo :meth:`shutdown`: the idle process exits, and its supervisor starts a new process that joins
+        the ring.
+        """
         return self._audited(
             actor, RingAction.RESTART, instance, lambda: self._send_command(instance, IngesterCommand.RESTART)
         )
 
     def forget(self, actor: Actor, instance: str, force: bool, queue_action: QueueAction) -> ActionResult:
-        """Remove an instance that will not return from the ring, and apply `queue_action` to its queue.
+        """Remove a permanently lost instance from the ring, and apply `queue_action` to its queue.
 
-        Without ``force``, this is rejected while its heartbeat is fresh, because the next heartbeat would register it
-        again.
+        Without ``force``, the action is rejected if the instance sent a heartbeat recently, because the next heartbeat
+        would register the instance again.
         """
 
         def act() -> ActionResult:

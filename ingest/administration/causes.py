@@ -103,7 +103,7 @@ _OF_REDISES = {
 
 
 def causes_of(facts: HealthFacts, found: Mapping[str, Condition], lacks_copies: bool) -> Iterator[HealthCause]:
-    """Yield the problems, starting with those that this process observes most directly.
+    """Yield the installation's problems. Problems that this process observes directly come first.
 
     ``found`` has the conditions of the ingesters. ``lacks_copies`` is true if pushes get fewer replicas than
     configured.
@@ -135,7 +135,7 @@ def _of_services(facts: HealthFacts) -> Iterator[HealthCause]:
 
 
 def _of_storage(facts: HealthFacts) -> Iterator[HealthCause]:
-    """Yield the problems of the stored data, except those that only follow from an unavailable service."""
+    """Yield the problems of the stored data. Yield nothing while the bucket, the database or Redis is unavailable."""
     storage = facts.storage
     if not facts.away.keys().isdisjoint((Service.BUCKET, Service.DATABASE, Service.REDIS)):
         return

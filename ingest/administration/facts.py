@@ -117,7 +117,9 @@ class HealthFacts:
 
 
 class Condition(StrEnum):
-    """Reasons why a ring member does not store pushes. Some also prevent it from serving queries."""
+    """Reasons why a ring member does not store pushes. Some of these conditions also prevent it from
+    serving queries.
+    """
 
     STARTING = "starting"
     SILENT = "silent"

@@ -38,7 +38,7 @@ class Component:
 
 @dataclass(frozen=True, slots=True)
 class ComponentCheck:
-    """The health check of one component. ``ask`` returns a detail for display, or raises if the component is down."""
+    """The health check of one component. ``ask`` returns a short status text, or raises if the component is down."""
 
     name: str
     kind: str

@@ -1,8 +1,9 @@
-"""Computes the health status that all pages and commands show: whether pushes and queries work and, if not, since when,
-why, and what to do.
+"""Computes the health status that all pages and commands show.
 
-This is a pure function of the facts. It applies the same availability rules as the ring's writers and readers
-(:mod:`ring.core.availability`), so the status matches what a real push would find.
+The status says whether pushes and queries work. If they fail, it also says since when, why, and what to do.
+
+The status is a pure function of the health facts. It uses the same availability rules as the ring's writers and readers
+(:mod:`ring.core.availability`), so it matches the outcome of a real push.
 """
 
 from __future__ import annotations
@@ -57,9 +58,10 @@ class HealthStatus:
 
     @property
     def news(self) -> str:
-        """A key for deduplicating log entries, which changes only when a problem appears or is resolved.
+        """A key for deduplicating log entries. The key changes only when a problem appears or is resolved.
 
-        Empty if the state is OK. It excludes the messages, whose numbers change on every check.
+        The key is empty if the state is OK. Messages are not part of the key, because the numbers in them change on
+        every check.
         """
         causes = [f"{cause.kind} {' '.join(cause.ingesters)}" for cause in self.causes]
         return "" if self.state is HealthState.OK else "; ".join([self.state, self.pushes, self.queries, *causes])
@@ -95,7 +97,9 @@ def judge(facts: HealthFacts) -> HealthStatus:
 
 
 def judge_without(facts: HealthFacts, read_only: Collection[str] = (), stopped: Collection[str] = ()) -> HealthStatus:
-    """Predict the status if the `read_only` ingesters became read-only and the `stopped` ones left the ring."""
+    """Predict the status if the ingesters in `read_only` became read-only and the ingesters in `stopped`
+    left the ring.
+    """
     members = [one for one in facts.ring.instances if one.id not in stopped]
     return _judge(_with_read_only(facts, members, {one.id for one in members if one.read_only}.union(read_only)))
 
@@ -156,8 +160,8 @@ def _in(found: Mapping[str, Condition], wanted: Collection[Condition]) -> frozen
 def _since(facts: HealthFacts, verdict: HealthStatus) -> int | None:
     """Return the time of the failure that led to the current status, or None if the status predates all known failures.
 
-    Past states are reconstructed from the current facts, ignoring anything repaired since. Health therefore only gets
-    worse over time, which allows a binary search.
+    Past states are reconstructed from the current failures only, so failures that have been repaired are ignored. The
+    reconstructed health therefore never improves over time, which allows a binary search.
     """
 
     def is_as_now(at_ms: int) -> bool:
@@ -207,7 +211,7 @@ def _as_of(facts: HealthFacts, at_ms: int) -> HealthFacts:
 
 
 def _with_read_only(facts: HealthFacts, members: Collection[Instance], read_only: Collection[str]) -> HealthFacts:
-    """Return the facts for a ring of `members` in which exactly those in ``read_only`` are read-only."""
+    """Return the facts for a ring of `members`. Only the members listed in ``read_only`` are read-only."""
     changed = [
         one if one.read_only == (one.id in read_only) else replace(one, read_only=not one.read_only) for one in members
     ]

@@ -1,9 +1,11 @@
 """The identities of the database and the bucket, and what a mismatch between them means.
 
-Retention and compaction delete objects based on the database, and a backup replaces its files based on both. That is
-safe only if the database is the one that last wrote to the bucket. Each side therefore stores both ids and a sequence
-number. The database's number is always incremented first, so a higher number in the bucket proves that the database is
-an older copy.
+Retention and compaction use the database to decide which objects to delete from the bucket. A backup uses both the
+database and the bucket to decide which of its files to replace. These operations are safe only if this database was the
+last database to write to the bucket.
+
+The database and the bucket therefore each store both ids and a sequence number. The database's number is always
+incremented first, so a higher number in the bucket proves that the database is an older copy.
 """
 
 from __future__ import annotations
@@ -32,7 +34,7 @@ class BucketIdentity:
 
 @dataclass(frozen=True, slots=True)
 class DatabaseIdentity:
-    """The identity row in the database. The defaults describe a database that has none yet."""
+    """The identity row in the database. The default values describe a database that has no identity yet."""
 
     database_id: str = ""
     bucket_id: str = ""  #: empty until the database is paired with a bucket
@@ -42,7 +44,10 @@ class DatabaseIdentity:
 
 
 class Incident(StrEnum):
-    """A mismatch that only an operator can resolve. Retention, compaction and backups wait until then."""
+    """A mismatch between the database and the bucket that only an operator can resolve.
+
+    Retention, compaction and backups are paused until the mismatch is resolved.
+    """
 
     DATABASE_REPLACED = "database-replaced"
     STALE_RETENTION = "stale-retention"
@@ -51,7 +56,7 @@ class Incident(StrEnum):
 
     @property
     def is_about_bucket(self) -> bool:
-        """Whether the configured bucket may be the wrong one, in which case its contents cannot be trusted."""
+        """Whether the wrong bucket may be configured, in which case the bucket's contents cannot be trusted."""
         return self in (Incident.BUCKET_MISSING, Incident.WRONG_BUCKET)
 
     @property
@@ -101,7 +106,8 @@ class IncidentError(Exception):
 class Pairing:
     """The identities of the database and the bucket.
 
-    Read the bucket's first, so that a concurrent update cannot make the database appear outdated.
+    Read the bucket's identity before the database's identity. Otherwise a concurrent update could make the database
+    appear outdated.
     """
 
     database: DatabaseIdentity = DatabaseIdentity()
@@ -110,7 +116,7 @@ class Pairing:
 
     @property
     def incident(self) -> Incident | None:
-        """The mismatch, or None if the two belong together or can be paired automatically."""
+        """The mismatch, or None if the database and the bucket belong together or can be paired automatically."""
         database, bucket = self.database, self.bucket
         if bucket is None:
             if database.bucket_id or self.lacks_blocks:
@@ -124,7 +130,7 @@ class Pairing:
 
     @property
     def is_own_bucket(self) -> bool:
-        """Whether the bucket is the one whose blocks the catalogue should list."""
+        """Whether the configured bucket belongs to this installation."""
         return self.incident is None or not self.incident.is_about_bucket
 
     @property

@@ -1,4 +1,4 @@
-"""Tracks outages of services. A single failed check does not count as one."""
+"""Tracks outages of services. A single failed check does not count as an outage."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ PERIOD_SECONDS = 10.0
 
 
 class Outages:
-    """Checks services periodically, and on every call while one is failing. Not thread-safe."""
+    """Checks services periodically. While a service is failing, checks run on every call. Not thread-safe."""
 
     def __init__(
         self, checks: HealthChecks, clock_seconds: Callable[[], float], clock_ms: Callable[[], int], misses: int = 2

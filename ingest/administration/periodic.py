@@ -1,7 +1,8 @@
 """Runs periodic tasks, skipping scheduler messages that piled up while no worker was free.
 
-A message's timestamp cannot show that it is late, because the clocks of two hosts may differ by more than a period.
-Instead, delayed messages arrive in a burst: the first one runs, and those that follow immediately are skipped.
+A late message cannot be recognized by its timestamp, because the clocks of two hosts may differ by more than a period.
+Late messages are recognized by arriving in a burst instead. The first message of a burst runs the task, and the rest
+are skipped.
 """
 
 from __future__ import annotations
@@ -40,10 +41,10 @@ class PeriodicRunner:
 
 
 class BackgroundRunner:
-    """A daemon thread for one periodic task. It ends with the process, even in the middle of a run.
+    """A daemon thread for one periodic task. The thread ends with the process, even in the middle of a run.
 
-    A worker has few task threads. Two runs that wait for block reads could occupy all of them, leaving none to execute
-    those reads.
+    A worker's few task threads are not used for periodic tasks. Two runs that wait for block reads could occupy all
+    task threads, and no thread would be left to execute those reads.
     """
 
     def __init__(self, name: str, work: Callable[[], float | None]) -> None:
@@ -53,7 +54,7 @@ class BackgroundRunner:
         threading.Thread(target=self._run, name=name, daemon=True).start()
 
     def start_round(self) -> None:
-        """Trigger a run now, or after the current one."""
+        """Trigger a run now. If a run is in progress, the new run starts after it."""
         self._wanted.set()
 
     def _run(self) -> None:

@@ -1,4 +1,4 @@
-"""Refreshes the health status in the background, so that reading it is free, and logs each change once."""
+"""Refreshes the health status in the background, so that reading the status needs no I/O. Logs each change once."""
 
 from __future__ import annotations
 
@@ -32,10 +32,11 @@ class HealthWatch:
         period_seconds: float = PERIOD_SECONDS,
         cpu_seconds: Callable[[], float] = time.thread_time,
     ) -> None:
-        """``look`` collects the facts, and ``first`` is used until its first call returns.
+        """``look`` collects the health facts. ``first`` holds the facts to use until the first call of ``look``
+        returns.
 
-        ``speaks`` returns whether this process logs changes, so that processes sharing a log do not repeat each other.
-        ``prepare`` is called once on the background thread, before the first check.
+        ``speaks`` returns whether this process should log changes, so that processes that share a log do not write
+        duplicate entries. ``prepare`` is called once on the background thread, before the first check.
         """
         self._look = look
         self._period_seconds = period_seconds
