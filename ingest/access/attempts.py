@@ -1,7 +1,7 @@
-"""Rate limits for unauthenticated clients, on password guesses and on audit log entries. Not thread-safe.
+"""Limits how often unauthenticated clients can guess passwords and cause audit log entries. Not thread-safe.
 
-Both classes track a bounded number of sources and evict the least recently seen. Times are seconds on any monotonic
-clock.
+Both classes track a bounded number of client addresses (sources), and evict the least recently seen source. Times are
+seconds on any monotonic clock.
 """
 
 from __future__ import annotations
@@ -14,7 +14,10 @@ MAX_SOURCES = 4096
 
 
 def source_of(address: str) -> str:
-    """Return the rate-limiting key of a client: its IPv4 address, or its IPv6 /64, since one host may own all of it."""
+    """Return the rate-limiting key of a client: its IPv4 address, or the /64 prefix of its IPv6 address.
+
+    The prefix is used because a single host may own a whole /64 network.
+    """
     try:
         parsed = ipaddress.ip_address(address)
     except ValueError:
@@ -27,10 +30,12 @@ def source_of(address: str) -> str:
 
 
 class AttemptLimiter:
-    """Limits failed attempts per source. An attempt counts as soon as it starts, which also bounds concurrent ones."""
+    """Limits failed attempts per source. An attempt counts as soon as it starts, so concurrent attempts are limited
+    too.
+    """
 
     def __init__(self, allowed: int, period_seconds: float, max_sources: int = MAX_SOURCES) -> None:
-        """Allow ``allowed`` failed or pending attempts within ``period_seconds`` of the first one."""
+        """Allow ``allowed`` failed or pending attempts within ``period_seconds`` of the first attempt."""
         self._allowed = allowed
         self._period_seconds = period_seconds
         self._max_sources = max_sources
@@ -52,7 +57,11 @@ class AttemptLimiter:
         return 0.0
 
     def succeeded(self, source: str) -> None:
-        """Refund one attempt. The count is not reset, so knowing one password gives no extra guesses at others."""
+        """Subtract a successful attempt from the count.
+
+        The count is not reset to zero. Otherwise a client that knows one password could get unlimited guesses at other
+        passwords.
+        """
         began, count = self._counts.get(source, (0.0, 0))
         if count > 1:
             self._counts[source] = (began, count - 1)
@@ -73,7 +82,10 @@ class LogThrottle:
         self._lines = 0
 
     def admit(self, source: str, now_seconds: float) -> int | None:
-        """Return None to suppress this entry, otherwise how many were suppressed since the source's last one."""
+        """Return None if this entry must be suppressed.
+
+        Otherwise return the number of entries that were suppressed since the last entry logged for this source.
+        """
         logged_at, suppressed = self._last.get(source, (float("-inf"), 0))
         if now_seconds - self._began >= self._period_seconds:
             self._began, self._lines = now_seconds, 0

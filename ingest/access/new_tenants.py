@@ -1,4 +1,7 @@
-"""Detects new tenant names. Tenants are created implicitly, so a typo would create one unless the user is warned."""
+"""Detects new tenant names, so that the user can be warned.
+
+Tenants are created implicitly, so a misspelt name would otherwise create a tenant unnoticed.
+"""
 
 from __future__ import annotations
 

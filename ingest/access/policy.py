@@ -1,7 +1,7 @@
-"""Determines the tenants of a request and checks the caller's permissions for them.
+"""Determines the tenants of a request and checks the caller's permissions for those tenants.
 
-A tenant named in the request is used regardless of permissions, so a denied request never runs against another tenant.
-Whether a tenant exists is never checked, so a rejection does not reveal it.
+If the request names a tenant that the caller may not access, the request is denied. It never falls back to another
+tenant. This module never checks whether a tenant exists, so a rejection does not reveal which tenants exist.
 """
 
 from __future__ import annotations
@@ -13,10 +13,11 @@ _TO_DO = {Scope.PUSH: "push to", Scope.QUERY: "query", Scope.ADMIN: "administer"
 
 
 def resolve_tenants(principal: Principal, named: tuple[str, ...]) -> tuple[str, ...] | Rejection:
-    """Return the tenants that a request applies to. ``named`` has those in its header, if any.
+    """Return the tenants that a request applies to. ``named`` holds the tenants in the request's header, if any.
 
-    Without a header, use the session's tenant, or else the only tenant that the principal has access to. Returns a
-    ``missing_tenant`` rejection if there are several candidates, and ``forbidden`` if there are none.
+    Without a header, use the session's tenant. If the session has no tenant, use the only tenant that the principal can
+    access. The result is a ``missing_tenant`` rejection if the principal can access several tenants, and a
+    ``forbidden`` rejection if it can access none.
     """
     if named:
         return named

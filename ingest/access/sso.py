@@ -32,7 +32,7 @@ class SsoConfig:
     grants: tuple[tuple[str, UserRights], ...]  #: by group; a group may occur several times
 
     def trusts(self, peer: str) -> bool:
-        """Return whether the address of a TCP peer is that of a trusted proxy."""
+        """Return whether a TCP peer address belongs to a trusted proxy."""
         try:
             address = ip_address(peer)
         except ValueError:
@@ -53,9 +53,10 @@ class SsoConfig:
 
 
 def parse_username(header: str) -> str | None:
-    """Return the user name in a WSGI header value; None if it is not a valid one.
+    """Return the user name in a WSGI header value, or None if the name is invalid.
 
-    A comma is invalid because it joins repeated headers: a proxy may have appended its own to that of the client.
+    A name with a comma is invalid, because commas join the values of repeated headers. The proxy may have appended its
+    value to a header that the client sent.
     """
     name = _decoded(header)
     return name if 0 < len(name) <= MAX_USERNAME_CHARS and name.isprintable() and "," not in name else None

@@ -35,7 +35,7 @@ SCOPES_OF_ROLE: Mapping[Role, frozenset[Scope]] = {
 
 
 class AccessAction(StrEnum):
-    """Actions in the audit log, besides those on the ring."""
+    """Actions that are recorded in the audit log, other than ring actions."""
 
     CREATE_TOKEN = "create-token"
     CHANGE_TOKEN = "change-token"
