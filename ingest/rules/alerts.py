@@ -59,7 +59,9 @@ def step(rule: Rule, known: Mapping[Texts, Alert], found: Mapping[Texts, float],
 
 
 def ended(alerts: Iterable[Alert], time_ms: int) -> list[Alert]:
-    """Resolve the alerts of a deleted rule, and return those that must still be retained for notification."""
+    """Resolve the alerts of a deleted rule. Return the alerts that must be retained so that receivers can
+    be notified.
+    """
     none = Rule("", "", is_alert=True)
     return [left for alert in alerts if (left := _absent(none, alert, time_ms)) is not None]
 
@@ -88,7 +90,11 @@ def _absent(rule: Rule, alert: Alert, time_ms: int) -> Alert | None:
 
 
 def is_due(alert: Alert, receiver: str, now_ms: int, again_ms: int | None) -> bool:
-    """Return whether a notification is due: when the alert fires or resolves, and every ``again_ms`` if given."""
+    """Return whether a notification is due.
+
+    A notification is due when the alert fires or resolves. If ``again_ms`` is given, the notification is also repeated
+    at that interval.
+    """
     last = alert.told.get(receiver)
     if alert.state is AlertState.PENDING:
         return False

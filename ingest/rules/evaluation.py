@@ -1,4 +1,4 @@
-"""Evaluates a rule group at every timestamp that is due. After downtime, it catches up on several at once."""
+"""Evaluates a rule group at every timestamp that is due. After downtime, several timestamps are evaluated at once."""
 
 from __future__ import annotations
 
@@ -77,11 +77,11 @@ def evaluate(
     seconds: Callable[[], float],
     site: str = "",
 ) -> States:
-    """Evaluate all due timestamps and return the new states. A rule that fails retains its alerts.
+    """Evaluate all due timestamps and return the new rule states. A rule that fails retains its alerts.
 
-    Samples are buffered, and written before a rule that may read them and at the end. If a service is unavailable, the
-    remaining rules are postponed too, because they may depend on the failed rule's output. ``site`` is the external
-    URL, for templates.
+    The samples that rules produce are buffered. The buffer is written before evaluating a rule that may read those
+    samples, and again after the last rule. If a rule fails because a service is unavailable, the remaining rules are
+    postponed too, because they may depend on the failed rule's output. ``site`` is the external URL, for templates.
     """
     last_ms = last_evaluation_ms(group, now_ms)
     after: dict[str, RuleState] = {}
@@ -162,7 +162,9 @@ def last_evaluation_ms(group: Group, now_ms: int) -> int:
 
 
 def due(until_ms: int, last_ms: int, every_ms: int) -> Range | None:
-    """Return the due timestamps after ``until_ms``, or None if there are none. A new rule gets only the latest."""
+    """Return the due timestamps after ``until_ms``, or None if there are none. A new rule gets only the latest
+    timestamp.
+    """
     if until_ms >= last_ms:
         return None
     earliest_ms = last_ms - CATCH_UP_MS // every_ms * every_ms
@@ -173,7 +175,9 @@ def due(until_ms: int, last_ms: int, every_ms: int) -> Range | None:
 def _evaluated(
     group: Group, rule: Rule, state: RuleState, when: Range, run_query: RunQuery, site: str
 ) -> tuple[RuleState, Series]:
-    """Evaluate a rule. Return its new state, which applies once the samples are written, and the samples."""
+    """Evaluate a rule, and return its new state and its samples. The state is valid only once the samples
+    are written.
+    """
     value = _vector(run_query(rule.expr, when))
     if not (value.present.any() or state.alerts or state.series):  # the common case
         return RuleState(when.end_ms), _NO_SAMPLES
@@ -198,7 +202,9 @@ def _vector(value: Value) -> Vector:
 
 
 def _subjects(vector: Vector, step: int, around: Subject) -> list[Subject]:
-    """Return a template subject for each result of a step, taking the remaining fields from ``around``."""
+    """Return the template data for each series at one step. Fields other than labels and value are copied from
+    ``around``.
+    """
     rows = np.flatnonzero(vector.present[:, step]).tolist()
     return [
         Subject(dict(vector.labels[row]), float(vector.values[row, step]), around.query, around.moment_ms, around.site)
@@ -207,7 +213,7 @@ def _subjects(vector: Vector, step: int, around: Subject) -> list[Subject]:
 
 
 def _template_context(time_ms: int, run_query: RunQuery, site: str) -> Subject:
-    """Return the context that all templates share at one evaluation time. Their queries are memoized."""
+    """Return the context that all templates share at one evaluation time. Queries made by templates are memoized."""
 
     @cache
     def query(expr: str) -> list[Subject]:

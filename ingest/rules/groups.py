@@ -83,7 +83,7 @@ class Group(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def behind_ms(self) -> int:
-        """The query offset: how long after a timestamp it is evaluated."""
+        """The query offset: the delay between a timestamp and the evaluation for that timestamp."""
         if self.offset_ms is not None:
             return self.offset_ms
         return PROFILES_OFFSET_MS if any(_reads_profiles(rule.expr) for rule in self.rules) else METRICS_OFFSET_MS
@@ -93,7 +93,7 @@ class Group(msgspec.Struct, frozen=True, omit_defaults=True):
         return tuple(sorted({**dict(self.labels), **dict(rule.labels)}.items()))
 
     def rule_keys(self) -> list[str]:
-        """Return a key for each rule that stays the same when its expression or position in the group changes."""
+        """Return a key for each rule. The key does not depend on the rule's expression or its position in the group."""
         seen: Counter[str] = Counter()
         found = []
         for rule in self.rules:

@@ -1,6 +1,6 @@
 """Sends due notifications to alert receivers.
 
-Each receiver has its own thread, so one that hangs blocks neither the other receivers nor rule evaluation.
+Each receiver has its own thread, so a receiver that hangs blocks neither the other receivers nor rule evaluation.
 """
 
 from __future__ import annotations
@@ -101,7 +101,8 @@ class PendingNotifications:
 class Notifier:
     """Sends notifications to one receiver from a background thread.
 
-    If the receiver is unavailable, queued notifications are dropped and left to the next evaluation of their group.
+    If the receiver is unavailable, queued notifications are dropped. They are sent again after the next evaluation of
+    their group.
     """
 
     def __init__(self, receiver: Receiver) -> None:

@@ -40,7 +40,7 @@ def repeat(
     about: Callable[[str, int], AlertOrigin],
     is_start: bool = False,
 ) -> None:
-    """Resend the firing alerts that are due to the receivers that have a resend interval.
+    """Resend firing alerts whose resend interval has passed. Receivers without a resend interval are skipped.
 
     At startup, all firing alerts are resent, because the receivers may have restarted too.
     """

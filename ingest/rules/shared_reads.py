@@ -101,7 +101,10 @@ class SharedReads:
         return _TenantSource(self, tenant)
 
     def wrote(self, tenant: str, samples: Series, is_stored: bool) -> None:
-        """Add samples that rules wrote to the cached reads. Unless ``is_stored``, invalidate those reads instead."""
+        """Add samples that rules have written to the cached reads of the same metrics.
+
+        If ``is_stored`` is false, invalidate those cached reads instead.
+        """
         by_metric = _rows_by(METRIC_NAME_LABEL, samples)
         with self._lock:
             for key in [key for key in self._reads if key.metric in by_metric and key.tenant == tenant]:
@@ -145,7 +148,7 @@ class SharedReads:
         return pages_of(self._source(tenant), alternatives, start_ms, end_ms, step_ms, length_ms)
 
     def _read_for(self, key: _Key, wanted: frozenset[Matcher]) -> _Read:
-        """Return a read that covers the wanted series. It may not have been executed yet."""
+        """Return a read that covers the wanted series. The read may not have been executed yet."""
         with self._lock:
             family = self._beside(key).setdefault(key.metric, Family(wanted, is_large=key.metric in self._computed))
             family.selectors.add(wanted)
@@ -196,7 +199,11 @@ class SharedReads:
                 self._store(one, own, found.selected(np.array(by_metric.get(one.metric, []), np.int64)))
 
     def _companions(self, key: _Key) -> Iterator[tuple[_Key, Family]]:
-        """Yield other small, unread metrics that rules read in full over the same range, if ``key`` is one too."""
+        """Yield the other metrics to fetch in the same read as ``key``.
+
+        Each of these metrics is small, has not been read yet, and is read in full by rules over the same range. Nothing
+        is yielded unless the metric of ``key`` is also small and read in full.
+        """
 
         def is_small(metric: str, family: Family) -> bool:
             is_whole = family.whole_size > 0 and len(family.common) == 1 and not family.is_large
@@ -246,7 +253,7 @@ def _rows_by(name: str, series: Series) -> dict[str, list[int]]:
 def _with_written(
     read: Series, written: Sequence[Series], matchers: Sequence[Matcher], start_ms: int, end_ms: int
 ) -> Series:
-    """Merge the matching written samples into the float samples that were read, as an ingester would."""
+    """Merge newly written samples into the float samples of a cached read, as an ingester would merge them."""
     numbers = {labels: row for row, labels in enumerate(read.labels)}
     columns = [(np.arange(len(numbers)).repeat(np.diff(read.offsets)), read.times_ms, read.values)]
     for one in written:

@@ -1,4 +1,4 @@
-"""Template functions: those of Prometheus, and Go's built-in ones."""
+"""The functions available in templates: Prometheus' template functions and Go's built-in functions."""
 
 from __future__ import annotations
 

@@ -37,7 +37,10 @@ class Constant:
 
 @dataclass(frozen=True, slots=True)
 class Fields:
-    """A chain of field accesses on a variable, ``.`` or a parenthesized pipeline. The last may be a method call."""
+    """A chain of field accesses, starting from a variable, from ``.`` or from a parenthesized pipeline.
+
+    The last element of the chain may be a method call.
+    """
 
     of: str | Pipeline
     names: Sequence[str]

@@ -218,7 +218,7 @@ def _entries(value: Any) -> Iterable[tuple[object, object]]:
 
 
 def _assign(pipeline: Pipeline, values: tuple[object, object], scope: Scope) -> None:
-    """Assign ``values`` to the pipeline's variables. A single variable gets the second value."""
+    """Assign a pair of values to the pipeline's variables. If there is only one variable, it gets the second value."""
     for name, value in zip(reversed(pipeline.variables), reversed(values), strict=False):
         owner = scope if pipeline.declares else next((one for one in scope.maps if name in one), scope)
         owner[name] = value

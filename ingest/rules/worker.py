@@ -58,7 +58,9 @@ class StoredRuleGroup:
 
 
 class RuleGroupStore(Protocol):
-    """Stores rule groups and the workers' leases on them. All methods raise RetryLaterError if it is unavailable."""
+    """Stores rule groups and the workers' leases on them. All methods raise RetryLaterError if the store is
+    unavailable.
+    """
 
     def take(self, busy: Collection[str]) -> StoredRuleGroup | None:
         """Claim the next due group exclusively, or return None if none is due. Groups of ``busy`` tenants come last."""
@@ -67,21 +69,27 @@ class RuleGroupStore(Protocol):
         """Return the time until the next group is due, or None if there are no groups."""
 
     def hold(self, kept: StoredRuleGroup, after_ms: int) -> bool:
-        """Renew the lease ``after_ms`` after the group was claimed. Return whether this worker still holds it."""
+        """Renew the lease on a group that was claimed ``after_ms`` ago. Return whether this worker still holds the
+        lease.
+        """
 
     def keep(self, kept: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
         """Save the group's state and next due time. Return whether this worker still held the lease."""
 
     def is_latest(self, kept: StoredRuleGroup) -> bool:
-        """Return whether no other worker has claimed the group since."""
+        """Return whether this worker's claim on the group is still the latest claim."""
 
     def save_notifications(self, kept: StoredRuleGroup, state: bytes) -> None:
-        """Save the state with the delivered notifications, unless another worker has claimed the group since."""
+        """Save the group's state, including which notifications were delivered.
+
+        Does nothing if another worker has claimed the group in the meantime.
+        """
 
     def reschedule(self, kept: StoredRuleGroup, due_ms: int) -> None:
-        """Move the next evaluation forward to ``due_ms``.
+        """Make the group's next evaluation due earlier, at ``due_ms``.
 
-        Does nothing if it is already due earlier, or if another worker has claimed the group since.
+        Does nothing if the evaluation is already due before that time, or if another worker has claimed the group in
+        the meantime.
         """
 
     def forget(self, kept: StoredRuleGroup) -> None:
@@ -110,7 +118,9 @@ class Claims:
             self._taken.remove(stored)
 
     def give_up(self, records: RuleGroupStore) -> None:
-        """Stop claiming groups, and release those in progress without waiting for their leases to expire."""
+        """Stop claiming groups. Release the groups that are being evaluated, without waiting for their leases to
+        expire.
+        """
         with self._lock:
             self._is_ending = True
             try:
@@ -139,9 +149,9 @@ class RuleWorker:
     claims: Claims = field(default_factory=Claims)
 
     def evaluate_due(self) -> float | None:
-        """Evaluate all due groups, and return the seconds until the next one is due.
+        """Evaluate all due groups, and return the seconds until the next group is due.
 
-        Returns None if there are no groups, or if the store is unavailable, which is logged.
+        Returns None if there are no groups or the store is unavailable. An unavailable store is logged.
         """
         try:
             first = self.claims.take(self.records)
@@ -205,10 +215,10 @@ class RuleWorker:
 
 
 def _backlog_ms(group: Group, states: States, now_ms: int) -> int:
-    """Return how long after a server start a group waits for samples that senders buffered during the downtime.
+    """Return how long a group waits after a server start, so that clients can send the samples they buffered meanwhile.
 
-    With the short default offset for metrics, any evaluation may lack those samples. With other offsets, a group waits
-    only if it has firing alerts and has missed an evaluation.
+    A group with the short default query offset for metrics always waits, because any of its evaluations could miss
+    those samples. A group with another offset waits only if it has firing alerts and has missed an evaluation.
     """
     late_ms = lag_ms(group, states, now_ms)
     if late_ms is None:
