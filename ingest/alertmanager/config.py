@@ -1,7 +1,8 @@
-"""A tenant's Alertmanager configuration as Mimir's clients send it, and the files that are written for Alertmanager.
+"""Parses a tenant's Alertmanager configuration in Mimir's format, and generates the files that Alertmanager loads.
 
-Alertmanager reads any file that its configuration names and sends the content, as a password, to a URL of the author's
-choice. So no field may name a file, and Alertmanager gets the checked nodes serialised again, never the original text.
+A configuration can make Alertmanager read any local file and send the content, as a password, to any URL. Fields that
+name a file are therefore rejected. Alertmanager never gets the original text: the validated YAML nodes are serialized
+again.
 """
 
 from __future__ import annotations
@@ -60,7 +61,7 @@ BLANK: Final = AlertmanagerConfig(
 
 
 class _ConfigComposer(BoundedComposer):
-    """Leaves scalars as they were typed: 09:00 is not a number to Alertmanager."""
+    """Leaves YAML scalars as they were typed. For example, Alertmanager must not receive 09:00 as a number."""
 
     max_depth = 40
     allows_aliases = True
@@ -88,8 +89,9 @@ def parse_config(text: str) -> AlertmanagerConfig:
 def files_of(config: AlertmanagerConfig) -> Mapping[str, str]:
     """Return the files for Alertmanager by their relative paths. Raises InvalidConfigError.
 
-    Go names a template after its file, so each keeps its base name. It gets a folder of its own, because two may have
-    the same base name, and because a name in the configuration would be read as a glob pattern.
+    Go names a template after its file, so each template file retains its base name. Each template also gets its own
+    folder, for two reasons: two templates may have the same base name, and Alertmanager would treat a file name in the
+    configuration as a glob pattern.
     """
     sections = _document(config.alertmanager_config, "The configuration")
     if unknown := sections.keys() - _SECTIONS:
@@ -105,17 +107,21 @@ def files_of(config: AlertmanagerConfig) -> Mapping[str, str]:
 
 
 def _file_name(name: str) -> str:
-    """Return the base name of a template; a placeholder if no file can have it. Its definitions work either way."""
+    """Return the base name of a template, or a placeholder if the base name is not a valid file name.
+
+    The definitions inside the template work under either name.
+    """
     base = name.rpartition("/")[2]
     is_usable = base not in ("", ".", "..") and "\0" not in base and len(base.encode()) <= _MAX_FILE_NAME_BYTES
     return base if is_usable else "unnamed.tmpl"
 
 
 def _reject_file_fields(root: yaml.Node) -> None:
-    """Raise InvalidConfigError for a field that names a file, and switch all collections to block style.
+    """Raise InvalidConfigError for a field that names a file. Also switch all YAML collections to block style.
 
-    A node is checked at every position where an alias puts it; the composer has bounded their number. In flow style
-    some plain scalars would have to be quoted, which would make strings of them.
+    An aliased node is checked at every position where it is used. The composer has already limited the number of such
+    positions. Block style is needed because flow style would require quotes around some plain scalars, which would turn
+    those scalars into strings.
     """
     waiting: list[tuple[yaml.Node, tuple[str, ...]]] = [(root, ())]
     while waiting:
@@ -139,7 +145,11 @@ def _reject_file_fields(root: yaml.Node) -> None:
 
 
 def _is_data(path: tuple[str, ...], value: yaml.Node) -> bool:
-    """Return whether the key of ``value``, in the mapping at ``path``, is the author's and not one of Alertmanager."""
+    """Return whether the keys of the mapping at ``path`` are user-defined data, as opposed to Alertmanager's own
+    fields.
+
+    ``value`` is the value of the key that is being checked.
+    """
     match path:
         case ("receivers", integration, field, *_) if integration.endswith("_configs") and field in _PAYLOADS:
             return True

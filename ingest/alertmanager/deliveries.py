@@ -1,7 +1,7 @@
-"""Finds the failed notifications of one Alertmanager in its log.
+"""Finds the failed notifications of one Alertmanager by parsing its log.
 
-Its API does not report them, and its metrics have neither the receiver nor the cause. Successes are logged only at the
-level ``debug``.
+Alertmanager's API does not report failures, and its metrics name neither the receiver nor the cause. Successful
+notifications are logged only at the level ``debug``.
 """
 
 from __future__ import annotations
@@ -49,7 +49,9 @@ class DeliveryFailure(msgspec.Struct, frozen=True):
 
 
 def parse_log_line(line: bytes) -> LogEntry:
-    """Return the entry in a line. Any other output, such as a panic, becomes the message of an error."""
+    """Parse a log line. A line that is not a JSON log entry, such as a panic, becomes an entry with the level
+    ``error``.
+    """
     try:
         return msgspec.json.decode(line, type=LogEntry)
     except ValueError:
@@ -57,12 +59,14 @@ def parse_log_line(line: bytes) -> LogEntry:
 
 
 def without_secrets(text: str) -> str:
-    """Return a message on one line and of bounded length, with each URL cut to its scheme, host and port."""
+    """Shorten a message to one line of bounded length, and reduce each URL in the message to its scheme,
+    host and port.
+    """
     return " ".join(_URL.sub(r"\1\2", text).split())[:_MAX_CAUSE_CHARS]
 
 
 class DeliveryTracker:
-    """The integrations of one Alertmanager that fail now. Not thread-safe."""
+    """Tracks which integrations of one Alertmanager are currently failing. Not thread-safe."""
 
     def __init__(self) -> None:
         self._failures: dict[str, DeliveryFailure] = {}
@@ -86,7 +90,10 @@ class DeliveryTracker:
 
 
 def _failures_in(entry: LogEntry) -> Iterator[tuple[str, str]]:
-    """Yield integration and cause. Notifications that a reload or a shutdown cancels are logged as ``debug``."""
+    """Yield the integration and the cause of each failure in a log entry.
+
+    Notifications cancelled by a reload or a shutdown are not failures: Alertmanager logs them at the level ``debug``.
+    """
     if not entry.is_problem:
         return
     if entry.msg.startswith("Notify attempt failed"):
