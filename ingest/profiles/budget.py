@@ -1,8 +1,8 @@
 """The budget of one request: how much it may decompress, how many items it may have, and how large its response may be.
 
-The HTTP gateway and the gRPC server open a budget around every request, and the shared readers of bodies, compressed
-streams and messages charge it. An endpoint therefore has these limits without any code of its own. They are listed in
-``docs/limits.md``.
+The HTTP gateway and the gRPC server open a budget around every request, and the shared code that reads bodies,
+compressed streams and messages counts its usage against that budget. The limits therefore apply to every endpoint
+automatically. They are listed in ``docs/limits.md``.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ CURRENT_BUDGET: ContextVar[RequestBudget | None] = ContextVar("request_budget", 
 
 
 class RequestBudget:
-    """Counts the decompressed bytes of one request. Inside ``with``, it is the ``CURRENT_BUDGET``."""
+    """Counts the decompressed bytes of one request. Used as a context manager, it sets ``CURRENT_BUDGET`` to itself."""
 
     __slots__ = ("_last_stream", "_token", "inflated_bytes", "max_body_bytes", "received_bytes")
 
@@ -53,7 +53,9 @@ class RequestBudget:
         CURRENT_BUDGET.reset(self._token)
 
     def max_inflated_bytes(self, max_ratio: int) -> int:
-        """Return the limit for all compressed streams of the request together, nested ones included."""
+        """Return the maximum total decompressed size of all compressed streams in the request, including nested
+        streams.
+        """
         return max(MIN_INFLATED_BYTES, min(self.max_body_bytes, max_ratio * self.received_bytes))
 
     def remaining_bytes(self, max_ratio: int) -> int:
@@ -61,12 +63,15 @@ class RequestBudget:
         return self.max_inflated_bytes(max_ratio) - self.inflated_bytes
 
     def charge(self, stream: bytes, size_bytes: int) -> None:
-        """Count the output of a compressed stream, valid or not."""
+        """Count the decompressed size of a stream against the budget, even if the stream is invalid."""
         self.inflated_bytes += size_bytes
         self._last_stream = stream, size_bytes
 
     def refund(self, stream: bytes) -> None:
-        """Take back the last charge if it was for ``stream``, which is being read again (after format detection)."""
+        """Undo the last charge if that charge was for ``stream``.
+
+        This avoids counting a stream twice when it is read again after format detection.
+        """
         last, size_bytes = self._last_stream
         if stream is last:
             self.inflated_bytes -= size_bytes
@@ -88,12 +93,14 @@ def allow_body(max_bytes: int) -> None:
 
 
 def too_many_items(what: str, limit: int) -> Rejection:
-    """Return the rejection of a request with more than ``limit`` items; ``what`` names them in the plural."""
+    """Return the rejection of a request with more than ``limit`` items; ``what`` is a plural noun for the items."""
     return Rejection(Reason.BAD_REQUEST, f"The request has more than {limit} {what}. Split it into smaller requests.")
 
 
 def check_json_values(document: bytes) -> Rejection | None:
-    """Reject JSON with too many values before it is parsed: an object of two bytes takes 64 in memory.
+    """Reject a JSON document that has too many values, before parsing it.
+
+    The size limit is not enough, because the two bytes ``{}`` take 64 bytes of memory once parsed.
 
     Commas and brackets inside strings are counted too, which errs on the safe side.
     """
@@ -103,7 +110,9 @@ def check_json_values(document: bytes) -> Rejection | None:
 
 
 def check_response(size_bytes: int) -> Rejection | None:
-    """Reject a response that is too large to hold in memory until a slow client has read it."""
+    """Reject a response that is too large. A response stays in memory until the client has read it, which
+    may be slow.
+    """
     if size_bytes > MAX_RESPONSE_BYTES:
         message = f"The response has {size_bytes} bytes, and the limit is {MAX_RESPONSE_BYTES}. Query less data."
         return Rejection(Reason.QUERY_LIMIT, message)

@@ -9,7 +9,7 @@ from ingest.profiles.libraries import UNKNOWN
 
 
 class CostView(StrEnum):
-    """How the result rows are grouped. The values are sent in requests and stored in roll-ups."""
+    """How the result rows are grouped. The enum values are sent in requests and stored in roll-ups."""
 
     LIBRARIES = "libraries"  #: by service and library
     FUNCTIONS = "functions"  #: by library and function

@@ -25,7 +25,7 @@ class Coverage:
 
     @classmethod
     def union(cls, several: Iterable[Coverage]) -> Coverage:
-        """Return the time that any of ``several`` covers."""
+        """Return the union of all coverages in ``several``."""
         each = [cls.from_bytes(b""), *several]
         return cls.of(np.concatenate([one.start_ns for one in each]), np.concatenate([one.end_ns for one in each]))
 
@@ -69,7 +69,7 @@ class Coverage:
 
 
 def union_by_key(key: I64, start: I64, end: I64) -> tuple[I64, I64, I64]:
-    """Return key, start and end of the union of each key's intervals, ordered by key and start."""
+    """Merge the overlapping intervals of each key. Return arrays of keys, starts and ends, sorted by key and start."""
     order = np.lexsort((start, key))
     key, start, end = key[order], start[order], end[order]
     latest = running_maximum(key, end)
@@ -91,7 +91,7 @@ def overlapping(key: U64, first: I64, last: I64) -> NDArray[np.bool_]:
 
 
 def running_maximum(key: I64 | U64, value: I64) -> I64:
-    """Return for each entry the largest ``value`` of its key so far. ``key`` is sorted."""
+    """Return the running maximum of ``value``, restarting at each new key. ``key`` must be sorted."""
     if not len(value):
         return value
     by_value = np.argsort(value, kind="stable")

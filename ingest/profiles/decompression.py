@@ -19,8 +19,8 @@ Decoder = Callable[[bytes, int], tuple[int, bytes | Rejection]]
 def decompress(data: bytes, decoder: Decoder, max_bytes: int, max_ratio: int) -> bytes | Rejection:
     """Decompress a stream and charge it to the budget of the current request.
 
-    Returns a ``decompressed_too_large`` rejection if the output exceeds ``max_bytes``, the remaining budget, or both 1
-    MiB and ``max_ratio`` times the input.
+    Returns a ``decompressed_too_large`` rejection if the output exceeds ``max_bytes`` or the remaining budget. Output
+    above 1 MiB is also rejected if it is more than ``max_ratio`` times the size of the input.
     """
     bound = stream_bound = min(max_bytes, max(_RATIO_FLOOR_BYTES, max_ratio * len(data)))
     budget = CURRENT_BUDGET.get()
@@ -41,5 +41,7 @@ def decompress(data: bytes, decoder: Decoder, max_bytes: int, max_ratio: int) ->
 
 
 def too_large(size: str, max_bytes: int) -> Rejection:
-    """Return the rejection of content above ``max_bytes``; ``size`` describes its size."""
+    """Return the rejection for content larger than ``max_bytes``. ``size`` is the content's size as text for the
+    message.
+    """
     return Rejection(Reason.DECOMPRESSED_TOO_LARGE, f"decompressed to {size}, at most {max_bytes} are allowed")

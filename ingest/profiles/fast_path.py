@@ -1,8 +1,8 @@
 """The fast path for typical profiles: one kernel call decodes a profile, and one more encodes each push record.
 
-It handles profiles that need no rejection, no string repair and no rule that drops or merges samples. Sample types and
-series are the same in all profiles of an agent, so they are cached. All other profiles go through
-:func:`~ingest.profiles.prepare.prepare_message`; both paths produce byte-identical records.
+The fast path handles valid profiles whose strings need no repair, and whose samples are not dropped or merged by a
+rule. Sample types and series are the same in all profiles of an agent, so they are cached. All other profiles go
+through :func:`~ingest.profiles.prepare.prepare_message`; both paths produce byte-identical records.
 """
 
 from __future__ import annotations
@@ -128,7 +128,7 @@ class FastPathDecoder:
         )
 
     def read(self, data: bytes, now_ns: int) -> FastPathProfile | None:
-        """Decode an uncompressed profile received at ``now_ns``.
+        """Decode an uncompressed profile. ``now_ns`` is the time of receipt.
 
         Returns None if the profile needs the slow path, or if the kernels are still being compiled.
         """
@@ -178,7 +178,9 @@ class FastPathDecoder:
         )
 
     def series(self, texts: bytes, is_gauge: bool) -> StoredSeries | None:
-        """Return the series for the sample labels encoded in ``texts``, or None if they are dropped or rejected."""
+        """Return the series for the sample labels encoded in ``texts``, or None if that series is dropped
+        or rejected.
+        """
         found = stored_series(self._tenant, self._labels, tuple(sorted(_pairs(texts))), is_gauge, self._limits)
         return None if isinstance(found, Rejection) else found
 

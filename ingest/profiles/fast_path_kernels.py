@@ -1,8 +1,8 @@
 """The two kernels that turn the bytes of a profile into push record bodies.
 
 :func:`read_profile` calls the same kernels as the slow path, in the same order. It returns empty arrays if the profile
-has to be rejected or repaired, and :mod:`ingest.profiles.prepare` then decodes it again. :func:`pack_record` encodes a
-selection of its groups.
+has to be rejected or repaired, and :mod:`ingest.profiles.prepare` then decodes it again. :func:`pack_record` encodes
+selected sample groups of the profile.
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ _QUOTE, _BACKSLASH, _SPACE = 0x22, 0x5C, 0x20
 
 @kernel
 def _tables(raw: U8, header: I64) -> Any:
-    """Return whether the message is valid, then its tables as in
+    """Decode a pprof message. Return a validity flag, followed by the tables of a
     :class:`~ingest.profiles.pprof.decode.DecodedProfile`.
     """
     is_read = count_records(raw, header) == OK
@@ -105,7 +105,11 @@ def _tables(raw: U8, header: I64) -> Any:
 
 @kernel
 def _named(types: I64, header: I64, samples: I64, labels: I64, members: I64, digests: U64, reserved: U64) -> I64:
-    """Return the string indices of the sample types and the period type, then for each group -1 and its labels."""
+    """Return the string indices that describe the profile's types and label groups, as one flat array.
+
+    The sample types come first, then the period type. Each group follows as the separator -1 and the group's label
+    names and values.
+    """
     rows = np.empty(2 * len(types) + 2 + len(members) + 2 * len(labels), np.int64)
     for index in range(len(types)):
         rows[2 * index], rows[2 * index + 1] = types[index, 0], types[index, 1]
@@ -146,8 +150,8 @@ def _joined(raw: U8, strings: I64, rows: I64) -> U8:
 def _documents(raw: U8, strings: I64, mappings: I64, before: U8, after: U8) -> Any:
     """Wrap each build id in a JSON document, between ``before`` and ``after``.
 
-    Returns the bytes of the documents and their string table rows, both to be appended to the existing ones. Returns no
-    rows if there are too many build ids, or if one needs JSON escaping.
+    Returns the bytes of the documents and their string table rows. The caller appends both to the profile's string
+    table. Returns no rows if there are too many build ids, or if a build id needs JSON escaping.
     """
     documents = np.full(len(strings), -1, np.int64)
     for row in range(len(mappings)):
@@ -197,7 +201,10 @@ def _with_texts(raw: U8, strings: I64, digests: U64, added: U8, rows: I64) -> An
 @leaf
 @kernel
 def _put(planes: U8, at: int, column: Any, words: int) -> int:
-    """Write a column at word ``at`` into byte planes of ``words`` bytes each, low byte first. Return the end index."""
+    """Write a column into ``planes``, starting at word index ``at``. Return the index after the last word.
+
+    Each byte plane is ``words`` bytes long. The first plane has the lowest byte of every word, and so on.
+    """
     for plane in range(len(planes) // max(words, 1)):
         target = planes[plane * words + at : plane * words + at + len(column)]
         shift = np.uint64(8 * plane)
@@ -217,7 +224,10 @@ def _append(words: Any, at: int, column: Any) -> int:
 
 @kernel
 def _by_width(symbols: Any, parents: U32, node_locations: U32, nodes: U32, values: I64, spans: U64, traces: U64) -> Any:
-    """Concatenate the columns by width (8, 4 and 1 bytes): first the symbols in record order, then all groups' rows."""
+    """Concatenate the columns into three arrays, one per element width (8, 4 and 1 bytes).
+
+    In each array, the symbol columns come first, in record order, followed by the rows of all groups.
+    """
     size = len(symbols[0]) + len(symbols[15]) + len(symbols[5]) + len(symbols[17]) + 3 * len(symbols[6])
     wide = np.empty(size + len(symbols[13]) + len(values) + len(spans) + len(traces), np.uint64)
     at = _append(wide, _append(wide, 0, symbols[0]), symbols[15])

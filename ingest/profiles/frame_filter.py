@@ -19,10 +19,11 @@ NameTest = Callable[[bytes], object]
 
 @dataclass(frozen=True, slots=True)
 class FrameFilter:
-    """Selects the stacks that have a frame for every included condition, and none for any excluded one.
+    """Selects stacks by the function names in them.
 
-    Regular expressions are RE2 and match anywhere in a name. Raises ValueError for an invalid one, and for a filter
-    above the limits.
+    A stack is selected if every include condition matches one of its frames, and no exclude condition matches any
+    frame. Regular expressions are RE2 and match anywhere in a name. Raises ValueError if a regular expression is
+    invalid or the filter exceeds the size limits.
     """
 
     include_names: tuple[str, ...] = ()

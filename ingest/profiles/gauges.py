@@ -6,9 +6,10 @@
 3. The value over a range is the time integral of the sum of all selected processes, divided by the time during which
    at least one of them has a valid profile.
 
-:func:`hold_ends` needs only the distinct timestamps of a process, and only :data:`NEIGHBOURS` of them on each side of
-a profile. Ingesters, workers and roll-ups can therefore each apply it to their own rows, given the adjacent
-timestamps, and the result does not depend on where rows are stored. An archive's ``gauges`` view repeats it in SQL.
+:func:`hold_ends` needs only the distinct timestamps of a process, and only :data:`NEIGHBOURS` of them on each side of a
+profile. Ingesters, workers and roll-ups can therefore each apply that function to their own rows, given the adjacent
+timestamps, and the result does not depend on where rows are stored. An archive's ``gauges`` view implements the same
+rule in SQL.
 """
 
 from __future__ import annotations
@@ -52,7 +53,7 @@ def hold_ends(process: U64, time_ns: I64, duration_ns: I64, now_ns: int = 0) -> 
     """Return the exclusive end of the interval in which each gauge profile is valid.
 
     The arrays have one entry per row, in any order. Rows with the same process and timestamp are one profile. If
-    ``now_ns`` is given, the newest profile of a process is valid until then, unless the next one is overdue.
+    ``now_ns`` is given, the newest profile of a process is valid until ``now_ns``, unless the next profile is overdue.
     """
     distinct_process, distinct_ns, index = distinct_timestamps(process, time_ns)
     # Gap to the next timestamp, 0 where there is none. A difference that overflows is negative.
@@ -72,8 +73,9 @@ def hold_ends(process: U64, time_ns: I64, duration_ns: I64, now_ns: int = 0) -> 
 def duration_ends(process: U64, time_ns: I64, duration_ns: I64, now_ns: int) -> I64:
     """Like :func:`hold_ends`, for cumulative profiles such as CPU time, which cover exactly their duration.
 
-    A profile without a duration covers one nanosecond. These profiles do not mark their sample labels, so ``process``
-    is the series. The next profile may not contain that series, so it counts as overdue sooner than a gauge profile.
+    A profile without a duration covers one nanosecond. Cumulative profiles do not record which labels came from
+    samples, so ``process`` identifies a series rather than a process. A series may be absent from the next profile, so
+    the wait for its next profile is shorter than for a gauge.
     """
     distinct_process, _, index = distinct_timestamps(process, time_ns)
     is_newest = _is_newest(distinct_process)[index] & (duration_ns >= _MIN_DURATION_NS) & (duration_ns <= MAX_GAP_NS)
@@ -81,12 +83,14 @@ def duration_ends(process: U64, time_ns: I64, duration_ns: I64, now_ns: int) -> 
 
 
 def is_settled(time_ns: int, now_ns: int) -> bool:
-    """Return whether the holds of profiles up to ``time_ns`` no longer depend on the current time."""
+    """Return whether the validity intervals of gauge profiles up to ``time_ns`` are final, so that they no longer
+    depend on the current time.
+    """
     return now_ns >= time_ns + 2 * MAX_GAP_NS + _DELIVERY_NS
 
 
 def distinct_timestamps(process: U64, time_ns: I64) -> tuple[U64, I64, I64]:
-    """Return the distinct pairs of process and timestamp, sorted, and the index of each entry among them."""
+    """Return the sorted distinct (process, timestamp) pairs, and the index of each input entry's pair."""
     order = np.lexsort((time_ns, process))
     process, time_ns = process[order], time_ns[order]
     is_first = np.ones(len(order), np.bool_)
@@ -97,7 +101,7 @@ def distinct_timestamps(process: U64, time_ns: I64) -> tuple[U64, I64, I64]:
 
 
 def process_of(labels: Labels) -> int:
-    """Return the id of the process of a series: the fingerprint of its labels without those of its samples."""
+    """Return the process id of a series, which is the fingerprint of the series' labels excluding the sample labels."""
     of_samples = {LABEL_SAMPLE_LABELS, *sample_label_names(label_value(labels, LABEL_SAMPLE_LABELS))}
     return fingerprint(tuple(pair for pair in labels if pair[0] not in of_samples))
 
@@ -110,7 +114,8 @@ def sample_label_names(value: str) -> list[str]:
 def with_unmarked_samples(process: U64, time_ns: I64, series: I64, labels_of: Callable[[int], Labels]) -> U64:
     """Return the process of each row, corrected for series that were stored before ``__sample_labels__`` existed.
 
-    Such a series belongs to another one if it has all of that one's labels, and only timestamps of that one.
+    An old series A is assigned to the process of series B if A has all the labels of B, and every timestamp of A also
+    occurs in B.
     """
     by_time = np.sort(time_ns)
     if not np.any(by_time[1:] == by_time[:-1]):
@@ -138,9 +143,10 @@ def _is_newest(process: U64) -> NDArray[np.bool_]:
 
 
 def _ends(time_ns: I64, length_ns: I64, is_newest: NDArray[np.bool_], delivery_ns: I64 | int, now_ns: int) -> I64:
-    """Return ``time_ns + length_ns``, extended until now for the newest profiles whose successor may still arrive.
+    """Return the end of each profile's interval, normally ``time_ns + length_ns``.
 
-    A profile is sent when its interval is over, so the successor is due one more length after the end.
+    The newest profile of a process is extended to ``now_ns`` while the next profile may still arrive. A profile is sent
+    when its interval is over, so the next profile is due ``length_ns`` after the end.
     """
     end_ns: I64 = np.minimum(time_ns, _MAX_NS - length_ns) + length_ns
     if not now_ns:

@@ -131,6 +131,9 @@ def _go_package(name: str) -> str:
 
 
 def _folder(file: str) -> str:
-    """Return the nearest non-generic folder of a file, else the file's stem. Higher folders vary between hosts."""
+    """Return the name of a file's nearest parent folder that does not have a generic name, or else the file's stem.
+
+    Folders further up are not used, because they vary between hosts.
+    """
     *folders, base = (part for part in file.split("/") if part.strip("."))
     return next((one for one in reversed(folders) if one not in _ANY_PROJECT), base.partition(".")[0])

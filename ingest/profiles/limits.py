@@ -1,4 +1,4 @@
-"""Per-tenant limits. Everything that a client can make grow, by writing or by querying, is bounded by a field here.
+"""Per-tenant limits. Every resource that a client's writes or queries can consume is bounded by a field here.
 
 Names and defaults follow Pyroscope's per-tenant overrides, with the unit added to the name: sizes are ``int`` bytes and
 durations ``int`` nanoseconds. Zero disables a limit only where the field says so.
@@ -25,13 +25,16 @@ class Limits:
     """
 
     ingestion_burst_bytes: int = 256 * MIB
-    """Burst size of the rate limit. Pyroscope's default of 2 MiB is smaller than the largest profile it allows; this
-    default fits the largest request.
+    """Burst size of the rate limit.
+
+    The default is large enough for the largest allowed request. Pyroscope's default of 2 MiB is smaller than the
+    largest profile that Pyroscope allows.
     """
 
     max_global_series_per_tenant: int = 100_000
-    """Maximum number of series with a profile in the last 10 to 20 minutes; 0 disables the limit. Each label set and
-    sample type counts once, regardless of replicas. Pyroscope's default is 5 000 (unlimited in version 2).
+    """Maximum number of series with a profile in the last 10 to 20 minutes; 0 disables the limit. Each combination of
+    label set and sample type counts once, regardless of replicas. Pyroscope's default is 5 000 (unlimited in version
+    2).
     """
 
     max_label_names_per_series: int = 30
@@ -44,19 +47,19 @@ class Limits:
     """Maximum length of a label value in UTF-8 bytes."""
 
     max_sessions_per_series: int = 0
-    """Maximum distinct ``__session_id__`` values per series; ids are stored modulo this number. With 0, gauge profiles
-    store the full id, so that processes with equal labels add up, and other profiles drop it, so that a restart creates
-    no new series.
+    """Maximum distinct ``__session_id__`` values per series; ids are stored modulo this number. If the limit is 0,
+    gauge profiles store the full id, so that the values of processes with equal labels are added. All other profiles
+    then drop the id, so that a restart creates no new series.
     """
 
     max_profile_size_bytes: int = 16 * MIB
     """Maximum uncompressed size of a pprof profile; files in other formats may be eight times as large. Pyroscope's
-    default of 4 MiB rejects heap profiles of large Go programs and half a minute of ``perf script``.
+    default of 4 MiB is too small for heap profiles of large Go programs, and for 30 seconds of ``perf script`` output.
     """
 
     max_profile_stacktrace_samples: int = 100_000
     """Maximum samples per profile, before equal stacks are merged. Pyroscope's default of 16 000 rejects heap profiles
-    of large Go programs, which have about 40 000.
+    of large Go programs, which have about 40 000 samples.
     """
 
     max_profile_stacktrace_depth: int = 1_000
@@ -70,7 +73,8 @@ class Limits:
 
     max_label_groups_per_profile: int = 2_000
     """Maximum distinct sample label sets per profile; each is stored as a separate profile and series. Without this
-    limit, which Pyroscope lacks, one profile could create a series per sample. Real profiles have fewer than 100.
+    limit, which Pyroscope lacks, one profile could create a series per sample. Real profiles have fewer than 100 label
+    sets.
     """
 
     reject_older_than_ns: int = NS_PER_HOUR
@@ -80,33 +84,35 @@ class Limits:
     """Profiles at least this far in the future are rejected; 0 disables the check."""
 
     out_of_order_window_ns: int = 2 * NS_PER_HOUR
-    """How far an out-of-order profile may lag behind the tenant's newest profile on an ingester. Older ones are
-    rejected, and 0 rejects all. The default covers everything that ``reject_older_than`` and ``reject_newer_than``
-    accept.
+    """How far an out-of-order profile may lag behind the tenant's newest profile on an ingester. Older profiles are
+    rejected. With 0, all out-of-order profiles are rejected. The default covers everything that ``reject_older_than``
+    and ``reject_newer_than`` accept.
     """
 
     ingestion_tenant_shard_size: int = 0
-    """Number of ingesters that store the tenant's profiles, across all zones; 0 means all. A smaller value than the
-    replication factor is raised to it, because the shard must contain every replica.
+    """Number of ingesters that store the tenant's profiles, across all zones; 0 means all. A value below the
+    replication factor is raised to the replication factor, because the shard must contain every replica.
     """
 
     ingestion_body_limit_bytes: int = 256 * MIB
     """Maximum size of a request body, and of all its decompressed profiles together."""
 
     max_decompression_ratio: int = 256
-    """Maximum compression ratio of a gzip stream. Deflate cannot exceed 1032, which decompression bombs approach. Real
-    pprof data reaches 3 to 43, or about 100 if it repeats one stack with zero values. 256 leaves a margin of 2.5 times
-    and stops a bomb after a quarter of its output.
+    """Maximum compression ratio of a gzip stream. The highest ratio that deflate can reach is 1032, and decompression
+    bombs come close to that. Real pprof data has ratios from 3 to 43, or about 100 if it repeats one stack with zero
+    values. The default of 256 is 2.5 times the highest real ratio, and stops a bomb after a quarter of its output.
     """
 
     ingestion_relabeling_rules: str = ""
-    """Rules that rewrite the labels of profiles or drop them, see :mod:`ingest.profiles.labels.relabel_text`."""
+    """Rules that rewrite the labels of profiles or drop profiles, see :mod:`ingest.profiles.labels.relabel_text`."""
 
     ingestion_relabeling_default_rules_position: str = "first"
     """Position of the default rules relative to the tenant's rules: ``first``, ``last`` or ``disabled``."""
 
     sample_type_relabeling_rules: str = ""
-    """``keep`` and ``drop`` rules for sample types. They see the series labels plus ``__type__`` and ``__unit__``."""
+    """``keep`` and ``drop`` rules for sample types. The rules can match on the series labels plus ``__type__`` and
+    ``__unit__``.
+    """
 
     compactor_blocks_retention_period_ns: int = 0
     """A block is deleted from the bucket once its newest profile is older than this; 0 disables retention."""

@@ -227,8 +227,8 @@ def _series_of_sets(
 ) -> tuple[list[StoredSeries], list[int], tuple[Rejection, ...], int]:
     """Map sample label sets to series.
 
-    Returns the distinct series, the series index of each set (-1 for none), the rejections of invalid sets, and the
-    number of sets that a rule dropped.
+    Returns the distinct series, the series index of each set (-1 for none), the rejections of invalid label sets, and
+    the number of label sets that a relabelling rule dropped.
     """
     series: list[StoredSeries] = []
     group_of_labels: dict[Labels, int] = {}

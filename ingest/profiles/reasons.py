@@ -1,11 +1,13 @@
-"""Rejection reasons. One code serves as error code, metric label and inbox column, and determines the HTTP status.
+"""The reasons for rejecting a request.
+
+The same reason code appears in error responses, in metric labels and in the rejection inbox.
 
 A rejection that the caller handles is returned as a :class:`Rejection`, not raised. The reason determines the Connect
-code, and the Connect code the HTTP status, so an error looks the same on every route. ``docs/reasons.md`` explains each
-reason to users; a test checks that the page, these tables and the enum agree.
+code, and the Connect code determines the HTTP status, so an error looks the same on every route. ``docs/reasons.md``
+explains each reason to users; a test checks that the page, these tables and the enum agree.
 
-The codes up to ``out_of_order`` are spelled as in Pyroscope and Phlare, so that dashboards and alerts carry over. Their
-``ingest_limit_reached`` and ``dropped_by_sampling_rules`` are omitted because they never occur here.
+The codes up to ``out_of_order`` are spelled as in Pyroscope and Phlare, so that dashboards and alerts carry over.
+Pyroscope's ``ingest_limit_reached`` and ``dropped_by_sampling_rules`` are omitted because they never occur here.
 """
 
 from __future__ import annotations
@@ -163,7 +165,9 @@ _HTTP_STATUS_OVERRIDES: dict[Reason, int] = {Reason.UNSUPPORTED_MEDIA: 415}
 
 
 def http_status(reason: Reason) -> int:
-    """Return the HTTP status for ``reason``. Used by every route whose protocol does not prescribe its own."""
+    """Return the HTTP status for ``reason``. Used by every route whose protocol does not prescribe its own status
+    codes.
+    """
     override = _HTTP_STATUS_OVERRIDES.get(reason)
     return HTTP_STATUS[CONNECT_CODE[reason]] if override is None else override
 

@@ -1,9 +1,9 @@
 """Retention rules, which override a tenant's retention period for some series.
 
 Each line is a rule with a selector and a period: ``{env="staging"} 3d``. The first matching rule applies; series that
-match none use the tenant's period. Compaction writes the series of each rule into separate blocks, so that blocks
-expire as a whole. Such a block stores only the selector, and the period is looked up when its age is checked. A changed
-period therefore applies to all blocks of the rule, and removing the rule restores the tenant's period.
+match no rule use the tenant's period. Compaction writes the series of each rule into separate blocks, so that blocks
+expire as a whole. Such a block stores only the selector, and the period is looked up when the block's age is checked. A
+changed period therefore applies to all blocks of the rule, and removing the rule restores the tenant's period.
 """
 
 from __future__ import annotations
@@ -49,7 +49,8 @@ class Periods:
         return 0 if 0 in every else max(every)
 
     def of(self, level: int, selector: str) -> int:
-        """Return the retention period of a block, given its level and its rule's selector (empty for no rule).
+        """Return the retention period of a block, given its compaction level and the selector of its retention rule
+        (empty if it has no rule).
 
         Level 1 blocks come from ingesters and mix the profiles of all rules, so they get the longest period.
         """
@@ -102,7 +103,7 @@ def legacy_period_error(text: str) -> str | None:
 
 
 def rules_of_metrics(text: str) -> str:
-    """Return the rules that also apply to metrics, which are those that select by metric name."""
+    """Return the rules that select by metric name. Only these rules apply to metrics as well as profiles."""
     rules = parse_retention_rules(text)
     if isinstance(rules, Rejection):
         return text  # the error is reported when the result is parsed

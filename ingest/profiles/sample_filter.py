@@ -12,7 +12,7 @@ from ingest.profiles.frame_filter import FrameFilter
 
 
 class ExemplarKind(StrEnum):
-    """Kind of exemplar for a point of a timeline; also the unit that a heatmap counts."""
+    """What an exemplar of a timeline point refers to. A heatmap counts items of the same kind."""
 
     NONE = "none"
     INDIVIDUAL = "individual"  #: a profile
@@ -56,7 +56,7 @@ class SampleFilter:
 
     @property
     def span_band(self) -> Band | None:
-        """The band if it applies to spans, else None."""
+        """The selected value range if it filters spans, otherwise None."""
         return self.band if self.band is not None and self.band.counted is ExemplarKind.SPAN else None
 
     @property
@@ -66,7 +66,7 @@ class SampleFilter:
 
     @property
     def picks_samples(self) -> bool:
-        """Whether the filter may select only some of the samples of a row."""
+        """Whether the filter may select some samples of a stored profile and exclude others."""
         return bool(self.picks_spans or self.traces or self.picks_stacks)
 
     @property

@@ -1,7 +1,7 @@
 """Builds links from frames to source lines in a repository's web interface.
 
 A link is built only if the file is known to be in the repository. Libraries, generated code and files in unknown
-folders get none.
+folders get no link.
 """
 
 from __future__ import annotations
@@ -60,7 +60,10 @@ class Repository:
 
 
 def source_address(repository: Repository, path: str, line: int) -> str | None:
-    """Return the HTTP(S) URL of a line (0 = unknown) in a file from a profile, or None if it cannot be linked."""
+    """Return the HTTP(S) URL of a source line that a profile refers to, or None if no link can be built.
+
+    A line number of 0 means that the line is unknown.
+    """
     pattern, file = page_pattern(repository.address), path_in_repository(repository, path)
     if pattern is None or file is None:
         return None

@@ -33,7 +33,9 @@ _TIME_UNITS = frozenset({"nanoseconds", "microseconds", "milliseconds", "seconds
 
 
 def suspect_time(time_ns: int, duration_ns: int, now_ns: int) -> Suspect | None:
-    """Return what is suspicious about a profile's timestamp, or None. A timestamp of 0 means that there is none."""
+    """Return what is suspicious about a profile's timestamp, or None. A timestamp of 0 means that the profile has no
+    timestamp.
+    """
     if time_ns <= 0:
         return None
     if time_ns < _YEAR_NS:

@@ -102,7 +102,7 @@ def check_profile(decoded: DecodedProfile, limits: Limits, now_ns: int) -> Valid
 
 
 def _with_valid_texts(decoded: DecodedProfile, limits: Limits) -> tuple[DecodedProfile, int, str]:
-    """Repair invalid UTF-8. Return the profile, the number of repaired strings and the first of them."""
+    """Repair invalid UTF-8. Return the profile, the number of repaired strings and the first repaired string."""
     report = np.zeros(2, np.int64)
     texts = np.zeros(repair_texts(decoded.raw, decoded.strings, np.zeros(0, np.uint8), report), np.uint8)
     repair_texts(decoded.raw, decoded.strings, texts, report)

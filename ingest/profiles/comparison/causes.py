@@ -1,9 +1,9 @@
-"""Separates the functions that caused a change from those that only changed as a side effect.
+"""Separates the functions that caused a change from the functions that changed only as a side effect.
 
-Shares add up to one, so when a function grows, its callers grow too and all other functions shrink. Values are
-therefore first normalized to the unchanged code. A function that has still grown is a cause if it is new under an
-existing caller, if its callees do not explain its growth, or if all its parts grew evenly because it is called more
-often.
+A function's share is its fraction of the profile's total. When one function grows, the shares of its callers grow too,
+and the shares of all other functions shrink. Values are therefore first normalized to the unchanged code. A function
+that has grown even after normalization is a cause in three cases. It is new under an existing caller; or its callees do
+not explain its growth; or it is called more often, so that its own code and its callees grew evenly.
 """
 
 from __future__ import annotations
@@ -57,12 +57,14 @@ class Calls:
     is_outermost: NDArray[np.bool_]  #: the node has a function, and no ancestor has the same one
 
     def of_functions(self, values: F64) -> F64:
-        """Return the sum over the outermost frames of each function, float64[F]."""
+        """Sum per-node values by function, into float64[F]. For a recursive function, only the outermost
+        frame counts.
+        """
         outermost = self.is_outermost
         return _sums(self.functions[outermost], values[outermost], len(self.names))
 
     def callers(self, function: int, side: int) -> list[str]:
-        """Return the callers of a function on one side, sorted by descending contribution."""
+        """Return the callers of a function in one of the two profiles, sorted by descending contribution."""
         nodes = np.flatnonzero(self.is_outermost & (self.functions == function) & (self.totals[side] > 0))
         above = self.functions[self.parents[nodes]]
         sums = _sums(above, self.totals[side, nodes], len(self.names))
@@ -89,7 +91,11 @@ def calls_of(left: StackProfile, right: StackProfile) -> Calls:
 
 
 def contexts(calls: Calls) -> dict[str, str]:
-    """Map each function to its context: the nearest dominant caller that also does other work, if there is one."""
+    """Map each function to its context, which is the caller that the function's cost is compared with.
+
+    The context is found by following each function's main caller upwards, until a caller also does other work.
+    Functions without such a caller are omitted.
+    """
     count = len(calls.names)
     nodes = np.flatnonzero(calls.is_outermost)
     cost = calls.totals.sum(axis=0)
@@ -112,7 +118,10 @@ def contexts(calls: Calls) -> dict[str, str]:
 
 
 def causes(calls: Calls, certain: Collection[str], smallest_change: float) -> tuple[set[str], set[str]]:
-    """Return the causes among the significantly changed functions in ``certain``, as (grown, shrunk)."""
+    """Return the functions that caused a change, as (grown, shrunk).
+
+    The candidates are in ``certain``, the functions whose change is statistically significant.
+    """
     scale = _unchanged_scale(calls)
     before, after = calls.totals
     change = np.abs(calls.of_functions(after - before * scale))
@@ -144,7 +153,10 @@ def _own(calls: Calls, totals: F64) -> F64:
 
 
 def _unchanged_scale(calls: Calls) -> float:
-    """Return the factor by which the share of unchanged code differs: the weighted median of the functions' ratios."""
+    """Return the factor by which the share of unchanged code differs between the two profiles.
+
+    The factor is estimated as the weighted median of the after/before ratios of all functions.
+    """
     before, after = (_sums(calls.functions, _own(calls, totals), len(calls.names)) for totals in calls.totals)
     both = (before > 0) & (after > 0)
     if not both.any():
@@ -156,10 +168,11 @@ def _unchanged_scale(calls: Calls) -> float:
 
 
 def _new(calls: Calls, side: int) -> NDArray[np.bool_]:
-    """Return a mask of the functions that were absent on ``side``, bool[F].
+    """Return a bool[F] mask of the functions that are absent, or nearly absent, on ``side``.
 
-    A barely present function does not count if nearly all its value on the other side is in a completely absent callee.
-    It is then a cheap, rarely sampled function that now calls something expensive.
+    There is one exception: a nearly absent function is not marked if, on the other side, almost all of its value comes
+    from a completely new callee. Such a function is not new. It was cheap and rarely sampled, and now calls something
+    expensive.
     """
     was, now = (calls.of_functions(calls.totals[at]) for at in (side, 1 - side))
     is_new = was < ABSENT
@@ -173,7 +186,7 @@ def _new(calls: Calls, side: int) -> NDArray[np.bool_]:
 def _grown(
     calls: Calls, totals: tuple[F64, F64], is_new: NDArray[np.bool_], certain: Collection[str], smallest_change: float
 ) -> set[str]:
-    """Return the functions whose own growth explains that of others."""
+    """Return the functions that caused growth, as opposed to those that grew because a caller or callee did."""
     before, after = totals
     growth = after - before
     of_function = calls.of_functions(growth)
@@ -197,7 +210,9 @@ def _grown(
 
 
 def _grew_itself(calls: Calls, function: int, before: F64, after: F64) -> bool:
-    """Return whether a function's growth is mostly in its own code, or is spread evenly over all its parts."""
+    """Return whether a function's growth is mostly in its own code, or is spread evenly over its own code and its
+    callees.
+    """
     mine = calls.functions == function
     inside = np.flatnonzero(mine[calls.parents] & ~mine)
     called = calls.functions[inside]

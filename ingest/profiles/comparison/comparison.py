@@ -1,4 +1,7 @@
-"""Compares two selections of profiles: finds the functions that changed significantly, and which of them are causes."""
+"""Compares two selections of profiles.
+
+Finds the functions that changed significantly, and determines which of these functions caused the change.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,7 @@ _SEED: Final = 1
 
 
 class ComparisonVerdict(StrEnum):
-    """How the second side compares to the first."""
+    """The overall outcome of a comparison: how the second set of profiles differs from the first."""
 
     SLOWER = "slower"
     FASTER = "faster"
@@ -51,7 +54,7 @@ class ChangeKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Side:
-    """The profiles of one selection."""
+    """One side of a comparison: the profiles that one query selected."""
 
     merged: StackProfile
     sums: Sequence[FunctionSums]
@@ -79,7 +82,9 @@ class SideSize:
 
 @dataclass(frozen=True, slots=True)
 class FunctionChange:
-    """One function that changed. A share is the function's total divided by that of its side."""
+    """A function that changed. Its share is the function's total divided by the total of all profiles on
+    the same side.
+    """
 
     function: str
     change: ChangeKind
@@ -155,7 +160,11 @@ def _certain(
     calls: Calls,
     smallest_change: float,
 ) -> dict[str, int]:
-    """Return the sign of each change that is significant across time and, given enough instances, across instances."""
+    """Return the sign of the change for each function that changed significantly.
+
+    A change must be significant across time intervals. If there are enough instances, it must also be significant
+    across instances.
+    """
     named = [
         (columns[name], columns[above]) for name, above in contexts(calls).items() if {name, above} <= columns.keys()
     ]
@@ -199,7 +208,10 @@ def _findings(calls: Calls, certain: Mapping[str, int], smallest_change: float) 
 
 
 def _moved(changed: Sequence[FunctionChange]) -> tuple[tuple[str, str], ...]:
-    """Return (old, new) pairs of a removed and a new function with the same main caller and a similar cost."""
+    """Return (old, new) pairs of functions that were probably renamed.
+
+    A pair consists of a removed function and a new function that have the same main caller and a similar cost.
+    """
     pairs = []
     gone = [one for one in changed if one.change is ChangeKind.GONE]
     for new in (one for one in changed if one.change is ChangeKind.NEW):

@@ -13,9 +13,10 @@ from ingest.profiles.stacks.columns import I64
 
 @dataclass(frozen=True, slots=True)
 class FunctionSums:
-    """Sums by cell and function for a subset of one side's profiles, as columns of equal length.
+    """Function values for some of the profiles of one comparison side, as columns of equal length.
 
-    Every value is counted in two cells: its time step (0 and above) and its instance (negative).
+    Values are summed by function and cell. A cell is either a time step (numbered from 0) or an instance (negative
+    numbers). Every value is counted twice: once in its time step and once in its instance.
     """
 
     names: list[str]

@@ -1,11 +1,12 @@
 """A permutation test for functions that differ significantly between two sets of observations.
 
 An observation is the data of one time interval or one instance. Observations are reassigned at random to the two sides
-many times. A difference is significant if few permutations produce one as large for any function. Using the maximum
-over all functions corrects for multiple comparisons.
+many times. A difference is significant if few permutations produce an equally large difference for any function. Using
+the maximum over all functions corrects for multiple comparisons.
 
-Shares are ratios of sums, so an observation with little data has little weight. Overall shares depend on the workload.
-Shares within a caller do not: a change in the request mix does not change how each request spends its time.
+Shares are ratios of sums, so an observation with little data has little weight. A function's share of the overall total
+depends on the workload, but its share of its caller's total does not: a change in the request mix does not change how
+each request spends its time.
 """
 
 from __future__ import annotations
@@ -48,7 +49,10 @@ def min_p_value(left: int, right: int) -> float:
 
 @dataclass(frozen=True, slots=True)
 class Shares:
-    """The m functions to compare, each relative to the overall total or to the rest of its caller's total."""
+    """The m functions to compare.
+
+    Each function is measured relative to either the overall total, or its caller's total without the function.
+    """
 
     functions: I64  #: int64[m], column indexes
     callers: I64  #: int64[m], column indexes; -1 for the overall total
@@ -58,10 +62,12 @@ class Shares:
 def p_values(
     left: SideObservations, right: SideObservations, shares: Shares, smallest_change: float, rng: np.random.Generator
 ) -> tuple[F64, F64]:
-    """Return each share's p-value, adjusted for multiple comparisons, and its difference. Both are float64[m].
+    """Return two float64[m] arrays: the p-value of each share, and the share's difference between the sides.
+
+    The p-values are adjusted for multiple comparisons.
 
     Differences that amount to less than ``smallest_change`` of the overall total get a p-value of 1, and do not affect
-    the others.
+    the other p-values.
     """
     totals = np.concatenate((left.totals, right.totals))
     everything = np.concatenate((left.wholes, right.wholes))
@@ -79,7 +85,10 @@ def p_values(
 
 
 def _permutations(left: int, right: int, rng: np.random.Generator) -> F64:
-    """Return float64[permutations, observations], with 1 for the right side. The first row is the actual assignment."""
+    """Return random assignments of the observations to the two sides, as float64[permutations, observations].
+
+    An entry is 1 if the observation is assigned to the right-hand side. The first row is the actual assignment.
+    """
     count = left + right
     if comb(count, right) <= _MAX_PERMUTATIONS:
         chosen = np.array(list(combinations(range(count - 1, -1, -1), right)))

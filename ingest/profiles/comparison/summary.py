@@ -62,6 +62,6 @@ def _describe(one: FunctionChange, resource: str) -> str:
 
 
 def _percent(share: float) -> str:
-    """Format a share as a percentage, with one decimal below 10 % unless it is a whole number."""
+    """Format a share as a percentage. Values below 10 % get one decimal place, unless that decimal is 0."""
     percent = 100 * share
     return f"{percent:.0f} %" if percent >= 10 or percent == round(percent) else f"{percent:.1f} %"

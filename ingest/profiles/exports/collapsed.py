@@ -1,8 +1,8 @@
 """Exports collapsed stacks for ``flamegraph.pl`` and similar tools: one ``root;...;leaf value`` line per stack.
 
 The format has no escaping, so some names are changed: ``;`` becomes ``:``, control characters (including newlines)
-become spaces, and surrounding whitespace is stripped. An empty name becomes ``[unknown]``, and so does an empty stack.
-Stacks that become equal are merged. All other names are written unchanged.
+become spaces, and surrounding whitespace is stripped. An empty name becomes ``[unknown]``, as does an empty stack.
+Stacks that are equal after these changes are merged. All other names are written unchanged.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Exports a pprof-style call graph for Graphviz, with a box per function and an arrow per call.
 
-A function's ``self`` is the value of its own code. Its ``total`` and an arrow's weight count each stack once, even with
-recursion. When functions are omitted because of the limit, a dotted arrow connects the nearest visible caller and
-callee.
+A function's ``self`` is the value of its own code. A recursive stack counts only once towards a function's ``total``
+and towards an arrow's weight. When functions are omitted because of the limit, a dotted arrow connects the nearest
+visible caller and callee.
 """
 
 from __future__ import annotations
@@ -110,8 +110,8 @@ def dot_graph(profile: StackProfile, unit: str, max_functions: int = 0, title: s
 def _calls(parents: I64, ranks: I64) -> tuple[I64, I64, NDArray[np.bool_]]:
     """Return each node's caller and callee (int64[N], -1 for no call), and whether the call skips nodes (bool[N]).
 
-    ``ranks`` is int64[N], the index of each node's function among the visible ones, or -1. A visible node's caller is
-    its nearest visible ancestor.
+    ``ranks`` is int64[N], the index of each node's function among the visible functions, or -1 if the function is
+    hidden. A visible node's caller is its nearest visible ancestor.
     """
     shown = ranks >= 0
     shown[0] = True

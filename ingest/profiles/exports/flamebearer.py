@@ -1,8 +1,8 @@
 """Exports flame graphs as version 1 of the "flamebearer" document of Pyroscope's HTTP API.
 
 The keys are those of pkg/og/structs/flamebearer. ``levels`` has four numbers per node, as in
-:class:`~ingest.profiles.flamegraph.flamegraph.FlameGraph`. If ``metadata.format`` is ``double`` it has seven, as in
-:class:`~ingest.profiles.flamegraph.diff.FlameGraphDiff`.
+:class:`~ingest.profiles.flamegraph.flamegraph.FlameGraph`. If ``metadata.format`` is ``double`` there are seven numbers
+per node, as in :class:`~ingest.profiles.flamegraph.diff.FlameGraphDiff`.
 """
 
 from __future__ import annotations

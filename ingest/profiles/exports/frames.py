@@ -13,7 +13,7 @@ from ingest.profiles.flamegraph.flamegraph import FlameGraph
 
 @dataclass(frozen=True, slots=True)
 class FrameBox:
-    """One frame; positions are in the unit of the values."""
+    """The rectangle of one flame graph frame. Positions are in the unit of the profile's values, not in pixels."""
 
     name: str
     depth: int  #: 0 is the root

@@ -24,7 +24,10 @@ def spelled_size(parents: U32, names: U32, values: I64, sizes: I64) -> Any:
 
 @kernel
 def spell_stacks(parents: U32, names: U32, values: I64, frame_count: int) -> tuple[U32, I64, U32]:
-    """Return the nodes with a value, and their stacks (root first) as offsets into ``frame_count`` name indexes."""
+    """Return the nodes that have a value, and the stack of each of these nodes.
+
+    The stacks are stored root first in one array of ``frame_count`` name indexes, with an array of offsets.
+    """
     depths = np.zeros(len(parents), np.int64)
     count = np.int64(values[0] != 0)
     for node in range(1, len(parents)):

@@ -52,8 +52,9 @@ def top_csv(profile: StackProfile, unit: str) -> str:
 def top_diff(left: StackProfile, right: StackProfile) -> list[FunctionDiff]:
     """Return a row for each function of either profile, sorted by the change in its share, largest first.
 
-    The share is the function's total divided by the profile's. A longer range or more traffic therefore does not count
-    as a change, and callers sort next to their callees. Ties are broken by the share of the self value, then by name.
+    The share is the function's total divided by the profile's total. A longer range or more traffic therefore does not
+    count as a change, and callers sort next to their callees. Ties are broken by the function's self share, then by
+    name.
     """
     rows: dict[str, list[int]] = {}
     for column, profile in ((0, left), (2, right)):

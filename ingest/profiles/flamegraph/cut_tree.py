@@ -1,4 +1,4 @@
-"""Truncates and lays out trees of function names: a single tree, or two that share their nodes.
+"""Truncates and lays out trees of function names, for flame graphs and diffs.
 
 A tree has K *sides*, each with one row of values. A flame graph has one side, and a diff has two. Truncation preserves
 each side's total: removed values are attributed to a node named ``other``.
@@ -58,10 +58,10 @@ def cut_profile(profile: StackProfile, max_nodes: int, *, keep_other: bool) -> C
 def cut_tree(symbols: Symbols, values: I64, max_nodes: int, *, keep_other: bool) -> CutTree:
     """Truncate a tree to about ``max_nodes`` nodes. A limit below 1 disables truncation.
 
-    ``symbols`` must be by function name, and ``values`` is a non-negative int64[K, N]. A node's weight is its largest
-    total on any side. Nodes that weigh less than the ``max_nodes``-th largest are removed; ties remain. The removed
-    children of a node are merged into one child named ``other``. That is separate from a real function named ``other``,
-    unless ``keep_other`` is set for clients that identify nodes by name alone.
+    ``symbols`` must already be merged by function name, and ``values`` is a non-negative int64[K, N]. A node's weight
+    is its largest total on any side. Nodes that weigh less than the ``max_nodes``-th heaviest node are removed. The
+    removed children of a node are merged into one child named ``other``. This child is normally separate from a real
+    function named ``other``. ``keep_other`` merges the two, for clients that identify nodes by name alone.
     """
     weights = side_totals(symbols.node_parent, values).max(axis=0)
     # An index past all function names, so that no real function is mistaken for a truncated node.
@@ -86,7 +86,11 @@ def cut_tree(symbols: Symbols, values: I64, max_nodes: int, *, keep_other: bool)
 
 
 def lay_out_tree(tree: CutTree) -> tuple[list[str], list[I64]]:
-    """Return a flame graph's names ("total" first) and its levels, with 3 K + 1 numbers per node from left to right."""
+    """Return a flame graph's names and levels.
+
+    The first name is "total". Each level lists its nodes from left to right, with ``3 * K + 1`` numbers per node for a
+    tree with K sides.
+    """
     total_name, names = _find_or_add(tree.names, TOTAL)
     child_offsets, children = children_by_rank(tree.parents, tree.ranks(other_last=True), len(names) + 1)
     numbers = np.full(len(names), -1, np.int64)
@@ -102,7 +106,10 @@ def lay_out_tree(tree: CutTree) -> tuple[list[str], list[I64]]:
 
 
 def _least_weight(weights: I64, max_nodes: int) -> int:
-    """Return the ``max_nodes``-th largest weight of the nodes under the root, 0 when all fit or ``max_nodes`` < 1."""
+    """Return the ``max_nodes``-th largest node weight, excluding the root.
+
+    Returns 0 if the tree needs no truncation or if ``max_nodes`` is below 1.
+    """
     below_root = weights[1:]
     if max_nodes < 1 or len(below_root) <= max_nodes:
         return 0

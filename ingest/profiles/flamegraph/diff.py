@@ -1,4 +1,4 @@
-"""Builds the diff flame graph of two profiles: one tree whose nodes have the values of both."""
+"""Builds the diff flame graph of two profiles: a single tree in which each node has values from both profiles."""
 
 from __future__ import annotations
 

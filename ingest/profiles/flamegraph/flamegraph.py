@@ -1,6 +1,6 @@
 """Builds flame graphs and tables of top functions from a stack tree.
 
-The functions accept any profile, and first merge its nodes by function name if necessary. The total is always
+Any profile is accepted as input. Its nodes are first merged by function name if necessary. The total is always
 preserved: truncated values are attributed to a node named ``other``.
 """
 
@@ -38,11 +38,11 @@ class FlameGraph:
 
 
 def build_flamegraph(profile: StackProfile, max_nodes: int, *, keep_other: bool = False) -> FlameGraph:
-    """Lay out ``profile``, truncating nodes smaller than the ``max_nodes``-th largest (none if ``max_nodes`` < 1).
+    """Lay out ``profile`` as a flame graph with about ``max_nodes`` nodes. A limit below 1 disables truncation.
 
-    Truncated children are summed into one child named ``other``. Ties are not truncated, so the result may have a few
-    more than ``max_nodes`` nodes. Set ``keep_other`` if the profile was truncated before, so that its existing
-    ``other`` nodes count as truncated too.
+    The smallest nodes are truncated, and the truncated children of a node are summed into one child named ``other``.
+    Nodes that tie at the limit remain, so the result may have a few more than ``max_nodes`` nodes. Set ``keep_other``
+    if the profile was truncated before, so that its existing ``other`` nodes count as truncated too.
     """
     profile = by_name(profile)
     tree = cut_profile(profile, max_nodes, keep_other=keep_other)

@@ -21,8 +21,9 @@ def cut_nodes(
     """Truncate a tree. Return the map from old to new nodes (uint32[N]), and the new nodes' parents and names.
 
     Subtrees whose weight is below ``least_weight`` are merged into a new ``other`` child of their parent. These new
-    nodes come after all retained ones. With ``keep_other``, an existing ``other`` node is always retained and is used
-    instead. A node's weight must be at least that of its descendants. Nodes of weight 0 map to their parent.
+    nodes come after all retained nodes. With ``keep_other``, an existing ``other`` node is always retained and is used
+    instead of a new node. A node's weight must be at least the weight of each descendant. Nodes of weight 0 map to
+    their parent.
     """
     new_index = np.full(len(parents), -1, np.int64)
     rest_of = np.zeros(len(parents), np.int64)
@@ -136,9 +137,10 @@ def last_child_first(child_offsets: I64, children: U32) -> U32:
 
 @kernel
 def number_names(order: U32, names: U32, name_numbers: I64, first: int) -> U32:
-    """Number names by their first use in ``order``, starting at ``first``. ``name_numbers`` is -1 until assigned.
+    """Assign consecutive numbers to names, starting at ``first``, as the nodes in ``order`` use them.
 
-    Returns the newly numbered names in that order.
+    ``name_numbers`` receives the numbers, and must be -1 for names that have no number yet. Returns the newly numbered
+    names in order.
     """
     found = np.empty(len(name_numbers), np.uint32)
     count = 0

@@ -1,4 +1,4 @@
-"""Encodes Pyroscope's binary tree format, in which its components exchange stacks of function names.
+"""Encodes Pyroscope's binary tree format, which Pyroscope's components use to exchange stacks of function names.
 
 A tree is a sequence of nodes, each encoded as:
 
@@ -28,8 +28,8 @@ from ingest.profiles.stacks.columns import StackProfile
 def encode_tree(profile: StackProfile, max_nodes: int) -> bytes:
     """Encode ``profile`` by function name, with each node's children in descending name order.
 
-    Truncation works as for a flame graph, except that existing ``other`` nodes are retained, absorb their truncated
-    siblings, and are sorted by name like any other node. An empty profile yields b"".
+    Truncation works as for a flame graph, except for existing ``other`` nodes. Such a node is always retained, receives
+    the values of its truncated siblings, and is sorted by name like a regular node. An empty profile yields b"".
     """
     tree = cut_profile(profile, max_nodes, keep_other=True)
     if tree.totals[0, 0] == 0:

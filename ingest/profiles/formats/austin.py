@@ -75,7 +75,7 @@ def _values(numbers: list[int], mode: str) -> Iterator[tuple[str, int]]:
 
 
 def _lines(data: bytes) -> Iterator[tuple[bytes, list[int]]]:
-    """Yield each line's raw stack and its trailing numbers."""
+    """Yield the unparsed stack of each line, and the numbers at the end of the line."""
     for number, line in lines_of(data):
         if line.startswith(b"#"):
             continue

@@ -106,7 +106,10 @@ def read_tree(data: bytes, tree: StackTree, factor: int, limits: Limits) -> None
 
 
 def read_trie(data: bytes, tree: StackTree, factor: int, limits: Limits) -> None:
-    """Add each node's value, multiplied by ``factor``, to the stack that the names from the root spell out."""
+    """Read a trie into ``tree``. Each node's value is multiplied by ``factor``.
+
+    A node's stack is the concatenation of the names on the path from the root to the node.
+    """
     reader = _Reader(data, limits)
     budget = _JOINED_BYTES_PER_BYTE * limits.max_profile_size_bytes
     root = reader.node()
@@ -133,8 +136,10 @@ def _open(open_nodes: list[Open], entry: Open) -> None:
 
 
 def _join(tree: StackTree, parent: int, prefix: bytes, node: _Node, factor: int) -> tuple[int, bytes, int]:
-    """Add a trie node. Return the tree node of its last complete frame, the prefix of the next frame, and its child
-    count.
+    """Add a trie node to ``tree``. A trie node may end in the middle of a frame name.
+
+    Returns the tree node of the last complete frame, the incomplete frame name after it, and the trie node's number of
+    children.
     """
     *whole, rest = (prefix + node.name).split(b";")
     for name in whole:

@@ -1,14 +1,17 @@
-"""Decomposes the time in a cycle of a call graph into stacks.
+"""Estimates stacks for the functions that form a cycle in a call graph.
 
-Shared decorators, middleware, imports and mutual recursion make functions call each other. For such a strongly
-connected component the graph says how much time enters at each function, how much leaves from it (as self time, or into
-a callee outside), and for how long each function and each edge is on the stack. Those figures are budgets:
+Shared decorators, middleware, imports and mutual recursion make functions call each other. Such functions form a
+strongly connected component. The graph gives the time that enters the component at each function (an *entry*). It also
+gives the time that ends at each function as self time or in a call outside the component (an *exit*), and the total
+time of each function and edge. These times are used as budgets in three steps:
 
-1. Calls are placed level by level, the largest first, which nests them no deeper than the budgets require. A re-entrant
-   function that is already on the stack costs nothing, so a stack can return to it and continue with its callees.
-2. Exits fill the time that calls have left open; what does not fit takes the shortest path to its exit.
-3. A function whose total is still off is inserted into or removed from stacks. This makes every total exact, and is the
-   only step that can produce a call which the graph does not have.
+1. Calls are added to stacks level by level, largest call first, so stacks are no deeper than the budgets require. A
+   re-entrant function that is already on the stack uses no further budget, so a stack can call that function again and
+   continue with its callees.
+2. The remaining time of each stack is assigned to exits. If an exit is at another function, the stack is extended by
+   the shortest path to that function.
+3. A function whose total is still wrong is inserted into or removed from stacks. This makes every total exact, and is
+   the only step that can produce a call which the graph does not have.
 """
 
 from __future__ import annotations
@@ -25,7 +28,9 @@ from ingest.profiles.formats.errors import too_large
 
 
 class CycleExit(NamedTuple):
-    """Where time leaves a component."""
+    """A place where time leaves a cycle of the call graph: a function's self time, or a call to a function outside the
+    cycle.
+    """
 
     function: int
     target: int  #: a callee outside the component, or a negative marker for time that ends in `function`
@@ -33,7 +38,7 @@ class CycleExit(NamedTuple):
 
 @dataclass(slots=True)
 class CycleRoute:
-    """A part of a stack that leads through a component."""
+    """The part of a stack that lies within one strongly connected component of the call graph."""
 
     entry: int
     path: tuple[int, ...]  #: ends with the function of `exit`
@@ -43,9 +48,10 @@ class CycleRoute:
 
 @dataclass(frozen=True, slots=True)
 class CycleBudgets:
-    """The times of one component, in nanoseconds.
+    """The times of one strongly connected component, in nanoseconds.
 
-    Entries and exits have the same sum. A function's total is at least its exits and at most that sum.
+    The time that enters the component equals the time that leaves it. A function's total is at least the time that
+    leaves through that function, and at most the time that enters the whole component.
     """
 
     totals: dict[int, int]
@@ -56,7 +62,7 @@ class CycleBudgets:
 
 
 class StepLimit:
-    """Bounds the work for one file, which would otherwise be quadratic in its size."""
+    """Limits the computation steps spent on one file. Without a limit, the work would be quadratic in the file size."""
 
     def __init__(self, steps: int) -> None:
         self._left = steps
@@ -69,7 +75,10 @@ class StepLimit:
 
 
 def cycle_routes(budgets: CycleBudgets, limit: StepLimit) -> list[CycleRoute]:
-    """Return routes that add up to every entry, every exit and the total of every function."""
+    """Return paths through a cycle, each with a time.
+
+    The times add up exactly to the budget of every entry, every exit and every function.
+    """
     reentrant = _reentrant(budgets)
     gaps = _CallPlacer(budgets, reentrant, limit).place()
     routes = _fill_with_exits(gaps, budgets, limit)
@@ -78,7 +87,9 @@ def cycle_routes(budgets: CycleBudgets, limit: StepLimit) -> list[CycleRoute]:
 
 
 def _reentrant(budgets: CycleBudgets) -> set[int]:
-    """Return the functions that occur more than once in a stack: the times of their callees overlap."""
+    """Return the functions that occur more than once in a stack. They are recognized by the overlapping times of their
+    callees.
+    """
     outgoing = {function: sum(callees.values()) for function, callees in budgets.edges.items()}
     for (function, _), time_ns in budgets.exits.items():
         outgoing[function] += time_ns
@@ -87,7 +98,7 @@ def _reentrant(budgets: CycleBudgets) -> set[int]:
 
 @dataclass(slots=True)
 class _Gap:
-    """Time of a stack that has not been passed on to a callee or an exit."""
+    """The part of a stack's time that has not yet been assigned to a callee or to an exit from the cycle."""
 
     path: tuple[int, ...]
     time_ns: int
@@ -96,7 +107,7 @@ class _Gap:
 
 
 class _CallPlacer:
-    """Spends the budgets of the functions and edges inside a component."""
+    """Builds stacks inside a cycle, adding calls until the time budgets of the functions and edges are used up."""
 
     def __init__(self, budgets: CycleBudgets, reentrant: set[int], limit: StepLimit) -> None:
         self._budgets, self._reentrant, self._limit = budgets, reentrant, limit
@@ -108,7 +119,7 @@ class _CallPlacer:
         }
 
     def place(self) -> list[_Gap]:
-        """Return the stacks that have time left for exits."""
+        """Add calls to the stacks, and return the stacks that still have unassigned time."""
         entries = sorted(self._budgets.entries.items(), key=lambda entry: -entry[1])
         queue = deque(_Gap((entry,), time_ns) for entry, time_ns in entries if time_ns)
         gaps = []
@@ -120,7 +131,7 @@ class _CallPlacer:
         return gaps
 
     def _callees(self, gap: _Gap) -> Iterator[_Gap]:
-        """Pass a gap's time on to the largest calls that it can reach."""
+        """Assign the unassigned time of a stack to the calls that can extend the stack, largest call first."""
         on_stack = set(gap.path)
         gap.returns = self._returns(gap.path[-1], on_stack & self._reentrant)
         self._limit.charge(len(gap.path))
@@ -147,7 +158,10 @@ class _CallPlacer:
             heapq.heappush(self._calls[caller], call)
 
     def _returns(self, leaf: int, candidates: set[int]) -> dict[int, tuple[int, ...]]:
-        """Return the shortest path from `leaf` to each of the re-entrant `candidates` that it reaches through them."""
+        """Return the shortest call path from `leaf` to each reachable function in `candidates`.
+
+        `candidates` are re-entrant functions, and a path may contain only these functions.
+        """
         returns: dict[int, tuple[int, ...]] = {leaf: ()}
         queue = deque([leaf] if leaf in candidates else [])
         while queue:
@@ -159,7 +173,7 @@ class _CallPlacer:
 
 
 def _fill_with_exits(gaps: list[_Gap], budgets: CycleBudgets, limit: StepLimit) -> list[CycleRoute]:
-    """Return routes that pair all time of the gaps with all time of the exits."""
+    """Assign the remaining time of each stack to the exits from the cycle, and return the resulting routes."""
     open_exits: dict[int, dict[CycleExit, int]] = {function: {} for function in budgets.totals}
     for exit_, time_ns in budgets.exits.items():
         if time_ns:
@@ -210,7 +224,10 @@ def _steps_towards(end: int, callers: dict[int, set[int]]) -> dict[int, tuple[in
 
 
 def _correct_totals(routes: list[CycleRoute], budgets: CycleBudgets, limit: StepLimit) -> None:
-    """Edit and split routes until each function is on them for exactly its total. No edit affects another function."""
+    """Edit and split routes until, for each function, the time of the routes that contain it equals its total time.
+
+    Correcting one function does not change the total of any other function.
+    """
     missing = dict(budgets.totals)
     for route in routes:
         for function in set(route.path):
@@ -239,7 +256,9 @@ def _correct_totals(routes: list[CycleRoute], budgets: CycleBudgets, limit: Step
 
 
 def _with_function(path: tuple[int, ...], function: int, edges: dict[int, dict[int, int]]) -> tuple[int, ...]:
-    """Return `path` with `function` inserted where that invents the fewest calls."""
+    """Return `path` with `function` inserted at the position that creates the fewest calls missing from the
+    call graph.
+    """
     for at, (caller, callee) in enumerate(pairwise(path), 1):
         if function in edges[caller] and callee in edges[function]:
             return (*path[:at], function, *path[at:])

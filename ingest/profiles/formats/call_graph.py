@@ -59,6 +59,6 @@ def components(functions: Sequence[FunctionStats]) -> Iterator[list[int]]:
 
 
 def apportion(total: int, weights: Sequence[int]) -> list[int]:
-    """Return integers that sum to `total`, in the ratio of `weights`; equal parts if all weights are 0."""
+    """Split `total` into integers that are proportional to `weights`. If all weights are 0, split it evenly."""
     ends = list(accumulate(weights if any(weights) else [1] * len(weights), initial=0))
     return [total * end // ends[-1] - total * start // ends[-1] for start, end in pairwise(ends)]

@@ -6,7 +6,7 @@ does not record which caller's time went where. All amounts are integers and are
 exact. Cycles are resolved by :mod:`ingest.profiles.formats.call_cycles`.
 
 Profilers also write graphs that do not add up, because of threads, coroutines or hidden functions. A function's own
-figures then take precedence over those of its edges: time that no callee accounts for goes to a `NOT_PROFILED` child,
+times then take precedence over the times of its edges. Time that no callee accounts for goes to a `NOT_PROFILED` child,
 and time that no caller accounts for starts a new stack.
 """
 
@@ -35,7 +35,7 @@ _MAX_STEPS = 20_000_000
 
 @dataclass(slots=True)
 class CallNode:
-    """A function at the end of one stack."""
+    """A node of the estimated call tree: one function, reached through one particular stack."""
 
     function: int
     parent: int  #: the index of an earlier node, or `NO_CALLER`
@@ -46,7 +46,8 @@ class CallNode:
 def estimate_tree(functions: Sequence[FunctionStats], max_splits: int) -> list[CallNode]:
     """Return the nodes of the estimated stacks, parents first. A function's total must be at least its self time.
 
-    There is about one stack per function and edge, plus at most `max_splits` for proportional shares.
+    The result has about one stack per function and per edge. Dividing time proportionally among callers adds at most
+    `max_splits` more stacks.
     """
     return _TreeBuilder(functions, max_splits).build()
 
@@ -122,7 +123,10 @@ class _TreeBuilder:
                     self._nodes[self._child(node, NOT_PROFILED)].self_ns += time_ns
 
     def _budgets(self, component: list[int]) -> CycleBudgets:
-        """Return the times of a component, after adding the entries and exits that make them consistent."""
+        """Return the time budgets of a strongly connected component.
+
+        If the recorded times do not add up, time is added to the component's entries and exits until they do.
+        """
         totals = {function: self._functions[function].total_ns for function in component}
         edges: dict[int, dict[int, int]] = {}
         exits: Counter[CycleExit] = Counter()
@@ -153,9 +157,10 @@ class _TreeBuilder:
         return CycleBudgets(totals, entries, exits, edges, callers)
 
     def _match(self, arrivals: Counter[int], routes: list[CycleRoute]) -> Iterator[tuple[int, CycleRoute, int]]:
-        """Divide the time from each calling node among the routes; both sides have the same sum.
+        """Distribute the time from each calling node among the routes. The arriving time equals the routes' total time.
 
-        Large shares are proportional. The rest is paired in order of size, which adds few stacks.
+        Large amounts are divided proportionally. The remainders are matched to routes in order of size, which creates
+        few additional stacks.
         """
         whole_ns = arrivals.total()
         routes = sorted(routes, key=lambda route: -route.time_ns)
@@ -184,7 +189,11 @@ class _TreeBuilder:
                 yield node, routes[at], share_ns
 
     def _add_calls(self, callers_first: Iterable[int]) -> None:
-        """Divide each function's calls among its callers as the graph does, then among stacks by self time."""
+        """Distribute each function's call count over its nodes.
+
+        The count is first divided among the callers according to the call graph. Each caller's part is then divided
+        among its stacks in proportion to self time.
+        """
         nodes_of: dict[int, list[int]] = defaultdict(list)
         for index, node in enumerate(self._nodes):
             nodes_of[node.function].append(index)
@@ -228,7 +237,9 @@ def _capped(times: dict[int, int], limit_ns: int) -> dict[int, int]:
 
 
 def _fill(amount: int, capacities: Iterable[tuple[int, int]]) -> Iterator[tuple[int, int]]:
-    """Yield how much of `amount` each key gets when their capacities are filled in order."""
+    """Distribute `amount` over the keys in order, filling each key up to its capacity. Yield the amount for
+    each key.
+    """
     for key, capacity in capacities:
         if (taken := min(amount, capacity)) > 0:
             amount -= taken

@@ -46,5 +46,7 @@ def convert_collapsed(data: bytes, hints: ImportHints, limits: Limits) -> list[C
 
 
 def _as_one_frame(process: re.Match[bytes]) -> bytes:
-    """Return a process frame without line breaks and semicolons; unchanged if its quote is never closed."""
+    """Remove line breaks and semicolons from a quoted process frame. A frame without a closing quote is returned
+    unchanged.
+    """
     return process[0].translate(_WITHOUT_SEPARATORS) if process[0].endswith(b'"') else process[0]

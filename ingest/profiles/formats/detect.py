@@ -94,8 +94,8 @@ class _FirefoxMeta(msgspec.Struct, rename="camel"):
 def detect(data: bytes) -> FileFormat:
     """Return the format of an uncompressed file. Text must be UTF-8.
 
-    Raises ConversionError for an unsupported file. The message says what the file is or, if that is unknown, lists the
-    supported formats.
+    Raises ConversionError for an unsupported file. The message names the file's format if it is recognized, and
+    otherwise lists the supported formats.
     """
     if not data or data.isspace():
         raise malformed("the file is empty")

@@ -23,7 +23,7 @@ TABLE_ROWS = 5
 def read_fields(raw: U8, starts: I64, ends: I64, table: I64) -> Any:
     """Write the fields of the messages ``raw[start:end]`` to ``table``. Return the field count, or a negative status.
 
-    table: int64[TABLE_ROWS, n]. Fields that do not fit are only counted.
+    table: int64[TABLE_ROWS, n]. Fields that do not fit in the table are counted but not written.
     """
     count = 0
     for message in range(len(starts)):

@@ -120,7 +120,10 @@ _DEPTH, _START, _LENGTH, _SELF, _NAME = range(5)
 
 
 def _bars(track: Track, origin_ns: int, names: dict[str, int], capacity: int) -> I64:
-    """Return the bars of a track as int64[bars, 5]. Adjacent intervals share the bars of their common callers."""
+    """Return the flame chart bars of one thread as int64[bars, 5].
+
+    If consecutive stacks have callers in common, each common caller gets one continuous bar.
+    """
     paths: dict[int, list[int]] = {}
     made: list[int] = []
     open_: list[list[int]] = []  # name, start and self time of each open frame

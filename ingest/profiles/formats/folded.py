@@ -1,8 +1,8 @@
 """Parses folded stacks: one stack per line, from root to leaf, with frames separated by semicolons.
 
 In the *groups* format each line ends with a count; in the *lines* format each line counts once. Frame names are used
-verbatim. As in the FlameGraph scripts, whitespace around a line and before its count, and trailing semicolons, are
-ignored.
+verbatim. As in the FlameGraph scripts, the parser ignores trailing semicolons, whitespace around a line, and whitespace
+before the count.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _RUN_ON = re.compile(
 def read_groups(data: bytes, tree: StackTree, factor: int) -> None:
     """Add each line's count, multiplied by ``factor``, to its stack. Single-word lines are skipped.
 
-    Raises ConversionError if another line does not end in a count, or if all lines are single words.
+    Raises ConversionError if a line with several words does not end in a count, or if all lines are single words.
     """
     nodes: dict[bytes, int] = {}
     skipped = 0
@@ -62,8 +62,8 @@ def lines_of(data: bytes) -> Iterator[tuple[int, bytes]]:
 def counted_lines(data: bytes, comment: bytes = b"") -> Iterator[tuple[int, bytes, int | None]]:
     """Yield (line number, stack, count) for each line that does not start with ``comment``.
 
-    The count is None for a single-word line. Raises ConversionError if another line does not end in a count, or if the
-    newlines between stacks are missing.
+    The count is None for a single-word line. Raises ConversionError if a line with several words does not end in a
+    count, or if the newlines between stacks are missing.
     """
     if b"\n" not in data:
         _check_missing_newlines(data)

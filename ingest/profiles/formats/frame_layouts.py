@@ -1,9 +1,9 @@
 """Splits the frames of collapsed stacks into function, file and line.
 
 Two layouts are supported: py-spy's ``name (file:line)``, and the ``file:name:line`` of austin and Python's own sampling
-profiler. Others look similar but mean something else: perf writes Node functions as ``JS:*name /srv/a.js:12:21``, the
-FlameGraph scripts append ``:file.cpp:12``, and PHP profilers write ``Class::name:31``. So frames are split only if all
-frames with such a suffix have the same layout, and at least one of them names a source file.
+profiler. Other layouts look similar but mean something else: perf writes Node functions as ``JS:*name
+/srv/a.js:12:21``, the FlameGraph scripts append ``:file.cpp:12``, and PHP profilers write ``Class::name:31``. So frames
+are split only if all frames with such a suffix have the same layout, and at least one frame names a source file.
 """
 
 from __future__ import annotations

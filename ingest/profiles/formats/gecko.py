@@ -1,4 +1,4 @@
-"""Converts Firefox Profiler files, which samply, vernier and Python's sampling profiler also write.
+"""Converts Firefox Profiler files, including the output of samply, vernier and Python's sampling profiler.
 
 The input is JSON in the *processed* format of https://profiler.firefox.com. It has samples per thread, and columnar
 tables of stacks, frames and functions. A stack is a frame plus its parent stack, which precedes it in the table. The
@@ -9,7 +9,7 @@ relevant changes by ``meta.preprocessedProfileVersion`` are:
 - 66: a stack has the offset back to its parent (0 for none) instead of the parent's index.
 - 70: frames refer to their library; previously, functions had a resource with the library's name.
 
-Later versions are read like the newest known one, and unknown fields are ignored. If a required table has changed,
+Later versions are read like the newest known version, and unknown fields are ignored. If a required table has changed,
 the profile is rejected with a message that names the version.
 
 Each sample represents one sampling interval, multiplied by its weight.
@@ -200,7 +200,7 @@ def _times_ns(samples: _Samples) -> list[int]:
 
 
 class _Names:
-    """Resolves names in a thread's own tables, falling back to the shared ones."""
+    """Looks up names in a thread's own tables, and falls back to the tables that all threads share."""
 
     def __init__(self, thread: _Thread, profile: _Profile) -> None:
         shared = profile.shared

@@ -25,5 +25,7 @@ class ImportHints:
         return time_meaning_of(f".{self.kind or kind}", period_ns)
 
     def timestamp_ns(self, file_ns: int = 0) -> int:
-        """Return the timestamp to store, given the one in the file (0 if it has none)."""
+        """Return the timestamp to store. The argument is the file's own timestamp, or 0 if the file has no
+        timestamp.
+        """
         return self.time_ns or file_ns or self.now_ns

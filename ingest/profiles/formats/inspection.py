@@ -50,7 +50,9 @@ class InspectedFile:
 def inspect_file(
     data: bytes, hints: ImportHints, limits: Limits, max_nodes: int, named: str = ""
 ) -> InspectedFile | Rejection:
-    """Return the flame graphs of a file, or the rejection that a push would get. The age of the file is not checked."""
+    """Return the flame graphs of a file, or the rejection that pushing the file would cause. The age of the file is not
+    checked.
+    """
     limits = replace(limits, reject_older_than_ns=0, reject_newer_than_ns=0)
     imported = import_file(data, hints, limits, named)
     if isinstance(imported, Rejection):

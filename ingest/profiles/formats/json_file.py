@@ -29,13 +29,15 @@ def decode_json(data: bytes, shape: type[Shape]) -> Shape:
 
 
 def closed_array(data: bytes) -> bytes:
-    """Add the closing bracket to a JSON array of objects. The trace event format allows omitting it."""
+    """Append the closing bracket to a JSON array of objects if it is missing, as the trace event format allows."""
     body = data.rstrip().removesuffix(b"]").rstrip().removesuffix(b",").rstrip()
     return body + b"]" if body.endswith(b"}") else data
 
 
 def fault_of(data: bytes, error: Exception) -> str:
-    """Describe a JSON decoding error. Lone surrogates get a custom message, because the parser's is misleading."""
+    """Describe a JSON decoding error. Lone surrogates get a custom message, because the parser's message is
+    misleading.
+    """
     half = next((found for found in _ESCAPES.finditer(data) if found[1]), None)
     if half is None or isinstance(error, msgspec.ValidationError):
         return str(error)[:_SHOWN_CHARS]

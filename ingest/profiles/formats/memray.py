@@ -52,7 +52,9 @@ class _Gprof2dot(msgspec.Struct):
 
 
 def is_memray_header(line: bytes) -> bool:
-    """Return whether a line has memray's column names, in any order, case, quoting and separator."""
+    """Return whether a line is the header of a memray CSV file. Column order, case, quoting and the
+    separator may vary.
+    """
     return bool(_separator(line.decode("utf-8", "replace")))
 
 

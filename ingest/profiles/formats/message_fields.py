@@ -39,7 +39,7 @@ class MalformedMessageError(Exception):
 
 
 class TooManyFieldsError(MalformedMessageError):
-    """Messages have more than ``limit`` fields or numbers at one depth."""
+    """The messages contain more than ``limit`` fields or list elements at one nesting level."""
 
     def __init__(self, limit: int) -> None:
         super().__init__(f"it has more than {limit} fields or numbers")
@@ -87,7 +87,7 @@ class Fields:
 
     @property
     def first(self) -> I64:
-        """Start of each field's content, or the value of a varint."""
+        """For each field, the offset at which its content starts. For a varint field, the entry is the value itself."""
         column: I64 = self.table[kernels.FIRST]
         return column
 
@@ -123,7 +123,7 @@ class Fields:
         return self.inside(self.raw, self.spans, max_fields)
 
     def offsets(self, messages: int) -> I64:
-        """Return the position of each message's first field, and the end of the last message."""
+        """Return the position of each message's first field, followed by the end position of the last message."""
         return self.message.searchsorted(np.arange(messages + 1))
 
     def numbers(self, messages: int) -> I64:
@@ -139,7 +139,7 @@ class Fields:
         return found
 
     def runs(self, messages: int, data: bytes) -> list[bytes]:
-        """Return, per message, the slice of ``data`` from the first to the last of these fields, including tags."""
+        """Return one slice of ``data`` per message, spanning all of the message's selected fields and their tags."""
         bounds = self.offsets(messages)
         begins, ends = np.append(self.begin, 0), np.append(self.end, 0)
         spans = np.where(np.diff(bounds) > 0, (begins[bounds[:-1]], ends[bounds[1:] - 1]), 0)
@@ -202,7 +202,7 @@ def words(raw: U8, places: I64) -> U64:
 
 
 def ranges(starts: NDArray[np.integer], sizes: NDArray[np.integer]) -> I64:
-    """Return ``starts[i], starts[i] + 1, ...``, ``sizes[i]`` numbers for each i."""
+    """Return the concatenation of ``range(starts[i], starts[i] + sizes[i])`` for all i."""
     ends = np.cumsum(sizes)
     total = int(ends[-1]) if len(ends) else 0
     result: I64 = np.arange(total) + np.repeat(starts - (ends - sizes), sizes)

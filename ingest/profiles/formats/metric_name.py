@@ -19,9 +19,8 @@ _DISPLAY_NAME = {
 
 
 def metric_name(sample_types: Sequence[str], display_names: Mapping[str, str] = _DISPLAY_NAME) -> str:
-    """Return the name of a profile with these sample types, which must not be empty.
-
-    The client's ``display_names`` override the defaults.
+    """Return the profile name for a non-empty list of sample types. The client's ``display_names`` override the
+    defaults.
     """
     if "wall" in sample_types:
         return "wall"

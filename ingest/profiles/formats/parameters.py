@@ -69,7 +69,7 @@ def parse_parameters(query: Mapping[str, str], now_ns: int) -> IngestParameters 
 
 
 def format_of(named: str, content_type: str) -> BodyFormat:
-    """Return the format of a body. The first matching rule wins, and an unknown ``named`` is ignored."""
+    """Return the format of a body. The first matching rule wins, and an unknown format name in ``named`` is ignored."""
     if named == "trie" or content_type == "binary/octet-stream+trie":
         return BodyFormat.TRIE
     if named == "tree" or content_type == "binary/octet-stream+tree":

@@ -1,7 +1,7 @@
 """Maps ``perf`` events to profile types: CPU time, or a type named after the event.
 
 An event is written as ``cycles``, with modifiers as ``cycles:u``, or with its PMU as ``cpu_core/cycles/P``. Hybrid
-processors report the same event from two PMUs, which are stored under one name.
+processors report the same event from two PMUs; both are stored under one name.
 """
 
 from __future__ import annotations

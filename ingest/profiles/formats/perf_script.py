@@ -1,4 +1,6 @@
-"""Output of ``perf script``: a line for each sample, followed by its frames from the leaf if it has a call graph.
+"""Converts the output of ``perf script``.
+
+Each sample has a header line. If call graphs were recorded, the sample's frames follow, leaf first.
 
 ::
 
@@ -6,10 +8,11 @@
             55d0a1c3 cart::total+0x21 (/srv/shop)
             7f1c0a10 [unknown] (/usr/lib/libc.so.6)
 
-Without a call graph the only frame ends the sample's line. The program's name is the root of each stack, as in
-FlameGraph's stackcollapse-perf.pl. The number before the event is the period: how many events the sample stands for.
-``perf report`` weights samples by it. That matters when perf adjusts the period to reach a frequency, its default for
-hardware events; if all periods are equal, counting samples gives the same shares.
+Without a call graph, the sample's only frame is at the end of the header line. The program's name is the root of each
+stack, as in FlameGraph's stackcollapse-perf.pl. The number before the event is the period: how many events the sample
+stands for. ``perf report`` weights samples by their period. The weights matter when perf varies the period to reach a
+target frequency, which is the default for hardware events. If all periods are equal, counting samples gives the same
+shares.
 """
 
 from __future__ import annotations
@@ -63,10 +66,10 @@ class _Sample:
 def convert_perf_script(
     data: bytes, hints: ImportHints, limits: Limits, tracks: Tracks | None = None
 ) -> list[ConvertedProfile]:
-    """Return a profile for each event, with the event's name as a label when there are several.
+    """Return one profile per perf event. If there are several events, the event name is added as a label.
 
-    Events other than CPU time get a type of their own, so that queries do not add them to it. ``hints`` apply to CPU
-    time, or to the only event.
+    Events other than CPU time get their own profile type, so that queries do not add their values to CPU time.
+    ``hints`` apply to the CPU time profile or, if the file has only one event, to that event's profile.
     """
     trees: dict[str, StackTree] = {}
     periods: dict[str, set[int]] = defaultdict(set)
@@ -102,7 +105,10 @@ def convert_perf_script(
 
 
 def _measures(counter: str, hints: ImportHints | None, periods_differ: bool) -> list[tuple[Meaning, int]]:
-    """Return the profile types of one event, each with its column: 0 for samples, 1 for the sum of their periods."""
+    """Return the profile types of one event, each with the index of its value column.
+
+    Column 0 has the sample counts, and column 1 the sum of the samples' periods.
+    """
     counted = hints.counted() if hints else replace(ImportHints().counted(), metric_name=counter)
     if not periods_differ:
         return [(counted, 0)]

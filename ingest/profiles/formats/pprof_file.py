@@ -1,4 +1,4 @@
-"""Converts an uploaded pprof file so that it appears as in ``go tool pprof``.
+"""Converts an uploaded pprof file so that the profile looks the same as in ``go tool pprof``.
 
 Times are converted to nanoseconds, and ``drop_frames`` and ``keep_frames`` are applied. Pushed profiles skip this step:
 they take the distributor's fast path, and queries depend on their existing profile types.
@@ -71,7 +71,9 @@ def describe_pprof(data: bytes, limits: Limits) -> tuple[str, tuple[str, ...]] |
 
 
 def convert_pprof_file(data: bytes, limits: Limits, now_ns: int) -> ConvertedProfile:
-    """Return the profile of a pprof file, gzipped or not; one without a time gets `now_ns`. Raises ConversionError."""
+    """Convert a pprof file, which may be gzipped. A profile without a timestamp gets `now_ns`. Raises
+    ConversionError.
+    """
     plain = read_pprof(data, limits)
     decoded = _decoded(plain)
     name = profile_name(decoded, {})
@@ -100,7 +102,10 @@ def _decoded(plain: bytes) -> DecodedProfile:
 
 
 def _since_start_notes(decoded: DecodedProfile, name: str) -> tuple[str, ...]:
-    """Return a warning for a profile that looks cumulative. godeltaprof's differences look the same."""
+    """Return a warning if the profile's values seem to be cumulative since the process started.
+
+    This is only a warning, because the delta profiles of godeltaprof cannot be distinguished from cumulative profiles.
+    """
     found = _SINCE_START.get(tuple(sample_types_of(decoded)))
     if found is None or decoded.header[wire.DURATION_NANOS] > 0:
         return ()
@@ -126,8 +131,9 @@ def _frame_filters(plain: bytes, decoded: DecodedProfile) -> tuple[str, str]:
 
 
 def _message_of(decoded: DecodedProfile, types: list[SampleType], limits: Limits) -> PprofMessage:
-    """Return a profile as columns. An undefined id maps to the index past the end of its table, so it stays
-    undefined.
+    """Convert a decoded profile to columns.
+
+    A reference to an undefined id becomes an index just past the end of the table, so the reference remains invalid.
     """
     checked = check_profile(decoded, replace(limits, reject_older_than_ns=0, reject_newer_than_ns=0), 0)
     if isinstance(checked, Rejection):
@@ -172,8 +178,9 @@ def _indexes(ids: I64, wanted: I64) -> U32:
 
 
 def _in_nanoseconds(kind: SampleType) -> tuple[SampleType, int]:
-    """Return a time type converted to nanoseconds, and the factor for its values. Other types are returned
-    unchanged.
+    """If a sample type measures time, return it with the unit nanoseconds, and the factor that converts its values.
+
+    Other sample types are returned unchanged.
     """
     unit = kind.unit.lower()
     factor = _UNIT_NS.get(unit.removesuffix("s") if len(unit) > 2 else unit)
@@ -198,7 +205,7 @@ def _with_nanoseconds(message: PprofMessage) -> PprofMessage:
 
 
 def _dropped_functions(names: list[str], drop: str, keep: str) -> NDArray[np.bool_]:
-    """Return whether each function is dropped, with one more False for undefined functions."""
+    """Return a mask of the dropped functions. The mask has an extra False entry at the end, for undefined functions."""
     options = re2.Options()
     options.log_errors = False
     try:
@@ -214,8 +221,9 @@ def _dropped_functions(names: list[str], drop: str, keep: str) -> NDArray[np.boo
 def _pruned(message: PprofMessage, is_dropped: NDArray[np.bool_]) -> tuple[PprofMessage, int]:
     """Return the profile without dropped functions and their callees, and the number of stacks that changed.
 
-    As in pprof, dropped functions at the root of a stack stay, and a location loses only the inlined lines from the
-    outermost dropped one on. Both lines and stacks are stored leaf first.
+    As in pprof, matching functions at the root of a stack are not dropped. In a location with inlined calls, only the
+    outermost dropped function and the functions inlined into it are removed. Both lines and stacks are stored leaf
+    first.
     """
     locations, samples = message.locations, message.samples
     line_offsets = locations.line_offsets
@@ -245,13 +253,17 @@ def _pruned(message: PprofMessage, is_dropped: NDArray[np.bool_]) -> tuple[Pprof
 
 
 def _last_where(mask: NDArray[np.bool_], offsets: I64) -> I64:
-    """Return the last position in each row at which `mask` is set, or the position before the row."""
+    """Return the last position in each row at which `mask` is set. If there is none, return the position before the
+    row's start.
+    """
     last = np.maximum.accumulate(np.append(-1, np.where(mask, np.arange(len(mask)), -1)))
     found: I64 = np.maximum(last[offsets[1:]], offsets[:-1] - 1)
     return found
 
 
 def _suffixes(offsets: I64, starts: I64) -> tuple[I64, NDArray[np.bool_]]:
-    """Return the offsets of rows that now begin at `starts`, and a mask of the items that remain."""
+    """Cut off the beginning of each row, so that it begins at `starts`. Return the new offsets and a mask of the
+    remaining items.
+    """
     is_retained = np.arange(offsets[-1]) >= np.repeat(starts, np.diff(offsets))
     return np.append(0, np.cumsum(offsets[1:] - starts)), is_retained

@@ -1,8 +1,8 @@
 """Converts pprof profiles that agents send to ``/ingest``: names them by their sample types, and fixes agent quirks.
 
-Timestamps in 1970, from agents that wrote microseconds or milliseconds, are replaced. Function names of scripting
-languages, which are ambiguous on their own, are prefixed with their file. Two quirks of .NET agents (all function ids
-0, dashes in sample types) are fixed for every endpoint in :mod:`ingest.profiles.validate`.
+Timestamps in 1970, from agents that wrote microseconds or milliseconds, are replaced. For scripting languages, the file
+name is prepended to each function name, because function names alone are ambiguous. Two quirks of .NET agents (all
+function ids 0, dashes in sample types) are fixed for every endpoint in :mod:`ingest.profiles.validate`.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ def convert_pprof(
 
 
 def lacks_time(decoded: DecodedProfile) -> bool:
-    """Return whether a profile has no time, or one in 1970 because its agent used another unit."""
+    """Return whether a profile's timestamp is missing, or falls in 1970 because the agent used the wrong unit."""
     return 0 <= int(decoded.header[wire.TIME_NANOS]) < _YEAR_NS
 
 
@@ -95,7 +95,10 @@ _UNLOCKS = re.compile(r"unlock|_LostContendedRuntimeLock", re.IGNORECASE)
 
 
 def is_block_profile(decoded: DecodedProfile) -> bool:
-    """Return whether this is a Go block profile: its stacks end where goroutines wait, and none ends in an unlock."""
+    """Return whether this is a Go block profile.
+
+    In a block profile, the leaf frames are functions in which goroutines wait, and no leaf frame is an unlock function.
+    """
     if not BLOCK_DISPLAY_NAMES.keys() & {decoded.string(index) for index in decoded.types[:, 0].tolist()}:
         return False
     names = _leaf_functions(decoded)

@@ -1,9 +1,10 @@
-"""pstats files of cProfile, profile, yappi and ``profiling.sampling``: a marshalled dict of functions.
+"""Converts pstats files from cProfile, profile, yappi and ``profiling.sampling``. A file is a marshalled dict.
 
 A function ``(file, line, name)`` maps to ``(primitive calls, calls, self seconds, cumulative seconds, callers)``, and
-``callers`` maps a function to the same four numbers for the calls from there, or only to a count. The sampling profiler
-adds the key ``("__sampled__",)`` and counts samples in place of calls. The file has no stacks: they are estimated by
-:mod:`ingest.profiles.formats.call_tree`, and the profile gets the label ``stacks="estimated"``.
+``callers`` maps each caller either to the same four numbers, restricted to that caller's calls, or to a plain call
+count. The sampling profiler adds the key ``("__sampled__",)`` and counts samples in place of calls. The file has no
+stacks: they are estimated by :mod:`ingest.profiles.formats.call_tree`, and the profile gets the label
+``stacks="estimated"``.
 """
 
 from __future__ import annotations
@@ -40,7 +41,10 @@ _NOTABLE = 0.0005
 
 
 def convert_pstats(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
-    """Return one profile with the time in nanoseconds and, unless the file was sampled, the calls."""
+    """Convert a pstats file to one profile with times in nanoseconds.
+
+    The profile also has call counts, unless the file comes from a sampling profiler.
+    """
     rows = MarshalReader(data).read()
     if not isinstance(rows, dict):
         raise malformed("not the statistics of a Python profiler: it is not a dict")
@@ -84,7 +88,10 @@ def _notes(functions: Sequence[FunctionStats], nodes: Sequence[CallNode], hints:
 
 
 def _call_graph(rows: dict[Any, Any], is_sampled: bool) -> tuple[list[Any], list[FunctionStats]]:
-    """Return the key and the figures of each function. A caller without a row gets the time of its callees."""
+    """Return the key and the statistics of each function.
+
+    A function that appears only as a caller gets the time that it spent in its callees.
+    """
     indexes = {key: index for index, key in enumerate(rows)}
     functions = [FunctionStats() for _ in rows]
     edges_left = _MAX_EDGES
@@ -134,7 +141,7 @@ def _edge(numbers: Any, callee: FunctionStats) -> CallEdge:
 
 
 def _ns(seconds: float) -> int:
-    """Return nanoseconds; a clock that went backwards counts as 0."""
+    """Convert seconds to nanoseconds. A negative time, caused by a clock that went backwards, becomes 0."""
     if not math.isfinite(seconds) or seconds > _MAX_SECONDS:
         raise malformed("the statistics have a time that is out of range")
     return max(round(seconds * NS_PER_SECOND), 0)

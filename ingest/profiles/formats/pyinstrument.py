@@ -1,7 +1,7 @@
 """Converts pyinstrument sessions (``-r pyisession``, formerly ``-r session``), which list stacks with durations.
 
 A frame is ``function NUL file NUL line``, followed by attributes that each start with byte 1. The attribute ``l`` is
-the executing line. The time between two samples is attributed to the stack of the first.
+the executing line. The time between two samples is attributed to the stack of the earlier sample.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
-"""The ``--binary`` and ``--jsonl`` outputs of Python 3.15's ``profiling.sampling``.
+"""Converts the ``--binary`` and ``--jsonl`` outputs of Python 3.15's ``profiling.sampling``.
 
 The binary format is described in CPython's ``InternalDocs/profiling_binary_format.md``: a header, samples (optionally
 zstd), a string table, a frame table, optional statistics and a footer. Each sample encodes its stack relative to the
-previous one of its thread. JSONL has only the self and cumulative samples of each frame, without stacks or callers.
+previous stack of the same thread. JSONL has only the self and cumulative samples of each frame, without stacks or
+callers.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ _LOW_RATE = 0.95
 
 
 class _ByteReader:
-    """Reads consecutive values from bytes; raises ConversionError at their end."""
+    """Reads consecutive values from a byte string. Raises ConversionError when reading past the end."""
 
     def __init__(self, data: bytes) -> None:
         self._data = data

@@ -1,7 +1,7 @@
 """Converts speedscope files: JSON with a frame table and any number of evented or sampled profiles.
 
 The schema is at https://www.speedscope.app/file-format-schema.json. Profiles with the same name and unit are merged.
-Otherwise they would share a series and timestamp, and identical ones would be deduplicated.
+Otherwise they would share a series and timestamp, and identical profiles would be deduplicated.
 """
 
 from __future__ import annotations
@@ -92,7 +92,7 @@ def convert_speedscope(data: bytes, app: str, sample_rate: int, from_ns: int, li
     """Convert an ``/ingest`` body to one profile per name and unit. A name becomes the ``profile_name`` label.
 
     Time values are converted to nanoseconds exactly; other values are treated as in folded stacks. If there are several
-    profiles, each one's unit determines its type and the suffix of the application name is ignored.
+    profiles, each profile's unit determines its type, and the suffix of the application name is ignored.
     """
     file = _read(data)
     several = len(file.profiles) > 1
@@ -133,7 +133,11 @@ def _convert(
     *,
     is_type_given: bool,
 ) -> list[ConvertedProfile]:
-    """Return the profiles of a file. If the file has several measures, their names override the client's type."""
+    """Return the profiles of a file.
+
+    If the profile names indicate different measurements, such as CPU time and wall time, the names determine the
+    profile types and the type that the client gave is ignored.
+    """
     follows_names = not is_type_given or len({_measure(profile) for profile in file.profiles}) > 1
     parts: dict[tuple[str, str], _Part] = {}
     for profile in file.profiles:
@@ -159,7 +163,7 @@ def _convert(
 
 
 def _measure(profile: _Profile) -> str:
-    """Return the sample type that a profile's name states, or an empty string."""
+    """Return the sample type that a profile's name indicates, or an empty string if the name indicates none."""
     if profile.unit == "bytes":
         return next((measure for pattern, measure in _BYTE_MEASURES if pattern.search(profile.name)), "")
     found = _TIME_MEASURE.fullmatch(profile.name) if profile.unit in _UNIT_NS else None
@@ -173,7 +177,10 @@ def _measuring(meaning: Meaning, measure: str) -> Meaning:
 
 
 def _notes(parts: dict[tuple[str, str], _Part]) -> tuple[str, ...]:
-    """Return a warning if profiles share a type although their names are not just those of different threads."""
+    """Return a warning if differently named profiles have the same type, because queries would add them up.
+
+    Thread names, and names that differ only in their digits, do not cause a warning.
+    """
     names: dict[SampleType, set[str]] = {}
     for (name, _), part in parts.items():
         if not _THREAD.match(name):
@@ -241,7 +248,9 @@ def _read_samples(profile: _Profile, part: _Part, track: Track | None) -> None:
 
 
 def _read_events(profile: _Profile, part: _Part, track: Track | None) -> None:
-    """Add the time between consecutive events to the open stack. Timestamps are rounded first, so sums stay exact."""
+    """Add the time between consecutive events to the stack of currently open frames. Timestamps are rounded first, so
+    sums stay exact.
+    """
     unit_ns = _scale(profile.unit, part.meaning)
     # (node, frame) pairs. The frame is needed because frames beyond the depth limit share one node.
     stack: list[tuple[int, int]] = []

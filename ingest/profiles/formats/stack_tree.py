@@ -2,7 +2,8 @@
 
 Nodes are integers, and the root is 0. A stack is the path from the root to a node. The usual profile limits are
 enforced while the tree is built, and deep stacks are truncated on the leaf side. One frame beyond the depth limit is
-retained, so that the distributor truncates and counts the stack as it does for any pprof profile.
+retained, so that the distributor still sees that the stack is too deep, and truncates and counts it as for any pprof
+profile.
 """
 
 from __future__ import annotations
@@ -91,7 +92,9 @@ class StackTree:
         return self._parents[node]
 
     def names(self, node: int, root: int = ROOT) -> list[str]:
-        """Return the names of the frames of a stack, from below ``root`` to the leaf."""
+        """Return the frame names of the stack that ends in ``node``, outermost first. ``root`` and its ancestors are
+        omitted.
+        """
         return [self._frame_keys[frame][0] for frame in reversed(self._leaf_first(node))][self._depths[root] :]
 
     def add(self, node: int, *values: int) -> None:
@@ -118,7 +121,9 @@ class StackTree:
                 raise malformed("the values of the file are above the range of 64 bits")
 
     def column(self, index: int, sample_type: SampleType, factor: int) -> StackTree:
-        """Return a tree with only one of the values, times ``factor``. It shares its frames and nodes with this one."""
+        """Return a tree that has only one value column, multiplied by ``factor``. Both trees share their frames and
+        nodes.
+        """
         tree = copy(self)
         tree._types, tree._values = (sample_type,), {}
         for node, values in self._values.items():

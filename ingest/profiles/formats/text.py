@@ -2,13 +2,13 @@
 
 The same rules apply to all text formats:
 
-- A byte order mark (BOM) determines the encoding and is removed. Without one, text in which every second byte is 0 is
+- A byte order mark (BOM) determines the encoding and is removed. Without a BOM, text in which every second byte is 0 is
   UTF-16.
 - Anything else is UTF-8. A few invalid bytes, as left by tools that truncate names, are written in hex (``<D0>``), so
   that distinct names stay distinct.
-- Text with many invalid bytes is in another, unknown encoding. Such files are rejected. Such data from agents is
-  accepted, with the bytes written in hex.
-- Rules and other settings are decoded strictly: any invalid byte rejects them.
+- Text with many invalid bytes is in another, unknown encoding. An uploaded file with such text is rejected. If an agent
+  sends such text, it is accepted and the invalid bytes are written in hex.
+- Rules and other settings are decoded strictly: a single invalid byte is an error.
 
 Lines in the result end with LF or CRLF. Text that has only CR line endings is converted to LF.
 """
@@ -46,7 +46,9 @@ _PIECE_BYTES = 1 << 20
 
 
 def is_text(data: bytes) -> bool:
-    """Return whether the start of a file is free of the control bytes that indicate a binary format."""
+    """Return whether a file looks like text, that is, its beginning has no control bytes that indicate a
+    binary format.
+    """
     return not _CONTROL.search(data[:SNIFF_BYTES])
 
 
@@ -77,8 +79,9 @@ def settings_text(data: bytes) -> str | Rejection:
 
 
 def settings_argument(text: str) -> str | Rejection:
-    """Like :func:`settings_text`, for an argument or environment variable, where invalid bytes are
-    surrogate escapes.
+    """Like :func:`settings_text`, for a command-line argument or an environment variable.
+
+    In these strings, Python represents invalid bytes as surrogate escapes.
     """
     broken = _BROKEN.search(text)
     if broken is None:

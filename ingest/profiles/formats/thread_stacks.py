@@ -1,6 +1,6 @@
 """Parses folded stacks that are prefixed with their process or thread.
 
-The prefixes become root frames if a file has several different ones, and are dropped otherwise.
+If a file has several different prefixes, they become root frames. Otherwise the prefix is dropped.
 """
 
 from __future__ import annotations

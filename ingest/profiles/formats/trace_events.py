@@ -1,12 +1,12 @@
 """Converts trace events to stacks, for py-spy's ``chrometrace``, viztracer, PyTorch and Hermes.
 
 A span is a complete event (``X``) or a begin/end pair (``B``, ``E``). At any time, a thread's stack consists of its
-open spans, with the longest outermost. For nested spans that is the call stack. This also preserves the totals of
-overlapping spans, such as PyTorch's ``record_function``, which begins inside ``__enter__`` and ends inside
-``__exit__``.
+open spans, with the longest outermost. For nested spans that is the call stack. This rule also preserves the totals of
+spans that overlap without nesting. For example, PyTorch's ``record_function`` span begins inside ``__enter__`` and ends
+inside ``__exit__``.
 
-Older versions of Hermes write ``samples`` instead. Each sample references a frame, which links to its callers, and
-lasts until the next sample of its thread.
+Older versions of Hermes write ``samples`` instead. Each sample references a frame, and each frame links to its caller.
+A sample lasts until the next sample of its thread.
 
 The format is described at https://docs.google.com/document/d/1CvAClvFfyA5R-PhYUmn5OOQtYMH4h6I0nSsKchNAySU.
 """
@@ -118,7 +118,7 @@ def add_spans(tree: StackTree, root: int, spans: Sequence[_Span], track: Track |
 
 
 class _SpanStack:
-    """The open spans of a thread while time advances."""
+    """The stack of spans that are open in a thread at the current point in time."""
 
     def __init__(self, tree: StackTree, root: int, track: Track | None, max_moves: int) -> None:
         self._tree, self._track, self._moves_left = tree, track, max_moves
@@ -149,7 +149,9 @@ class _SpanStack:
         self._rebuild(at)
 
     def advance(self, until_ns: int) -> None:
-        """Advance to `until_ns`, charging the time to the innermost spans and closing those that end."""
+        """Advance the time to `until_ns`. Elapsed time is attributed to the innermost open span, and spans that end are
+        closed.
+        """
         while self._ends and self._ends[0][0] <= until_ns:
             end_ns, _, entry = heapq.heappop(self._ends)
             self._charge(end_ns)
@@ -165,7 +167,7 @@ class _SpanStack:
             self._now_ns = until_ns
 
     def _rebuild(self, first: int) -> None:
-        """Find the nodes of the open spans from position `first` on."""
+        """Recompute the tree nodes of the open spans, starting at stack position `first`."""
         self._moves_left -= len(self._open) - first
         if self._moves_left < 0:
             raise malformed("the spans of a thread overlap too often to be calls")
@@ -239,7 +241,10 @@ def _matched(events: list[SpanEvent], tree: StackTree, skipped: Counter[str]) ->
 
 
 def _close(open_: list[tuple[int, int, str]], found: list[_Span], name: str, end_ns: int) -> bool:
-    """End the innermost span of this name, or the innermost of all if `name` is empty. Returns whether there is one."""
+    """End the innermost open span named `name`, or the innermost open span if `name` is empty.
+
+    Returns whether such a span was found.
+    """
     for back in range(len(open_) - 1, -1, -1):
         index, _, opened = open_[back]
         if not name or name == opened:
@@ -250,7 +255,11 @@ def _close(open_: list[tuple[int, int, str]], found: list[_Span], name: str, end
 
 
 def _frame(event: SpanEvent, tree: StackTree) -> int:
-    """Return the frame of an event. If its arguments have no location, parse one from the name (viztracer, py-spy)."""
+    """Return the frame of an event.
+
+    If the event's arguments have no source location, the location is parsed from the event name, as needed for
+    viztracer and py-spy.
+    """
     try:
         location = msgspec.json.decode(event.args, type=_SourceLocation)
     except msgspec.MsgspecError:

@@ -43,7 +43,7 @@ class Track:
         self.stretches: list[tuple[int, int, int]] = []  #: node, start and end in nanoseconds
 
     def add(self, node: int, start_ns: int, end_ns: int) -> None:
-        """Append an interval, clipping any part that overlaps earlier ones."""
+        """Append an interval, clipping any part that overlaps earlier intervals."""
         if self.stretches:
             last_node, last_start_ns, last_end_ns = self.stretches[-1]
             start_ns = max(start_ns, last_end_ns)
@@ -57,8 +57,8 @@ class Track:
     def add_samples(self, samples: Iterable[tuple[int, int, int]], interval_ns: int) -> None:
         """Add samples given as (time, node, duration).
 
-        Timers are imprecise, so a sample is extended to the next one. A gap of more than ``interval_ns`` counts as a
-        pause.
+        Timers are imprecise, so each sample is extended until the next sample starts. A gap of more than
+        ``interval_ns`` counts as a pause.
         """
         in_order = sorted(samples)
         for at, (time_ns, node, length_ns) in enumerate(in_order, 1):
@@ -69,8 +69,9 @@ class Track:
 
 
 def add_timed_samples(threads: Sequence[tuple[Track, Sequence[tuple[int, int]]]]) -> None:
-    """Add (time, node) samples of one kind whose interval is unknown. The median gap between samples is
-    used instead.
+    """Add (time, node) samples of one kind whose sampling interval is unknown.
+
+    The median gap between the samples is used as the interval.
     """
     times = (sorted({time_ns for time_ns, _ in samples}) for _, samples in threads)
     gaps = [after - one for of_thread in times for one, after in pairwise(of_thread)]

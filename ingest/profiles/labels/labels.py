@@ -5,8 +5,8 @@ name (:data:`ingest.profiles.stacks.columns.Labels`). Python compares strings by
 order.
 
 There are three derived forms. The *placement string* is hashed with the tenant to choose ingesters. The *fingerprint*
-is the 64-bit key of a series within a store. The *row labels* are the labels of a stored series, of which there is one
-per sample type.
+is the 64-bit key of a series within a store. The *row labels* are the labels of a stored series; each sample type is
+stored as a separate series.
 """
 
 from __future__ import annotations
@@ -72,10 +72,10 @@ def sort_labels(pairs: Iterable[tuple[str, str]]) -> Labels:
 def prepare_series_labels(pairs: Iterable[tuple[str, str]], limits: Limits) -> Labels | Rejection:
     """Return the series labels for the pairs that a client sent, before relabelling.
 
-    A missing ``service_name`` becomes ``unknown_service``. ``__session_id__`` is folded if the tenant sets
-    ``max_sessions_per_series``; otherwise it is left for :func:`split_session`. The labels are fully validated unless
-    the tenant has relabelling rules, which may repair them. In that case they only need to be valid UTF-8, unique and
-    within looser size limits.
+    A missing ``service_name`` becomes ``unknown_service``. ``__session_id__`` is reduced to a bounded set of values if
+    the tenant sets ``max_sessions_per_series``; otherwise it is left for :func:`split_session`. The labels are fully
+    validated unless the tenant has relabelling rules, which may repair invalid labels. In that case the labels only
+    need to be valid UTF-8, unique and within looser size limits.
     """
     prepared: list[tuple[str, str]] = []
     session: Labels = ()
@@ -103,10 +103,12 @@ def prepare_series_labels(pairs: Iterable[tuple[str, str]], limits: Limits) -> L
 
 
 def split_session(labels: Labels, limits: Limits) -> tuple[Labels, Labels]:
-    """Return the prepared labels without an unfolded ``__session_id__``, and that label separately.
+    """Split the prepared labels into the full ``__session_id__`` label and all other labels. Return the other labels
+    first.
 
-    Only gauge profiles store it, because their processes must add up even if they have equal labels. Relabelling rules
-    and limits do not see it.
+    A session id that was already reduced by ``max_sessions_per_series`` is not split off. Only gauge profiles store the
+    full session id, because the values of different processes must be added even if their other labels are equal.
+    Relabelling rules and limits do not apply to the full session id.
     """
     session = label_value(labels, LABEL_SESSION_ID) if limits.max_sessions_per_series <= 0 else ""
     if not session:
@@ -115,7 +117,7 @@ def split_session(labels: Labels, limits: Limits) -> tuple[Labels, Labels]:
 
 
 def without_directives(labels: Labels) -> Labels:
-    """Remove the labels that only instruct the server and are never stored."""
+    """Remove the labels that are processing instructions for the server. These labels are never stored."""
     return tuple([pair for pair in labels if pair[0] not in _DIRECTIVES])
 
 
@@ -130,7 +132,7 @@ def validate_labels(labels: Labels, limits: Limits) -> Rejection | None:
 def validate_metric_labels(labels: Labels, limits: Limits) -> Rejection | None:
     """Validate the sorted labels of a metric, which needs a name but no service. Return the first violation, or None.
 
-    Info metrics such as ``target_info`` exist only for their labels, so they may have more and longer ones.
+    Info metrics such as ``target_info`` exist only for their labels, so they may have more labels and longer labels.
     """
     unnamed = None
     name = label_value(labels, LABEL_NAME)
@@ -317,7 +319,7 @@ def about_series(why: Rejection, labels: Labels) -> Rejection:
 
 
 def _session_digest(value: str) -> str:
-    """Return a session id unchanged if it is 16 hexadecimal digits, and otherwise a hash of that form."""
+    """Return a session id as 16 hexadecimal digits. An id in any other form is hashed."""
     is_usual = len(value) == 16 and set(value) <= set(string.hexdigits)
     return value if is_usual else xxhash.xxh64_hexdigest(value.encode("utf-8", "surrogatepass"))
 

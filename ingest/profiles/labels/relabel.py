@@ -53,7 +53,7 @@ class RelabelAction(StrEnum):
 
 
 class DefaultRulesPosition(StrEnum):
-    """Position of the default rules among those of a tenant."""
+    """Where the default relabelling rules run relative to the tenant's own rules."""
 
     FIRST = "first"
     LAST = "last"
@@ -77,7 +77,9 @@ def _compiled(text: str) -> Any:
 
 
 def _prefix(regex: str) -> str:
-    """Return a literal prefix of every match. It rules out most series without calling RE2."""
+    """Return a literal prefix that every match must start with. Checking the prefix excludes most series without
+    calling RE2.
+    """
     if "|" in regex or "(?" in regex:
         return ""
     found = _PLAIN.match(regex)

@@ -90,8 +90,8 @@ def select_labels(matchers: Iterable[Matcher], labels: Labels) -> bool:
 def names_metrics(matchers: Iterable[Matcher]) -> bool:
     """Return whether the matchers select by metric name.
 
-    Deletions and retention rules apply to metrics only if they do, so that a selector meant for a service's profiles
-    does not affect its metrics.
+    Deletions and retention rules apply to metrics only if their selector has a metric name. A selector meant for a
+    service's profiles therefore does not affect the service's metrics.
     """
     return any(one.name == METRIC_NAME_LABEL and one.op in ("=", "=~") for one in matchers)
 

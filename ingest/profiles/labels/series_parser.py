@@ -10,8 +10,8 @@ from ingest.profiles.stacks.columns import Labels
 
 
 def parse_series(text: str, limits: Limits) -> Labels | Rejection:
-    """Parse the labels that determine a series' placement on the ring. The text gives them as they are after
-    relabelling.
+    """Parse the labels that determine a series' placement on the ring. The text must contain the labels that the series
+    has after relabelling.
 
     Every label must be given with its exact value, because all of them affect placement. Labels that the server adds,
     such as ``__profile_type__``, are removed, so a series can be pasted from a listing.

@@ -1,7 +1,7 @@
 """The kernel that validates a decoded profile.
 
 It checks one rule at a time in a fixed order (see :mod:`ingest.profiles.validate`), so that a profile with several
-errors is always rejected for the same one.
+errors is always rejected with the same error.
 """
 
 from __future__ import annotations
@@ -31,8 +31,9 @@ INDEX, NUMBER, TRUNCATED_STRINGS = range(3)
 
 @checked_kernel
 def truncate_strings(raw: U8, strings: I64, limit: int) -> int:
-    """Truncate strings to at most their last ``limit`` bytes, at a character boundary. Return how many were
-    truncated.
+    """Shorten long strings to at most ``limit`` bytes by removing their beginning, cutting at a character boundary.
+
+    Returns the number of shortened strings.
     """
     cut = 0
     for index in range(len(strings)):
@@ -75,7 +76,10 @@ def _ids_by_position(functions: I64, locations: I64, location_count: int) -> Non
 
 @checked_kernel
 def _first_string_out_of_range(records: I64, first: int, last: int, string_count: int, report: I64) -> bool:
-    """Report the first record with a string index out of range in columns ``first`` to ``last``."""
+    """Return whether a record has an out-of-range string index in columns ``first`` to ``last``.
+
+    The first such record and its string index are written to ``report``.
+    """
     for index in range(len(records)):
         for column in range(first, last + 1):
             if records[index, column] < 0 or records[index, column] >= string_count:

@@ -85,7 +85,8 @@ class DecodedProfile:
 def decode_pprof(data: bytes) -> DecodedProfile | Rejection:
     """Decode an uncompressed pprof message.
 
-    It is rejected if its columns would exceed both ``FREE_BYTES`` and ``MAX_BYTES_PER_RAW_BYTE`` times its size.
+    The message is rejected if the decoded columns would be larger than ``FREE_BYTES``, and also more than
+    ``MAX_BYTES_PER_RAW_BYTE`` times as large as the message.
     """
     if len(data) > _MAX_RAW_BYTES:
         return Rejection(Reason.PROFILE_SIZE_LIMIT, f"a profile of {len(data)} bytes is above what can be read")

@@ -1,4 +1,6 @@
-"""128-bit content digests of a profile's strings and of the records built from them, as two independent 64-bit lanes.
+"""Computes 128-bit content digests of a profile's strings and records.
+
+A digest consists of two independent 64-bit hashes, called lanes.
 
 Equal content has equal digests, regardless of the ids and order that the sender used. Digests are the keys for
 interning within a profile, and their sum over the samples identifies the profile. They are not collision resistant, but

@@ -53,7 +53,7 @@ def _put_message(out: U8, position: int, tag: int, fields: U64, count: int) -> i
 
 @kernel
 def write_samples(out: U8, position: int, nodes: U32, values: I64, node_parent: U32, node_location: U32) -> int:
-    """Write a sample for each row; return the position after the last.
+    """Write a sample for each row; return the position after the last sample.
 
     nodes: uint32[n]. values: int64[K, n]. Location ids are 1 + location index, leaf first.
     """
@@ -97,7 +97,7 @@ def write_message_samples(
     label_key: U32,
     label_str: U32,
 ) -> int:
-    """Write one sample per row, with explicit location and label lists. Return the position after the last.
+    """Write one sample per row, with explicit location and label lists. Return the position after the last sample.
 
     location_offsets, label_offsets: int64[n + 1]. values: int64[K, n]. Location ids are 1 + location index.
     """
@@ -150,7 +150,9 @@ def write_locations(
     line_function: U32,
     line_number: I64,
 ) -> int:
-    """Write all locations with ids 1 + index; a mapping index of 0 is no mapping. Returns the position after them."""
+    """Write all locations and return the end position. A location's id is its index plus 1. Mapping index 0 means no
+    mapping.
+    """
     line = np.zeros(2, np.uint64)
     scratch = np.zeros(32, np.uint8)
     head = np.zeros(5, np.uint64)
@@ -185,7 +187,7 @@ def write_locations(
 
 @kernel
 def write_records(out: U8, position: int, tag: int, records: U64) -> int:
-    """Write each row of uint64[n, k] as a message of the varint fields 1 to k; return the position after them."""
+    """Write each row of a uint64[n, k] array as a message with the varint fields 1 to k. Return the end position."""
     for row in range(records.shape[0]):
         position = _put_message(out, position, tag, records[row], records.shape[1])
     return position

@@ -7,8 +7,9 @@
 heap profiles. If that may have happened, the missing frames are recovered from the other stacks of the profile.
 
 Stacks of more than 24 frames are grouped by the 24 frames nearest the root. Each group has eight windows of 16 frames,
-starting 1 to 8 frames from the root. If the 16 root frames of a group equal a window of another group, it is missing
-the frames between that window and the root. Such links are followed from group to group, at most 56 times.
+starting 1 to 8 frames from the root. If the 16 root frames of a group equal a window of another group, the first group
+is truncated, and its missing frames are the other group's frames between that window and the root. Such links are
+followed from group to group, at most 56 times.
 
 Nothing is repaired if the links form a cycle, or if a window is ambiguous because it occurs at the same depth in groups
 with different root frames. The result depends only on the content of the stacks, and repairing is idempotent.
@@ -30,7 +31,9 @@ _BRACKET = b"[go.shape."
 
 
 def without_type_parameters(decoded: DecodedProfile, string_digests: U64) -> tuple[DecodedProfile, U64]:
-    """Remove type parameters from the function names of a validated profile. Return it and its string digests."""
+    """Remove type parameters from the function names of a validated profile. Return the profile and its
+    string digests.
+    """
     if decoded.raw.tobytes().find(_BRACKET) < 0:
         return decoded, string_digests
     data, rows = kernels.without_type_parameters(decoded.raw, decoded.strings, decoded.functions)

@@ -45,7 +45,7 @@ _OPEN, _CLOSE, _LETTER_G = 0x5B, 0x5D, 0x67
 @leaf
 @kernel
 def _begins(raw: U8, position: int, end: int) -> bool:
-    """Return whether an instantiation bracket begins at ``position``."""
+    """Return whether a type parameter list, such as ``[go.shape.int]``, begins at ``position``."""
     if end - position < len(_OPENING):
         return False
     index = 0
@@ -71,7 +71,7 @@ def _behind_bracket(raw: U8, position: int, end: int) -> int:
 
 @kernel
 def _copy_without(raw: U8, position: int, end: int, out: U8, target: int) -> int:
-    """Copy a name to ``out[target:]`` without its instantiation brackets. Return the end position.
+    """Copy a name to ``out[target:]`` without its type parameter lists. Return the end position.
 
     After an unclosed bracket the rest is copied unchanged, so that the running time stays linear.
     """
@@ -97,7 +97,7 @@ def _copy_without(raw: U8, position: int, end: int, out: U8, target: int) -> int
 @leaf
 @kernel
 def _may_have_brackets(raw: U8) -> Any:
-    """Return whether ``raw`` contains ``[g``, the start of an instantiation bracket.
+    """Return whether ``raw`` contains ``[g``, the start of a type parameter list.
 
     Most profiles do not. The loop uses unsigned indices and has no early exit, so that it is vectorised.
     """
@@ -109,9 +109,12 @@ def _may_have_brackets(raw: U8) -> Any:
 
 @kernel
 def without_type_parameters(raw: U8, strings: I64, functions: I64) -> Any:
-    """Update the names and system names of functions in place to refer to new strings without brackets.
+    """Remove type parameter lists from function names and system names.
 
-    Returns the bytes of the new strings (uint8) and their string table rows (int64[n, 2]), both to be appended.
+    The functions are updated in place to refer to new strings.
+
+    Returns the bytes of the new strings (uint8) and their string table rows (int64[n, 2]), which the caller must append
+    to the string table.
     """
     if not _may_have_brackets(raw):
         return np.empty(0, np.uint8), np.empty((0, 2), np.int64)
@@ -226,10 +229,12 @@ def _same_frames(refs: I64, one: int, other: int, count: int, locations: U64) ->
 
 @kernel
 def _dependencies(ends: I64, refs: I64, locations: U64, seed: Any) -> Any:
-    """Return for each group the group that has its missing frames (-1 for none), and their number. Both are int64[G].
+    """Find the group of stacks from which each truncated group can recover its missing root frames.
 
-    A window maps to the group in which it is farthest from the root. It is ambiguous, and ignored, if it is equally far
-    in groups with different root frames.
+    Returns two int64[G] arrays: the source group (-1 for none) and the number of missing frames. Groups are matched by
+    windows, which are runs of consecutive frames near the root. If a window occurs in several groups, the group in
+    which it is farthest from the root is used. A window is ignored as ambiguous if it is equally far from the root in
+    groups with different root frames.
     """
     count = len(ends)
     table = empty_table(count * WINDOWS)

@@ -1,4 +1,4 @@
-"""Kernels that replace the sender's ids with row numbers, and randomised (ASLR) addresses with stable ones.
+"""Kernels that replace the sender's ids with row numbers, and randomised (ASLR) addresses with stable addresses.
 
 They modify the tables of a :class:`~ingest.profiles.pprof.decode.DecodedProfile` in place. The hash tables are seeded
 as described in :mod:`ingest.profiles.pprof.normalize_kernels`.
@@ -22,8 +22,9 @@ _SHIFT32 = np.uint64(32)
 
 @kernel
 def _id_table(records: I64, count: int, seed: Any) -> Any:
-    """Return a hash table from id to row, which is empty if the ids are 1, 2, 3 and so on. The last
-    duplicate id wins.
+    """Return a hash table that maps ids to rows. If an id occurs twice, the last row wins.
+
+    If the ids are simply 1, 2, 3 and so on, no lookup is needed and the table is empty.
     """
     dense = True
     for row in range(count):
@@ -73,7 +74,8 @@ def _without_unknown_functions(locations: I64, lines: I64) -> None:
 
 @kernel
 def _mapping_shifts(mappings: I64) -> I64:
-    """Return the offset (int64[M]) to add to each mapping's addresses so that they are equal across processes.
+    """Return the offset (int64[M]) to add to each mapping's addresses so that the addresses are the same in every
+    process.
 
     Loaders put libraries and most programs at random addresses, so each process would otherwise add its own frames and
     symbols to storage. Files are rebased to the start of the randomised range. Mappings with function names are rebased
@@ -101,7 +103,7 @@ def resolve_ids(refs: I64, mappings: I64, locations: I64, lines: I64, functions:
     """Replace location, mapping and function ids with row numbers.
 
     References to missing locations and mappings become -1, and lines of missing functions are removed. A location with
-    a missing mapping or function still counts in its samples.
+    a missing mapping or function remains in the stacks that contain it.
     """
     function_table = _id_table(functions, len(functions), seed)
     unknown = False

@@ -14,7 +14,9 @@ _DOT = 0x2E
 @leaf
 @kernel
 def _count_matches(raw: U8, start: int, size: int, marks: U8, offsets: I64, at_end: bool, counts: I64) -> None:
-    """Increment ``counts[m]`` for each mark m that is a prefix (with ``at_end``, a suffix) of the given string."""
+    """Increment ``counts[m]`` for each pattern m that the given string starts with, or ends with if
+    ``at_end`` is set.
+    """
     for mark in range(len(counts)):
         first = offsets[mark]
         length = offsets[mark + 1] - first

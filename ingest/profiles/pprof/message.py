@@ -85,7 +85,7 @@ class LocationColumns:
 
 @dataclass(frozen=True, slots=True)
 class SampleColumns:
-    """The columns of N samples with T values each, and R locations and P labels in total."""
+    """The columns of N samples. Each sample has T values; all samples together have R locations and P labels."""
 
     location_offsets: I64  #: int64[N+1], offsets into ``location``; first is 0
     location: U32  #: uint32[R], location index, leaf first
@@ -114,7 +114,8 @@ class PprofMessage:
 def encode_message(message: PprofMessage) -> bytes:
     """Encode an uncompressed google.v1.Profile. Raises ValueError if the column lengths are inconsistent.
 
-    An index out of range never causes an out-of-bounds read. It produces a message that validation rejects or repairs.
+    An index out of range never causes an out-of-bounds read. Instead, such an index produces a message that validation
+    rejects or repairs.
     """
     samples, locations = _consistent_samples(message), _consistent_locations(message.locations)
     offsets, data, types, period = with_type_strings(

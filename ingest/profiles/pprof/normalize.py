@@ -3,7 +3,7 @@
 The rules are Pyroscope's:
 
 * Numeric labels are dropped, as are samples with no positive value or with an unknown location.
-* Equal stacks are merged, and symbols that only dropped samples used are removed.
+* Equal stacks are merged, and symbols that are used only by dropped samples are removed.
 * Addresses in mappings with function names are cleared.
 * ``span_id`` (formerly ``profile_id``) and ``trace_id`` stay on the sample. All other string labels split the samples
   into groups.
@@ -290,7 +290,7 @@ def with_head(
     period: int,
     duration_ns: int,
 ) -> list[list[int]]:
-    """Mix the types, period and duration of a profile into the sample digests (two 64-bit lanes each)."""
+    """Mix a profile's types, period and duration into its sample digests. Each digest consists of two 64-bit halves."""
     head = f"{_types_prefix(tuple(sample_types), period_type)}{period}, {duration_ns}))"
     hi, lo = divmod(xxhash.xxh3_128_intdigest(head.encode()), 1 << 64)
     return [[(a + hi) % (1 << 64), (b + lo) % (1 << 64)] for a, b in digests]
@@ -298,9 +298,9 @@ def with_head(
 
 @lru_cache(maxsize=256)
 def _types_prefix(sample_types: tuple[SampleType, ...], period_type: SampleType) -> str:
-    """Return the types part of the string that :func:`with_head` hashes.
+    """Return the part of the hash input of :func:`with_head` that describes the profile's types.
 
-    It must stay formatted like a Python tuple, because stored profile ids depend on it.
+    The text must remain formatted like a Python tuple, because the ids of stored profiles depend on it.
     """
     types = [(kind.name, kind.unit) for kind in sample_types]
     return f"({types!r}, ({period_type.name!r}, {period_type.unit!r}, "

@@ -60,9 +60,9 @@ def select_samples(
 ) -> I64:
     """Replace ids with row numbers, and return the rows of the samples to store in ascending order.
 
-    Negative values become 0; the difference of two heap profiles has them next to valid ones. Samples with no positive
-    value or with an unknown location are dropped. ``counts[OVERFLOW_TYPE]`` is set to 1 + the index of the first sample
-    type whose total overflows int64, or stays 0.
+    Negative values are set to 0. They occur alongside valid values in the difference of two heap profiles. Samples with
+    no positive value or with an unknown location are dropped. ``counts[OVERFLOW_TYPE]`` is set to 1 + the index of the
+    first sample type whose total overflows int64, or stays 0.
     """
     resolve_ids(refs, mappings, locations, lines, functions, seed)
     selected = np.empty(len(samples) - 1, np.int64)
@@ -247,8 +247,9 @@ def merge_rows(
 
 @kernel
 def _ordered(firsts: I64, nodes: I64, groups: I64, node_starts: I64, offsets: I64) -> I64:
-    """Return the index of each row when sorted by group and node. Two counting sorts that overwrite the
-    start offsets.
+    """Return the position of each row after sorting by group and node.
+
+    Uses two counting sorts, which overwrite the arrays of start offsets.
     """
     by_node = np.empty(len(firsts), np.int64)
     for row in range(len(firsts)):

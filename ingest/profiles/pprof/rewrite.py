@@ -22,7 +22,9 @@ _STRING_FRAME, _FUNCTION_BYTES = 11, 6 * 11
 
 
 def with_time(data: bytes, time_ns: int) -> bytes:
-    """Return the message with a new timestamp. It is appended, since the last occurrence of a protobuf field wins."""
+    """Return the message with a new timestamp. The timestamp field is appended, since the last occurrence of a protobuf
+    field wins.
+    """
     return data + scalar_fields(time_ns, 0, 0)
 
 
@@ -73,8 +75,8 @@ def with_samples(
 ) -> bytes:
     """Add samples to a message returned by :func:`without_samples`.
 
-    ``texts`` are appended to the ``string_count`` strings in ``data``, and labels may refer to both. Location index
-    ``i`` is written as id ``i + 1``.
+    ``texts`` are appended to the ``string_count`` strings in ``data``, and labels may refer to both old and new
+    strings. Location index ``i`` is written as id ``i + 1``.
     """
     names = [text for kind in (*sample_types, period_type) for text in (kind.name, kind.unit)]
     first = string_count + len(texts)

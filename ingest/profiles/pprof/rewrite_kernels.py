@@ -13,7 +13,7 @@ from ingest.profiles.stacks.columns import U8
 def copy_without(raw: U8, field_number: int, out: U8) -> int:
     """Copy all fields of ``raw`` except ``field_number`` to ``out``, which has the same size. Return the bytes written.
 
-    Stops at the first malformed field. Callers have already decoded the message, so there is none.
+    Copying would stop at a malformed field, but callers only pass messages that they have already decoded.
     """
     position, written = 0, 0
     while position < len(raw):

@@ -44,7 +44,10 @@ def with_source(decoded: DecodedProfile, string_digests: U64, series_labels: Lab
 
 
 def around_build_id(series_labels: Labels) -> tuple[bytes, bytes]:
-    """Return the JSON before and after the build id for a series. Both are empty if it has no source labels."""
+    """Return the JSON text that goes before a build id and the text that goes after it.
+
+    Both are empty if the series has no source repository labels.
+    """
     source = _source_of(series_labels)
     # Quotes inside JSON strings are escaped, so only the key itself can match.
     before, key, after = _document(source, "").partition(b'"build_id":"')

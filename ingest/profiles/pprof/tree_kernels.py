@@ -1,7 +1,8 @@
 """Kernels that intern the symbols used by a profile's samples and build its stack tree.
 
 Everything is keyed by its digest (:mod:`ingest.profiles.pprof.digest_kernels`), not by its id. Two functions are equal
-if their names, file and start line are, and two locations if their mapping, address and lines are.
+if they have the same names, file and start line. Two locations are equal if they have the same mapping, address and
+lines.
 """
 
 from __future__ import annotations
@@ -179,7 +180,7 @@ def _copied_strings(raw: U8, strings: I64, sources: Any) -> Any:
 
 @kernel
 def _mark_texts(records: I64, sources: I64, first: int, last: int, wanted: U8) -> None:
-    """Mark as wanted the strings that columns ``first`` to ``last`` of the rows ``sources`` refer to."""
+    """Mark the strings that the records at ``sources`` refer to in columns ``first`` to ``last``."""
     for source in sources:
         for column in range(first, last + 1):
             wanted[records[source, column]] = 1
@@ -187,7 +188,7 @@ def _mark_texts(records: I64, sources: I64, first: int, last: int, wanted: U8) -
 
 @kernel
 def _numbers(records: I64, sources: Any, column: int) -> I64:
-    """Return one column of the rows ``sources``."""
+    """Return one column's values for the rows listed in ``sources``."""
     result = np.empty(len(sources), np.int64)
     for index in range(len(sources)):
         result[index] = records[sources[index], column]
@@ -196,7 +197,10 @@ def _numbers(records: I64, sources: Any, column: int) -> I64:
 
 @kernel
 def _texts(records: I64, sources: Any, column: int, rows: I64, sentinels: int) -> Any:
-    """Return a column of string indices of the rows ``sources``, renumbered and preceded by ``sentinels`` zeros."""
+    """Return one column's string indices for the rows listed in ``sources``.
+
+    The indices are renumbered for the new string table, and ``sentinels`` zeros are prepended.
+    """
     result = np.zeros(sentinels + len(sources), np.uint32)
     for index in range(len(sources)):
         result[sentinels + index] = rows[records[sources[index], column]]
@@ -205,7 +209,9 @@ def _texts(records: I64, sources: Any, column: int, rows: I64, sentinels: int) -
 
 @kernel
 def _addresses(mappings: I64, sources: Any, column: int) -> U64:
-    """Return one column of the mappings ``sources``, preceded by a zero for the unknown mapping."""
+    """Return one column's values for the mappings listed in ``sources``. A zero is prepended for the
+    unknown mapping.
+    """
     result = np.zeros(1 + len(sources), np.uint64)
     for index in range(len(sources)):
         result[1 + index] = mappings[sources[index], column]
@@ -214,7 +220,10 @@ def _addresses(mappings: I64, sources: Any, column: int) -> U64:
 
 @kernel
 def _used_rows(digests: U64, wanted: U8, rows: I64, seed: Any) -> I64:
-    """Intern the wanted records, writing their new numbers to ``rows``. Return the first record with each number."""
+    """Deduplicate the wanted records, and write each record's new number to ``rows``.
+
+    Returns, for each new number, the index of the first record that has it.
+    """
     sources = np.empty(len(wanted), np.int64)
     return sources[: _intern(digests, wanted, rows, sources, seed)]
 

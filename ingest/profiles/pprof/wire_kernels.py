@@ -3,7 +3,7 @@
 There are two passes. :func:`count_records` counts the records, Python allocates columns of exactly those sizes, and
 :func:`fill_records` fills them. Counts come from the records that are present, never from a number that the sender
 wrote, so memory use is proportional to the message. The worst case is an empty mapping, which takes 2 bytes on the wire
-and ``8 * MAPPING_COLUMNS`` here. A message full of those is rejected between the passes (see
+and ``8 * MAPPING_COLUMNS`` here. A message full of empty mappings is rejected between the passes (see
 ``decode.MAX_BYTES_PER_RAW_BYTE``).
 
 As protobuf requires, repeated scalars may be packed, unpacked or both; the last value of a duplicate scalar wins;
@@ -55,7 +55,8 @@ STRING_COLUMNS = 2  #: offset into the raw bytes, length
 @leaf
 @kernel
 def _packed_count(raw: U8, start: int, end: int) -> Any:
-    """Return the number of varints in ``raw[start:end]`` by counting their final bytes, the only ones below 128.
+    """Return the number of varints in ``raw[start:end]``. Only the last byte of a varint is below 128, so these bytes
+    are counted.
 
     The caller has checked the range. Without bounds checks the loop is vectorised.
     """
@@ -68,7 +69,9 @@ def _packed_count(raw: U8, start: int, end: int) -> Any:
 @leaf
 @checked_kernel
 def _count_sample(raw: U8, position: int, end: int, header: I64) -> Any:
-    """Add the references, values and labels of one sample to the header; return ``end`` or a negative status."""
+    """Count the location references, values and labels of one sample in the header; return ``end`` or a negative
+    status.
+    """
     while position < end:
         tag = np.int64(raw[position])
         position += 1
@@ -103,7 +106,7 @@ def _count_sample(raw: U8, position: int, end: int, header: I64) -> Any:
 @leaf
 @checked_kernel
 def _count_lines(raw: U8, position: int, end: int, header: I64) -> Any:
-    """Add the lines of one location to the header; return ``end`` or a negative status."""
+    """Count the lines of one location in the header; return ``end`` or a negative status."""
     while position < end:
         tag = read_tag(raw, position, end)
         field, wire_type, position = (tag & LOW) >> 3, tag & 7, tag >> 32
@@ -192,7 +195,10 @@ def _scalars(raw: U8, position: int, end: int, row: I64, fields: int) -> Any:
 @leaf
 @checked_kernel
 def _repeated(raw: U8, position: int, end: int, wire_type: int, column: I64, used: int) -> Any:
-    """Append one field of a repeated varint, packed or not, to ``column``; return (rows used, position or status)."""
+    """Append the values of one repeated varint field, packed or not, to ``column``.
+
+    Returns the number of rows used, and the next position or a negative status.
+    """
     if wire_type == VARINT:
         if position < end and raw[position] < 128:
             column[used] = raw[position]

@@ -1,1 +1,1 @@
-"""The binary record in which a profile is sent to ingesters and stored in the WAL, and the acks for it."""
+"""The binary record format for sending profiles to ingesters and storing them in the WAL, and the ingesters' acks."""

@@ -92,7 +92,9 @@ _NAME_AND_UNIT = attrgetter("name", "unit")
 
 
 class PackedPush(NamedTuple):
-    """A push record in the form that a head ingests: packed columns, without an object per group."""
+    """A push record in the form that an ingester's in-memory head consumes: packed columns, without an object per
+    group.
+    """
 
     tenant: str
     symbols: Symbols | PackedSymbols
@@ -112,7 +114,7 @@ class PushRecord:
     groups: tuple[ProfileGroup, ...]
 
     def packed(self) -> PackedPush:
-        """Return the record in the form that a head stores."""
+        """Return the record as a :class:`PackedPush`, the form that an ingester's in-memory head consumes."""
         kinds = tuple([(group.labels, group.sample_types, group.period_type) for group in self.groups])
         ids = tuple([group.profile_id for group in self.groups])
         times_ns = tuple([group.time_ns for group in self.groups])
@@ -131,7 +133,7 @@ def encode_record(tenant: str, received_ns: int, symbols: Symbols, groups: Seque
 
 
 def text_columns(tenant: str, kinds: Sequence[Kind]) -> TextColumns:
-    """Return the string columns of a record, given its tenant and the kinds of its groups."""
+    """Return the string columns of a record, given its tenant and the labels and types of its groups."""
     pairs: list[tuple[str, str]] = []
     for labels, sample_types, period_type in kinds:
         pairs += labels
@@ -312,7 +314,7 @@ def _read_body(expected_magic: bytes, data: Buffer) -> tuple[int, Counts, U8]:
 
 
 def _kinds(group_counts: U32, texts: TextColumns, counts: Counts) -> tuple[str, tuple[Kind, ...]]:
-    """Return the tenant of a push record and the kinds of its groups."""
+    """Return the tenant of a push record, and the labels and types of each of its groups."""
     if not counts.groups and counts.values:
         raise RecordError(FAULTS[13])
     per_group = group_counts.tolist()

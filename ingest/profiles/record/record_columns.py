@@ -86,7 +86,7 @@ class Counts(NamedTuple):
 
     @property
     def widths_4(self) -> tuple[int, ...]:
-        """Lengths of the 4-byte columns in order; the first five hold string indexes."""
+        """Lengths of the 4-byte columns in order; the first five columns hold string indexes."""
         return (
             self.functions,  # function_name
             self.functions,  # function_system_name
@@ -261,7 +261,7 @@ def check_counts(counts: Counts) -> int:
 
 
 def _last(block: _Block, widths: Sequence[int]) -> Iterator[_Block]:
-    """Yield the last columns of a block, given their lengths."""
+    """Yield the columns at the end of ``block``. ``widths`` has the length of each of these columns."""
     start = len(block) - sum(widths)
     for width in widths:
         yield block[start : start + width]

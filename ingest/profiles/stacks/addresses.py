@@ -17,7 +17,7 @@ class CodeAddress:
 
 @dataclass(frozen=True, slots=True)
 class NativeFrame:
-    """A function at a code address. An address with inlined calls resolves to several."""
+    """A function at a code address. An address with inlined calls resolves to several frames."""
 
     name: str
     system_name: str = ""  #: the linker symbol

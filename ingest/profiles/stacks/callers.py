@@ -1,8 +1,8 @@
 """Computes the callers and callees of one function from the stacks that contain it.
 
 Each sample counts once. For a recursive function, the caller is taken from its outermost frame and the callee from its
-innermost. The callers therefore add up to the function's total, as do the callees plus the self value, which matches
-the self value in every table.
+innermost frame. The callers therefore add up to the function's total. The callees plus the self value also add up to
+the total, and this self value is the same as in the table of top functions.
 """
 
 from __future__ import annotations

@@ -34,9 +34,10 @@ def unnamed_locations(
     location_mappings: U32,
     files: U32,
 ) -> Any:
-    """Return bool[L]: which of the ``wanted`` locations (bool[L]) have no line with a function name.
+    """Return a bool[L] mask of the ``wanted`` locations (bool[L]) that have no function name.
 
-    A location with a nameless function, no address and no file is not marked, since there is nothing to name it after.
+    A location is not marked if it has a nameless function but neither an address nor a file, because no name could be
+    generated for it.
     """
     unnamed = np.zeros(len(wanted), np.bool_)
     for location in range(len(wanted)):
@@ -59,8 +60,9 @@ def is_loaded_anywhere(address: Any, start: Any, limit: Any) -> Any:
 
 @kernel
 def stable_address(address: Any, start: Any, limit: Any, offset: Any) -> Any:
-    """Return the file offset for a randomised address, else the address, so it is the same in every process. All
-    uint64.
+    """Return an address that is the same in every process. All arguments are uint64.
+
+    A randomised (ASLR) address is converted to a file offset. Any other address is returned unchanged.
     """
     return address - start + offset if is_loaded_anywhere(address, start, limit) else address
 
@@ -91,7 +93,7 @@ def format_address_names(
     """Return (offsets int64[n + 1], bytes uint8) of generated names for ``locations`` (int64[n]).
 
     A name has the form ``libc.so.6+0x9a3f1``, or ``[app]`` if only the file is known, ``0x9a3f1`` if only the address
-    is, and ``[unknown]`` if neither is. With ``keep_places`` the build id is appended, as described in
+    is known, and ``[unknown]`` if both are unknown. With ``keep_places`` the build id is appended, as described in
     :mod:`ingest.profiles.stacks.native_frames`.
     """
     most = 0

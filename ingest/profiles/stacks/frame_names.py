@@ -45,7 +45,7 @@ def with_named_frames(symbols: Symbols, wanted: NDArray[np.bool_], keep_places: 
 
 
 def locations_without_name(symbols: Symbols, wanted: NDArray[np.bool_]) -> I64:
-    """Return the ``wanted`` locations (bool[L]) without a named function, ascending."""
+    """Return the indexes of the ``wanted`` locations (bool[L]) that have no named function, in ascending order."""
     unnamed = unnamed_locations(
         wanted, symbols.location_line_offsets, symbols.line_function, symbols.function_name, symbols.string_offsets,
         symbols.location_address, symbols.location_mapping, symbols.mapping_filename,

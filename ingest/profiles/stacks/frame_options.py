@@ -1,7 +1,7 @@
 """Hides, focuses on or groups the frames of a profile by their library or file.
 
-This needs a profile by location. Once functions are merged by name, a library's ``run`` cannot be distinguished from
-the program's ``run``.
+This needs a profile that still has its locations. Once functions are merged by name, a library's ``run`` cannot be
+distinguished from the program's ``run``.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ EVERY_FRAME: Final = FrameOptions()
 
 
 def chosen_frames(profile: StackProfile, choice: FrameOptions, call_site: Sequence[str] = ()) -> StackProfile:
-    """Apply frame options to a profile by location, and return a profile by name.
+    """Apply frame options to a profile that still has its locations. The result is merged by function name.
 
     ``call_site`` refers to the frame names of the result.
     """
@@ -98,7 +98,7 @@ def _are_of(origins: dict[OriginKind, list[str]], wanted: frozenset[Origin]) -> 
 
 
 def _nodes_through(symbols: Symbols, functions: NDArray[np.bool_]) -> NDArray[np.bool_]:
-    """Return bool[N]: whether one of these functions is on the stack of a node."""
+    """Return a bool[N] mask of the nodes whose stack contains any of the given functions."""
     location_of_line = np.repeat(np.arange(len(symbols.location_mapping)), np.diff(symbols.location_line_offsets))
     is_wanted = np.zeros(len(symbols.location_mapping), np.bool_)
     is_wanted[location_of_line[functions[symbols.line_function]]] = True
@@ -118,7 +118,10 @@ def _renamed(symbols: Symbols, names: list[bytes]) -> Symbols:
 
 
 def _merged_into_callers(profile: StackProfile, gone: NDArray[np.bool_]) -> StackProfile:
-    """Remove the nodes marked in ``gone`` from a profile by name. Their values and callees move to their callers."""
+    """Remove the nodes marked in ``gone``. The value and the children of a removed node move to its parent.
+
+    The profile must already be merged by function name.
+    """
     parent = profile.symbols.node_parent
     heir = np.where(gone, parent, np.arange(len(parent), dtype=np.uint32))
     while not np.array_equal(further := heir[heir], heir):  # pointer jumping: each iteration doubles the distance

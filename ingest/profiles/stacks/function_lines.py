@@ -35,7 +35,10 @@ class FunctionLines:
 
 
 def lines_of_function(profile: StackProfile, name: str, most: int) -> FunctionLines:
-    """Return the ``most`` lines of a function with the largest totals. ``profile`` must be by location."""
+    """Return a function's source lines with the largest totals, at most ``most`` lines.
+
+    ``profile`` must still have its locations; it must not be merged by function name.
+    """
     symbols = writable(profile.symbols)
     symbols = with_named_frames(symbols, np.ones(len(symbols.location_mapping), np.bool_))
     values = np.require(profile.node_self, np.int64, ["C", "W"])

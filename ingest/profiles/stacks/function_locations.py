@@ -13,7 +13,8 @@ _UNKNOWN: Final = 2**63 - 1
 
 
 def function_places(symbols: Symbols) -> list[tuple[str, str, int]]:
-    """Return (name, file, line) for each function with a known file. If several share a name, the first is used.
+    """Return (name, file, line) for each function with a known file. If several functions share a name, the first
+    function is used.
 
     The line is the function's start line, else its lowest sampled line, else 0.
     """

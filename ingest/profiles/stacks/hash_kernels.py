@@ -45,7 +45,9 @@ load_u64: Any = intrinsic(_load_u64_intrinsic)
 
 
 def _multiply_fold_intrinsic(typing_context: Any, left: Any, right: Any) -> Any:
-    """Return the low xor the high half of the 128-bit product, the mixing step of the wyhash family."""
+    """Multiply two words to 128 bits, and return the XOR of the low and high halves. This is the mixing
+    step of wyhash.
+    """
 
     def generate(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
         wide, word = ir.IntType(128), ir.IntType(64)
@@ -131,7 +133,10 @@ def entry(code: Any, row: Any) -> Any:
 
 @inlined_kernel
 def seek_pair(slots: U64, lefts: Any, rights: Any, left: Any, right: Any, code: Any) -> Any:
-    """Return the slot of the row with this pair in ``lefts`` and ``rights``, or the empty slot where it belongs."""
+    """Look up a pair of numbers. Return its slot, or the empty slot where it would be inserted.
+
+    ``lefts`` and ``rights`` hold the pair of each row.
+    """
     slot = seek(slots, code, code)
     while slots[slot] != _ZERO and (lefts[row_at(slots, slot)] != left or rights[row_at(slots, slot)] != right):
         slot = seek(slots, code, slot + _ONE)

@@ -23,7 +23,8 @@ class InternTable:
     """Fixed-width columns, a hash table that indexes them, and an optional variable-length payload per row.
 
     All columns in ``rows`` have the same capacity. With a payload, ``offsets`` is one entry longer and delimits each
-    row's part of the ``payload`` columns; otherwise it is empty. ``memory_bytes`` is the total size of all arrays.
+    row's part of the ``payload`` columns; without a payload, ``offsets`` is empty. ``memory_bytes`` is the total size
+    of all arrays.
     """
 
     __slots__ = ("max_rows", "memory_bytes", "offsets", "payload", "rows", "slots")

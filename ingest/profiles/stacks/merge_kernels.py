@@ -73,9 +73,10 @@ def merge_symbols(
 ) -> int:
     """Intern the symbol columns ``source``. Return the index of the first table that must grow, or ``ALL_MERGED``.
 
-    ``other_maps`` receives the new rows of the strings, functions, mappings and locations, and ``node_map`` those of
-    the nodes. ``done`` (int64[6], initially 0, 0, 0, 0, 1, 0) counts the mapped rows of each table, so that the next
-    call can resume after the table has grown. Its last entry is the payload size of the row that did not fit.
+    ``other_maps`` receives the new rows of the strings, functions, mappings and locations, and ``node_map`` receives
+    the new rows of the nodes. ``done`` (int64[6], initially 0, 0, 0, 0, 1, 0) counts the mapped rows of each table, so
+    that the next call can resume after the table has grown. The last entry of ``done`` is the payload size of the row
+    that did not fit.
     """
     (
         string_offsets, string_bytes, function_name, function_system_name, function_filename, function_start_line,

@@ -1,4 +1,4 @@
-"""Builds a profile by name from a tree whose nodes have only names."""
+"""Builds a profile from a tree whose nodes have only function names, without files, lines or addresses."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from ingest.profiles.stacks.projection import project_by_name
 
 
 def profile_of_names(name_offsets: I64, name_bytes: U8, node_names: U32, parents: U32, values: I64) -> StackProfile:
-    """Convert a tree to a profile by name. Duplicate names are allowed, and siblings with the same name are merged.
+    """Convert a tree of function names to a profile. Duplicate names are allowed, and siblings with the same name are
+    merged.
 
     ``name_offsets`` (int64[F+1]) indexes ``name_bytes``, which is valid UTF-8. The other arrays have one entry per
     node, with the root first and parents before their children. The name of the root is ignored.

@@ -1,12 +1,13 @@
 """Applies symbolization results to the native frames of a profile.
 
-Profiles by name have no addresses. If the query sets :attr:`~ingest.profiles.sample_filter.SampleFilter.keep_places`,
-the name of an unsymbolized frame encodes its address instead:
+A profile that is merged by function name has no addresses. If the query sets
+:attr:`~ingest.profiles.sample_filter.SampleFilter.keep_places`, the name of an unsymbolized frame encodes its address
+instead:
 
     ``libc.so.6+0x9a3f1`` NUL build id NUL ``a``
 
-A final ``a`` marks a link-time address, and ``o`` a file offset. The address and its mapping determine which one is
-used; converting between them requires the binary.
+A final ``a`` marks a link-time address, and ``o`` a file offset. The address and its mapping determine which form is
+used; converting between the two forms requires the binary.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ FramesOf = Callable[[Sequence[CodeAddress]], Sequence[Sequence[NativeFrame]]]
 
 
 def name_frames_of_names(profile: StackProfile, frames_of: FramesOf) -> StackProfile:
-    """Symbolize a profile by name whose frame names encode addresses.
+    """Symbolize a profile that is merged by function name, using the addresses encoded in its frame names.
 
     Frames that cannot be symbolized get their plain name, without the build id.
     """
@@ -52,7 +53,7 @@ def name_frames_of_names(profile: StackProfile, frames_of: FramesOf) -> StackPro
 
 
 def name_frames_of_locations(profile: StackProfile, frames_of: FramesOf) -> StackProfile:
-    """Symbolize the unnamed locations of a profile by location, where possible."""
+    """Symbolize the unnamed locations of a profile, where possible. The profile must not be merged by function name."""
     symbols = writable(profile.symbols)
     everywhere = np.ones(len(symbols.location_mapping), np.bool_)
     locations = locations_without_name(symbols, everywhere).tolist()

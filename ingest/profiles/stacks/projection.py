@@ -1,8 +1,8 @@
 """Projections of a profile: from locations to function names, or to a subset of its nodes.
 
-In a profile *by name*, each distinct name has exactly one function, and each function exactly one location with a
-single unnumbered line. All three are in the same order, so a node's location index is also its name index. Merging
-profiles by name gives a profile by name.
+In a profile *by name*, each distinct name has exactly one function, and each function has exactly one location, with a
+single line that has no line number. Names, functions and locations are in the same order, so a node's location index is
+also its name index. Merging such profiles preserves this form.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from ingest.profiles.stacks.symbols import writable
 
 
 def project_by_name(symbols: Symbols, node_self: I64, *, keep_places: bool = False) -> StackProfile:
-    """Return the profile by name, merging stacks that differ only in file, line, address or mapping.
+    """Reduce a profile to function names, merging stacks that differ only in file, line, address or mapping.
 
     ``node_self`` is int64[N] and non-negative. Inlined lines become separate nodes, outermost first. Unsymbolized
     frames are named by :func:`~ingest.profiles.stacks.frame_names.with_named_frames`; with ``keep_places`` those names
@@ -45,7 +45,7 @@ def project_by_name(symbols: Symbols, node_self: I64, *, keep_places: bool = Fal
 
 
 def tree_by_name(symbols: Symbols) -> tuple[Symbols, U32]:
-    """Return the whole tree by name, and a uint32[N] map from the nodes of ``symbols`` to its nodes."""
+    """Reduce the whole tree to function names. Return the new tree, and a uint32[N] map from old nodes to new nodes."""
     projected, node_map = project_nodes_by_name(symbols, np.ones(symbols.node_count, np.int64))
     return projected.symbols, node_map
 
@@ -91,7 +91,10 @@ def is_by_name(symbols: Symbols) -> bool:
 
 
 def by_name(profile: StackProfile, *, keep_places: bool = False) -> StackProfile:
-    """Return ``profile`` by name. If it already is, it is not projected again and may have nodes with a zero total."""
+    """Reduce ``profile`` to function names.
+
+    A profile that already has this form is returned unchanged, so the result may have nodes with a zero total.
+    """
     if is_by_name(profile.symbols):
         return StackProfile(writable(profile.symbols), _writable_values(profile.node_self))
     return project_by_name(profile.symbols, profile.node_self, keep_places=keep_places)
@@ -100,9 +103,9 @@ def by_name(profile: StackProfile, *, keep_places: bool = False) -> StackProfile
 def subset(symbols: Symbols, node_used: NDArray[np.bool_], *, depth_first: bool = False) -> tuple[Symbols, U32]:
     """Return only the symbols needed by the nodes marked in ``node_used`` (bool[N]) and their ancestors.
 
-    Also returns a uint32[N] map from old to new nodes, with :data:`NONE` for removed ones. Nodes stay in order unless
-    ``depth_first`` is set, which compresses best because a node's parent is then usually its predecessor. All other
-    tables are renumbered in order of first use.
+    Also returns a uint32[N] map from old to new nodes, with :data:`NONE` for removed nodes. Nodes stay in order unless
+    ``depth_first`` is set. Depth-first order compresses best, because a node's parent is then usually its predecessor.
+    All other tables are renumbered in order of first use.
     """
     symbols = writable(symbols)
     used: NDArray[np.bool_] = np.array(node_used, np.bool_)
@@ -155,7 +158,9 @@ def subset(symbols: Symbols, node_used: NDArray[np.bool_], *, depth_first: bool 
 
 
 def prune(symbols: Symbols, node_self: I64, *, depth_first: bool = False) -> StackProfile:
-    """Return the profile with only the nodes that have a value, their ancestors, and the symbols these need."""
+    """Remove the unused parts of a profile. Only nodes with a value, their ancestors and the symbols of these nodes
+    remain.
+    """
     reduced, node_map = subset(symbols, node_self != 0, depth_first=depth_first)
     values = np.zeros(reduced.node_count, np.int64)
     present = node_map != NONE
@@ -208,7 +213,9 @@ def _first_uses(references: Sequence[U32], rows: int, sentinels: int) -> tuple[U
 
 
 def _symbols_by_name(symbols: Symbols, name_strings: U32, parents: U32, names: U32) -> Symbols:
-    """Build the symbols of a profile by name whose name n is string ``name_strings[n]`` of ``symbols``."""
+    """Build the symbols for a profile that has only function names. Name n is string ``name_strings[n]`` of
+    ``symbols``.
+    """
     blank = empty_symbols()
     count = len(name_strings)
     wanted = np.zeros(count + 1, np.uint32)

@@ -76,7 +76,9 @@ def distinct_names(string_offsets: I64, string_bytes: U8, function_names: U32) -
 def project_nodes(
     parents: U32, locations: U32, values: I64, totals: I64, line_offsets: I64, line_functions: U32, name_numbers: U32
 ) -> tuple[U32, U32, I64, U32]:
-    """Return the parent, name number and value of each node in the tree by name, and a uint32[N] old-to-new node map.
+    """Merge a tree's nodes by function name.
+
+    Returns the parent, name number and value of each new node, and a uint32[N] map from old to new nodes.
 
     Subtrees with a zero total are omitted and map to the root. A location adds one node per line, outermost caller
     first.
@@ -173,9 +175,10 @@ def new_nodes(parents: U32, order: U32) -> tuple[U32, U32]:
 
 @kernel
 def number_by_first_use(references: U32, row_map: U32, order: U32, count: int) -> int:
-    """Assign new numbers to the rows in ``references`` that are still NONE in ``row_map`` (old row to new).
+    """Assign new numbers to the rows in ``references`` that do not have one yet. Return the new row count.
 
-    Numbering continues from ``count``, and ``order`` receives the old row of each new number. Returns the new count.
+    ``row_map`` maps old rows to new numbers, with NONE for unnumbered rows. Numbering continues from ``count``, and
+    ``order`` receives the old row of each new number.
     """
     for reference in references:
         if row_map[reference] == _NONE:

@@ -4,8 +4,9 @@ Each table of a store is a set of growable columns and a hash table ``slots``, s
 :mod:`ingest.profiles.stacks.hash_kernels`.
 
 An ``intern_*`` kernel maps source rows to store rows, starting at ``first``, and adds the rows that are new. If a row
-does not fit, it returns that row's index; the caller grows the table and resumes from there. Otherwise it returns the
-number of source rows. ``counts`` (int64[7], indexed by the constants below) has the used length of each column.
+does not fit, the kernel returns that row's index; the caller grows the table and resumes from there. Otherwise the
+kernel returns the number of source rows. ``counts`` (int64[7], indexed by the constants below) has the used length of
+each column.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """A growable store of deduplicated symbols, used by heads, query merges and compaction.
 
 One writer merges profiles into a store while any number of readers use snapshots from :meth:`SymbolStore.columns`. No
-lock is needed: a published row never changes, growing copies into new arrays without touching the old ones, and the
+lock is needed: a published row never changes, growing copies into new arrays without touching the old arrays, and the
 counts that readers see are replaced as one tuple when a merge is complete.
 """
 
@@ -58,7 +58,7 @@ class SymbolStore:
 
     Only one thread may merge at a time; :meth:`columns`, :attr:`counts` and :attr:`memory_bytes` are safe from any
     thread. ``hash_seed`` should be unpredictable for untrusted profiles, to prevent hash flooding; it never affects a
-    result. ``like`` preallocates the tables for symbols of that size. ``max_rows`` is for tests.
+    result. If ``like`` is given, the tables are preallocated to the size of those symbols. ``max_rows`` is for tests.
     """
 
     __slots__ = (
@@ -101,8 +101,9 @@ class SymbolStore:
         return self._merge(merge_symbols, source, symbols.string_count + others, symbols.node_count)
 
     def _merge(self, merge: Callable[..., int], source: tuple[Any, ...], others: int, nodes: int) -> U32:
-        """Run a merge kernel, growing tables until it completes. ``source`` has ``nodes`` nodes and ``others`` other
-        rows.
+        """Run a merge kernel, and grow the tables whenever the kernel runs out of space.
+
+        ``nodes`` is the number of tree nodes in ``source``, and ``others`` is the number of rows in its other tables.
         """
         other_maps, node_map = np.empty(others, np.uint32), np.empty(nodes, np.uint32)
         done, counts = np.array(_NOTHING_DONE), self._counts
@@ -163,8 +164,8 @@ class SymbolStore:
 def merge_profiles(profiles: Iterable[StackProfile]) -> StackProfile:
     """Return the sum of ``profiles``, adding up the values of equal stacks.
 
-    Profiles are consumed one at a time, so a generator's need not all be in memory. A single profile is returned
-    unchanged, and no profiles give the empty profile.
+    Profiles are consumed one at a time, so a generator can be passed to limit memory use. A single profile is returned
+    unchanged, and an empty input gives an empty profile.
     """
     waiting = iter(profiles)
     first = next(waiting, None)

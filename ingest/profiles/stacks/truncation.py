@@ -1,6 +1,7 @@
 """Limits the node count of a profile by collapsing small subtrees into an ``other`` frame, preserving the total.
 
-This is for profiles by location; :func:`ingest.profiles.flamegraph.flamegraph.build_flamegraph` truncates by name.
+This module is for profiles that still have their locations. Profiles that are merged by function name are truncated by
+:func:`ingest.profiles.flamegraph.flamegraph.build_flamegraph`.
 """
 
 from __future__ import annotations

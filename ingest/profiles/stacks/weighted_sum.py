@@ -22,8 +22,8 @@ _LARGEST: Final = 2.0**60
 def merge_weighted(profiles: Iterable[tuple[StackProfile, float]]) -> tuple[StackProfile, float]:
     """Return the weighted sum of ``profiles``, and the factor by which its integer values must be multiplied.
 
-    Profiles are consumed one at a time, so a generator's need not all be in memory. A single profile is returned
-    unchanged, and no profiles give the empty profile.
+    Profiles are consumed one at a time, so a generator can be passed to limit memory use. A single profile is returned
+    unchanged, and an empty input gives an empty profile.
     """
     waiting = iter(profiles)
     first = next(waiting, (empty_stack_profile(), 1.0))

@@ -1,7 +1,7 @@
 """The description, group and bounds of each field of :class:`~ingest.profiles.limits.Limits`.
 
 Environment variables, the tenant table's columns, the admin form, the CLI and the API are all generated from this
-table. To add a limit, add a field there and a row here. Do not list a limit that is not enforced.
+table. To add a limit, add a field to ``Limits`` and a row to this table. Do not list a limit that is not enforced.
 """
 
 from __future__ import annotations
@@ -35,7 +35,9 @@ MAX_TEXT_CHARS = 64 << 10
 
 
 class LimitKind(Enum):
-    """The type of a limit's value. It is derived from the field: its type, or ``_ns`` or ``_bytes`` in its name."""
+    """The type of a limit's value. It is derived from the field's Python type and from ``_ns`` or ``_bytes`` in the
+    field name.
+    """
 
     COUNT = "count"
     BYTES = "bytes"
@@ -74,7 +76,10 @@ class LimitInfo:
 
     @property
     def column(self) -> str:
-        """The name without ``_ns``, used where values carry their own unit: in the database, messages and the API."""
+        """The limit's name without the ``_ns`` suffix.
+
+        This name is used in the database, in messages and in the API, where durations are not in nanoseconds.
+        """
         return self.name.removesuffix("_ns")
 
     @property

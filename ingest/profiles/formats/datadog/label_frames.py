@@ -1,7 +1,7 @@
 """Converts marker frames to labels, for the ddtrace-based versions of ``phlareweb.agent``.
 
-Those versions ran each request inside a function that was named after the request's label set. Only programs that have
-not been upgraded need this.
+Those versions ran each request inside a function that was named after the request's label set. A marker frame is a
+frame of such a function. Only programs that have not been upgraded need this.
 """
 
 from __future__ import annotations
@@ -22,10 +22,11 @@ _NO_SET: Final = 0  #: the index of the empty string
 
 
 def with_frames_as_labels(decoded: DecodedProfile, sets: Collection[str]) -> DecodedProfile:
-    """Return the profile without the marker frames, whose function names are in ``sets``.
+    """Replace marker frames with sample labels. A marker frame is a frame whose function name is in ``sets``.
 
-    The name of a sample's innermost marker frame becomes both name and value of a new label. Samples that already have
-    a label naming a set get none: that label belongs to a region inside the request, and includes the request's labels.
+    The name of a sample's innermost marker frame becomes both name and value of a new label. No label is added if the
+    sample already has a label that refers to a label set. That set belongs to a code region inside the request, and
+    already includes the request's labels.
     """
     is_frame, names = _frames(decoded, sets)
     if not len(names):
@@ -56,6 +57,6 @@ def _frames(decoded: DecodedProfile, sets: Collection[str]) -> tuple[np.ndarray,
 
 
 def _set_names(decoded: DecodedProfile, strings: I64, sets: Collection[str]) -> I64:
-    """Return ``strings`` with 0 in place of each index whose string is not in ``sets``."""
+    """Return a copy of the string indexes ``strings``, with 0 for every string that is not in ``sets``."""
     named = [index for index in np.unique(strings).tolist() if decoded.string(index) in sets]
     return np.where(np.isin(strings, named), strings, _NO_SET)

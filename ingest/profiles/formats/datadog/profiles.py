@@ -1,8 +1,8 @@
 """Splits a Datadog pprof file, which has about a dozen sample types, into one profile per family of types.
 
-Datadog's samples are individually timestamped, so there are very many. Samples with equal stacks and labels are summed
-before any limit is checked. As for all agents, sample labels become series labels, so only low-cardinality labels are
-preserved and numbers are removed from thread and task names.
+Datadog's samples are individually timestamped, so a file has very many samples. Samples with equal stacks and labels
+are summed before any limit is checked. As for all agents, sample labels become series labels, so only low-cardinality
+labels are preserved and numbers are removed from thread and task names.
 """
 
 from __future__ import annotations
@@ -93,7 +93,7 @@ def convert_file(data: bytes, name: str, upload: DatadogUpload) -> list[tuple[Fa
 
 
 def _families(decoded: DecodedProfile, name: str) -> dict[Family, dict[int, SampleType]]:
-    """Group the value columns by family, and map each to the sample type under which it is stored."""
+    """Group the value columns by family, and map each column to the sample type under which it is stored."""
     families: dict[Family, dict[int, SampleType]] = {}
     for column, (kind, unit) in enumerate(decoded.types.tolist()):
         sent = SampleType(decoded.string(kind), decoded.string(unit))
@@ -139,9 +139,10 @@ def _period(decoded: DecodedProfile, family: Family) -> int:
 
 
 def _label_rows(decoded: DecodedProfile, upload: DatadogUpload, texts: dict[str, int]) -> tuple[I64, I64]:
-    """Return the converted labels as int64[K, 2] (name, value), and how many of them each label of the file produced.
+    """Return the converted labels as int64[K, 2] (name, value), and the number of converted labels for each original
+    label.
 
-    New strings are added to ``texts``. Their indexes follow those of the file's string table.
+    New strings are added to ``texts``. The new strings are numbered after the last entry of the file's string table.
     """
 
     def index_of(text: str) -> int:
@@ -177,7 +178,10 @@ def _numeric_spans(decoded: DecodedProfile, upload: DatadogUpload) -> I64:
 
 
 def _labels_of(sent: str, text: str, upload: DatadogUpload) -> Mapping[str, str]:
-    """Convert one sample label. It is renamed, dropped, or expanded to the label set that it names."""
+    """Convert one sample label to zero or more labels.
+
+    A label may be renamed or dropped. A label that refers to a label set is replaced by the labels of that set.
+    """
     name = _name_of(sent, upload.own_labels)
     if upload.label_sets is not None:
         if name == _SPAN:

@@ -1,11 +1,12 @@
 """Adds the CPU time of short-lived threads that the sampler missed, using the totals that the agent reports.
 
-Only the ddtrace-based versions of ``phlareweb.agent`` report them, so only programs that have not been upgraded need
-this.
+Only the ddtrace-based versions of ``phlareweb.agent`` report these totals, so only programs that have not been upgraded
+need this.
 
 The time after a thread's last sample is not sampled, and most threads that live for less than the sampling period are
 never sampled. So each sampled thread is scaled to its true time, and the time of unsampled threads is distributed among
-the short sampled ones: a thread that lived for a fifth of a period represents four more like it.
+the short-lived threads that were sampled. For example, a sampled thread that lived for a fifth of a period also
+represents four similar threads that were missed.
 """
 
 from __future__ import annotations
@@ -50,7 +51,7 @@ def with_short_threads(decoded: DecodedProfile, values: I64, threads: Mapping[st
 
 
 def _thread_of_samples(decoded: DecodedProfile, threads: Mapping[str, int]) -> I64:
-    """Return the index of each sample's thread, -1 for one that is not among ``threads``."""
+    """Return the index in ``threads`` of each sample's thread, or -1 if the thread is not listed."""
     labels, inverse = np.unique(decoded.labels, axis=0, return_inverse=True)
     named = [threads.get(decoded.string(text), -1) if decoded.string(key) == _THREAD else -1 for key, text in labels]
     sample = np.repeat(np.arange(decoded.sample_count), np.diff(decoded.samples[:, 2]))

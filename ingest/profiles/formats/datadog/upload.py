@@ -128,7 +128,7 @@ def _pairs(tags: Iterable[str]) -> dict[str, str]:
 
 
 def _labels_of(tags: Mapping[str, str]) -> dict[str, str]:
-    """Convert tags to series labels. The runtime id becomes the session id label that other agents send."""
+    """Convert tags to series labels. The runtime id is stored in the session id label, as for other agents."""
     labels = {_LABEL_OF_TAG.get(name, name): value for name, value in tags.items() if not _OF_THE_PROFILER.match(name)}
     session = tags.get(_RUNTIME_ID, "").replace("-", "")[:_SESSION_DIGITS]
     return {**labels, LABEL_SESSION_ID: session} if session else labels

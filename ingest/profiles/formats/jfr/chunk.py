@@ -59,7 +59,7 @@ class ConstantPool:
         return np.where(self._keys[found] == keys, found, -1)
 
     def column(self, index: int, rows: I64, missing: int) -> I64:
-        """Return a column of ``rows``, with ``missing`` for those that are -1."""
+        """Return one column's value for each of ``rows``. A row index of -1 yields ``missing``."""
         if not len(self._values):
             return np.full(len(rows), missing, np.int64)
         return np.where(rows < 0, missing, self._values[rows, index])
@@ -81,7 +81,7 @@ class ChunkColumns:
     passed_over: Mapping[str, int]  #: counts of unsupported events that have a stack, by class name
 
     def text(self, position: int) -> str:
-        """Return the string at ``position``, from the pool when it is a reference."""
+        """Return the string at ``position``. A reference to the string pool is resolved."""
         key = reference_at(self.data, position, self.is_plain)
         if key is not None:
             strings = self.pools[Pool.STRING]
@@ -102,7 +102,8 @@ class ChunkColumns:
 
 
 def read_chunk(data: bytes, chunk: ChunkExtent, *, timed: bool = False) -> ChunkColumns:
-    """Read one chunk of ``data``. With ``timed``, events have their timestamp and thread instead of their values.
+    """Read one chunk of ``data``. If ``timed`` is set, each event's timestamp and thread are read instead of its
+    values.
 
     Raises ConversionError.
     """
@@ -129,7 +130,10 @@ def _ids_of(classes: Mapping[int, JfrClass], *names: str) -> tuple[int, ...]:
 
 
 class _Layouts:
-    """Collects the compiled layouts (steps) of the classes that a kernel may encounter, sorted by id."""
+    """Collects the compiled layout of each JFR class that a kernel may encounter, sorted by class id.
+
+    A layout is the list of steps that reads a value of the class.
+    """
 
     def __init__(self, classes: Mapping[int, JfrClass]) -> None:
         self._classes = classes
@@ -138,7 +142,9 @@ class _Layouts:
         self._steps: list[Step] = []
 
     def add(self, type_id: int, slots: Mapping[str, Slot], kind: int) -> None:
-        """Add a class. An unreadable layout is only marked, and becomes an error when a value of that class occurs."""
+        """Add a class. If its layout is invalid, the class is only flagged; the error is raised when a value of the
+        class is read.
+        """
         first = len(self._steps)
         try:
             self._steps += compile_class(self._classes, type_id, slots, first, self._budget)

@@ -216,8 +216,9 @@ def read_events(
 ) -> Any:
     """Fill the tables, which are sized by :func:`count_events`, and return a status.
 
-    events: int64[E, EVENT_COLUMNS]. correlations: int64[C, CORRELATION_COLUMNS], with rows only for events that have
-    one; the report receives their actual count. checkpoints: int64[K, 2], the start and end of each one's content.
+    events: int64[E, EVENT_COLUMNS]. correlations: int64[C, CORRELATION_COLUMNS], with rows only for events that have a
+    correlation; the report receives the number of these rows. checkpoints: int64[K, 2], the start and end of each
+    checkpoint's content.
     """  # fmt: skip
     slots = np.zeros(SLOTS, np.int64)
     remaining = np.zeros(MAX_ARRAYS, np.int64)
@@ -281,7 +282,8 @@ def read_pools(
 ) -> Any:
     """Read the constant pools of all checkpoints, and return a status.
 
-    The report receives the total counts of wanted constants and frames. Only as many as fit are written to the tables.
+    The report receives the total counts of wanted constants and frames. Rows that do not fit in the tables are counted
+    but not written.
     """  # fmt: skip
     slots = np.zeros(SLOTS, np.int64)
     remaining = np.zeros(MAX_ARRAYS, np.int64)

@@ -33,11 +33,12 @@ _GUESSED_INTERVAL = (
 def convert_jfr(
     data: bytes, labels_part: bytes, parameters: IngestParameters, limits: Limits
 ) -> list[ConvertedProfile]:
-    """Return one profile per kind of event in a recording, or an empty CPU profile if there is none.
+    """Return one profile per kind of event in a recording, or an empty CPU profile if the recording has no supported
+    events.
 
     ``data`` and ``labels_part`` may be gzipped; each is limited to ``max_profile_size_bytes`` after decompression.
-    ``labels_part`` is a LabelsSnapshot message, or empty. A kind whose events all lack a known stack yields a profile
-    without samples. Raises ConversionError.
+    ``labels_part`` is a LabelsSnapshot message, or empty. If no event of a kind has a known stack, the profile for that
+    kind has no samples. Raises ConversionError.
     """
     period_ns = _period_ns(parameters.sample_rate) if parameters.has_sample_rate else None
     times = Times(parameters.from_ns, max(parameters.until_ns - parameters.from_ns, 0))
@@ -53,7 +54,7 @@ def convert_jfr_file(data: bytes, hints: ImportHints, limits: Limits) -> list[Co
 
 
 def _profiles(recording: Recording, labels: LabelsSnapshot, times: Times, limits: Limits) -> list[ConvertedProfile]:
-    """Return one profile per kind. The counts of dropped events are attached to the first."""
+    """Return one profile per kind of event. The counts of dropped events are attached to the first profile."""
     label_sets, max_bytes = LabelSets(recording, labels), limits.max_profile_size_bytes
     first, *others = [_converted(recording, label_sets, kind, times, max_bytes) for kind in kinds_in(recording)]
     is_guessed = not recording.is_interval_known and not recording.has_cpu_time and SAMPLE in recording.events.kind

@@ -93,7 +93,9 @@ def _sizes(prefix: str, period_type: SampleType) -> ProfileKind:
 
 
 def _objects(prefix: str) -> ProfileKind:
-    """Return a memory kind with the same sample types as the heap profiles of other languages."""
+    """Return a memory ``ProfileKind`` with the sample types ``<prefix>_objects`` and ``<prefix>_space``, as in other
+    languages.
+    """
     types = SampleType(f"{prefix}_objects", _COUNT), SampleType(f"{prefix}_space", _BYTES)
     return ProfileKind("memory", types, SampleType("space", _BYTES))
 
@@ -135,7 +137,7 @@ class EventType:
 
     @property
     def slots(self) -> dict[str, Slot]:
-        """Slot of each field."""
+        """The slot (column of the output row) in which each event field is stored."""
         wanted = {STACK_FIELD: Slot(chunk.FIRST, SlotKind.REFERENCE), "state": Slot(chunk.THIRD, SlotKind.REFERENCE)}
         if self.value_field:
             wanted[self.value_field] = Slot(chunk.SECOND, SlotKind.NUMBER)

@@ -1,4 +1,4 @@
-"""The chunks of a recording: a recording is one or more of them, each complete in itself.
+"""Splits a JFR recording into its chunks. A recording consists of one or more self-contained chunks.
 
 A chunk starts with a header, all numbers big endian:
 
@@ -20,7 +20,7 @@ offset  bytes  content
 66      2      features; bit 0: integers are compressed
 ======  =====  ==============================================================
 
-Offsets count from the start of the chunk. Events follow up to its end.
+Offsets count from the start of the chunk. The rest of the chunk after the header contains the events.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""Parses the labels that accompany a recording. They resolve the context and string ids in its events.
+"""Parses the labels that an agent sends with a JFR recording. The recording's events refer to these labels by context
+id and string id.
 
-Agents send them as the protobuf message ``LabelsSnapshot``::
+Agents send the labels as the protobuf message ``LabelsSnapshot``::
 
     map<int64, Context> contexts = 1;    // by the context id of an event
     map<int64, string> strings = 2;
@@ -90,7 +91,7 @@ class _Reader:
                 raise _damage(position)
 
     def entry(self, value: _Value) -> tuple[int, _Value]:
-        """Return the key and value of a map entry. Missing ones default to 0."""
+        """Return the key and value of a map entry. A missing key or value defaults to 0."""
         self._entries_left -= 1
         if self._entries_left < 0:
             raise malformed(f"the labels have more than {MAX_ENTRIES} entries")

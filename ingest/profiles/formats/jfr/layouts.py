@@ -42,7 +42,9 @@ Step = tuple[int, int, int]
 
 
 class SlotKind(Enum):
-    """The kind of field that a slot accepts. A field of another kind leaves the slot at 0."""
+    """The kind of field that a slot of the output row accepts. If the field has a different kind, the slot
+    remains 0.
+    """
 
     NUMBER = auto()  #: an integer
     FLOAT = auto()  #: the 32 bits of a float
@@ -53,7 +55,7 @@ class SlotKind(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Slot:
-    """The destination of a wanted field's value."""
+    """The position in the output row where a field's value is stored."""
 
     index: int
     want: SlotKind
@@ -89,7 +91,7 @@ class FieldBudget:
         self._left = _FREE_FIELDS + _FIELDS_PER_FIELD * sum(len(one.fields) for one in classes.values())
 
     def take(self, kind: JfrClass) -> None:
-        """Charge one field of a class. Raises LayoutError if the budget is exhausted."""
+        """Count one compiled field against the budget. Raises LayoutError if the budget is exhausted."""
         self._left -= 1
         if self._left < 0:
             raise LayoutError(f"there is no room for the fields of class {kind.name!r}")
@@ -154,7 +156,7 @@ def _add_field(compiler: _Compiler, field: Field, path: str, nesting: int, array
 
 
 def _add_element(compiler: _Compiler, field: Field, path: str, slot: Slot | None, nesting: int, arrays: int) -> None:
-    """Add the steps of a field, or of one element of it when it is an array."""
+    """Add the steps that read a field. For an array field, the steps read a single element."""
     if field.is_reference:
         compiler.add(INTEGER, _index(slot, SlotKind.REFERENCE), 8)
     else:

@@ -62,7 +62,10 @@ def read_fixed(raw: U8, position: int, end: int, size: int) -> Any:
 
 @checked_kernel
 def read_number(raw: U8, position: int, end: int, plain: bool, size: int) -> Any:
-    """Return (value as int64, position after it) of an integer that takes ``size`` bytes when plain."""
+    """Read an integer in either encoding. Return its value as int64 and the position after it.
+
+    ``size`` is the integer's size in bytes in the uncompressed encoding.
+    """
     if plain:
         return read_fixed(raw, position, end, size)
     if position < end and raw[position] < 128:
@@ -103,7 +106,9 @@ def skip_string(raw: U8, position: int, end: int, plain: bool) -> Any:
 
 @checked_kernel
 def find_strings(raw: U8, position: int, end: int, plain: bool, starts: I64) -> Any:
-    """Write the start of each of ``len(starts)`` strings; return the position after the last."""
+    """Read ``len(starts)`` strings and store their positions in ``starts``. Return the position after the
+    last string.
+    """
     for index in range(len(starts)):
         starts[index] = position
         position = skip_string(raw, position, end, plain)

@@ -57,7 +57,10 @@ class LabelSets:
     """
 
     def __init__(self, recording: Recording, labels: LabelsSnapshot) -> None:
-        """Resolve the events' correlations to label sets. Raises ConversionError if there are too many labels."""
+        """Build the label sets from the correlations (context and span ids) of the events.
+
+        Raises ConversionError if there are too many labels.
+        """
         rows, of_row = np.unique(recording.correlations, axis=0, return_inverse=True)
         known: dict[tuple[tuple[str, str], ...], int] = {(): 0}
         numbers: list[int] = []
@@ -74,14 +77,15 @@ class LabelSets:
         self._of_correlation = np.concatenate((np.zeros(1, np.int64), np.array(numbers, np.int64)[of_row.reshape(-1)]))
 
     def of(self, correlation: I64) -> I64:
-        """Return each event's label set index, given its correlation."""
+        """Return the index of each event's label set, given the event's correlation (its context and span ids)."""
         return self._of_correlation[correlation]
 
 
 def kinds_in(recording: Recording) -> list[ProfileKind]:
     """Return the profile kinds that a recording produces, in the order of EVENT_TYPES.
 
-    A recording without supported events produces an empty CPU profile, so that the client learns that it was empty.
+    A recording without supported events produces an empty CPU profile, so that the client can be notified that the
+    recording was empty.
     """
     kinds: list[ProfileKind] = []
     for index, event_type in enumerate(EVENT_TYPES):
@@ -185,7 +189,7 @@ def _check_sums(values: I64, scale: I64) -> None:
 
 
 def _labels_of(correlation: Sequence[int], labels: LabelsSnapshot) -> tuple[tuple[str, str], ...]:
-    """Resolve the ids of one correlation to labels."""
+    """Convert the ids of one correlation (the context and span that an event belongs to) to labels."""
     context, span, span_name, trace_high, trace_low = correlation
     found = list(labels.contexts.get(context, ()))
     if span:

@@ -1,7 +1,7 @@
 """Merges the chunks of a recording into one set of events, functions, locations and stacks.
 
-Constant keys are valid only within their chunk, so the same key may mean a different stack in the next one. Chunks are
-therefore merged by content: functions by name, locations by function and line, and stacks by their locations.
+Constant keys are valid only within their chunk, so the same key may mean a different stack in the next chunk. Chunks
+are therefore merged by content: functions by name, locations by function and line, and stacks by their locations.
 """
 
 from __future__ import annotations
@@ -84,8 +84,8 @@ class Recording:
 def read_recording(data: bytes, max_bytes: int, client_period_ns: int | None = None) -> Recording:
     """Read an uncompressed recording. Raises ConversionError.
 
-    ``max_bytes`` is the profile size limit. ``client_period_ns`` is the sampling period if the client specified one;
-    see :class:`ProfilerRun`.
+    ``max_bytes`` is the profile size limit. ``client_period_ns`` is the sampling period if the client specified a
+    period; see :class:`ProfilerRun`.
     """
     tables = _Tables(_MAX_NAMES_RATIO * max_bytes)
     chunks = list(chunks_of(data))
@@ -220,11 +220,12 @@ class _Tables:
         return _Part(np.stack(columns), chunk.correlations)
 
     def _follow_settings(self, chunk: ChunkColumns, settings: I64) -> I64:
-        """Return the run index of each event. ``settings`` are the row indexes of the setting events.
+        """Return the index of the profiler run that each event belongs to. ``settings`` are the row indexes of the
+        setting events.
 
         An ``event`` setting starts a new run, which covers the events that follow it. Interval settings apply to their
-        whole run, because the JDK writes them after the samples. Settings carry over to the next chunk until it
-        overrides them.
+        whole run, because the JDK writes these settings after the samples. Settings carry over to the next chunk until
+        that chunk overrides them.
         """
         names, class_ids = chunk.events[settings, 1], chunk.events[settings, 3]
         of_samples = np.isin(class_ids, chunk.sample_types)
@@ -298,7 +299,9 @@ def _in_nanoseconds(chunk: ChunkColumns, kind: I64, value: I64) -> I64:
 
 
 def _weighted(kind: I64, value: I64, weight_bits: I64) -> tuple[I64, I64]:
-    """Return the number of events that each event represents, and their total value."""
+    """Apply the sampling weights. For each recorded event, return the number of real events it represents and their
+    total value.
+    """
     is_sampled = np.array([bool(one.weight_field) for one in EVENT_TYPES])[kind]
     if not is_sampled.any():
         return np.ones_like(value), value
@@ -312,7 +315,7 @@ def _weighted(kind: I64, value: I64, weight_bits: I64) -> tuple[I64, I64]:
 def _equals(chunk: ChunkColumns, positions: I64, text: str) -> Mask:
     """Return a mask of the strings at ``positions`` that equal the ASCII string ``text``.
 
-    Recordings have hundreds of settings, nearly all with byte-encoded names. Those are compared in bulk, without
+    Recordings have hundreds of settings, nearly all with byte-encoded names. These names are compared in bulk, without
     decoding.
     """
     raw = np.frombuffer(chunk.data, np.uint8)

@@ -12,7 +12,7 @@ Mask = NDArray[np.bool_]
 
 
 def offsets_of(sizes: I64) -> I64:
-    """Return the start offsets of consecutive ranges of the given sizes, followed by the end of the last."""
+    """Convert sizes to offsets: return the start of each consecutive range, followed by the end of the last range."""
     offsets = np.zeros(len(sizes) + 1, np.int64)
     np.cumsum(sizes, out=offsets[1:])
     return offsets
@@ -26,7 +26,7 @@ def rows_of(starts: I64, ends: I64) -> I64:
 
 
 def distinct(keys: I64) -> tuple[I64, I64]:
-    """Return the distinct keys in no particular order, and for each key its index among them."""
+    """Return the distinct keys in no particular order, and the index of each input key in that array."""
     bits = max(len(keys), 1).bit_length() + 1
     firsts, numbers = np.empty(len(keys), np.int64), np.empty(len(keys), np.int64)
     count = number_keys(keys, np.full(1 << bits, -1, np.int64), 64 - bits, firsts, numbers)
@@ -37,8 +37,9 @@ def distinct(keys: I64) -> tuple[I64, I64]:
 
 
 def used_of(indexes: I64, count: int) -> tuple[I64, I64]:
-    """Return the sorted distinct values of ``indexes``, which are below ``count``, and each index's position among
-    them.
+    """Like ``np.unique`` with ``return_inverse``, for ``indexes`` that are all below ``count``.
+
+    Returns the sorted distinct values, and the position of each input value in that array.
     """
     is_used = np.zeros(count, bool)
     is_used[indexes] = True

@@ -1,8 +1,8 @@
 """Derives a profiler's sampling intervals from its settings.
 
 async-profiler samples one event (``event``) every ``interval``, and optionally wall time every ``wall``. If the event
-is ``wall``, it samples nothing else. An interval of 0 selects the default: 10 ms, or 50 ms for wall time. The JDK's
-setting is called ``period``.
+is ``wall``, async-profiler samples only wall time. An interval of 0 selects the default: 10 ms, or 50 ms for wall time.
+The JDK's setting is called ``period``.
 """
 
 from __future__ import annotations
@@ -37,7 +37,9 @@ class ProfilerRun:
 
     @property
     def is_described(self) -> bool:
-        """Whether the recording has any setting for this run; otherwise the default interval is a guess."""
+        """Whether the recording has any setting for this profiler run. Without settings, the sampling interval has to
+        be guessed.
+        """
         return bool(self.event or self.interval_ns) or self.wall_ns is not None
 
     def row(self, client_period_ns: int | None) -> tuple[bool, bool, int, int]:

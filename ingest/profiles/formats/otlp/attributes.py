@@ -1,8 +1,8 @@
 """Converts OpenTelemetry attributes to labels.
 
 Strings, integers, booleans and single-element arrays of these become labels. Other values (floats, bytes, longer
-arrays, maps) would have high cardinality or be unreadable, and are dropped. So are names with a double-underscore
-prefix, which is reserved for the server.
+arrays, maps) would have high cardinality or be unreadable, and are dropped. Attributes whose name starts with two
+underscores are also dropped, because that prefix is reserved for the server.
 """
 
 from __future__ import annotations

@@ -113,7 +113,9 @@ class _Texts:
         return known
 
     def table(self) -> StringTable:
-        """Return the table. Its first string is always empty, even if the dictionary's is not."""
+        """Return the string table. Its first string is always empty, even if the OTLP dictionary starts with a
+        non-empty string.
+        """
         spans = self._dictionary.strings
         starts, ends = spans[:, self._used] if spans.shape[1] else np.zeros((2, 1), np.int64)
         sizes = ends - starts
@@ -147,7 +149,7 @@ def _labels(dictionary: Dictionary, samples: OtlpSamples, label_of: LabelOf, tex
 
 
 def _by_sample(count: int, sample: I64, key: I64, value: I64) -> tuple[I64, U32, U32]:
-    """Group the labels by sample, dropping those without a key. Return offsets, keys and values."""
+    """Group the labels by sample, dropping labels that have no key. Return offsets, keys and values."""
     order = np.flatnonzero(key)
     order = order[np.argsort(sample[order], kind="stable")]
     offsets = np.zeros(count + 1, np.int64)
@@ -166,8 +168,9 @@ def _build_id(dictionary: Dictionary, mapping: int, label_of: LabelOf) -> str:
 
 
 def _flags(mappings: int, bare: U32) -> U32:
-    """Return each mapping's flags. A mapping is symbolized unless it is in ``bare`` (it has a location
-    without lines).
+    """Return the flags of each mapping.
+
+    A mapping is flagged as symbolized unless it is in ``bare``, the mappings that have a location without lines.
     """
     flags = np.full(mappings + 1, _SYMBOLIZED, np.uint32)
     flags[bare] = 0
@@ -175,9 +178,10 @@ def _flags(mappings: int, bare: U32) -> U32:
 
 
 def _distinct(indexes: I64, bound: int) -> tuple[I64, U32]:
-    """Return the sorted distinct ``indexes``, and the position of each index among them. All are below ``bound``, or 0.
+    """Return the sorted distinct values of ``indexes``, and the position of each input value in that array.
 
-    Marking them in a table is faster than sorting, even for a few indexes into a table of thousands.
+    Every index must be 0 or below ``bound``. Marking the indexes in a table is faster than sorting them, even if there
+    are only a few indexes and the table has thousands of entries.
     """
     is_used = np.zeros(max(bound, 1), np.bool_)
     is_used[indexes] = True

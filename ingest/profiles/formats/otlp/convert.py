@@ -2,7 +2,7 @@
 
 The conversion follows Pyroscope's rules, except where they lose data:
 
-* The sample attribute ``service.name`` splits a profile, because a host-wide agent sends many services in one.
+* The sample attribute ``service.name`` splits a profile, because a host-wide agent sends many services in one profile.
 * The service is that attribute, else the resource's ``service.name``, else ``unknown_service:<executable>``.
 * Resource, scope and profile attributes become series labels, and sample attributes become sample labels; see
   :mod:`ingest.profiles.formats.otlp.attributes`. A link becomes ``span_id`` and ``trace_id``.
@@ -48,7 +48,7 @@ _MAX_VALUE = (1 << 63) - 1
 
 @dataclass(frozen=True, slots=True)
 class ConvertedRequest:
-    """The converted and the rejected profiles of a request."""
+    """The result of converting a request: the converted profiles, and the profiles that were rejected."""
 
     profiles: tuple[ConvertedProfile, ...]
     sources: tuple[int, ...]  #: for each of ``profiles``, the index of its source profile in the request
@@ -99,8 +99,10 @@ class _Converter:
         self._services, self._service_of = self._find_services()
 
     def _find_services(self) -> tuple[list[str], I64]:
-        """Return the service names in the dictionary's attributes, and each attribute's index into them (0
-        for none).
+        """Return the service names found in the dictionary's attributes, and an index into these names for each
+        attribute.
+
+        The index is 0 for an attribute that is not a service name.
         """
         keys = self._dictionary.attribute_keys
         is_service = np.isin(
@@ -139,7 +141,9 @@ class _Converter:
         ]
 
     def _samples(self, rows: slice) -> OtlpSamples | Rejection | None:
-        """Return the samples at ``rows``, a rejection if one is invalid, or None if there are none."""
+        """Return the samples at ``rows``. Returns a rejection if a sample is invalid, and None if there are
+        no samples.
+        """
         if rows.start == rows.stop:
             return None
         sent, problems = self._decoded.samples, self._decoded.problems[rows]
@@ -165,7 +169,9 @@ class _Converter:
         return name_profile(sample_type, period_type, profile.period)
 
     def _series_labels(self, profile: OtlpProfile) -> dict[str, str] | Rejection:
-        """Merge the labels of resource, scope and profile. On a conflict, the outermost value wins."""
+        """Merge the labels of resource, scope and profile. On a conflict, the resource wins over the scope, and the
+        scope over the profile.
+        """
         labels: dict[str, str] = {}
         for (start, end), field in ((profile.resource, _RESOURCE_ATTRIBUTES), (profile.scope, _SCOPE_ATTRIBUTES)):
             read = self._shared.get((start, end))
@@ -184,7 +190,7 @@ class _Converter:
         return labels
 
     def _by_service(self, samples: OtlpSamples, labels: dict[str, str]) -> Iterator[tuple[str, OtlpSamples]]:
-        """Split samples by their service attribute. Samples without one belong to the resource's service."""
+        """Split samples by their service attribute. Samples without that attribute belong to the resource's service."""
         executable = labels.get(EXECUTABLE_NAME)
         unnamed = f"{DEFAULT_SERVICE_NAME}:{executable}" if executable else DEFAULT_SERVICE_NAME
         default = labels.get(SERVICE_NAME) or unnamed

@@ -75,7 +75,7 @@ class Dictionary:
 
     @property
     def has_first_location(self) -> bool:
-        """Whether location 0 is a real location. If it is empty, a reference to it means unset."""
+        """Whether location 0 is a real location. If location 0 is empty, the index 0 means "no location"."""
         return bool(self.locations[:1].any() or self.line_offsets[1:2].any())
 
     @property
@@ -237,8 +237,9 @@ def _stacks(sent: _Table) -> tuple[I64, I64]:
 
 
 def _profiles(fields: Fields, samples: Fields, spans: I64) -> tuple[list[OtlpProfile], I64]:
-    """Build the profiles from their fields, and return them with their attributes. ``spans`` locate resources and
-    scopes.
+    """Build the profiles from their protobuf fields. Return the profiles and their attribute indexes.
+
+    ``spans`` has the byte ranges of each profile's resource and scope.
     """
     count = spans.shape[1]
     types, period_types = (
@@ -263,8 +264,9 @@ def _profiles(fields: Fields, samples: Fields, spans: I64) -> tuple[list[OtlpPro
 
 
 def _samples(samples: Fields, dictionary: Dictionary) -> tuple[OtlpSamples, I64]:
-    """Decode the samples using their revision's field numbers. Return the columns, and each sample's index into
-    PROBLEMS.
+    """Decode the samples, using the field numbers of the request's OTLP revision.
+
+    Returns the sample columns, and a status for each sample as an index into ``PROBLEMS``.
     """
     count, fields = len(samples), samples.inner()
     times = fields.repeated(5, FIXED64)
@@ -287,7 +289,7 @@ def _samples(samples: Fields, dictionary: Dictionary) -> tuple[OtlpSamples, I64]
 
 
 def _sums(numbers: I64, offsets: I64) -> tuple[I64, I64, NDArray[np.bool_]]:
-    """Return the sum of each list, its length, and whether the sum fits 64 bits."""
+    """Return for each list its sum, its length, and whether the sum fits in 64 bits."""
     halves = np.zeros((2, len(numbers) + 1), np.int64)
     np.cumsum((numbers >> 32, numbers & LOW), axis=1, out=halves[:, 1:])
     high, low = np.diff(halves[:, offsets])

@@ -1,4 +1,6 @@
-"""Derives a name for an OpenTelemetry profile, which has none, from what it measures."""
+"""Derives a profile name from what an OpenTelemetry profile measures. OpenTelemetry profiles have no name
+of their own.
+"""
 
 from __future__ import annotations
 
@@ -38,9 +40,9 @@ class OtlpProfileType:
 def name_profile(sample_type: SampleType, period_type: SampleType, period: int) -> OtlpProfileType:
     """Return the profile type. A period of 0 means unset.
 
-    CPU sample counts are converted to CPU time, as for all other profilers. Otherwise the name is the conventional one
-    for the sample type, falling back to the period type and then to the sample type. Colons separate the parts of a
-    profile type, so they become underscores.
+    CPU sample counts are converted to CPU time, as for all other profilers. Other profiles get the conventional name
+    for their sample type. If there is no conventional name, the period type is used as the name, or else the sample
+    type itself. Colons separate the parts of a profile type, so they become underscores.
     """
     if period == 0:
         period_type = _NONE

@@ -27,7 +27,7 @@ class OtlpStacks:
 
 
 def sound_stacks(dictionary: Dictionary) -> OtlpStacks:
-    """Follow every reference of the dictionary once, and return its stacks."""
+    """Validate every reference in the dictionary once, and return the dictionary's stacks."""
     string_count = dictionary.strings.shape[1]
     functions = _all_below(dictionary.functions[:, :3], string_count)
     mappings = _all_below(dictionary.mappings[:, 3:], string_count)
@@ -47,8 +47,9 @@ def _all_below(columns: I64, bound: int) -> Bools:
 
 
 def _leads_to(references: I64, targets: Bools, none_is_sound: bool = False) -> Bools:
-    """Return whether each reference has a valid target. With ``none_is_sound``, 0 is valid even if the
-    table is empty.
+    """Return whether each reference points to a valid target.
+
+    If ``none_is_sound`` is set, the reference 0 is valid even when ``targets`` is empty.
     """
     if not len(targets):
         targets = np.full(1, none_is_sound, np.bool_)

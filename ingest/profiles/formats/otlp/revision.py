@@ -14,8 +14,8 @@ timestamps                  5             5
 =================  ==========  ============
 
 The link is a scalar and the other renumbered fields are packed lists, so the wire types of fields 3 and 4 identify the
-revision. If those are absent, or the client does not pack its lists, the revision is the one under which the samples
-are valid: each has a value, and its attributes and link are in the dictionary.
+revision. If these fields are absent, or the client does not pack its lists, both revisions are tried. The right
+revision is the one under which every sample has a value and refers only to existing attributes and links.
 
 Source: https://github.com/open-telemetry/opentelemetry-proto, ``profiles.proto`` of v1.7.0 to v1.11.0.
 """
@@ -67,7 +67,9 @@ class RevisionSamples:
     stack_count: int
 
     def revision(self) -> Revision:
-        """Return the revision of the samples, or the current one if both fit. Raises ConversionError."""
+        """Detect the OTLP revision of the samples. If both revisions fit, return the newer one. Raises
+        ConversionError.
+        """
         kinds = self.fields.kinds()
         if any(number == 6 for number, _ in kinds) or ((2, VARINT) in kinds and not self.stack_count):
             raise ConversionError(TOO_OLD)
@@ -86,8 +88,8 @@ class RevisionSamples:
     def _makes_sense(self, revision: Revision) -> bool:
         """Return whether all samples are valid under ``revision``.
 
-        Each must have values or timestamps (equally many if it has both), distinct existing attributes and an existing
-        link.
+        A sample must have values or timestamps, and equally many of each if it has both. Its attributes must be
+        distinct, and its attributes and link must exist in the dictionary.
         """
         count = len(self.time_count)
         attributes, offsets = self.fields.repeated(revision.attributes).lists(count)

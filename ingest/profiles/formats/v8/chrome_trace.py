@@ -1,4 +1,4 @@
-"""Converts traces from Chrome's Performance panel and Node's trace events, using the V8 CPU profiles in them.
+"""Converts the V8 CPU profiles that are embedded in traces from Node or from Chrome's Performance panel.
 
 A trace is a list of events, either bare or under ``traceEvents``. ``Profile`` starts a thread's profile, and each
 ``ProfileChunk`` with the same process and id adds nodes and samples to it. Older versions write one complete
@@ -95,7 +95,7 @@ class _Thread(msgspec.Struct):
 def convert_chrome_trace(
     data: bytes, hints: ImportHints, limits: Limits, tracks: Tracks | None = None
 ) -> list[ConvertedProfile]:
-    """Convert a trace to a wall-time profile. If there are several threads, each becomes a root frame."""
+    """Convert a trace to a wall-time profile. If there are several threads, each thread becomes a root frame."""
     is_list = data.lstrip()[:1] == b"["
     trace = _Trace(decode_json(closed_array(data), list[_Event])) if is_list else decode_json(data, _Trace)
     meaning = hints.timed("wall")
@@ -136,7 +136,7 @@ def _add_profiles(trace: _Trace, tree: StackTree, tracks: Tracks | None) -> Coun
 
 
 def _add_calls(trace: _Trace, tree: StackTree, tracks: Tracks | None, skipped: Counter[str]) -> bool:
-    """Add the calls that other programs write as trace events, and return whether there was any."""
+    """Add the function calls in a trace that has no V8 profile. Return whether any call was found."""
     if samples := decode_json(bytes(trace.samples), list[StackSample]):
         threads = list(dict.fromkeys((one.pid, one.tid) for one in samples))
         frames = decode_json(bytes(trace.stack_frames), dict[str, StackFrame])
@@ -153,7 +153,9 @@ def _add_calls(trace: _Trace, tree: StackTree, tracks: Tracks | None, skipped: C
 def _roots(
     trace: _Trace, tree: StackTree, threads: Sequence[Thread], tracks: Tracks | None
 ) -> list[tuple[int, Track | None]]:
-    """Return each thread's root node and track. If there are several threads, each root is a frame with its name."""
+    """Return each thread's root node and track. If there are several threads, each root is a frame named after its
+    thread.
+    """
     if len(threads) == 1:
         return [(ROOT, tracks.track("", tree, ROOT) if tracks else None)]
     names = {

@@ -1,8 +1,8 @@
 """Reads the call tree of a V8 profile, and attributes the time of samples to its nodes.
 
 See https://chromedevtools.github.io/devtools-protocol/tot/Profiler/#type-Profile. Nodes list their children or, in
-Chrome traces, their parent. Each time delta is relative to the previous sample, and the first to the start. A sample
-therefore lasts until the next one, and the last sample has no duration.
+Chrome traces, their parent. Each time delta is relative to the previous sample, and the first delta is relative to the
+start of the profile. A sample therefore lasts until the next sample, and the last sample has no duration.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ def add_samples(
 
 
 def tree_nodes_of(nodes: Sequence[Node], tree: StackTree, root: int) -> dict[int, int]:
-    """Map the id of each V8 node that is reachable from the first to its node in ``tree``."""
+    """Map V8 node ids to nodes of ``tree``. Only V8 nodes that are reachable from ``nodes[0]`` are included."""
     by_id = {node.id: node for node in nodes}
     children: dict[int, list[int]] = {node.id: list(node.children) for node in nodes}
     both = any(node.children for node in nodes)
