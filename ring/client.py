@@ -105,12 +105,12 @@ class RingClient:
 
     @property
     def damaged(self) -> tuple[str, ...]:
-        """Ids of the entries that were skipped because they cannot be decoded."""
+        """Ids of the ring entries that were skipped because they cannot be decoded."""
         return self._known.damaged
 
     @property
     def last_error(self) -> str:
-        """Why Redis cannot be read; empty while it can."""
+        """The error that currently prevents reading from Redis, or an empty string if reads succeed."""
         return (self._last_error or "no response") if self.stale_since is not None else ""
 
     def now_ms(self) -> int:
@@ -125,7 +125,7 @@ class RingClient:
 
     @property
     def stale_since(self) -> float | None:
-        """Local monotonic time in seconds since which Redis cannot be read; None while it can."""
+        """The local monotonic time, in seconds, at which reads from Redis began to fail. None if reads succeed."""
         known = self._known
         if self._unavailable_since is not None:
             return self._unavailable_since
@@ -133,7 +133,7 @@ class RingClient:
 
     @property
     def stale_seconds(self) -> float:
-        """For how long the store could not be read; 0 while it can."""
+        """The number of seconds for which reads from Redis have been failing, or 0 if reads succeed."""
         since = self.stale_since
         return 0.0 if since is None else self._clock_seconds() - since
 
@@ -216,14 +216,16 @@ class RingClient:
                 next_poll = self._clock_seconds() + self._poll_seconds
 
     def _read_changes(self) -> None:
-        """Reload the ring, then pause so that further changes are handled by one reload."""
+        """Reload the ring, then pause, so that a burst of further changes causes only one more reload."""
         started = self._clock_seconds()
         self.refresh()
         took = self._clock_seconds() - started
         self._stop.wait(min(took * _PAUSE_FACTOR, _LONGEST_PAUSE_SECONDS))
 
     def _drained(self, pubsub: Any, wait_seconds: float) -> bool:
-        """Wait for a change message and drain all pending ones. Return whether there was any."""
+        """Wait for a change notification, then consume all pending notifications. Return whether any notification
+        arrived.
+        """
         received = False
         while (message := pubsub.get_message(timeout=0.0 if received else wait_seconds)) is not None:
             received = received or message["type"] == "message"
@@ -250,7 +252,10 @@ class RingClient:
             self._log_findings()
 
     def _note_outages(self) -> None:
-        """Record in the history which instances stopped or resumed their heartbeats. Skipped while time is frozen."""
+        """Record in the ring's history which instances stopped or resumed their heartbeats.
+
+        This is skipped during a Redis outage and the grace period after it, when ring time is frozen.
+        """
         known, silence_ms, now_ms = self._known, self.config.silence_ms, self.now_ms()
         if known.frozen_ms is not None:
             return
@@ -262,7 +267,9 @@ class RingClient:
                 self.store.note_return(instance, silence_ms, last_heartbeat_ms)
 
     def _log_findings(self) -> None:
-        """Log each configuration problem of the ring once. It is logged again only if it returns."""
+        """Log each configuration problem of the ring once. A problem is logged again only if it disappears and then
+        recurs.
+        """
         snapshot = self.snapshot
         zones = [instance.zone for instance in snapshot.instances]
         found = placement_findings(snapshot.rules, zones) if zones else []

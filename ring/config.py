@@ -64,9 +64,9 @@ class RingConfig:
 
     @property
     def silence_ms(self) -> int:
-        """Heartbeat age at which pages and commands show an instance as unhealthy.
+        """The heartbeat age at which the web UI and CLI show an instance as unhealthy.
 
-        Placement waits for the longer heartbeat timeout, because moving series is expensive.
+        Placement of series uses the longer heartbeat timeout instead, because moving series is expensive.
         """
         missed_seconds = max(_MISSED_BEATS * self.heartbeat_period_seconds, _LEAST_SILENCE_SECONDS)
         return round(1000 * min(missed_seconds, self.heartbeat_timeout_seconds))

@@ -1,7 +1,8 @@
 """The thread that keeps one instance in the ring by executing the steps of :mod:`ring.core.lifecycle`.
 
-Every failure is logged, counted and retried with backoff. The thread never leaves the ring by itself: the owner calls
-``leave`` and ``finish``, because only the owner knows when its data is safe.
+Every failure is logged, counted and retried with backoff. The thread never removes the instance from the ring by
+itself. The service that uses the lifecycler must call ``leave`` and ``finish``, because only that service knows when
+its data is safe.
 """
 
 from __future__ import annotations
@@ -114,7 +115,7 @@ class Lifecycler:
             self._thread.start()
 
     def why_not_ready(self) -> str | None:
-        """Return why the instance is not ready, or None if it is. Once ready, it stays ready."""
+        """Return why the instance is not ready, or None if it is ready. Once the instance is ready, it stays ready."""
         if self._is_ready:
             return None
         try:
@@ -146,10 +147,11 @@ class Lifecycler:
         return self._wait_for(lambda: self._left, timeout_seconds)
 
     def finish(self, timeout_seconds: float, unregister: bool | None = None, clear_tokens: bool | None = None) -> bool:
-        """After the final sleep, leave the ring and stop the thread. Return False if the write timed out.
+        """Wait for the configured final sleep, then leave the ring and stop the thread.
 
-        ``unregister`` and ``clear_tokens`` override the configuration. Tokens are cleared only when unregistering,
-        because an instance that stays registered must return with the same tokens.
+        Returns False if the write to the ring timed out. ``unregister`` and ``clear_tokens`` override the
+        configuration. Tokens are cleared only when unregistering, because an instance that stays registered must return
+        with the same tokens.
         """
         if self.config.final_sleep_seconds and not self._finished:
             self._wait_for(lambda: self._stop, self.config.final_sleep_seconds)

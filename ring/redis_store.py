@@ -168,7 +168,9 @@ class RedisRingStore:
         return LoadedRing(view, fields.get("epoch", ""), tuple(damaged), silent)
 
     def heartbeats(self, instance_ids: Sequence[str]) -> Heartbeats:
-        """Return the heartbeats of these instances, and the revision, which shows whether anything else has changed."""
+        """Return the heartbeats of these instances, and the ring's revision. A new revision means a change other than a
+        heartbeat.
+        """
         names = ["revision", "epoch", *(f"heartbeat:{instance_id}" for instance_id in instance_ids)]
         with self.client.pipeline(transaction=True) as pipe:
             pipe.time()
@@ -179,7 +181,7 @@ class RedisRingStore:
         return Heartbeats(_milliseconds(time), _number(revision), epoch or "", by_id)
 
     def entry(self, instance_id: str) -> tuple[Instance | None, int]:
-        """Return one instance (None if absent or damaged) and the time of the store."""
+        """Return an instance's entry and the Redis time. The entry is None if it is absent or damaged."""
         with self.client.pipeline(transaction=True) as pipe:
             pipe.time()
             pipe.hmget(self.key, [f"instance:{instance_id}", f"heartbeat:{instance_id}"])
@@ -208,18 +210,27 @@ class RedisRingStore:
     # --------------------------------------------------------------------------------------------------- writing
 
     def heartbeat(self, instance_id: str) -> tuple[Instance | None, int]:
-        """Write the heartbeat, and return the entry and the Redis time. If the entry is None, nothing was written."""
+        """Write an instance's heartbeat, and return its entry and the Redis time.
+
+        If the returned entry is None, no heartbeat was written.
+        """
         now_ms, text = cast("list[Any]", self._beat_script(keys=[self.key], args=[instance_id]))
         ring_ms = int(_text(now_ms))
         return _decoded(instance_id, text, _text(now_ms)), ring_ms
 
     def note_silence(self, instance: Instance, silence_ms: int) -> bool:
-        """Record in the history that an instance's heartbeats stopped. Return False if already recorded or not true."""
+        """Record in the history that an instance's heartbeats have stopped.
+
+        Returns False if this was already recorded, or if the heartbeats have not actually stopped.
+        """
         reason = f"no heartbeat for over {silence_ms / 1000:g} s"
         return self._note(instance, silence_ms, instance.state.value, UNHEALTHY, reason)
 
     def note_return(self, instance: Instance, silence_ms: int, last_heartbeat_ms: int) -> bool:
-        """Record in the history that an instance's heartbeats resumed. Return False if already recorded or not true."""
+        """Record in the history that an instance's heartbeats have resumed.
+
+        Returns False if this was already recorded, or if the heartbeats have not actually resumed.
+        """
         reason = f"heartbeats again after {(instance.heartbeat_ms - last_heartbeat_ms) / 1000:.0f} s"
         return self._note(instance, silence_ms, UNHEALTHY, instance.state.value, reason)
 
@@ -229,10 +240,11 @@ class RedisRingStore:
         return bool(self._note_script(keys=[self.key, self.history_key], args=arguments))
 
     def publish(self, entry: Instance, expected: Instance | None, reason: str, revision: int | None = None) -> bool:
-        """Write an entry and its heartbeat if the stored entry equals ``expected``, ignoring heartbeats.
+        """Write an entry and its heartbeat, provided that the stored entry equals ``expected``. Return whether it was
+        written.
 
-        If ``revision`` is given, the ring must also be unchanged since then. A damaged entry counts as absent. Return
-        whether the entry was written.
+        The comparison ignores heartbeats, and a damaged entry counts as absent. If ``revision`` is given, the ring must
+        also still be at that revision.
         """
         text = self._entry_text(entry.id)
         present = _decoded(entry.id, text, b"0")

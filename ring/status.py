@@ -58,7 +58,7 @@ class RingStatus:
 
     @property
     def healthy_count(self) -> int:
-        """Instances with a fresh heartbeat, in whatever state."""
+        """The number of instances with a recent heartbeat, regardless of their state."""
         return sum(instance.healthy for instance in self.instances)
 
     @property

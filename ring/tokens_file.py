@@ -15,9 +15,9 @@ def tokens_path(folder: str | os.PathLike[str], ring_name: str, instance_id: str
 
 
 def read_tokens(path: Path) -> tuple[int, ...]:
-    """Return the sorted tokens, or none if the file does not exist.
+    """Return the sorted tokens from the file. The result is empty if the file does not exist.
 
-    Raises ValueError if its content is invalid, and OSError if it cannot be read.
+    Raises ValueError if the content is invalid, and OSError if the file cannot be read.
     """
     try:
         text = path.read_text(encoding="utf-8")

@@ -1,4 +1,6 @@
-"""Checks of copied objects: by the checksums that their formats contain, and by those that a backup records."""
+"""Verifies copied objects, using both the checksums inside their file formats and the checksums recorded in
+a backup.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +44,10 @@ def verify_parquet(path: Path) -> None:
 
 
 def verify_block(directory: Path) -> Mapping[str, str]:
-    """Verify a block's meta, footers and pages, and return the checksums of its files. Raises BlockDamagedError."""
+    """Verify a block's ``meta.json``, Parquet footers and Parquet pages, and return the checksums of its files.
+
+    Raises BlockDamagedError.
+    """
     meta = read_meta(directory)
     for entry in meta.files:
         try:

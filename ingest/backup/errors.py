@@ -1,4 +1,4 @@
-"""The error of backups and restores."""
+"""The exception that backup and restore operations raise."""
 
 from __future__ import annotations
 

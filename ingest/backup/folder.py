@@ -33,14 +33,17 @@ DATABASE_FILES: Final = {"sqlite": "phlareweb.sqlite3", "postgresql": "database.
 
 @dataclass(frozen=True, slots=True)
 class BackupContents:
-    """What a folder contains."""
+    """The contents of a backup folder."""
 
     manifest: Manifest | None  #: None if the folder is empty
     generations: Sequence[Generation]  #: oldest first
 
     @property
     def unindexed(self) -> Manifest | None:
-        """The last complete run if it has no generation: an earlier version made it, or its index is damaged."""
+        """The manifest of the last complete backup run if that run has no generation, and otherwise None.
+
+        A run has no generation if an earlier version made the backup, or if the generation's index is damaged.
+        """
         manifest = self.manifest
         if manifest is None or not manifest.began_at:
             return None
@@ -48,7 +51,7 @@ class BackupContents:
 
 
 def read_contents(folder: Path) -> BackupContents:
-    """Read a folder. Raises BackupError if it is neither empty nor a backup."""
+    """Read a backup folder. Raises BackupError if the folder is neither empty nor a backup."""
     generations = read_generations(folder)
     try:
         return BackupContents(read_manifest(folder), generations)

@@ -1,6 +1,7 @@
-"""Generations: one folder per complete run, with the database, the keys, the settings and an index of the objects.
+"""Backup generations. Each complete backup run creates one generation, in its own folder.
 
-A generation is written under a temporary name and renamed when it is complete. It never changes afterwards.
+The folder contains the database, the keys, the settings and an index of the bucket objects. A generation is written
+under a temporary name and renamed when it is complete. It never changes afterwards.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ RETAINED_DAYS: Final = 7
 
 @dataclass(frozen=True, slots=True)
 class Generation:
-    """The index of one complete run."""
+    """The index of one generation, which is the result of one complete backup run."""
 
     number: int  #: ascending, whatever the clock does
     manifest: Manifest
@@ -36,7 +37,7 @@ class Generation:
     objects: dict[str, str]  #: checksums of the bucket's objects, by key
 
     def path(self, backup: Path) -> Path:
-        """Return its folder within a backup."""
+        """Return the generation's folder within a backup."""
         return backup / GENERATIONS_FOLDER / str(self.number)
 
 
@@ -59,16 +60,17 @@ def next_number(backup: Path) -> int:
 
 
 def commit(backup: Path, generation: Generation, draft: Path) -> None:
-    """Turn ``draft``, a folder whose files are flushed, into the generation."""
+    """Make the folder ``draft`` a permanent generation. Its files must already be flushed to disk."""
     write_file_durably(draft / _INDEX_FILE, msgspec.json.encode(generation))
     (backup / GENERATIONS_FOLDER).mkdir(mode=0o700, exist_ok=True)
     rename_durably(draft, generation.path(backup))
 
 
 def retained(generations: Sequence[Generation]) -> list[Generation]:
-    """Return the generations to retain, oldest first like the argument.
+    """Return the generations to retain. Both the argument and the result are ordered oldest first.
 
-    The last generation of a database that was replaced never expires: no later one has its tenants, tokens and rules.
+    If the installation's database was replaced, the last generation with the old database never expires. No later
+    generation has that database's tenants, tokens and rules.
     """
     last_of_day = {datetime.fromisoformat(one.manifest.began_at).date(): one.number for one in generations}
     numbers = {
@@ -80,7 +82,10 @@ def retained(generations: Sequence[Generation]) -> list[Generation]:
 
 
 def remove(backup: Path, generation: Generation, trash: Path) -> None:
-    """Remove a generation. It is moved to the folder ``trash`` first, so that an interruption leaves no part of it."""
+    """Remove a generation.
+
+    Its folder is first moved into ``trash``, so that an interruption cannot leave a partial generation in the backup.
+    """
     shutil.rmtree(generation.path(backup).rename(trash / f"expired-{generation.number}"))
 
 

@@ -36,7 +36,9 @@ class Manifest:
 
 
 def read_manifest(folder: Path) -> Manifest | None:
-    """Return the manifest; None if the folder is empty or missing. Raises BackupError if it is not a backup."""
+    """Return the manifest, or None if the folder is empty or missing. Raises BackupError if the folder is
+    not a backup.
+    """
     try:
         fields = json.loads((folder / MANIFEST_FILE).read_bytes())
         if isinstance(fields, dict) and fields.get("format") != _FORMAT:

@@ -1,8 +1,9 @@
-"""The objects of a backup, which all of its generations share.
+"""The bucket objects in a backup. All generations of the backup share these objects.
 
-``bucket/`` mirrors the bucket as of the last run. ``retired/`` has the objects that only earlier generations need,
-named by their checksums. An object is verified in a scratch folder before it replaces a copy, and a copy that a
-generation needs is moved, never overwritten. So a run that is interrupted at any point leaves every generation whole.
+``bucket/`` mirrors the bucket as of the last run. ``retired/`` has the objects that only earlier generations need, in
+files named by their checksums. A downloaded object is verified in a scratch folder before it replaces the old copy. If
+a generation still needs the old copy, that copy is moved to ``retired/`` rather than overwritten. So every generation
+stays complete, even if a run is interrupted.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ Progress = Callable[[Iterator[object], int], Iterable[object]]
 
 @dataclass(slots=True)
 class ObjectIndex:
-    """The verified objects of a backup, and what is wrong with the others."""
+    """The objects of a backup that passed verification, and the problem with each object that failed."""
 
     checksums: dict[str, str] = field(default_factory=dict)  #: by key
     problems: dict[str, str] = field(default_factory=dict)  #: why the backup lacks a block or an object, by its path
@@ -49,7 +50,7 @@ class ObjectIndex:
     has_vanished: bool = False  #: whether objects were deleted from the bucket between listing and copying
 
     def add(self, other: ObjectIndex) -> None:
-        """Add the results for other objects."""
+        """Merge the results for further objects into this index."""
         self.checksums |= other.checksums
         self.problems |= other.problems
         self.only_in_backup |= other.only_in_backup
@@ -64,7 +65,9 @@ class ObjectStore:
         self.retired = backup / _RETIRED_FOLDER
 
     def locate(self, checksums: Mapping[str, str], progress: Progress) -> dict[str, Path | None]:
-        """Return, by key, a file that has the given checksum; None where the backup has none."""
+        """Return, for each key, the file in the backup that has the expected checksum, or None if there is no such
+        file.
+        """
 
         def find(key: str) -> Path | None:
             candidates = (self.mirror / key, self.retired / checksums[key])
@@ -73,7 +76,9 @@ class ObjectStore:
         return dict(zip(checksums, _run(find, list(checksums), progress), strict=True))
 
     def index_mirror(self, progress: Progress) -> ObjectIndex:
-        """Verify a mirror that has no index by the checksums within its objects."""
+        """Build the index for a bucket mirror that has none. Each object is verified with the checksums in its file
+        format.
+        """
 
         def verify(item: tuple[str, Collection[str]]) -> ObjectIndex:
             folder, names = item
@@ -88,10 +93,12 @@ class ObjectStore:
 
 
 class MirrorUpdate:
-    """One run's update of the mirror. All methods raise BucketError and OSError."""
+    """Updates the backup's mirror of the bucket during one backup run. All methods raise BucketError and OSError."""
 
     def __init__(self, store: ObjectStore, bucket: Bucket, indexes: Sequence[Mapping[str, str]], scratch: Path) -> None:
-        """``indexes`` are those of all generations, oldest first. ``scratch`` is a folder within the backup."""
+        """``indexes`` has the object index of every generation, oldest first. ``scratch`` is a folder within the
+        backup.
+        """
         self._store = store
         self._bucket = bucket
         self._scratch = scratch
@@ -101,9 +108,10 @@ class MirrorUpdate:
         self._verified: dict[str, Mapping[str, str]] = {}  #: blocks of this run's earlier passes, by folder
 
     def copy(self, catalogue: Callable[[], Mapping[str, bool]], progress: Progress) -> ObjectIndex:
-        """Copy what is new, changed or damaged in the mirror, and return the index of the new generation.
+        """Copy objects from the bucket to the mirror, and return the index of the new generation.
 
-        ``catalogue`` returns the folder of every block that has a row now, and whether queries may read it.
+        An object is copied if it is new, if it has changed, or if the mirror's copy is damaged. ``catalogue`` returns
+        the folder of every block that is currently in the catalogue, and whether queries may read that block.
         """
         is_readable = catalogue()
         for _ in range(_PASSES):
@@ -118,7 +126,7 @@ class MirrorUpdate:
         return index
 
     def prune(self, indexes: Sequence[Mapping[str, str]]) -> None:
-        """Make the mirror match the last of ``indexes``, and delete the objects that none of them lists."""
+        """Make the mirror match the last index in ``indexes``, and delete the objects that no index lists."""
         self._needed = {value for index in indexes for value in index.values()}
         mirror = self._store.mirror
         for key in set(LocalBucket(mirror).list("")).difference(indexes[-1]):
@@ -150,8 +158,9 @@ class MirrorUpdate:
         return ObjectIndex(_by_key(folder, checksums), only_in_backup=only_here)
 
     def _copy_block(self, folder: str) -> Mapping[str, str]:
-        """Return the checksums of a valid copy, which is downloaded if there is none. Raises ObjectNotFoundError,
-        BlockDamagedError.
+        """Return the checksums of a block's files, downloading the block unless the mirror has a valid copy.
+
+        Raises ObjectNotFoundError and BlockDamagedError.
         """
         target = self._store.mirror / folder
         existing = self._valid_copy(folder)
@@ -175,7 +184,9 @@ class MirrorUpdate:
         return checksums
 
     def _valid_copy(self, folder: str) -> Mapping[str, str]:
-        """Return the checksums of the mirror's copy of a block; nothing if it is missing or damaged."""
+        """Return the checksums of the mirror's copy of a block. The result is empty if the copy is missing
+        or damaged.
+        """
         names = self._previous_names.get(folder, ())
         if META_FILE in names:
             recorded = {name: self._previous[f"{folder}/{name}"] for name in names}
@@ -187,7 +198,11 @@ class MirrorUpdate:
             return {}
 
     def _copy_object(self, key: str, may_be_damaged: bool) -> ObjectIndex:
-        """Copy an object that is not part of a complete block. Only Parquet files never change under their key."""
+        """Copy an object that is not part of a complete block.
+
+        A Parquet file is immutable, so an existing copy can be reused. Other objects may have changed, and are always
+        downloaded again.
+        """
         target, recorded = self._store.mirror / key, self._previous.get(key)
         is_parquet = key.endswith(".parquet")
         has_copy = recorded is not None and matches(target, recorded)
@@ -217,7 +232,9 @@ class MirrorUpdate:
         draft.replace(target)
 
     def _retire(self, path: Path) -> None:
-        """Take a file out of the mirror, and retain it if a generation needs its content."""
+        """Remove a file from the mirror. If a generation still needs the file's content, move the file to
+        ``retired/``.
+        """
         try:
             value = checksum(path)
         except OSError:
@@ -230,14 +247,20 @@ class MirrorUpdate:
 
 
 def upload_objects(files: Mapping[str, Path], bucket: Bucket, progress: Progress) -> None:
-    """Put files into a bucket by key, every ``meta.json`` last, so that no incomplete block looks complete."""
+    """Upload files to a bucket under their keys.
+
+    The ``meta.json`` files are uploaded last, so that an incomplete block never looks complete.
+    """
     metas = [key for key in files if key.endswith(f"/{META_FILE}")]
     for keys in (sorted(set(files).difference(metas)), metas):
         _run(lambda key: bucket.put(key, files[key]), keys, progress)
 
 
 def _run(work: Callable[[Item], Result], items: Sequence[Item], progress: Progress) -> list[Result]:
-    """Return the results in the order of the items. After an error the remaining items are not started."""
+    """Call ``work`` for each item in a thread pool, and return the results in the order of the items.
+
+    After an error, the remaining items are not started.
+    """
     threads = ThreadPoolExecutor(_THREADS)
     try:
         futures = [threads.submit(work, item) for item in items]

@@ -24,26 +24,28 @@ _MAX_NAMED: Final = 10
 
 
 class TargetDatabase(Protocol):
-    """The database that is replaced. All methods raise BackupError."""
+    """The database that a restore replaces. All methods raise BackupError."""
 
     kind: str
 
     def is_empty(self) -> bool:
-        """Return whether replacing it loses nothing."""
+        """Return whether the database can be replaced without losing any data."""
 
     def check_copy(self, source: Path) -> None:
-        """Raise unless the copy can be read here."""
+        """Raise BackupError unless this installation can read the backup's copy of the database."""
 
     def quarantine(self, folder: Path) -> None:
-        """Save the current content, even if it is damaged, in a new folder. Does nothing if there is none."""
+        """Save the database's current content in a new folder, even if it is damaged. Does nothing if there is no
+        content.
+        """
 
     def restore(self, source: Path) -> None:
-        """Replace everything. No other process may use the database."""
+        """Replace the database's entire content. No other process may use the database meanwhile."""
 
 
 @dataclass(frozen=True, slots=True)
 class RestoreTarget:
-    """An installation that is not running."""
+    """The installation that a backup is restored into. It must not be running."""
 
     database: TargetDatabase
     bucket: Bucket
@@ -63,9 +65,10 @@ class RestoreResult:
 def restore(
     folder: Path, target: RestoreTarget, progress: Progress, number: int | None = None, skip_damaged: bool = False
 ) -> RestoreResult:
-    """Restore a generation, by default the last, into an installation that is empty or was being restored.
+    """Restore a generation of a backup, by default the latest generation.
 
-    Raises BackupError, BucketError and OSError.
+    The target installation must be empty, or contain only an interrupted restore. Raises BackupError, BucketError and
+    OSError.
     """
     with _opened(folder) as contents:
         generation, chosen = _choose(folder, contents, number, target.database)
@@ -127,7 +130,10 @@ def _opened(folder: Path) -> Iterator[BackupContents]:
 def _choose(
     folder: Path, contents: BackupContents, number: int | None, database: TargetDatabase
 ) -> tuple[Generation | None, RestoreResult]:
-    """Return the generation (None for a run without one) and its verified files."""
+    """Choose the generation to restore, and return it together with its verified files.
+
+    The generation is None if the last backup run has no generation, as in backups made by earlier versions.
+    """
     by_number = {one.number: one for one in contents.generations}
     listed = ", ".join(f"{one.number} ({one.manifest.began_at})" for one in contents.generations) or "none"
     if contents.manifest is None:
@@ -156,7 +162,7 @@ def _choose(
 def _locate_objects(
     folder: Path, contents: BackupContents, generation: Generation | None, progress: Progress
 ) -> tuple[Mapping[str, Path], list[str]]:
-    """Return the files of the objects by key, and the folders that are left out because they are damaged."""
+    """Return the backup file for each object key, and the list of folders that are skipped because they are damaged."""
     store = ObjectStore(folder)
     if generation is None:
         index = store.index_mirror(progress)

@@ -1,4 +1,7 @@
-"""Makes a backup. A run adds a generation; it removes expired ones only after the new one is complete and flushed."""
+"""Makes a backup. Each run adds a generation.
+
+Expired generations are removed only after the new generation is complete and flushed to disk.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +49,9 @@ class SourceDatabase(Protocol):
         """Return the folder of every block in the catalogue, and whether queries may read it."""
 
     def stored_profiles(self) -> int:
-        """Return the number of profiles in the readable blocks. Replicas count until they are compacted."""
+        """Return the number of profiles in the readable blocks. Replicas are counted separately until they are
+        compacted.
+        """
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +67,9 @@ class BackupSource:
 
     @property
     def key_hash(self) -> str:
-        """Identifies the installation to versions without identities."""
+        """A hash of the secret key. Older versions, which have no bucket or database ids, use it to identify the
+        installation.
+        """
         return hashlib.sha256(self.files[SECRET_KEY]).hexdigest()[:16]
 
 
@@ -77,7 +84,7 @@ class BackupResult:
 def back_up(folder: Path, source: BackupSource, now: Callable[[], datetime], progress: Progress) -> BackupResult:
     """Add a generation to the backup in a folder.
 
-    Raises BackupError, BucketError and OSError. The earlier generations are then as they were.
+    Raises BackupError, BucketError and OSError. An error leaves the earlier generations unchanged.
     """
     began_at = now().isoformat(timespec="seconds")
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -130,7 +137,11 @@ def _check_same_installation(folder: Path, contents: BackupContents, source: Bac
 
 
 def _check_not_emptied(folder: Path, contents: BackupContents, profiles: int) -> None:
-    """Protect a backup that has no identities from a new installation with the same secret key."""
+    """Raise BackupError if an installation without profiles would overwrite an old-format backup that has profiles.
+
+    An old-format backup records no bucket id, so it cannot otherwise be distinguished from the backup of a new
+    installation that has the same secret key.
+    """
     has_identity = any(one.bucket_id for one in contents.generations)
     if not has_identity and contents.manifest is not None and contents.manifest.profiles and not profiles:
         raise BackupError(
@@ -142,7 +153,9 @@ def _check_not_emptied(folder: Path, contents: BackupContents, profiles: int) ->
 def _index_last_run(
     folder: Path, manifest: Manifest, identity: DatabaseIdentity, scratch: Path, progress: Progress
 ) -> Generation:
-    """Turn a run without a generation into one, so that it is retained like the others."""
+    """Create a generation for the last backup run, which has none, so that the usual retention of generations applies
+    to it.
+    """
     draft = scratch / "last-run"
     draft.mkdir(mode=0o700)
     for name in (DATABASE_FILES[manifest.database], *KEY_FILES, SETTINGS_FILE):
@@ -166,7 +179,7 @@ def _commit(
 
 
 def _publish(folder: Path, generation: Generation, scratch: Path) -> None:
-    """Copy the generation's files to the top of the folder."""
+    """Copy the generation's files to the top level of the backup folder."""
     for name in generation.files:
         shutil.copy(generation.path(folder) / name, scratch / name)
         with (scratch / name).open("rb") as file:

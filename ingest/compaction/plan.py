@@ -1,27 +1,31 @@
 """Chooses which of a tenant's blocks to compact together. Pure functions: the current time is a parameter.
 
 Time is divided into UTC windows: hours for level 2 and days for level 3. A job takes whole blocks that overlap one
-window. Its output is split at window boundaries, and a later job compacts any part that falls into a neighbouring
-window.
+window. The job's output is split at window boundaries, and a later job compacts any output that falls into a
+neighbouring window.
 
-A job starts with the *fresh* blocks of its window, which are those of the level below. It is due when the window has
-ended or, for an hour, when many blocks are waiting. A query for one hour of a daily block reads the rows of the whole
-day, so hours are compacted into days only once they are a few days old, and only into small blocks.
+A job starts with the *fresh* blocks of its window, which are the blocks one level below the window's level. The job is
+due when the window has ended. An hourly job is also due when many blocks are waiting. A query for one hour of a daily
+block reads the rows of the whole day. So hours are compacted into days only when they are a few days old, and only if
+the resulting block is small.
 
-A day that is already that old when its profiles arrive, as in an import, skips the hourly level if it fits into one
-block. Each hourly block would repeat the day's symbols and stacks, only to be compacted again immediately.
+Imported profiles may already be that old when they arrive. Such a day skips the hourly level if it fits into one block.
+Otherwise each hourly block would repeat the day's symbols and stacks, only to be compacted again immediately.
 
 A block that is already at the window's level joins a job only if the job's other blocks together are at least as large.
-Each rewrite of a profile therefore at least doubles the size of its job: an out-of-order profile costs a small job
-rather than a whole day, and a profile is rewritten at most about log2(day / late block) times. Planning terminates
-because each job consumes fresh blocks and produces none.
+So each time a profile is rewritten, its job is at least twice as large as the previous time. An out-of-order profile
+therefore causes a small job rather than a rewrite of the whole day, and a profile is rewritten at most about log2(size
+of the day / size of the late block) times. Planning terminates because each job consumes fresh blocks and produces no
+fresh blocks for its own level.
 
-A window waits while one of its blocks is in a job. So does a job whose level-1 blocks overlap those of another job in
-time: they may be replicas, and the second job must see the output of the first to drop its duplicates.
+No job is planned for a window while one of the window's blocks is in another job. A job also waits if its level-1
+blocks overlap in time with another job's level-1 blocks. These blocks may be replicas, and the second job needs the
+output of the first job to drop the duplicates.
 
-Blocks that span more than a day, as out-of-order blocks can, belong to no window and get their own job. Otherwise their
-replicas of compacted profiles would be counted twice once retention leaves only roll-ups. Blocks that span more than
-``MAX_SPAN_NS`` are not compacted, because they would split into too many small blocks.
+Out-of-order blocks can span more than a day. Such blocks belong to no window and get their own job. Without that job,
+they could retain replicas of profiles that are already compacted, and these would be counted twice once retention
+leaves only roll-ups. Blocks that span more than ``MAX_SPAN_NS`` are not compacted, because they would be split into too
+many small blocks.
 """
 
 from __future__ import annotations
@@ -146,7 +150,10 @@ def plan_rewrites(blocks: Iterable[CompactionCandidate], bounds: PlanLimits) -> 
 def _old_days(
     blocks: Iterable[CompactionCandidate], now_ns: int, bounds: PlanLimits
 ) -> dict[int, list[CompactionCandidate]]:
-    """Return the sources of each day that skips the hourly level, keyed by the start of the day, latest first."""
+    """Return the source blocks for each day that is compacted directly into a daily block, skipping the hourly level.
+
+    The result is keyed by the start of the day, with the latest day first.
+    """
     most_bytes = min(bounds.job_bytes, HOURS_BYTES)
     found = {}
     for start_ns, inside in sorted(_by_window(blocks, NS_PER_DAY).items(), reverse=True):
@@ -224,9 +231,10 @@ def _sources(
 
 
 def _joining(done: Iterable[CompactionCandidate], size_bytes: int, job_bytes: int) -> list[CompactionCandidate]:
-    """Choose which already compacted blocks join a job of ``size_bytes``.
+    """Choose which already compacted blocks to add to a job whose sources total ``size_bytes``.
 
-    The smallest join first, and the largest one that joins must not exceed the rest of the job.
+    Blocks are added from smallest to largest. The largest added block must not be larger than all other blocks of the
+    job together.
     """
     ordered = sorted(done, key=lambda block: (block.size_bytes, block.ulid))
     most = 0
@@ -246,7 +254,7 @@ def _size(blocks: Iterable[CompactionCandidate]) -> int:
 def turn_ns(now_ns: int, place: int, size_bytes: int) -> int:
     """Return a job's scheduling priority as a timestamp. Lower values run first.
 
-    ``place`` is the job's position in its tenant's plan. Each position adds a minute, so that tenants alternate. Each
-    MiB adds a second, so that small jobs overtake large ones without starving them.
+    ``place`` is the job's position in its tenant's plan. Each position adds a minute to the timestamp, so that tenants
+    alternate. Each MiB of the job adds a second, so that small jobs run before large jobs but cannot starve them.
     """
     return now_ns + place * 60 * 10**9 + size_bytes * 10**9 // (1 << 20)

@@ -1,7 +1,7 @@
 """One planning run over all tenants: recovers lost jobs, plans new ones, and picks the jobs to start.
 
-Runs need no lock. Concurrent runs plan the same windows, and the database stores only one job per window. A redundant
-job finds that its sources have been replaced, and is dropped.
+Runs need no lock. Concurrent runs plan the same windows, and the database stores only one job per window. If a
+redundant job is stored anyway, it is dropped when the worker finds that its sources have been replaced.
 """
 
 from __future__ import annotations
@@ -36,9 +36,9 @@ class Planner:
         return self.next()
 
     def resume(self) -> Sequence[int]:
-        """Recover jobs whose worker or message was lost and, if there were any, return the jobs to start.
+        """Recover the jobs whose worker or message was lost, without planning new jobs.
 
-        Plans nothing new. Raises CompactionDatabaseError.
+        If any job was recovered, returns the jobs to start. Raises CompactionDatabaseError.
         """
         return self.next() if self._catalogue.recover() else ()
 

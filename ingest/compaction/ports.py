@@ -1,4 +1,4 @@
-"""Ports from compaction to the database and the block merger."""
+"""The interfaces through which compaction uses the database and the block merger."""
 
 from __future__ import annotations
 
@@ -89,10 +89,9 @@ class Merger(Protocol):
     ) -> list[BlockMeta]:
         """Write blocks that contain each profile of the sources once, split into windows of ``window_ns``.
 
-        Deleted profiles are omitted, as are the ``duplicates`` rows of level-1 sources. Each output is a complete
-        block, including ``meta.json``, in ``scratch/<ULID>``.
-
-        Any exception fails the job. BlockDamagedError identifies an unreadable source.
+        Deleted profiles are omitted. Rows of level-1 sources are also omitted if their keys are in ``duplicates``. Each
+        output is a complete block, including ``meta.json``, in ``scratch/<ULID>``. Any exception fails the job.
+        BlockDamagedError identifies an unreadable source.
         """
 
 
@@ -106,31 +105,39 @@ class CompactionCatalogue(Protocol):
         """Return the database's current time."""
 
     def recover(self) -> int:
-        """Requeue jobs whose worker or message was lost, and return their number.
+        """Requeue the jobs whose worker or message was lost, and return how many were requeued.
 
-        Blocks of jobs that have been set aside for long enough become eligible for planning again.
+        This also releases the blocks of failed jobs that have been set aside for long enough, so that they can be
+        planned again.
         """
 
     def tenants(self) -> Sequence[str]:
-        """Return the tenants with blocks below the last level."""
+        """Return the tenants that have blocks below the highest compaction level."""
 
     def candidates(self, tenant: str) -> tuple[Sequence[CompactionCandidate], Collection[str]]:
-        """Return the visible blocks, except those of jobs set aside, and the ULIDs of those that are in a job."""
+        """Return the blocks that are visible to queries, and the ULIDs of the blocks that are already in a job.
+
+        The blocks of jobs that were set aside after failing are excluded.
+        """
 
     def to_rewrite(self) -> Mapping[str, Sequence[CompactionCandidate]]:
-        """Return, by tenant, the blocks that may contain deleted profiles and that no current or future job covers."""
+        """Return, by tenant, the blocks that must be rewritten because they may contain deleted profiles.
+
+        Blocks that are in a job, or that regular compaction will process later, are excluded.
+        """
 
     def to_rebuild(self) -> Mapping[str, tuple[Sequence[RolledUpBlock], Collection[str]]]:
-        """Return, by tenant, the blocks with stale gauge roll-ups and the ULIDs of blocks that are in a job.
+        """Return two things for each tenant: the blocks with stale gauge roll-ups, and the ULIDs of the blocks in a
+        job.
 
-        Blocks of jobs that were set aside are excluded.
+        The blocks of jobs that were set aside after failing are excluded.
         """
 
     def add(self, tenant: str, planned: Sequence[PlannedJob]) -> None:
         """Store new jobs, skipping any whose window already has a job."""
 
     def next(self, most_at_once: int) -> Sequence[int]:
-        """Mark the next jobs as SENT and return them, so that at most ``most_at_once`` are active in total."""
+        """Mark the next jobs as SENT and return them. At most ``most_at_once`` jobs are active at the same time."""
 
     def running(self) -> Collection[tuple[int, int]]:
         """Return the job id and fencing token of each running job."""
@@ -145,7 +152,9 @@ class CompactionCatalogue(Protocol):
         """Return the tenant's folder in the bucket. Raises StaleJobError unless every source is still visible."""
 
     def let_go(self, claim: Claim, untouched: Sequence[str]) -> Claim:
-        """Record that no deletion affects the ``untouched`` sources, and return the claim without them."""
+        """Record that no deletion affects the source blocks in ``untouched``, and return the claim without those
+        blocks.
+        """
 
     def register(self, claim: Claim, outputs: Sequence[BlockMeta], prefix: str) -> None:
         """Add the outputs as PENDING, before they are uploaded."""
@@ -164,4 +173,6 @@ class CompactionCatalogue(Protocol):
         """Remove a stale job. Its remaining sources are planned again."""
 
     def fail(self, claim: Claim, reason: str, damaged: str | None) -> JobState:
-        """Record a failure and return the job's new state. ``damaged`` is the source that caused it, if known."""
+        """Record a failure and return the job's new state. ``damaged`` is the source block that caused the failure, if
+        known.
+        """

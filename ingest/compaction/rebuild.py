@@ -1,8 +1,9 @@
 """Plans the jobs that rebuild stale gauge roll-ups from their blocks.
 
-A roll-up weights gauge profiles by the timestamps in its own block. That is wrong if another block, such as an
-out-of-order one, has profiles in between, so such blocks are compacted into one. A block whose roll-up has the weights
-of an earlier version is rewritten. Roll-ups of blocks that retention has deleted are left unchanged.
+A roll-up weights gauge profiles using only the timestamps in its own block. The weights are wrong if another block,
+such as an out-of-order block, has profiles between those timestamps. Such overlapping blocks are therefore compacted
+into one block. A block is also rewritten if an earlier version computed its roll-up's weights. A roll-up is left
+unchanged if retention has already deleted its block.
 """
 
 from __future__ import annotations
@@ -27,7 +28,10 @@ class RolledUpBlock:
 
 
 def plan_rebuilds(stale: Iterable[RolledUpBlock], busy: Collection[str], bounds: PlanLimits) -> list[PlannedJob]:
-    """Return jobs for the oldest blocks, which retention deletes first. ``busy`` are the blocks that are in a job."""
+    """Return rebuild jobs for the oldest blocks, because retention will delete those first.
+
+    ``busy`` are the blocks that are already in a job.
+    """
     due = [sources for group in _overlapping(stale) for sources in _jobs_for(group, bounds)]
     planned = []
     for sources in due[: min(MAX_REBUILDS, bounds.jobs)]:
@@ -54,7 +58,11 @@ def _overlapping(blocks: Iterable[RolledUpBlock]) -> Iterator[list[RolledUpBlock
 
 
 def _jobs_for(group: list[RolledUpBlock], bounds: PlanLimits) -> list[list[CompactionCandidate]]:
-    """Return the sources of each job: the whole group if it fits into one, and otherwise each outdated block alone."""
+    """Return the source blocks of each job for a group of overlapping blocks.
+
+    The whole group becomes one job if it fits and its blocks were not all committed together. Otherwise each block with
+    an outdated roll-up gets its own job.
+    """
     blocks = [one.block for one in group]
     fits = len(blocks) <= MAX_SOURCES and sum(block.size_bytes for block in blocks) <= bounds.job_bytes
     if fits and len({one.committed_ms for one in group}) > 1:

@@ -1,8 +1,9 @@
-"""Builds roll-ups: small summaries of compacted blocks that are retained after the blocks are deleted.
+"""Builds roll-ups: small summaries of compacted blocks. A roll-up is retained after its block is deleted.
 
-A roll-up belongs to one compacted block and is built while that block is still on the worker's disk. Block and roll-up
-are published in one transaction, and replaced in one. The visible roll-ups therefore count each profile of the current
-and expired compacted blocks exactly once, and never need a backfill.
+A roll-up belongs to one compacted block and is built while that block is still on the worker's disk. A block and its
+roll-up are published in the same transaction. When a later compaction replaces the block, the same transaction replaces
+the roll-up. So the visible roll-ups count every compacted profile exactly once, even after its block has expired, and
+never need a backfill.
 """
 
 from __future__ import annotations
@@ -34,9 +35,9 @@ class RollupRegistry(Protocol):
     """Records roll-ups in the catalogue."""
 
     def register(self, block: BlockMeta, prefix: str, sizes: Mapping[str, int], has_gauges: bool) -> None:
-        """Add a block's roll-up as PENDING, with the size of each file. Committing the job publishes it.
+        """Add a block's roll-up to the catalogue as PENDING, with the size of each file.
 
-        Raises CompactionDatabaseError.
+        The roll-up becomes visible when the job is committed. Raises CompactionDatabaseError.
         """
 
 

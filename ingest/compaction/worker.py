@@ -1,7 +1,8 @@
-"""Runs one compaction job: downloads the sources, merges them, uploads the outputs and swaps them in the catalogue.
+"""Runs one compaction job: downloads the source blocks, merges them, and uploads the output blocks.
 
-A job can be killed at any point. The swap is one transaction, and until then queries read only the sources. Outputs
-that were already uploaded have PENDING rows, and retention deletes them.
+Finally, one transaction replaces the sources with the outputs in the catalogue. Until then queries read only the
+sources, so a job can be killed at any point. Outputs that a killed job had already uploaded have PENDING rows, and
+retention deletes them.
 """
 
 from __future__ import annotations
@@ -97,7 +98,7 @@ class Compactor:
         self._duplicates_of = duplicates_of
 
     def run(self, job: int) -> JobResult | None:
-        """Claim and run a job. Return None if it is not available. Raises CompactionDatabaseError."""
+        """Claim and run a job. Return None if the job cannot be claimed. Raises CompactionDatabaseError."""
         claim = self._catalogue.take(job)
         if claim is None:
             return None
@@ -176,7 +177,7 @@ class Compactor:
 
     @contextmanager
     def _folder(self, claim: Claim) -> Iterator[Path]:
-        """Provide a scratch folder for the job, after removing those left behind by killed processes."""
+        """Provide a scratch folder for the job, after removing the folders left behind by killed processes."""
         root = self._scratch.folder
         root.mkdir(parents=True, exist_ok=True)
         running = {f"{job}-{token}" for job, token in self._catalogue.running()}
@@ -221,7 +222,8 @@ def check_outputs(
 ) -> None:
     """Raise InvalidOutputError unless the outputs' metadata is consistent with a deduplicated merge of the sources.
 
-    The outputs may also lack deleted profiles, and up to ``duplicates`` rows that other blocks contain.
+    The outputs are allowed to omit deleted profiles. They may also omit up to ``duplicates`` rows, which are already
+    stored in other blocks.
     """
     window_ns = WINDOW_NS[claim.level]
     level_1 = {ulid for block in sources for ulid in block.sources}
@@ -243,7 +245,7 @@ def check_outputs(
 
 
 def _rows(block: BlockMeta) -> int:
-    """Return the number of deduplication units in a block: profile rows, or metric samples."""
+    """Return the number of items in a block that are subject to deduplication: profile rows or metric samples."""
     return block.stats.samples if block.is_of_samples else block.stats.rows
 
 

@@ -66,7 +66,7 @@ class PushWait:
         self._signal.acquire()
 
     def ring(self) -> None:
-        """Wake the request thread, now or when it next waits."""
+        """Wake the request thread. If the thread is not waiting yet, its next wait returns immediately."""
         with suppress(RuntimeError):  # already signalled
             self._signal.release()
 
@@ -95,8 +95,10 @@ class Write:
 
 
 class _Payload:
-    """Writes to the same replicas, sent as one payload. They share one quorum tracker until an ack has different codes
-    for them.
+    """Writes that go to the same replicas, and are sent as one payload.
+
+    The writes share one quorum tracker. They get separate trackers if an ingester's ack reports different results for
+    them.
     """
 
     __slots__ = ("_alone", "_together", "writes")
@@ -149,7 +151,7 @@ class _InflightBatch:
 
 @dataclass(slots=True, eq=False)
 class _HintedBatch:
-    """A batch that only unavailable ingesters have not acked."""
+    """A batch that every available ingester has acked. Only acks from unavailable ingesters are outstanding."""
 
     names: tuple[str, ...]
     hinted: set[str]
@@ -195,11 +197,13 @@ class Batcher:
 
     @property
     def hinted_batches(self) -> int:
-        """Number of batches that only unavailable ingesters have not acked."""
+        """Number of batches that are waiting only for acks from unavailable ingesters."""
         return len(self._hinted)
 
     def submit(self, writes: Sequence[Write]) -> bool:
-        """Queue all writes, or none and return False if that would exceed the limit on outstanding bytes."""
+        """Queue the writes and return True. If they would exceed the limit on outstanding bytes, queue nothing and
+        return False.
+        """
         size = 0
         for write in writes:
             size += len(write.record)
@@ -216,7 +220,9 @@ class Batcher:
         return True
 
     def wait(self, wait: PushWait, timeout_seconds: float) -> bool:
-        """Wait until all writes of a push are resolved or it is signalled. Return False on timeout."""
+        """Wait until all writes of a push are resolved, or until another thread wakes this thread. Return False on
+        timeout.
+        """
         until_seconds = time.monotonic() + timeout_seconds
         while wait.open:
             left_seconds = until_seconds - time.monotonic()
@@ -234,8 +240,9 @@ class Batcher:
             self._send()
 
     def excuse(self, batch: Batch, excused: Mapping[str, AckCode]) -> None:
-        """Stop waiting for the ingesters that :meth:`Publisher.publish` reported, at once or later, as unreachable or
-        behind.
+        """Stop waiting for acks from ingesters that are unreachable or backlogged.
+
+        The publisher reports these ingesters either in the result of :meth:`Publisher.publish` or at a later time.
         """
         for instance, code in excused.items():
             codes = dict.fromkeys(batch.messages.get(instance, ()), bytes([code]))
@@ -248,7 +255,9 @@ class Batcher:
         self._send()
 
     def _send(self) -> None:
-        """Send the queued writes, unless a batch blocks them or another thread is already sending."""
+        """Send the queued writes, unless they must wait for an unresolved batch or another thread is
+        already sending.
+        """
         while True:
             with self._lock:
                 now_seconds = self._clock_seconds()
@@ -270,7 +279,9 @@ class Batcher:
                 return  # the threads waiting for the remaining writes send them
 
     def _is_blocked(self, now_seconds: float) -> bool:
-        """Return whether an unresolved batch blocks the next one. After ``MAX_LINGER_SECONDS`` it no longer does."""
+        """Return whether the next batch must wait for an unresolved batch. It waits for at most
+        ``MAX_LINGER_SECONDS``.
+        """
         if len(self._unresolved) < self._max_unresolved_batches:
             return False
         if next(iter(self._unresolved.values())) + MAX_LINGER_SECONDS > now_seconds:
@@ -315,7 +326,11 @@ class Batcher:
             self.excuse(batch, excused)
 
     def _count_ack(self, ack: Ack, is_late: bool) -> None:
-        """Count an ack. With ``is_late`` it is provisional, and the ingester's real ack will not count."""
+        """Count an ack.
+
+        ``is_late`` marks a placeholder ack for a backlogged ingester. The real ack from that ingester will then not
+        count towards the quorum.
+        """
         with self._lock:
             sent = self._sent.get(ack.batch_id)
             if sent is None:
@@ -356,7 +371,10 @@ class Batcher:
         return ()
 
     def _take_hinted(self, ack: Ack) -> tuple[str, ...]:
-        """Process the ack of a hint, and return the names of the payloads that can be deleted."""
+        """Process an ack from an ingester that was unavailable when the batch was sent.
+
+        Returns the names of the payloads that can now be deleted.
+        """
         hinted = self._hinted.get(ack.batch_id)
         if hinted is None:
             return ()
@@ -382,7 +400,9 @@ class Batcher:
             self._remove(batch_id)
 
     def _forget_resolved(self) -> None:
-        """Free capacity by dropping the oldest batches that await only replicas beyond the quorum."""
+        """Free capacity by dropping the oldest batches that have reached their quorum and only await
+        further replicas.
+        """
         self._forget_old()
         for batch_id in [batch_id for batch_id, sent in self._sent.items() if not sent.undecided]:
             self._remove(batch_id)

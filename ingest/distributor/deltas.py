@@ -38,7 +38,9 @@ class DeltaTotals(Protocol):
     """The totals that all web processes share. Both methods may raise :class:`TotalsUnavailableError`."""
 
     def read(self, tenant: str, names: Sequence[str]) -> list[bytes]:
-        """Return the latest value of each name, never a stale one; empty if there is none."""
+        """Return the current value stored under each name, or an empty value if there is none. Never returns stale
+        data.
+        """
         ...
 
     def swap(self, tenant: str, changes: Sequence[tuple[str, bytes, bytes]]) -> list[bool]:
@@ -76,7 +78,9 @@ class _Stream:
     late: int = 0
 
     def sort_out(self, read: bytes, times_ms: Sequence[int], marks: Sequence[int]) -> None:
-        """Classify each delta as new, retried or late against the stored total, without changing the total's value."""
+        """Compare each delta with the stored total, and classify it as new, retried or late. The total's value is not
+        changed.
+        """
         self.read, self.added, self.again, self.late = read, [], [], 0
         total = self.total = _decoder.decode(read) if read else _Total()
         known = set(total.marks)
@@ -127,9 +131,10 @@ def summed(
 
 
 def _add(streams: Sequence[_Stream], deltas: Any) -> tuple[I64, I64, Any]:
-    """Update each stream's total.
+    """Add the deltas to the total of each series.
 
-    Return three columns with one row per intermediate total: the index of its delta (or -1), its stream, and its value.
+    Returns three columns, with one row per intermediate total: the index of the delta that produced the total (or -1),
+    the index of the series' stream, and the total's value.
     """
     old: list[bytes] = []
     terms: list[int] = []  # row numbers: the deltas first, then the old totals
@@ -159,9 +164,10 @@ def _add(streams: Sequence[_Stream], deltas: Any) -> tuple[I64, I64, Any]:
 
 
 def _rounds(owners: I64) -> list[tuple[I64, int]]:
-    """Return the steps of a segmented prefix sum: in each, ``rows`` add the term ``distance`` before them.
+    """Return the passes that compute a separate prefix sum for each run of equal ``owners``.
 
-    The distance doubles, so a long run needs few steps.
+    Each pass is a pair ``(rows, distance)``: every element in ``rows`` adds the element that is ``distance`` positions
+    before it. The distance doubles with each pass, so a long run needs only a few passes.
     """
     found, distance = [], 1
     while len(rows := np.flatnonzero(owners[distance:] == owners[:-distance]) + distance):

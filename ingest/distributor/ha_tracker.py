@@ -1,6 +1,7 @@
-"""Deduplication of Prometheus HA pairs: of the servers that scrape the same targets, one is elected per cluster.
+"""Deduplication of Prometheus HA pairs.
 
-Each server identifies itself by the labels ``cluster`` and ``__replica__`` on every series.
+The servers of an HA cluster scrape the same targets. One server per cluster is elected, and only its samples are
+stored. Each server identifies itself by the labels ``cluster`` and ``__replica__`` on every series.
 """
 
 from __future__ import annotations
@@ -27,12 +28,16 @@ class HATracker(Protocol):
     """Tracks the elected replica of each cluster."""
 
     def elect(self, tenant: str, replicas: Sequence[Replica]) -> Collection[Replica]:
-        """Return those of ``replicas`` that are elected, or all of them if the store is unavailable."""
+        """Return the elected replicas among ``replicas``. If the election store is unavailable, return all of
+        ``replicas``.
+        """
         ...
 
 
 def without_replica(identity: bytes) -> tuple[bytes, Replica | None]:
-    """Return the identity of a series without its replica, and that replica."""
+    """Remove the replica label from a series. Return the resulting series identity, and the replica that the label
+    named.
+    """
     labels = labels_of(identity)
     given = dict(labels)
     if CLUSTER not in given or REPLICA not in given:

@@ -67,12 +67,16 @@ class NumberedSamples(Generic[V]):
 
 
 class TenantMetricCache:
-    """One tenant's series, with everything that depends only on their labels computed once. Thread-safe."""
+    """A cache of one tenant's metric series. Values that depend only on a series' labels are computed once.
+    Thread-safe.
+    """
 
     def __init__(
         self, tenant: str, identify: Callable[[bytes], IdentifiedSeries | Rejection], hash_seed: int = 0
     ) -> None:
-        """``identify`` returns the series of a key, or why it is rejected."""
+        """``identify`` takes a series key and returns the validated series, or the reason why the series is
+        rejected.
+        """
         self._tenant = tenant
         self._identify = identify
         self._lock = threading.Lock()
@@ -126,11 +130,16 @@ class TenantMetricCache:
         return samples.of_series(~np.isin(whose, unelected))
 
     def uncounted(self, numbers: I64, generation: int) -> I64:
-        """Return the indexes into ``numbers`` of the series that were not counted in this generation."""
+        """Return the indexes into ``numbers`` of the series that have not been counted towards the series limit.
+
+        A count is valid only for one generation of the series limiter's cache.
+        """
         return np.flatnonzero((self._columns[_GENERATION][numbers] != generation) | (generation == 0))
 
     def count(self, numbers: I64, generation: int) -> None:
-        """Record that these series were counted in this generation."""
+        """Record that these series were counted towards the series limit, in the given generation of the limiter's
+        cache.
+        """
         with self._lock:
             self._columns[_GENERATION][numbers] = generation
 
@@ -164,9 +173,10 @@ class MetricSeriesCache:
     def series(
         self, tenant: str, form: Hashable, limits: Limits, identify: Callable[[bytes], IdentifiedSeries | Rejection]
     ) -> TenantMetricCache:
-        """Return the cache of a tenant for keys of this format. It is reset when the limits change.
+        """Return a tenant's cache for series keys of the given format.
 
-        The memory that a request adds is accounted for at the next request.
+        The cache is reset when the tenant's limits change. If a request makes the cache grow, the additional memory is
+        accounted for at the next request.
         """
         since, known, counted_bytes = self._known.get((tenant, form), (None, None, 0))
         if known is None or since is not limits:

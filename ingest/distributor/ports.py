@@ -21,7 +21,7 @@ class ReplicaSet:
 
 @dataclass(frozen=True, slots=True)
 class NoReplicaSet:
-    """Why a key cannot be written now, as a message for the sender."""
+    """The reason why there is no replica set for a key, as a message for the sender."""
 
     message: str
 
@@ -30,7 +30,9 @@ class Placement(Protocol):
     """Maps series to replica sets."""
 
     def replica_sets(self, tenant: str, placements: Sequence[str]) -> list[ReplicaSet | NoReplicaSet]:
-        """Return one set for each placement string, all from one snapshot of the ring."""
+        """Return one replica set for each placement string. All sets are computed from the same snapshot of
+        the ring.
+        """
         ...
 
     def divide(self, tenant: str, tokens: I64) -> tuple[Sequence[ReplicaSet | NoReplicaSet], I64]:
@@ -53,10 +55,11 @@ class Publisher(Protocol):
     """Sends batches to the ingesters' queues."""
 
     def publish(self, batch: Batch) -> Mapping[str, AckCode]:
-        """Send the batch. Return the instances whose ack must not be awaited, each with the reason as a code.
+        """Send the batch. Return the instances whose ack must not be awaited, each with a code that gives the reason.
 
-        With BACKLOGGED the message was queued anyway; with any other code it was not. Hinted instances are returned
-        only if the hint was not queued. If the broker is down, this returns every instance and does not raise.
+        The code BACKLOGGED means that the message was queued anyway. Any other code means that the message was not
+        queued. An instance that is already known to be unavailable is returned only if its message could not be queued.
+        If the broker is down, this method returns every instance and does not raise.
         """
         ...
 

@@ -70,7 +70,7 @@ _MESSAGE_OF_CODE = {
 
 @dataclass(slots=True)
 class _Part:
-    """The groups of one profile that go to one replica set."""
+    """The sample groups of one profile that are sent to the same replica set."""
 
     write: Write
     groups: Sequence[FastPathGroup | PreparedGroup]
@@ -88,7 +88,7 @@ class _Item:
 
 
 class _Job:
-    """One push in progress. The thread that prepares it sets the rest."""
+    """One push in progress. The thread that prepares the push fills in its items and writes."""
 
     __slots__ = (
         "budget", "is_deferred", "is_sent", "items", "known", "new_items", "read_ns", "refusal", "series", "tenant",
@@ -112,12 +112,12 @@ class _Job:
         self.refusal: Rejection | Exception | None = None  #: why the whole push is rejected
 
     def refuse(self, why: Rejection | Exception) -> None:
-        """Reject the whole push, including what is already prepared."""
+        """Reject the whole push, including the profiles that are already prepared."""
         self.refusal = why
         self.writes, self.new_items = [], []
 
     def defer(self) -> None:
-        """Discard what is prepared, and leave the push to its own thread."""
+        """Discard the prepared writes, so that the push's own request thread prepares the push instead."""
         self.is_deferred = True
         self.writes, self.new_items = [], []
 
@@ -172,7 +172,10 @@ class Distributor:
         )
 
     def push(self, tenant: str, series: Sequence[RawSeries], push_id: str) -> PushResult:
-        """Store every profile of ``series``. Returns when each has a quorum or is rejected, or at the deadline."""
+        """Store every profile of ``series``.
+
+        Returns when every profile has either reached a quorum or been rejected, or when the deadline passes.
+        """
         closed = self._admission()
         if closed is not None:
             return PushResult(push_id, (), closed, RETRY_AFTER_SECONDS)
@@ -229,8 +232,9 @@ class Distributor:
         return PushResult(push_id, results, retry_after_seconds=RETRY_AFTER_SECONDS if failed else None)
 
     def _wait(self, own: _Job, until_seconds: float) -> None:
-        """Wait until the push is resolved or the deadline passes. Meanwhile prepare queued pushes, unless another
-        thread does.
+        """Wait until the push is resolved or the deadline passes.
+
+        While waiting, this thread prepares the queued pushes, unless another thread is already doing so.
         """
         jobs = self._jobs
         while own.wait.open and (left_seconds := until_seconds - time.monotonic()) > 0:
@@ -251,7 +255,7 @@ class Distributor:
                 jobs[0].wait.ring()  # its thread takes over the queue
 
     def _submit(self, jobs: Sequence[_Job]) -> None:
-        """Submit the prepared writes, and wake the pushes that have none."""
+        """Submit the prepared writes. Wake the request threads of the pushes that have nothing to write."""
         writes: list[Write] = []
         sent: list[_Job] = []
         for job in jobs:
@@ -279,7 +283,10 @@ class Distributor:
         sent[0].wait.ring()
 
     def _prepare(self, job: _Job, is_batched: bool) -> None:
-        """Read and place every profile, except those with new series, which have to be admitted first."""
+        """Decode every profile and assign it to replica sets.
+
+        A profile with new series is not assigned yet, because its series must first pass the series limit.
+        """
         token = CURRENT_BUDGET.set(job.budget)
         try:
             self._read_all(job, is_batched)
@@ -331,7 +338,9 @@ class Distributor:
         return False
 
     def _admit_series(self, job: _Job) -> None:
-        """Register the new series of a push, and place the groups that are within the limit."""
+        """Register the new series of a push. Assign the sample groups that are within the series limit to
+        replica sets.
+        """
         assert self._series is not None
         items, job.new_items = job.new_items, []
         rejections = self._series.admit(job.tenant, [one for item in items for one in item.series], job.known[0].limits)
@@ -360,7 +369,7 @@ class Distributor:
 
 
 def _by_set(groups: Sequence[Any], sets: list[ReplicaSet]) -> Iterable[tuple[ReplicaSet, Sequence[Any]]]:
-    """Return each distinct replica set with its groups."""
+    """Return each distinct replica set, with the sample groups that it must store."""
     if sets.count(sets[0]) == len(sets):
         return [(sets[0], groups)]
     by_set: dict[ReplicaSet, list[Any]] = {}
@@ -384,7 +393,9 @@ def _read(blank: ItemResult, data: bytes | Rejection, known: CachedSeries, now_n
 
 
 def _placeable(blank: ItemResult, prepared: FastPathProfile | PreparedProfile) -> _Item:
-    """Return the item of a prepared profile, with its result in case all groups are stored."""
+    """Build the item for a prepared profile. The item's initial result assumes that all of its groups will
+    be stored.
+    """
     groups = prepared.groups
     result = ItemResult(
         blank.series,
@@ -409,7 +420,7 @@ def _placeable(blank: ItemResult, prepared: FastPathProfile | PreparedProfile) -
 
 
 def _stored(groups: Sequence[FastPathGroup | PreparedGroup]) -> tuple[tuple[str, ...], int, int]:
-    """Return the ids of the groups, their number of samples and their number of series."""
+    """Return the profile ids of the groups, the total number of samples, and the total number of series."""
     series = len(groups) * len(groups[0].sample_types) if groups else 0
     return tuple(map(id_text, map(_ID, groups))), sum(map(_SAMPLES, groups)), series
 
@@ -439,9 +450,10 @@ def _too_many_bytes(limits: Limits) -> Rejection:
 
 
 def _settle(item: _Item) -> ItemResult:
-    """Return the final result of an item: the worst outcome of its writes.
+    """Return the final result for a profile, which is the worst outcome among its writes.
 
-    A failure takes priority over a rejection, because a retry can store what failed and only repeats the rejection.
+    A failure takes priority over a rejection, so that the client retries. The retry can store the writes that failed,
+    and the rejected writes are merely rejected again.
     """
     parts = item.parts
     if not parts:
@@ -494,7 +506,7 @@ def _failed(result: ItemResult, reason: Reason, message: str) -> ItemResult:
 
 
 def _without_ids(result: ItemResult) -> ItemResult:
-    """Return the result of a profile of which nothing is stored."""
+    """Return the result for a profile when none of its data was stored."""
     return result._replace(profile_ids=(), samples=0, series_count=0) if result.profile_ids else result
 
 

@@ -52,7 +52,10 @@ class TokenBucketStore(Protocol):
     def lend(
         self, tenant: str, need_bytes: int, want_bytes: int, rate_bytes_per_second: int, burst_bytes: int
     ) -> Lease | None:
-        """Take between ``need_bytes`` and ``want_bytes``, or nothing. Return None if the store is unavailable."""
+        """Take at least ``need_bytes`` and at most ``want_bytes`` from the tenant's token bucket.
+
+        Takes nothing if the bucket has fewer than ``need_bytes``. Returns None if the store is unavailable.
+        """
         ...
 
 
@@ -87,7 +90,9 @@ class RateLimiter:
         self._unavailable_until_seconds = -math.inf
 
     def take(self, tenant: str, size_bytes: int, limits: Limits) -> RateRejection | None:
-        """Charge a push before any work is done for it. Return why it is rejected, or None."""
+        """Charge a push to the rate limit before processing it. Return why the push is rejected, or None if it is
+        allowed.
+        """
         rate, burst = limits.ingestion_rate_bytes_per_second, limits.ingestion_burst_bytes
         if not rate:
             return None
@@ -112,7 +117,10 @@ class RateLimiter:
                 account.balance_bytes -= more_bytes
 
     def _borrow(self, tenant: str, account: _Account, size_bytes: int, ahead_bytes: int, limits: Limits) -> float:
-        """Lease bytes for a push that the balance does not cover. Return how many bytes the bucket lacks."""
+        """Lease more bytes from the shared token bucket, because the local balance is too small for a push.
+
+        Returns the number of bytes by which the bucket falls short.
+        """
         now_seconds = self._clock_seconds()
         rate, burst = limits.ingestion_rate_bytes_per_second, limits.ingestion_burst_bytes
         # More than the burst can never be leased at once, so the rest of a debt is deferred.

@@ -1,8 +1,8 @@
 """Reroutes the queued pushes of an ingester that will not return.
 
-Each message is read without removing it, its records are placed on the current ring and stored by a quorum, and only
-then is it removed. An interruption leaves the message in the queue. Storing a record twice is harmless, because
-profiles are deduplicated by content.
+Each message stays in the queue while its records are sent to their replicas on the current ring. The message is removed
+only after a quorum has stored the records, so an interruption loses nothing. Storing a record twice is harmless,
+because profiles are deduplicated by content.
 """
 
 from __future__ import annotations
@@ -60,7 +60,9 @@ class Queues(Protocol):
         ...
 
     def drop_reads(self, instance: str) -> int:
-        """Delete the queue of reads, whose callers have timed out, and return how many messages it had."""
+        """Delete the queue of read requests, and return how many messages it had. Their callers have
+        already timed out.
+        """
         ...
 
 
@@ -90,7 +92,10 @@ class _ReroutedMessage:
 
 
 class Rerouter:
-    """Reroutes the queues of departed ingesters. Thread-safe: two threads on one queue at worst repeat work."""
+    """Reroutes the queues of departed ingesters.
+
+    Thread-safe: if two threads process the same queue, the worst outcome is duplicated work.
+    """
 
     def __init__(
         self,
@@ -161,7 +166,10 @@ class Rerouter:
         )
 
     def _open(self, instance: str, payload: bytes, opened: _ReroutedMessage, wait: PushWait) -> NoReplicaSet | None:
-        """Place the records of one payload. Damage skips the rest of the payload, but not the other payloads."""
+        """Assign the records of one payload to replica sets.
+
+        If the payload is damaged, its remaining records are skipped. Other payloads are not affected.
+        """
         try:
             for raw in iter_records(payload):
                 writes = self._placed(instance, bytes(raw), wait)
@@ -173,7 +181,9 @@ class Rerouter:
         return None
 
     def _placed(self, instance: str, raw: bytes, wait: PushWait) -> list[Write] | NoReplicaSet:
-        """Return one write for each replica set the record's groups have now. Raises RecordError."""
+        """Return one write for each replica set that owns some of the record's groups on the current ring. Raises
+        RecordError.
+        """
         if raw.startswith(SAMPLES_MAGIC):
             return self._placed_samples(instance, raw, wait)
         record = decode_record(raw)
@@ -206,7 +216,7 @@ class Rerouter:
 
 
 def purge(queues: Queues, instance: str) -> QueueOutcome:
-    """Drop everything that waits for ``instance``, which must not be in the ring."""
+    """Delete all messages that are queued for ``instance``. The instance must not be in the ring."""
     try:
         return QueueOutcome(instance, messages=queues.drop(instance), reads=queues.drop_reads(instance))
     except QueuesUnreachableError as error:
@@ -221,19 +231,21 @@ class AbsenceWatch:
         self._absent_since: dict[str, float] = {}
 
     def due(self, queued: Collection[str], present: Collection[str], now_seconds: float) -> list[str]:
-        """Return those of ``queued`` that were absent at every check for longer than ``patience_seconds``."""
+        """Return the instances in ``queued`` that have been continuously absent for longer than
+        ``patience_seconds``.
+        """
         absent = set(queued) - set(present)
         self._absent_since = {one: self._absent_since.get(one, now_seconds) for one in sorted(absent)}
         waited = sorted((since, one) for one, since in self._absent_since.items())
         return [one for since, one in waited if now_seconds - since > self._patience_seconds]
 
     def forget(self) -> None:
-        """Reset all timers. While the ring cannot be read, no absence is known."""
+        """Reset all absence timers. While the ring is unreadable, it is unknown which ingesters are absent."""
         self._absent_since.clear()
 
 
 def together(done: QueueOutcome, step: QueueOutcome) -> QueueOutcome:
-    """Return the sum of two outcomes, with the first reason why something is left."""
+    """Add up two outcomes. If both give a reason why messages remain in the queue, the first reason is used."""
     return replace(
         done,
         messages=done.messages + step.messages,

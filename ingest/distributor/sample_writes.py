@@ -31,7 +31,10 @@ class SampleWriter:
     def write(
         self, tenant: str, parts: Sequence[NumberedSamples[Any]], known: TenantMetricCache
     ) -> list[int] | Rejection:
-        """Return how many samples of each part a quorum stored (the others were too old), or a retryable rejection."""
+        """Write the samples, and return for each part the number of samples that a quorum stored.
+
+        Samples that were not stored were too old. If the write fails, a retryable rejection is returned instead.
+        """
         owners: list[int] = []
         records: list[tuple[ReplicaSet, Samples[Any]]] = []
         for number, part in enumerate(parts):
@@ -54,10 +57,11 @@ class SampleWriter:
         return counts
 
     def _taken(self, tenant: str, target: ReplicaSet, samples: Samples[Any]) -> int | Rejection:
-        """Return how many samples a quorum stored of a record that was partly too old.
+        """Return how many samples a quorum stored from a record in which some samples were too old.
 
-        Ingesters accept all samples after a cut-off that they do not report. It is found by resending single samples,
-        which is idempotent. The cut-off only advances, so no rejected sample is counted.
+        Ingesters accept all samples after a cut-off time, but do not report that time. This method finds the cut-off by
+        resending single samples, which is idempotent. The cut-off only moves forward, so a rejected sample is never
+        counted as stored.
         """
         timestamps, places = np.unique(samples.times_ms, return_index=True)
         low, high = 1, len(timestamps)  # timestamps before low are rejected, those from high on accepted
@@ -72,7 +76,11 @@ class SampleWriter:
         return int((samples.times_ms >= timestamps[low]).sum()) if low < len(timestamps) else 0
 
     def _sent(self, tenant: str, records: Sequence[tuple[ReplicaSet, Samples[Any]]]) -> list[bool] | Rejection:
-        """Send records and wait for the quorum of each; return which have no sample that is too old."""
+        """Send the records and wait until each has a quorum.
+
+        Returns one flag per record, which is false if some of its samples were too old. Returns a rejection if the
+        write fails.
+        """
         if not records:
             return []
         wait = PushWait(len(records))

@@ -89,7 +89,7 @@ class SampleDistributor:
         hash_seed: int,
         totals: DeltaTotals | None = None,
     ) -> None:
-        """The parameters are those of :class:`ingest.distributor.push.Distributor`, which shares them."""
+        """The parameters are the same objects that are passed to :class:`ingest.distributor.push.Distributor`."""
         self._writer = SampleWriter(placement, batcher, deadline_seconds)
         self._totals = totals
         self._limits_of = limits_of
@@ -111,9 +111,11 @@ class SampleDistributor:
         push_id: str,
         read: Callable[[bytes], SentSamples | Rejection] = read_version_1,
     ) -> PushResult:
-        """Decode a request with ``read`` and store its samples. Returns when they have a quorum, or at the deadline.
+        """Decode a request with ``read`` and store its samples. Returns when the samples have a quorum, or at the
+        deadline.
 
-        The result has one item for what was stored or failed, and one per rejection reason.
+        One item of the result describes the accepted samples, which were either stored or failed. There is one further
+        item for each rejection reason.
         """
         closed = self._admission()
         if closed is not None:
@@ -231,8 +233,9 @@ class SampleDistributor:
         return (times_ms < 0) | (times_ms > newest_ms)
 
     def _store_exemplars(self, tenant: str, request: SentSamples, is_good: Flags, limits: Limits) -> int:
-        """Store exemplars and return their number. They are rate-limited because each needs as much memory
-        as a series.
+        """Store exemplars and return how many were stored.
+
+        Exemplars are rate-limited, because each exemplar needs as much memory as a series.
         """
         minute = self._now_ns() // NS_PER_MINUTE
         if minute != self._minute:
@@ -255,9 +258,9 @@ class SampleDistributor:
         return stored
 
     def _store_metadata(self, tenant: str, metadata: Sequence[Metadata], limits: Limits) -> None:
-        """Store metric metadata as series of their own, with one sample per interval.
+        """Store metric metadata as separate series, with one sample per interval.
 
-        Senders repeat their metadata, so a failure is not reported.
+        A failure is not reported, because senders resend their metadata regularly.
         """
         now_ms = self._now_ns() // NS_PER_MS // _METADATA_MS * _METADATA_MS
         if now_ms != self._described_ms or len(self._described) > MAX_DESCRIBED:
@@ -308,7 +311,9 @@ class _RejectedSamples:
             self.add(why, samples, why.message)
 
     def add(self, why: Rejection, samples: int, kind: str = "") -> None:
-        """Count rejected samples. ``kind`` separates messages of one reason that are not about a single series."""
+        """Count rejected samples. Rejections with the same reason are reported together, unless their
+        ``kind`` differs.
+        """
         if samples:
             message, count = self._found.get((why.reason, kind), (why.message, 0))
             self._found[why.reason, kind] = message, count + samples
@@ -342,7 +347,9 @@ def _with_ends_apart(samples: NumberedSamples[Histograms]) -> list[NumberedSampl
 def _identify(
     labels_of: Callable[[bytes], Labels], limits: Limits, is_replicated: bool, key: bytes
 ) -> IdentifiedSeries | Rejection:
-    """Return the series of a key, or why it is rejected. ``is_replicated`` enables HA deduplication."""
+    """Return the validated series for a key, or the reason why it is rejected. ``is_replicated`` enables HA
+    deduplication.
+    """
     try:
         labels = labels_of(key)
     except MalformedMessageError:
@@ -357,6 +364,9 @@ def _identified(is_replicated: bool, identity: bytes) -> IdentifiedSeries:
 def _own(
     tenant: str, series: Sequence[bytes], times_ms: I64, values: F64, is_replicated: bool
 ) -> tuple[TenantMetricCache, NumberedSamples]:
-    """Return one sample for each of some metadata or exemplar series, which bypass the series cache."""
+    """Build one sample for each of the given metadata or exemplar series.
+
+    These series bypass the shared series cache, so a temporary cache is returned with the samples.
+    """
     known = TenantMetricCache(tenant, partial(_identified, is_replicated))
     return known, NumberedSamples(known.numbers(series), np.arange(len(series) + 1), times_ms, values)

@@ -1,11 +1,12 @@
 """The per-tenant limit on active series, counted across all distributors before anything is stored.
 
-A label set with a sample type is one series, whatever the replication factor. A series stays active until the end of
-the window after that of its last push, so for one to two windows.
+Each combination of label set and sample type is one series, whatever the replication factor. Time is divided into
+windows. After a push, a series stays active for the rest of the current window and for all of the next window. Each
+distributor caches the series that it has registered in the current window, so it contacts the :class:`SeriesRegistry`
+only once per series and window.
 
-A distributor caches the series that it registered in this window, so it contacts the :class:`SeriesRegistry` once per
-series and window. The count is exact with two exceptions, both in the sender's favour: everything is accepted while the
-registry is unavailable, and two series with the same 64-bit hash count as one.
+The count is exact with two exceptions, both in the sender's favour: everything is accepted while the registry is
+unavailable, and two series with the same 64-bit hash count as one.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ UNAVAILABLE_SECONDS = 1.0
 
 @dataclass(frozen=True, slots=True)
 class GroupSeries:
-    """The series of one group of a profile: one for each sample type."""
+    """The series that one sample group of a profile is written to. There is one series per sample type."""
 
     key: int  #: hash of the whole group
     members: tuple[int, ...]  #: hash of each, a signed 64-bit number
@@ -62,7 +63,10 @@ class SeriesRegistry(Protocol):
 
 @lru_cache(maxsize=4096)
 def series_of(sample_types: tuple[SampleType, ...], period_type: SampleType, placement: str) -> GroupSeries:
-    """Return the series of a group with these types; ``placement`` is the placement string of its labels."""
+    """Return the series of a sample group that has these sample types.
+
+    ``placement`` is the string form of the group's labels that is used for placement on the ring.
+    """
     labels_hash = xxhash.xxh64_intdigest(placement.encode("utf-8", "surrogatepass"))
     names = _type_names(sample_types, period_type)
     key = xxhash.xxh64_intdigest(b"\xff\xff".join(names), labels_hash)
@@ -70,7 +74,7 @@ def series_of(sample_types: tuple[SampleType, ...], period_type: SampleType, pla
 
 
 def series_of_metric(identity: bytes) -> GroupSeries:
-    """Return the one series of a metric with its labels."""
+    """Return a metric's series in the form that the limiter uses: a group that has a single series."""
     key = xxhash.xxh64_intdigest(identity, seed=1)  # a different seed than for label sets of profiles
     return GroupSeries(key, (_signed(key),))
 
@@ -90,9 +94,10 @@ class SeriesLimiter:
         self._unavailable_until_seconds = -math.inf
 
     def era(self) -> int:
-        """Return the cache's generation, which changes when series must be registered again; 0 if all must.
+        """Return the generation number of the cache, or 0 if the cache has expired.
 
-        A caller that found series not :meth:`unknown` in this generation need not check them again.
+        The number changes whenever all series must be registered again. If :meth:`unknown` returned False for some
+        series, the caller need not check those series again until the number changes.
         """
         return self._generation if self._clock_seconds() < self._window_ends_seconds else 0
 
@@ -106,7 +111,9 @@ class SeriesLimiter:
         return known is None or any(group.key not in known for group in groups)
 
     def admit(self, tenant: str, groups: Sequence[GroupSeries], limits: Limits) -> dict[int, Rejection]:
-        """Register the groups that are not cached, and return the rejections by index into ``groups``."""
+        """Register the groups that are not in the cache. Return the rejections, keyed by the group's index in
+        ``groups``.
+        """
         now_seconds = self._clock_seconds()
         if now_seconds < self._unavailable_until_seconds:
             return {}

@@ -44,13 +44,16 @@ class TenantTimes:
     sealed_until_ns: int = NOTHING_SEALED_NS  #: end, exclusive, of the last sealed in-order head
 
     def in_order_from_ns(self, half_range_ns: int) -> int:
-        """Return V; ``half_range_ns`` is half the age at which a head is sealed."""
+        """Return the earliest time that counts as in order. ``half_range_ns`` is half the age at which a head is
+        sealed.
+        """
         return max(self.sealed_until_ns, self.newest_ns - half_range_ns)
 
 
 def admit(time_ns: int, seen: TenantTimes | None, half_range_ns: int, window_ns: int) -> Admission:
-    """Return the admission of a profile. ``seen`` is None for a tenant without data; ``window_ns`` 0 disables
-    out-of-order writes.
+    """Classify a profile as in order, out of order or too old.
+
+    ``seen`` is None for a tenant without data. A ``window_ns`` of 0 disables out-of-order writes.
     """
     if seen is None or time_ns >= seen.in_order_from_ns(half_range_ns):
         return Admission.IN_ORDER
@@ -60,7 +63,7 @@ def admit(time_ns: int, seen: TenantTimes | None, half_range_ns: int, window_ns:
 
 
 def after_append(seen: TenantTimes | None, newest_ns: int) -> TenantTimes:
-    """Return the tenant's times after an in-order profile with the time ``newest_ns``."""
+    """Return the tenant's times, updated for a newly appended in-order profile with the timestamp ``newest_ns``."""
     if seen is None:
         return TenantTimes(newest_ns)
     return seen if newest_ns <= seen.newest_ns else TenantTimes(newest_ns, seen.sealed_until_ns)

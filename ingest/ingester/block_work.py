@@ -31,8 +31,8 @@ class DeadlineExceededError(StorageError):
 
 
 class BlockExecutor(Protocol):
-    """Calls ``work`` for each block of a batch. After the first error it starts no further block and raises
-    that error.
+    """Calls ``work`` for each block of a batch. If a call fails, no further calls are started and the error
+    is raised.
     """
 
     def __call__(self, work: Callable[[T], None], blocks: Sequence[T], /) -> None: ...
@@ -57,7 +57,7 @@ def batches(blocks: Sequence[T], size_bytes: Callable[[T], int]) -> Iterator[lis
 
 
 class BlockThreadPool:
-    """An :class:`BlockExecutor` with a deadline and its own threads, which reuse their connections."""
+    """A :class:`BlockExecutor` with a deadline. It has long-lived threads, so that their connections are reused."""
 
     def __init__(self, now_seconds: Callable[[], float] = time.monotonic) -> None:
         self._now_seconds = now_seconds

@@ -1,6 +1,7 @@
-"""Selects the records of a WAL checkpoint: those of live heads, which are the heads that have no block yet.
+"""Selects the WAL records that a checkpoint must retain.
 
-As in a replay, the preceding marks determine which head a push belongs to.
+These are the records of *live* heads, which have not been written as a block yet. As in a replay, each push is assigned
+to a head by the marker records before it (see :mod:`ingest.ingester.marks`).
 """
 
 from __future__ import annotations
@@ -20,7 +21,10 @@ from ingest.storage.wal.format import RecordKind
 
 @dataclass(frozen=True, slots=True)
 class CheckpointPlan:
-    """A checkpoint to write. It may include heads that get their block meanwhile, but never omits a live head."""
+    """The plan for a checkpoint.
+
+    The plan includes every head that has no block yet. It may also include heads whose block is written after planning.
+    """
 
     number: int  #: the checkpoint replaces the segments up to this one
     previous: int  #: the existing checkpoint, 0 for none
@@ -31,10 +35,11 @@ class CheckpointPlan:
 
 
 def checkpoint_records(log: LogReplay, plan: CheckpointPlan) -> Iterator[tuple[int, Buffer]]:
-    """Yield the (kind, payload) records of a checkpoint: those of live heads in WAL order, then the HEAD_WRITTEN marks.
+    """Yield the (kind, payload) records of a checkpoint.
 
-    Raises WalWriteError at the end of a damaged WAL. The WAL is then left unchanged, because the read error may be
-    transient.
+    First come the records of the heads that have no block yet, in WAL order, and then the HEAD_WRITTEN records. If the
+    WAL is damaged, WalWriteError is raised at the end of the iteration. The WAL is then left unchanged, because the
+    read error may be transient.
     """
     if plan.reads_log:
         yield from _living_records(log, plan)
@@ -63,7 +68,9 @@ def _living_records(log: LogReplay, plan: CheckpointPlan) -> Iterator[tuple[int,
 
 
 class _LiveRecordFilter:
-    """Follows the marks in a WAL and selects the records of live heads."""
+    """Selects the WAL records of heads that have no block yet, by tracking the marker records that open and
+    seal heads.
+    """
 
     def __init__(self, plan: CheckpointPlan) -> None:
         self._plan = plan
@@ -82,7 +89,7 @@ class _LiveRecordFilter:
         return mark.ulid in self._plan.living
 
     def cut(self, payload: memoryview) -> Buffer | None:
-        """Return the records of ``payload`` that belong to live heads, or None if there are none."""
+        """Return the records in ``payload`` whose heads have no block yet, or None if there are no such records."""
         needed: list[memoryview] = []
         size = 0
         try:

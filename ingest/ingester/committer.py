@@ -77,7 +77,7 @@ class Committer:
         return acks
 
     def run(self, call: Callable[[], None]) -> None:
-        """Run ``call`` between two commits."""
+        """Run ``call`` while no commit is in progress."""
         with self._writing:
             call()
 

@@ -27,7 +27,9 @@ class DirectoryLock:
         self._fd: int | None = None
 
     def acquire(self) -> None:
-        """Create and lock the directory. Raises DirectoryInUseError if it is locked, even by this process."""
+        """Create and lock the directory. Raises DirectoryInUseError if any process, including this one, already holds
+        the lock.
+        """
         self._path.parent.mkdir(parents=True, exist_ok=True)
         fd = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
         try:

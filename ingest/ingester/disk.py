@@ -13,7 +13,7 @@ PROBE_BYTES = 4096
 
 
 class ReadOnly:
-    """Why and since when writes are rejected because of the disk."""
+    """Records that writes are being rejected because of a disk problem, with the reason and the start time."""
 
     def __init__(self, now_ns: Callable[[], int]) -> None:
         self._now_ns = now_ns
@@ -21,7 +21,7 @@ class ReadOnly:
         self.since_ms: int | None = None
 
     def note(self, reason: str) -> None:
-        """Set the reason for rejecting writes. An empty reason accepts them again."""
+        """Set the reason for rejecting writes. An empty reason means that writes are accepted again."""
         if not reason:
             self.since_ms = None
         elif not self.reason:

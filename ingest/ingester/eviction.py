@@ -1,7 +1,7 @@
 """Early eviction of local blocks when the disk is nearly full.
 
-A block is never evicted before it is uploaded and in the catalogue, because it may be the only replica. The ingester
-becomes read-only instead.
+A block is never evicted before it is uploaded and in the catalogue, because it may be the only replica. If no block can
+be evicted, the ingester becomes read-only.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
 """A WAL together with the heads whose records it contains.
 
-A store has three independent ones: the write-ahead log ``wal/`` for in-order profiles, the write-behind log ``wbl/``
-for out-of-order profiles, and ``metrics/``.
+An ingester's store has three independent head logs: ``wal/`` (write-ahead log) for in-order profiles, ``wbl/``
+(write-behind log) for out-of-order profiles, and ``metrics/`` for metric samples.
 
 Threads: only the committer writes the WAL. Heads are read and changed under a lock shared with the store. A replay
-changes them without the lock, so lookups iterate over copies.
+changes the heads without the lock, so lookups iterate over copies.
 """
 
 from __future__ import annotations
@@ -59,8 +59,8 @@ class HeadLog:
         lock: threading.Lock,
         files: Files,
     ) -> None:
-        """``late`` marks the log of out-of-order profiles. ``new_head`` is called with tenant, ULID and
-        creation time.
+        """``late`` is true for the log of out-of-order profiles. ``new_head`` is called with tenant, ULID and creation
+        time.
         """
         self.name = directory.name
         self.late = late
@@ -83,7 +83,9 @@ class HeadLog:
         self.quarantine_bytes = 0  #: size of the quarantined WAL ranges at start-up
 
     def prepare(self) -> int:
-        """Finish a checkpoint that a crash interrupted, and return the bytes to replay. Call before ``open``."""
+        """Clean up after a checkpoint that a crash interrupted, and return the number of bytes to replay. Call before
+        ``open``.
+        """
         self._checkpoint = settle_checkpoints(self._directory, self._files)
         segments = [segment_name(one) for one in list_segments(self._directory) if one > self._checkpoint]
         self._checkpoint_bytes = self._size_of_checkpoint()
@@ -97,7 +99,7 @@ class HeadLog:
     ) -> HeadLogOpenResult:
         """Replay the WAL, then start a new segment. Must return before any other method is called.
 
-        Heads are visible during the replay, so that ``room`` can write blocks for the sealed ones.
+        Heads are visible during the replay, so that the memory limiter ``room`` can write sealed heads as blocks.
         """
         replayer = Replayer(self._new_head, self._new_ulid, self._now_ns, has_block, memory_limiter)
         self._tenants = replayer.result.tenants
@@ -117,10 +119,10 @@ class HeadLog:
     # ------------------------------------------------------------------------------------------------ committer
 
     def append(self, payloads: Sequence[Buffer], sizes: Mapping[str, int]) -> None:
-        """Append payloads to the WAL and fsync. ``sizes`` has the bytes per tenant; each of these tenants gets an open
-        head.
+        """Append payloads to the WAL and fsync.
 
-        Raises WalError, in which case no payload may be acknowledged.
+        ``sizes`` has the number of bytes per tenant. A head is opened for each of these tenants that has no open head.
+        If WalError is raised, no payload may be acknowledged.
         """
         now_ns = self._now_ns()
         new = [tenant for tenant in sorted(sizes) if self.open_head(tenant) is None]
@@ -168,8 +170,9 @@ class HeadLog:
     def truncate(self) -> None:
         """Delete the checkpoint and the oldest segments if they are no longer needed.
 
-        They are needed for a live head's records, or for a mark that says that later records are in a block; only a
-        checkpoint can free those. Raises WalWriteError or OSError.
+        The files are needed if they have records of a head that has no block yet. They are also needed if they have the
+        marker record that assigns records in later segments to an already written head. In both cases only a new
+        checkpoint can free the space. Raises WalWriteError or OSError.
         """
         number = self._replaceable()
         if number is None or self._written_marks(number):
@@ -183,11 +186,11 @@ class HeadLog:
         self._forget(number)
 
     def plan_checkpoint(self, log_bytes: int) -> CheckpointPlan | None:
-        """Return the checkpoint to write, or None if none is worthwhile.
+        """Return the plan for a checkpoint, or None if a checkpoint is not worthwhile.
 
-        A checkpoint of marks alone replaces segments that no live head needs but that ``truncate`` cannot delete. A
-        checkpoint that copies records is due when the WAL exceeds ``log_bytes`` and more than half of the replaced data
-        is obsolete.
+        There are two reasons for a checkpoint. First, old segments may be needed only for their marker records; a
+        checkpoint with just those markers replaces them. Second, the WAL may exceed ``log_bytes`` while more than half
+        of the data to be replaced is obsolete; the checkpoint then copies the records that are still needed.
         """
         number = self._replaceable()
         if number is not None:
@@ -207,10 +210,10 @@ class HeadLog:
         return CheckpointPlan(number, self._checkpoint, self._written_marks(number), True, living, orphans)
 
     def adopt_checkpoint(self, plan: CheckpointPlan) -> None:
-        """Switch to a written checkpoint and delete what it replaces.
+        """Start using a newly written checkpoint, and delete the files that it replaces. Raises WalWriteError or
+        OSError.
 
-        Raises WalWriteError or OSError. Files that remain are then no longer read, and are deleted by the next
-        truncation or start.
+        Files that could not be deleted are no longer read. The next truncation or startup deletes them.
         """
         self._checkpoint = plan.number
         self._checkpoint_bytes = self._size_of_checkpoint()
@@ -224,9 +227,10 @@ class HeadLog:
     # --------------------------------------------------------------------------------------------- from any thread
 
     def write_checkpoint(self, plan: CheckpointPlan) -> None:
-        """Write a planned checkpoint. Commits may run concurrently; truncation must not.
+        """Write a planned checkpoint. Commits may run concurrently, but truncation must not.
 
-        Raises WalError or OSError. The WAL is then unchanged, and no checkpoint is planned until it has grown.
+        Raises WalError or OSError. After an error the WAL is unchanged, and no new checkpoint is planned until the WAL
+        has grown.
         """
         log = LogReplay(self._directory, plan.previous, False, self._files, up_to=plan.number)
         try:
@@ -243,7 +247,7 @@ class HeadLog:
             return [head for heads in list(self._tenants.values()) for head in heads.all()]
 
     def heads_of(self, tenant: str) -> list[AnyHead]:
-        """Return the heads of a tenant that have no block; the caller holds the lock."""
+        """Return the tenant's heads that have not been written as blocks. The caller must hold the lock."""
         heads = self._tenants.get(tenant)
         return heads.all() if heads is not None else []
 
@@ -258,7 +262,7 @@ class HeadLog:
             return [heads.open for heads in list(self._tenants.values()) if heads.open is not None]
 
     def sealed_heads(self) -> list[AnyHead]:
-        """Return the heads that wait for their block."""
+        """Return the sealed heads that have not been written as blocks yet."""
         with self._lock:
             return [head for heads in list(self._tenants.values()) for head in heads.sealed]
 
@@ -277,14 +281,21 @@ class HeadLog:
         return self._wal.last_segment - self._wal.first_segment + 1 if self._wal is not None else 0
 
     def _replaceable(self) -> int | None:
-        """Return the last segment up to which no live head has records, or None if the oldest segment is needed."""
+        """Return the last segment that can be deleted without losing records of a head that has no block yet.
+
+        Returns None if even the oldest segment is still needed.
+        """
         extents = [self._extents[head.part_id] for head in self.heads()]
         wal = self._writer()
         number = min((min(extent) for extent in extents), default=wal.last_segment) - 1
         return number if number >= max(wal.first_segment, self._checkpoint + 1) else None
 
     def _written_marks(self, number: int) -> tuple[HeadMark, ...]:
-        """Return a mark for each head with a block that has records both up to this segment and after it."""
+        """Return the HEAD_WRITTEN markers that are needed if the segments up to ``number`` are deleted.
+
+        A head needs a marker if its block is already written, and it has records both in the deleted segments and in
+        later segments.
+        """
         living = {head.part_id for head in self.heads()}
         gone = [one for one in self._extents.items() if one[0] not in living]
         return tuple(
@@ -294,7 +305,7 @@ class HeadLog:
         )
 
     def _forget(self, number: int) -> None:
-        """Forget heads with a block that have no record after this segment."""
+        """Stop tracking each head that has been written as a block and has no records after segment ``number``."""
         living = {head.part_id for head in self.heads()}
         self._extents = {
             ulid: extent for ulid, extent in self._extents.items() if ulid in living or max(extent) > number
@@ -312,7 +323,9 @@ class HeadLog:
 
 
 def _replaced(extent: Extent, number: int) -> Extent:
-    """Return ``extent`` with the segments up to ``number`` attributed to the checkpoint."""
+    """Return a copy of ``extent`` (bytes per segment) in which segments up to ``number`` are counted as the
+    checkpoint.
+    """
     moved: Extent = {}
     for segment, size in extent.items():
         place = CHECKPOINT_SEGMENT if segment <= number else segment

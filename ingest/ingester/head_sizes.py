@@ -1,6 +1,7 @@
 """Tracks the memory of all heads incrementally, so that a commit's cost does not depend on the number of tenants.
 
-Only appends grow a head, so it is measured after each append. It counts until its block replaces it.
+A head grows only through appends, so it is measured after each append. A head is included in the total until it is
+replaced by its block.
 """
 
 from __future__ import annotations
@@ -46,11 +47,11 @@ class HeadSizes:
             self._remove(head.part_id)
 
     def too_large(self, grown: Sequence[AnyHead], head_max_bytes: int, heads_max_bytes: int) -> list[AnyHead]:
-        """Measure the heads that have ``grown`` and return the heads to seal.
+        """Measure the heads in ``grown``, and return the heads that should be sealed.
 
-        These are the grown heads above ``head_max_bytes``. If the open heads together exceed half of
-        ``heads_max_bytes``, the largest are added until three eighths remain. A scan of all heads is thus amortised
-        over one eighth of the limit.
+        A head is sealed if it exceeds ``head_max_bytes``. In addition, if all open heads together exceed half of
+        ``heads_max_bytes``, the largest heads are sealed until the open heads use at most three eighths of that limit.
+        All heads therefore have to be scanned only once each time they grow by one eighth of the limit.
         """
         for head in grown:
             self.measure(head)

@@ -1,7 +1,8 @@
 """The blocks on an ingester's disk, in ``<directory>/<escaped tenant>/<ulid>/``, and their upload state.
 
-A block that is in the bucket and the catalogue has an empty file ``uploaded``, whose modification time is the upload
-time. It saves a bucket lookup at the next start; losing it only repeats the upload.
+Once a block is in the bucket and the catalogue, an empty file named ``uploaded`` is added to its directory. The file's
+modification time is the upload time. The file saves a bucket lookup at the next start. If the file is lost, the upload
+is simply repeated.
 """
 
 from __future__ import annotations
@@ -35,9 +36,10 @@ _ULID = re.compile(r"[0-9A-HJKMNP-TV-Z]{26}")
 
 
 class LocalBlocks:
-    """Complete local blocks by tenant. Not thread-safe: the store serialises changes and gives readers copies.
+    """The complete local blocks, by tenant. Not thread-safe: the store serialises changes, and readers get copies.
 
-    There may be thousands, mostly of small tenants, so an operation on one block or tenant never scans the others.
+    There may be thousands of blocks, mostly from small tenants. So an operation on one block or tenant never scans all
+    blocks.
     """
 
     def __init__(self, directory: Path, max_damaged_bytes: int = MAX_DAMAGED_BYTES) -> None:
@@ -104,7 +106,10 @@ class LocalBlocks:
         return list(self._of_tenant.get(tenant, {}).values())
 
     def trim_memory(self, tenant: str) -> None:
-        """Account for what a tenant's blocks cached during a read. Above the limit, clear the caches of all blocks."""
+        """Update the recorded cache size of a tenant's blocks after a read.
+
+        If the total exceeds the limit, the caches of all blocks are cleared.
+        """
         cached = sum(block.memory_bytes for block in self.of(tenant))
         if cached or tenant in self._read_bytes:  # queries for unknown tenants must not add entries
             self._read_bytes[tenant] = cached
@@ -141,7 +146,7 @@ class LocalBlocks:
         return found
 
     def evict(self, ulids: Iterable[str]) -> None:
-        """Stop serving these blocks, then delete them. Reads that have them open continue."""
+        """Stop serving these blocks, then delete them. Reads that are already using the blocks can finish."""
         for block, path in [self._blocks.pop(ulid) for ulid in ulids]:
             of_tenant = self._of_tenant[block.tenant]
             del of_tenant[block.part_id]
@@ -153,7 +158,7 @@ class LocalBlocks:
             shutil.rmtree(path, ignore_errors=True)
 
     def _bound_damaged(self) -> None:
-        """Count the quarantined blocks, and delete those above the limit."""
+        """Count the quarantined blocks. If there are more than the limit allows, delete the excess."""
         found = list(self._directory.glob(f"*/*{DAMAGED_SUFFIX}"))
         found.sort(key=lambda path: (_uploaded_at(path) is None, path.name))
         sizes = [directory_bytes(path) for path in found]

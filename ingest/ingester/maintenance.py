@@ -36,7 +36,7 @@ class BlockRegister(Protocol):
     """The catalogue of blocks that are complete in the bucket."""
 
     def add_all(self, blocks: Sequence[tuple[Meta, str]]) -> None:
-        """Make blocks, each with its bucket prefix, visible to queriers. Idempotent.
+        """Make blocks visible to queriers. Each block is passed together with its bucket prefix. Idempotent.
 
         Raises :class:`ingest.storage.files.errors.StorageError` if the catalogue is unavailable.
         """
@@ -54,7 +54,9 @@ class MaintenanceConfig:
 
 
 class Maintenance:
-    """Runs a maintenance cycle every interval, when woken, and when a head was sealed for its size."""
+    """Runs maintenance cycles: at a regular interval, on request, and whenever a head is sealed because it is too
+    large.
+    """
 
     def __init__(
         self,
@@ -93,7 +95,7 @@ class Maintenance:
         self._wake.set()
 
     def close(self) -> None:
-        """Stop after the blocks that are in flight."""
+        """Stop the thread, after finishing the blocks that are being written or uploaded."""
         self._closing = True
         self._each.end_in(0)
         self._wake.set()
@@ -102,8 +104,9 @@ class Maintenance:
         self._each.close()
 
     def flush_in_time(self) -> bool:
-        """Write and upload all heads within the leave timeout, which also bounds a running cycle. Return whether all
-        steps succeeded.
+        """Write and upload all heads before the leave timeout expires. Return whether all steps succeeded.
+
+        The timeout also applies to a maintenance cycle that is already running.
         """
         self._each.end_in(self._config.leave_timeout_seconds)
         try:
@@ -138,10 +141,10 @@ class Maintenance:
         )
 
     def _seal(self, flush: bool) -> None:
-        """Seal the heads that are due, or all of them.
+        """Seal the heads that are due, or all heads if a flush was requested.
 
-        A flush is repeated only if sealing fails. Uploads are retried anyway, and further flushes would create small
-        blocks.
+        A flush is repeated only if sealing fails. A failed upload is retried in any case, and repeating the flush for
+        it would create small blocks.
         """
         store = self._store
         try:
@@ -170,7 +173,7 @@ class Maintenance:
         self.is_upload_failing = False
 
     def _ship_batch(self, batch: Sequence[Block]) -> None:
-        """Upload blocks, then register those that succeeded, even if others failed."""
+        """Upload blocks, then add the uploaded blocks to the catalogue, even if some uploads failed."""
         visible: list[tuple[Meta, str]] = []
         arrived: list[tuple[Block, UploadStats]] = []
 
@@ -205,7 +208,7 @@ class Maintenance:
             self._store.evict(doomed)
 
     def _checkpoint(self) -> None:
-        """Checkpoint the WALs. A failure only costs disk space until a later cycle."""
+        """Checkpoint the WALs. After a failure, the WALs merely use more disk space until a later cycle succeeds."""
         if self._each.is_over:
             return
         plans: list[tuple[HeadLog, CheckpointPlan]] = []

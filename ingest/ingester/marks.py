@@ -1,10 +1,11 @@
-"""Marks: the WAL records that say which head the pushes between them belong to.
+"""Marks: WAL records that show where each head begins and ends, so that a replay can assign pushes to heads.
 
-HEAD_OPEN precedes a head's first push and HEAD_SEALED follows its last. HEAD_WRITTEN occurs only in checkpoints and
-replaces a HEAD_OPEN: the pushes that follow are already in a block, and the earlier ones have been deleted.
+HEAD_OPEN precedes a head's first push, and HEAD_SEALED follows its last push. HEAD_WRITTEN occurs only in checkpoints,
+where it replaces a HEAD_OPEN. It means that the head's earlier pushes have been deleted from the WAL, and that its
+remaining pushes are already in a block.
 
-The payload of a mark is a JSON object with ``tenant``, ``ulid`` and ``at_ns``. The payload of PUSH is concatenated push
-records (:mod:`ingest.profiles.record.record`), filtered to those that belong in this WAL.
+The payload of a mark is a JSON object with ``tenant``, ``ulid`` and ``at_ns``. The payload of a PUSH record is a
+concatenation of the push records (:mod:`ingest.profiles.record.record`) that belong in this WAL.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from ingest.storage.files.fs import Buffer
 
 
 class HeadMark(msgspec.Struct, frozen=True):
-    """The payload of a mark."""
+    """The payload of a WAL record that marks a head as opened, sealed or written."""
 
     tenant: str
     ulid: str
@@ -30,5 +31,5 @@ def encode_mark(mark: HeadMark) -> bytes:
 
 
 def decode_mark(payload: Buffer) -> HeadMark:
-    """Raises msgspec.DecodeError if the payload is not a mark."""
+    """Decode the payload of a head marker record. Raises msgspec.DecodeError if the payload is invalid."""
     return _decoder.decode(payload)

@@ -25,7 +25,9 @@ class ReceivedPayload:
     admissions: list[Admission | None] = field(default_factory=list)  #: None for a damaged record
 
     def cut_to(self, admission: Admission) -> Buffer | None:
-        """Return the bytes of the records with this admission, or None if there are none."""
+        """Return the bytes of the records that have the given :class:`Admission`, or None if there are no
+        such records.
+        """
         wanted = [one is admission for one in self.admissions]
         if all(wanted):
             return self.payload if wanted else None
@@ -64,10 +66,11 @@ def admit_all(
     half_range_ns: int,
     window_ns_of: Callable[[str], int],
 ) -> dict[str, TenantTimes]:
-    """Set the admission of every record, in order. Return the updated times of the tenants with in-order records.
+    """Classify every record, in order, as in order, out of order or too old.
 
-    The groups of a record come from one profile and share its time. If they differ, the earliest decides, so that no
-    part of a record precedes the end of a sealed head.
+    Returns the updated times of the tenants that have in-order records. The groups of a record come from one profile,
+    and normally have the same timestamp. If their timestamps differ, the earliest is used, so that no part of an
+    in-order record is older than the end of a sealed head.
     """
     changed: dict[str, TenantTimes] = {}
     windows: dict[str, int] = {}
@@ -104,7 +107,7 @@ def _admit(
 
 
 def tenant_bytes(received: Iterable[ReceivedPayload], admission: Admission) -> dict[str, int]:
-    """Return the bytes per tenant of the records with this admission."""
+    """Return the number of bytes per tenant in the records that have the given :class:`Admission`."""
     sizes: dict[str, int] = {}
     for one in received:
         for record, view, found in zip(one.records, one.views, one.admissions, strict=True):
@@ -114,7 +117,7 @@ def tenant_bytes(received: Iterable[ReceivedPayload], admission: Admission) -> d
 
 
 def earliest_samples(received: Iterable[ReceivedPayload]) -> dict[str, int]:
-    """Return the time of each tenant's earliest sample of metrics, in Unix milliseconds."""
+    """Return the timestamp of each tenant's earliest metric sample, in Unix milliseconds."""
     earliest: dict[str, int] = {}
     for record in (record for one in received for record in one.records):
         if isinstance(record, SampleRecord) and len(record.samples):

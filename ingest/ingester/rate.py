@@ -16,9 +16,9 @@ class Rate:
         self._noted: deque[tuple[float, int]] = deque()
 
     def note(self, total: int, now_seconds: float) -> float:
-        """Record the counter's value and return its per-second rate; 0 on the first call.
+        """Record the counter's value and return its per-second rate. The first call returns 0.
 
-        The window starts at the newest observation before it, so that no increase is missed.
+        The rate is measured from the last observation before the start of the window, so that no increase is missed.
         """
         self._noted.append((now_seconds, total))
         while len(self._noted) > 2 and self._noted[1][0] <= now_seconds - self._window_seconds:

@@ -60,8 +60,8 @@ class Replayer:
     ) -> None:
         """``has_block(ulid)`` returns whether a complete local block exists.
 
-        ``room`` is notified when heads grow or are sealed. It may write the blocks of sealed heads and remove them from
-        ``result.tenants``.
+        ``room`` is the memory limiter, and is notified when heads grow or are sealed. It may write sealed heads as
+        blocks, and remove those heads from ``result.tenants``.
         """
         self._new_head = new_head
         self._new_ulid = new_ulid
@@ -167,10 +167,11 @@ class Replayer:
 
 
 class ReplayMemoryLimiter:
-    """Bounds the memory of heads during a replay by writing the blocks of sealed heads.
+    """Limits the memory of heads during a replay, by writing sealed heads as blocks.
 
-    The bound is half of the total limit, at which a serving store seals heads. The heads that were open together before
-    the crash were below it, so they fit once the sealed ones are written.
+    The limit is half of the total memory limit for heads, which is also the threshold for sealing heads in normal
+    operation. Before the crash, the open heads together were below this threshold. So they fit again once the sealed
+    heads have been written.
     """
 
     def __init__(self, bound_bytes: int, write_blocks: Callable[[], int], held_bytes: Callable[[], int]) -> None:
@@ -183,7 +184,7 @@ class ReplayMemoryLimiter:
         self._held_bytes = 0
 
     def grown(self, by_bytes: int) -> None:
-        """Account for ``by_bytes`` more, and write blocks if the bound is exceeded."""
+        """Record that the heads grew by ``by_bytes``, and write blocks if the memory limit is exceeded."""
         self._held_bytes += by_bytes
         self._enforce_bound()
 

@@ -1,4 +1,4 @@
-"""The ingester service, which a worker process starts, passes messages to, and stops."""
+"""The ingester service. A worker process starts the service, passes messages to it, and stops it."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _PROGRESS_SECONDS = 2.0
 
 
 class Phase(StrEnum):
-    """The phases of an ingester process, in order. It can be stopped in any of them."""
+    """The phases of an ingester process, in order. The process can be stopped in any phase."""
 
     STARTING = "starting"  #: replaying the WAL
     SERVING = "serving"
@@ -176,7 +176,7 @@ class Ingester:
     ) -> None:
         """Execute a request on a reader thread.
 
-        ``reply`` receives the result or an error message. It is not called if the query was cancelled.
+        ``reply`` is called with the result or an error message. If the query was cancelled, ``reply`` is not called.
         """
         self._readers.submit(self._read, request, reply, is_wanted)
 
@@ -185,9 +185,10 @@ class Ingester:
         return self.maintenance.round(flush=True)
 
     def leave(self, flush: bool) -> bool:
-        """Stop accepting pushes and, with ``flush``, upload as much as the leave timeout allows. Reads continue.
+        """Stop accepting pushes, but continue to serve reads. With ``flush``, upload data until the leave timeout
+        expires.
 
-        Return whether all data is in the bucket. The rest stays in the WAL and in local blocks.
+        Returns whether all data is in the bucket. Data that was not uploaded stays in the WAL and in local blocks.
         """
         self.phase = Phase.LEAVING
         self._committer.drain()

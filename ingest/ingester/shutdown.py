@@ -28,8 +28,9 @@ HAND_OVER = ShutdownPlan(flush=True, unregister=True, clear_tokens=True)
 
 
 def shutdown_plan(configured: ShutdownPlan, is_prepared: bool, unregister: bool | None) -> ShutdownPlan:
-    """Return the plan of a shutdown. The marker has priority over the operator's ``unregister``, and that over the
-    settings.
+    """Return the plan for a shutdown.
+
+    The shutdown marker has the highest priority, then the operator's ``unregister`` option, then the settings.
     """
     if is_prepared:
         return HAND_OVER
@@ -50,14 +51,14 @@ class ShutdownMarker:
         return self._path.exists()
 
     def set(self) -> bool:
-        """Set it durably; returns whether it was not set before. Raises OSError or StorageError."""
+        """Create the marker file durably. Return False if it already existed. Raises OSError or StorageError."""
         if self.is_set:
             return False
         write_file_durably(self._path, b"", self._files)
         return True
 
     def unset(self) -> bool:
-        """Remove it durably; returns whether it was set. Raises OSError."""
+        """Remove the marker file durably. Return whether it existed. Raises OSError."""
         if not self.is_set:
             return False
         self._files.unlink(self._path)

@@ -116,11 +116,11 @@ class IngesterStore:
         self.on_samples: Callable[[Mapping[str, int]], None] = lambda earliest_ms: None
 
     def open(self, progress: Callable[[int, int], None] = lambda done_bytes, total_bytes: None) -> StoreOpenResult:
-        """Open the local blocks, replay the WALs and start a new segment in each.
+        """Open the local blocks, replay the WALs and start a new segment in each WAL.
 
-        The memory limit of heads also applies during the replay: above it, the blocks of sealed heads are written.
-        ``progress(done_bytes, total_bytes)`` is called for each record. Only ``status`` may be called before this
-        returns.
+        The memory limit for heads also applies during the replay: when it is exceeded, sealed heads are written as
+        blocks. ``progress(done_bytes, total_bytes)`` is called for each record. Until this method returns, only
+        ``status`` may be called.
         """
         remove_leftovers(self._config.directory, files=self._files)
         damaged = self.blocks.open()
@@ -215,10 +215,10 @@ class IngesterStore:
     # ------------------------------------------------------------------------------------------------ maintenance
 
     def write_blocks(self, each: BlockExecutor = one_by_one) -> int:
-        """Replace every sealed head by its block, and return the number written.
+        """Write every sealed head as a block, and return the number of blocks written.
 
-        Raises StorageError or OSError if a block cannot be written. Its head then stays readable until the next
-        attempt.
+        Raises StorageError or OSError if a block cannot be written. The affected head then stays readable until the
+        next attempt.
         """
         sealed = [(head_log, head) for head_log in self._head_logs.values() for head in head_log.sealed_heads()]
         for batch in batches(sealed, lambda one: one[1].memory_bytes):
@@ -310,8 +310,10 @@ class IngesterStore:
         return SampleHead(ulid, tenant, self._config.instance, created_at_ns, self._hash_seed)
 
     def _oldest_sample_ms(self, tenant: str) -> int:
-        """Return the oldest sample time that is accepted: the newest minus the out-of-order window, or at least half a
-        head's age.
+        """Return the oldest sample timestamp that is accepted for a tenant.
+
+        This is the tenant's newest timestamp minus a tolerance. The tolerance is the out-of-order window or half of a
+        head's maximum age, whichever is larger.
         """
         newest_ns = max((part.max_time_ns for part in self.sample_parts(tenant)), default=None)
         reach_ns = max(self._window_ns_of(tenant), self._config.head_max_age_ns // 2)
@@ -336,7 +338,10 @@ class IngesterStore:
         return sum(head.memory_bytes for head_log in self._head_logs.values() for head in head_log.heads())
 
     def _log(self, admission: Admission, received: Sequence[ReceivedPayload]) -> str:
-        """Write the records with this admission to their WAL. Return an error message, or an empty string."""
+        """Write the records that have the given :class:`Admission` to their WAL.
+
+        Returns an error message, or an empty string on success.
+        """
         payloads = [cut for one in received if (cut := one.cut_to(admission)) is not None]
         try:
             self._head_logs[admission].append(payloads, tenant_bytes(received, admission))
@@ -368,8 +373,9 @@ class IngesterStore:
             self._note_part(head, sealed_in_order=not head_log.late)
 
     def _seal_large(self, tenants: Iterable[str]) -> None:
-        """Seal these tenants' heads that exceed their limit, and the largest heads while all open ones exceed half the
-        total limit.
+        """Seal the heads of these tenants that exceed the per-head size limit.
+
+        If all open heads together exceed half of the total limit, the largest heads are sealed too.
         """
         grown = [head for one in self._head_logs.values() for head in map(one.open_head, tenants) if head is not None]
         due = self._sizes.too_large(grown, self._config.head_max_bytes, self._config.heads_max_bytes)
@@ -395,7 +401,7 @@ class IngesterStore:
         self._sizes.let_go(head)
 
     def _rejection(self) -> AckCode | None:
-        """Return the code with which writes are rejected now, or None."""
+        """Return the ack code with which writes are currently rejected, or None if writes are accepted."""
         if self._sizes.total_bytes > self._config.heads_max_bytes:
             return AckCode.OVERLOADED
         return AckCode.LOG_FAILED if self._is_disk_full() else None

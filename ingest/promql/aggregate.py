@@ -1,4 +1,7 @@
-"""Aggregation operators such as ``sum by (job) (x)``. The kernels treat a group's members at one step as a window."""
+"""Aggregation operators such as ``sum by (job) (x)``.
+
+They reuse the kernels of range functions: the values of one group at one step are passed to a kernel as one window.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +48,9 @@ _OF_ANY_VALUE: Final = frozenset({"count", "count_values", "group", "limit_ratio
 
 
 def grouping(names: Sequence[str], *, are_dropped: bool) -> Grouping:
-    """Return the grouping function for ``by (names)``, or for ``without (names)`` if ``are_dropped``."""
+    """Return the grouping function for ``by (names)``. If ``are_dropped`` is true, return the one for ``without
+    (names)``.
+    """
     if are_dropped:
         dropped = frozenset((*names, METRIC_NAME_LABEL))
         return lambda labels: tuple([pair for pair in labels if pair[0] not in dropped])
@@ -71,7 +76,9 @@ class Members:
         self.high: I64 = before[cells[None, :] + starts[1:, None]]
 
     def result(self, values: F64) -> Vector:
-        """Wrap per-group ``values`` in a vector that is present wherever a group has members."""
+        """Build a vector from per-group ``values``. A group has a value at each step at which it has at least one
+        member.
+        """
         return Vector(self.labels, values, self.high > self.low)
 
     def rows(self, mask: Flags) -> Flags:
@@ -106,8 +113,8 @@ def folded(
 ) -> Vector:
     """Aggregate one or more pages of series incrementally, retaining only the per-group results.
 
-    Pages with histograms are retained whole, because whether histograms can be added depends on all members of a group.
-    ``stack`` concatenates vectors and enforces the size limits.
+    A page that contains histograms is retained in full, because all members of a group are needed to decide whether
+    their histograms can be added. ``stack`` concatenates vectors and enforces the size limits.
     """
     found: Vector | None = None
     for part in parts:
@@ -124,7 +131,10 @@ def folded(
 def _with_totals(
     floats: Vector, vector: Vector, placed: IndexedHistograms, group_of: Grouping, notes: Notes, *, are_means: bool
 ) -> Vector:
-    """Add the histogram sums or means to the float results. A group with both kinds at a step has no result."""
+    """Add the sums or means of histograms to the float results.
+
+    A group that has both floats and histograms at a step gets no result at that step.
+    """
     members = Members(Vector(vector.labels, placed.rows.astype(np.float64), vector.is_histogram), group_of)
     has_histograms = members.high > members.low
     cells = has_histograms & ~floats.present

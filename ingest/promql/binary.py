@@ -76,10 +76,10 @@ def with_number(operator: str, vector: Vector, number: F64, notes: Notes, *, is_
 
 
 def _result(named: Vector, operator: str, left: Operand, right: Operand, notes: Notes, as_number: bool) -> Vector:
-    """Apply an operator to aligned operands.
+    """Apply an operator to two operands whose series are already aligned.
 
-    ``named`` provides the result's labels, the cells in which both sides are present, and the values that a filtering
-    comparison returns.
+    ``named`` is a vector that provides three things: the result's labels, the (series, step) cells in which both
+    operands have a value, and the values that a comparison without ``bool`` returns.
     """
     with np.errstate(all="ignore"):
         values = (ARITHMETIC.get(operator) or COMPARISONS[operator])(left.values, right.values)
@@ -110,7 +110,7 @@ def of_sets(operator: str, left: Vector, right: Vector, matching: Matching) -> V
 
 
 def _is_matched(vector: Vector, other: Vector, matching: Matching) -> Flags:
-    """Return for each cell of ``vector`` whether ``other`` has a matching series at that step."""
+    """Return, for each series and step of ``vector``, whether ``other`` has a matching series at that step."""
     is_matched = np.zeros_like(vector.present)
     if not other.present.any():  # the common case in alerting rules
         return is_matched
@@ -187,7 +187,7 @@ def braced(labels: Labels) -> str:
 
 
 def _filled(left: Vector, right: Vector, matching: Matching) -> tuple[Vector, Vector]:
-    """Apply the fill values wherever only the other side has a value."""
+    """Return both operands with their fill values inserted wherever only the other operand has a value."""
     return (
         _with_missing(left, right, matching, matching.fill_left),
         _with_missing(right, left, matching, matching.fill_right),

@@ -27,9 +27,9 @@ _Compute = Callable[[F64, F64, np.typing.NDArray[np.intp]], F64]
 
 
 def apart(vector: Vector, notes: Notes) -> tuple[Vector, Flags]:
-    """Split a vector into its floats and a mask of its native histograms.
+    """Return the float samples of a vector, and a mask of its native histograms.
 
-    A histogram that is both classic and native at a step is dropped from both, with a warning.
+    If a histogram exists in both classic and native form at a step, both forms are dropped and a warning is added.
     """
     floats, native = vector.floats(), vector.is_histogram
     if not native.any():
@@ -80,7 +80,9 @@ def _each(vector: Vector, compute: _Compute, notes: Notes, if_falling: str = "")
 
 
 def _histograms(vector: Vector, notes: Notes) -> Iterator[tuple[Labels, list[int], F64]]:
-    """Yield each histogram's labels, its rows sorted by upper bound, and those bounds."""
+    """Yield, for each histogram, its labels, the row numbers of its buckets sorted by upper bound, and the upper
+    bounds.
+    """
     found: dict[Labels, list[tuple[float, int]]] = defaultdict(list)
     for row, labels in enumerate(vector.labels):
         text = dict(labels).get(_BUCKET, "")
@@ -97,9 +99,10 @@ def _histograms(vector: Vector, notes: Notes) -> Iterator[tuple[Labels, list[int
 
 
 def _merged(bounds: F64, counts: F64) -> tuple[F64, F64, bool]:
-    """Merge buckets with equal bounds and force the counts to be monotonic, which per-series rates need not be.
+    """Merge buckets with equal bounds, and make the cumulative counts monotonic.
 
-    Returns the bounds, the counts, and whether any count had to be raised.
+    The counts may not be monotonic if they come from ``rate``, which handles each bucket separately. Returns the
+    bounds, the counts, and whether any count had to be raised.
     """
     upper, into = np.unique(bounds, return_inverse=True)
     merged = np.zeros((len(upper), counts.shape[1]))

@@ -121,7 +121,7 @@ class Evaluator:
         return self._joined(list(self._in_parts(expression, steps)))
 
     def _in_parts(self, expression: ast.Expr, steps: I64) -> Iterator[Value]:
-        """Evaluate consecutive runs of steps, adapting their length to the source's sample limit."""
+        """Evaluate the query in batches of consecutive steps. The batch size adapts to the source's sample limit."""
         at, size, may_grow = 0, max(1, len(steps) // _FIRST_PARTS), True
         while at < len(steps):
             self._check_time()
@@ -142,7 +142,7 @@ class Evaluator:
             raise QueryError(f"the query took longer than {limit:g} seconds; choose fewer series or a shorter range")
 
     def _joined(self, parts: Sequence[Value]) -> Value:
-        """Concatenate the results of consecutive runs of steps."""
+        """Concatenate the results of consecutive batches of steps."""
         if isinstance(parts[0], str):
             return parts[0]
         if isinstance(parts[0], np.ndarray):
@@ -250,7 +250,7 @@ class Evaluator:
         return aggregate(str(node.op), parameter, self._vector(node.expr, steps), group_of, self.notes)
 
     def _parts(self, node: Any, steps: I64) -> Iterable[Vector]:
-        """Evaluate a vector expression in one or more pages, lazily where the expression allows it."""
+        """Evaluate a vector expression, as one or more pages of series. Pages are computed lazily where possible."""
         node = bare(node)
         if isinstance(node, ast.VectorSelector):
             return self._latest(node, steps)
@@ -536,7 +536,10 @@ class Evaluator:
 
 
 def _extremes_outside(values: Scalar, low: float, high: float) -> list[float]:
-    """Return the largest value if it is above ``high``, and the smallest if it is below ``low``."""
+    """Return a list of the most extreme values that are out of range.
+
+    The list has the maximum if it is above ``high``, and the minimum if it is below ``low``.
+    """
     above, below = values[values > high], values[values < low]
     return [*np.sort(above)[-1:].tolist(), *np.sort(below)[:1].tolist()]
 
@@ -564,7 +567,9 @@ def _named(function: str, found: Vector) -> Vector:
 
 
 def _without_resets(placed: IndexedHistograms) -> IndexedHistograms:
-    """Clear counter reset hints, because one sample may be returned for many steps."""
+    """Clear counter reset hints. One sample may be returned at many steps, and its hint would then signal a reset at
+    each step.
+    """
     hints = placed.table.heads[:, HINT]
     return IndexedHistograms(placed.rows, placed.table.with_hints(np.where(hints == RESET, NO_HINT, hints)))
 

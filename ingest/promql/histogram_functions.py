@@ -1,4 +1,4 @@
-"""Functions from native histograms to floats, such as ``histogram_quantile`` and ``histogram_count``."""
+"""Functions that compute floats from native histograms, such as ``histogram_quantile`` and ``histogram_count``."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def histogram_fraction(low: Scalar, high: Scalar, vector: Vector, notes: Notes) 
 
 
 def _quantiles(table: Histograms, buckets: Buckets, parts: F64) -> F64:
-    """Compute quantiles, interpolating logarithmically in exponential buckets and linearly in the others."""
+    """Compute quantiles. Interpolation is logarithmic within exponential buckets, and linear within other buckets."""
     totals, has_no_sum = table.heads[:, COUNT].copy(), np.isnan(table.heads[:, SUM])
     # counting from the nearer end is more exact; NaN observations count as above all buckets
     from_top = (parts >= 0.5) & ~has_no_sum
@@ -117,9 +117,10 @@ def _below(table: Histograms, buckets: Buckets, limits: F64) -> F64:
 
 
 def _one_sided(table: Histograms, buckets: Buckets, is_meant: Flags) -> tuple[F64, F64]:
-    """Return the lower and upper bounds of all buckets.
+    """Return the lower and upper bounds of all buckets, narrowing the zero bucket where possible.
 
-    In the histograms that ``is_meant`` selects, the zero bucket is cut off at 0 if all other buckets are on one side.
+    If a histogram has no negative buckets, its zero bucket starts at 0. If it has no positive buckets, its zero bucket
+    ends at 0. This applies only to the histograms that ``is_meant`` selects, and only if they have other buckets.
     """
     rows, lower, upper, _ = buckets
     is_negative = (table.keys < 0) & ~table.is_custom[table.rows]
@@ -133,7 +134,9 @@ def _one_sided(table: Histograms, buckets: Buckets, is_meant: Flags) -> tuple[F6
 
 
 def _has_nan(table: Histograms, buckets: Buckets) -> Flags:
-    """Return which histograms have NaN observations, which are counted but are in no bucket."""
+    """Return a mask of the histograms that have NaN observations. These are included in the count, but not in any
+    bucket.
+    """
     in_buckets = np.bincount(buckets.rows, buckets.counts, len(table))
     found: Flags = np.isnan(table.heads[:, SUM]) & (in_buckets < table.heads[:, COUNT])
     return found
@@ -144,7 +147,7 @@ def _by_cell(number: Scalar, cells: Flags) -> F64:
 
 
 def _numbers(vector: Vector, cells: Flags, numbers: F64) -> Vector:
-    """Return a vector with ``numbers`` in these cells. Series without any such cell are dropped."""
+    """Return a vector that has ``numbers`` in the given (series, step) cells. Series that get no value are dropped."""
     values = np.zeros(cells.shape)
     values[cells] = numbers
     return Vector(vector.labels, values, cells).selected(np.flatnonzero(cells.any(axis=1)))

@@ -35,10 +35,11 @@ class HistogramSums(NamedTuple):
 
 
 def add_up(table: Histograms, terms: I64, weights: F64, low: I64, high: I64) -> HistogramSums:
-    """Return the weighted sum of each window of ``terms``, which are row numbers in ``table``.
+    """Return one weighted sum of histograms per window.
 
-    Windows must not be empty. A sum has the coarsest schema and widest zero bucket of its terms, and is a gauge if any
-    term is. Raises TooManySamplesError.
+    ``terms`` are row numbers in ``table``, and a window is a non-empty range of ``terms``. A sum has the coarsest
+    schema and the widest zero bucket among its histograms. It is a gauge histogram if any of them is a gauge histogram.
+    Raises TooManySamplesError.
     """
     heads, offsets = np.zeros((len(low), HEAD_NUMBERS)), np.zeros(len(low) + 1, np.int64)
     outcomes, sizes = np.zeros(len(low), np.int64), table.sizes
@@ -54,7 +55,7 @@ def add_up(table: Histograms, terms: I64, weights: F64, low: I64, high: I64) -> 
 
 
 def totals(table: Histograms, terms: I64, low: I64, high: I64, *, are_means: bool = False) -> HistogramSums:
-    """Return the sum or the mean of each window of terms."""
+    """Return the sum or the mean of the histograms in each window."""
     sums = add_up(table, terms, np.full(len(terms), _SMALL if are_means else 1.0), low, high)
     return (
         sums._replace(histograms=divided(sums.histograms, _SMALL * (high - low).astype(np.float64)))
@@ -90,9 +91,9 @@ def _scaled(table: Histograms, operation: np.ufunc, numbers: F64) -> Histograms:
 
 
 def are_resets(table: Histograms, rows: I64) -> Flags:
-    """Return for each of these rows whether there is a counter reset between it and the previous row.
+    """Return, for each of these rows, whether a counter reset happened since the previous row.
 
-    A reset is a reset hint, a decrease of any count, or a change to a finer bucket layout.
+    A reset is detected by a reset hint, by a decrease of any count, or by a change to a finer bucket layout.
     """
     growth, is_compatible, _ = pairwise_sums(table, rows, rows - 1, -1.0)
     heads, layout = table.heads[rows], [SCHEMA, THRESHOLD]

@@ -13,22 +13,23 @@ from ingest.promql.series import F64, Flags, IndexedHistograms, Vector
 
 
 class Operand(NamedTuple):
-    """One side of an operator: values by series and step, or by step alone."""
+    """One operand of a binary operator. A vector has values by series and step; a scalar has values by step only."""
 
     values: F64
     histograms: IndexedHistograms | None = None
 
     def at(self, cells: Flags) -> F64:
-        """Return the floats in these cells."""
+        """Return the float values in these (series, step) cells."""
         return np.broadcast_to(self.values, cells.shape)[cells]
 
 
 def with_histograms(
     floats: Vector, paired: Flags, operator: str, left: Operand, right: Operand, notes: Notes, *, as_number: bool
 ) -> Vector:
-    """Extend the float result ``floats`` to the ``paired`` cells that involve histograms.
+    """Complete an operator's result with the cells in which at least one operand is a histogram.
 
-    Most operators are undefined for histograms; those cells get no result.
+    ``floats`` is the result for float operands. ``paired`` marks the (series, step) cells in which both operands have a
+    value. Most operators are undefined for histograms, and then give no result in those cells.
     """
     lefts, rights = (Vector(floats.labels, one.values, paired, one.histograms) for one in (left, right))
     is_left, is_right = lefts.is_histogram, rights.is_histogram

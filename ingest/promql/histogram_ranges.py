@@ -24,7 +24,9 @@ _OF_TIMES: Final = frozenset(
 
 
 def of_range(name: str, windows: Windows, notes: Notes) -> Vector:
-    """Evaluate a function from :data:`OF_ONE_RANGE`. Most support only floats, and ignore histograms."""
+    """Evaluate a function from :data:`OF_ONE_RANGE`. Most of these functions support only floats, and ignore
+    histograms.
+    """
     if windows.histograms is None or name in _OF_TIMES:
         return OF_ONE_RANGE[name](windows)
     if name in _OF_BOTH:
@@ -115,7 +117,10 @@ class _Mixed:
         return math.add_up(self._table, terms, weights, low + is_reset[first + 1], bounds[1:])
 
     def _extrapolation(self, cells: Flags, growth: F64) -> F64:
-        """Return the factors that extrapolate the increase to the window edges, as for floats, but not below zero."""
+        """Return the factors that extrapolate each increase to the edges of its window, as is done for floats.
+
+        Extrapolation towards the start of a window stops where the counter would have been zero.
+        """
         first, last = self._low[cells], self._high[cells] - 1
         ends_ms = np.broadcast_to(self._all.ends_ms, cells.shape)[cells]
         covered = (self._times_ms[last] - self._times_ms[first]) / MS_PER_SECOND
@@ -146,7 +151,9 @@ class _Mixed:
         return self._result(found.where(~(is_last | is_before)), cells, sums, "subtraction")
 
     def steps(self, _: _OfFloats, *, only_resets: bool) -> Vector:
-        """Evaluate ``changes`` or ``resets``. A switch between float and histogram counts as both."""
+        """Evaluate ``changes`` or ``resets``. A switch between a float and a histogram counts as a change and as a
+        reset.
+        """
         windows, is_histogram = self._all, self._is_histogram
         before, after = windows.values[:-1], windows.values[1:]
         is_step = after < before if only_resets else (after != before) & ~(np.isnan(after) & np.isnan(before))

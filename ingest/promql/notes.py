@@ -48,7 +48,7 @@ class Notes:
         self._infos.update(dict.fromkeys(infos))
 
     def warn_of(self, message: str, labels: Sequence[Labels], cells: Flags) -> None:
-        """Add a warning for each metric that has a true cell in the (series, step) mask ``cells``."""
+        """Add a warning for each metric that the (series, step) mask ``cells`` selects at any step."""
         for name in _names(labels, cells):
             self.warn(_about(message, name))
 

@@ -20,8 +20,8 @@ class PagedSource(ABC):
     ) -> Iterator[Series]:
         """Yield the result of ``select`` in one or more pages. A series is never split between pages.
 
-        Only samples in windows of ``length_ms`` are required. The windows end at ``end_ms`` and at every step before
-        it.
+        The source may omit samples that are outside the evaluation windows. Each window is ``length_ms`` long. The last
+        window ends at ``end_ms``, and the earlier windows end one step apart.
         """
 
 

@@ -58,7 +58,10 @@ def _reducing(operation: int, then: Callable[[F64], F64] = lambda found: found) 
 
 
 def _taking(place: Callable[[Windows], I64], *, times: bool = False) -> Callable[[Windows], Vector]:
-    """Build a function that returns one sample of each window or, with ``times``, its timestamp in seconds."""
+    """Build a range function that returns the value of one sample from each window.
+
+    With ``times``, the function returns the sample's timestamp in seconds instead.
+    """
 
     def take(windows: Windows) -> Vector:
         filled = windows.filled

@@ -53,7 +53,7 @@ class IndexedHistograms:
 
     @classmethod
     def of(cls, flags: Flags, table: Histograms) -> IndexedHistograms:
-        """Assign the rows of ``table``, in order, to the positions where ``flags`` is true."""
+        """Place the histograms of ``table``, in order, at the positions where ``flags`` is true."""
         rows = np.full(flags.shape, -1)
         rows[flags] = np.arange(len(table))
         return cls(rows, table)
@@ -89,9 +89,9 @@ class IndexedHistograms:
         return IndexedHistograms(rows, self.table)
 
     def in_order(self) -> IndexedHistograms | None:
-        """Return an equivalent with one table row per histogram position, in order, or None if there are none.
+        """Return the same histograms with a table that has exactly one row for each, in the order of their positions.
 
-        Raises TooManySamplesError.
+        Returns None if there are no histograms. Raises TooManySamplesError.
         """
         flags = self.flags
         rows = self.rows[flags]
@@ -105,7 +105,9 @@ class IndexedHistograms:
 
 @dataclass(frozen=True, slots=True)
 class Series:
-    """Samples of several series. Those of series i are at ``offsets[i]`` to ``offsets[i + 1]``, sorted by time."""
+    """Samples of several series. The samples of series i are at ``offsets[i]`` to ``offsets[i + 1]``,
+    sorted by time.
+    """
 
     labels: Sequence[Labels]
     offsets: I64
@@ -140,9 +142,9 @@ class Series:
         return Series(self.labels, before[self.offsets], self.times_ms[mask], self.values[mask], histograms)
 
     def with_histograms(self, labels: Sequence[Labels], offsets: I64, times_ms: I64, table: Histograms) -> Series:
-        """Merge histogram samples, of the same or other series, into these float series.
+        """Merge histogram samples into these float series. The histograms may also belong to additional series.
 
-        If a series has both at one timestamp, the histogram wins.
+        If a series has a float and a histogram at the same timestamp, the histogram is retained.
         """
         numbers = {one: row for row, one in enumerate(self.labels)}
         targets = np.array([numbers.setdefault(one, len(numbers)) for one in labels], np.int64)
@@ -166,9 +168,10 @@ class SeriesSource(Protocol):
     """Source of samples."""
 
     def select(self, alternatives: Sequence[Sequence[Matcher]], start_ms: int, end_ms: int) -> Series:
-        """Return the series that match any alternative, with their samples in ``start_ms < time <= end_ms``.
+        """Return the matching series, with their samples in ``start_ms < time <= end_ms``.
 
-        A series matches an alternative if it satisfies all of its matchers.
+        Each alternative is a list of matchers. A series matches if it satisfies all matchers of at least one
+        alternative.
         """
 
 
@@ -183,11 +186,11 @@ class Vector:
 
     @property
     def is_histogram(self) -> Flags:
-        """Which cells have a native histogram."""
+        """A (series, step) mask that is true where the value is a native histogram."""
         return np.zeros_like(self.present) if self.histograms is None else self.present & self.histograms.flags
 
     def selected(self, rows: Sequence[int] | I64) -> Vector:
-        """Return these rows in this order."""
+        """Return a vector with only the given rows, in the given order."""
         histograms = self.histograms and self.histograms[rows]
         return Vector([self.labels[row] for row in rows], self.values[rows], self.present[rows], histograms)
 
@@ -213,14 +216,15 @@ class Vector:
         return IndexedHistograms(rows[cells], self.histograms.table).in_order()
 
     def table_of(self, cells: Flags) -> Histograms:
-        """Return the histograms in these cells, by series and step."""
+        """Return the histograms in these cells, ordered by series and then by step."""
         placed = self.histograms_at(cells)
         return Histograms.none() if placed is None else placed.table
 
     def with_histograms(self, cells: Flags, table: Histograms, mask: Flags | None = None) -> Vector:
-        """Return the vector with histograms added to the empty ``cells``.
+        """Return the vector with histograms inserted into ``cells``, which must not have values yet.
 
-        ``table`` has one histogram per cell. If ``mask`` is given, only the histograms that it selects are added.
+        ``cells`` is a (series, step) mask, and ``table`` has one histogram per selected cell. If ``mask`` is given,
+        only the histograms that it selects are inserted.
         """
         rows = IndexedHistograms.of(cells, table).rows
         if mask is not None:
@@ -271,7 +275,7 @@ def stacked(vectors: Sequence[Vector]) -> Vector:
 
 
 def some_of(cells: Flags, mask: Flags) -> Flags:
-    """Narrow the mask ``cells`` by ``mask``, which has one flag per true cell."""
+    """Return a copy of the boolean array ``cells`` in which the true entries are replaced by the values of ``mask``."""
     found = cells.copy()
     found[cells] = mask
     return found
@@ -303,6 +307,6 @@ def only(labels: Labels, names: Iterable[str]) -> Labels:
 
 
 def with_label(labels: Labels, name: str, value: str) -> Labels:
-    """Return the labels with this one set, or without it if the value is empty."""
+    """Return the labels with the given label set. An empty value removes the label."""
     others = without(labels, (name,))
     return tuple(sorted((*others, (name, value)))) if value else others

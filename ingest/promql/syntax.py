@@ -92,9 +92,9 @@ def selectors(node: Any) -> Iterator[ast.VectorSelector]:
 
 
 def reach_ms(node: Any, lookback_ms: int) -> int | None:
-    """Return how far before a step an expression reads.
+    """Return how many milliseconds an expression looks back from each evaluation time.
 
-    Returns None if a step's value depends on later times or on the query range.
+    Returns None if the value at a step depends on later samples, or on the start or end of the query.
     """
     own_ms = 0
     if isinstance(node, ast.MatrixSelector):
@@ -137,7 +137,9 @@ def fixed_time_ms(at: ast.AtModifier, start_ms: int, end_ms: int) -> int:
 
 
 def conditions(selector: ast.VectorSelector) -> list[list[Matcher]]:
-    """Return a selector's alternatives. A series must satisfy all matchers of at least one list."""
+    """Return a selector's matcher lists, one per ``or`` alternative. A series must satisfy all matchers of at least one
+    list.
+    """
     named = [Matcher(METRIC_NAME_LABEL, "=", selector.name)] if selector.name else []
     groups = [list(group) for group in selector.matchers.or_matchers] or [list(selector.matchers.matchers)]
     try:
@@ -191,7 +193,7 @@ def matching(modifier: ast.BinModifier | None) -> Matching:
 
 
 def fixed_labels(node: Any) -> Labels:
-    """Return the labels that a selector fixes to a single value, which ``absent()`` gives its result."""
+    """Return the labels that a selector restricts to a single value. ``absent()`` puts these labels on its result."""
     node = bare(node)
     selector = node.vector_selector if isinstance(node, ast.MatrixSelector) else node
     if not isinstance(selector, ast.VectorSelector):

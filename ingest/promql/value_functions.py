@@ -59,7 +59,11 @@ def _days(values: F64) -> F64:
 
 
 def _in(unit: str, since: str) -> Callable[[F64], F64]:
-    """Build a function that counts whole ``unit`` periods since the start of the current ``since`` period."""
+    """Build a function that extracts one field from timestamps, such as the hour of the day.
+
+    The function counts the whole ``unit`` periods (here hours) since the start of the enclosing ``since`` period (here
+    the day).
+    """
 
     def count(values: F64) -> F64:
         timestamps = values.astype("datetime64[s]")

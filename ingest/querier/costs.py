@@ -41,7 +41,10 @@ class CostQuery:
 
 @dataclass(frozen=True, slots=True)
 class Cost:
-    """One row of a cost list, in average cores. In a caller's row, both numbers are the cost of the callee."""
+    """One row of a cost list, in average cores.
+
+    In a list of callers, both numbers are the cost of the called function or library, not of the caller itself.
+    """
 
     library: str
     function: str  #: in a service's row: its function with the most self time
@@ -62,7 +65,7 @@ class CostList:
 
 @dataclass(frozen=True, slots=True)
 class CostReport:
-    """The cost lists of one view."""
+    """The cost lists that a cost query returns."""
 
     from_ms: int  #: start of the averaging period; after the start of the range if the profiles begin later
     cores: float  #: total of all services
@@ -142,7 +145,7 @@ class _Lister:
     types: dict[str, ProfileType]  #: by service
 
     def of(self, table: Costs) -> tuple[Cost | None, dict[str, CostList]]:
-        """Return the total of the selected library or function, and the lists."""
+        """Return the total cost of the selected library or function, and the cost lists."""
         choice = self.query.choice
         if choice.view is CostView.LIBRARIES:
             return None, {"libraries": self._list(table, ("library",), self.query.order)}

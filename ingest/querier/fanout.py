@@ -97,7 +97,10 @@ class QueryFanout:
         return QueryFanout(self._membership, sources, catalogue, seconds, self._max_blocks, self._minimized, deletions)
 
     def rows(self, request: ReadRequest, rotation: int, from_rollups: bool = False) -> FanoutResult:
-        """Run an aggregating ``request`` over the deduplicated rows or their roll-ups. It must not name any parts."""
+        """Run an aggregating ``request`` over the deduplicated rows or their roll-ups.
+
+        ``request.parts`` must not be set, because this method chooses the parts to read.
+        """
         reading = ReadSources(self._membership.read_set(request.tenant))
         request = self._without_deleted(request)
         for attempt in range(MAX_ATTEMPTS):
@@ -124,7 +127,9 @@ class QueryFanout:
         return FanoutResult(tuple(replies.values()), reading.report(), 0)
 
     def held(self, request: ReadRequest) -> tuple[FanoutResult, BlockTotals]:
-        """Run a HELD request on the ingesters. Also return the catalogue's totals for the bucket."""
+        """Ask the ingesters how much data they have (a HELD request). Also return the catalogue's totals for the
+        bucket.
+        """
         reading = ReadSources(self._membership.read_set(request.tenant))
         replies = self._query_ingesters(reading, request)
         totals = self._catalogue.totals(request.tenant, request.start_ns, request.end_ns)
@@ -222,7 +227,11 @@ class QueryFanout:
         wanted: Mapping[str, U64],
         blocks: Mapping[str, BlockRef],
     ) -> Collection[ReadReply]:
-        """Fetch timestamps from the ``wanted`` parts, which are given with their interleaved processes."""
+        """Fetch profile timestamps from the parts in ``wanted``.
+
+        ``wanted`` also lists, for each part, the processes whose profiles are interleaved in time with those in other
+        parts.
+        """
         selections = (
             (read.source, msgspec.structs.replace(_selection(read), interleaved=u64_bytes(wanted[read.part_id])))
             for read in reads
@@ -238,7 +247,7 @@ class QueryFanout:
         selections: Iterable[tuple[str, PartSelection]],
         blocks: Mapping[str, BlockRef],
     ) -> dict[str, ReadReply]:
-        """Send the request for each selection to the source that it is paired with."""
+        """Send each selection of rows, as part of a request, to the source that has those rows."""
         by_source: dict[str, list[PartSelection]] = {}
         for source, selection in selections:
             by_source.setdefault(source, []).append(selection)
@@ -326,7 +335,11 @@ def _for_parts(request: ReadRequest, blocks: Sequence[BlockRef], parts: Sequence
 
 
 def _without_sample_labels(request: ReadRequest, digests: Iterable[ReadReply]) -> ReadRequest | None:
-    """Return the request scanning all samples of its processes, or None if it does not select by sample labels."""
+    """Return a copy of the request whose time weighting ignores the matchers on sample labels.
+
+    The weights then take every profile of the matching processes into account. Returns None if the request has no time
+    weighting or no matchers on sample labels.
+    """
     if request.weighting is None:
         return None
     sample_labels = {name for reply in digests for name in reply.strings} - {LABEL_PROFILE_TYPE}
@@ -339,7 +352,7 @@ def _without_sample_labels(request: ReadRequest, digests: Iterable[ReadReply]) -
 
 
 def _none_pending(pending: Collection[str]) -> bool:
-    """Return True if no source is pending: a plan needs all of its sources."""
+    """Return True only if every source has responded, because a plan needs all of its sources."""
     return not pending
 
 

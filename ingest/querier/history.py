@@ -60,7 +60,7 @@ class RollupCatalogue(Protocol):
         """Return the timestamp of the oldest profile in the tenant's roll-ups, or None if there are no roll-ups."""
 
     def without_rollup(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[tuple[int, int]]:
-        """Return the times of the oldest and newest profile of each block in the range that has no roll-up."""
+        """Find the blocks in the range that have no roll-up, and return each block's oldest and newest profile time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,7 +119,9 @@ class Span:
 
 @dataclass(frozen=True, slots=True)
 class FunctionHistory:
-    """The time series that contain the function, sorted by labels. If the query names no function, all series."""
+    """The time series that contain the function, sorted by labels. If the query names no function, all series are
+    included.
+    """
 
     lines: tuple[HistoryLine, ...]
     span: Span  #: the queried range
@@ -129,7 +131,7 @@ class FunctionHistory:
 
 @dataclass(slots=True)
 class _Step:
-    """Running sums for one step. Gauge values are multiplied by their hold time in nanoseconds."""
+    """Running sums for one step. Each gauge value is multiplied by the nanoseconds for which it was valid."""
 
     self_value: int = 0
     total_value: int = 0
@@ -138,9 +140,10 @@ class _Step:
 
 
 class _Copies:
-    """Detects hours of a service that two roll-ups with overlapping time ranges both cover.
+    """Detects hours in which a service's profiles may be counted twice.
 
-    One of the two may contain replicas that an ingester uploaded after the others had been compacted.
+    This can happen if two roll-ups overlap in time and both cover the same service and hour. One roll-up may then
+    contain replicas that an ingester uploaded after the other replicas had been compacted.
     """
 
     def __init__(self) -> None:
@@ -262,7 +265,10 @@ class History:
             raise QueryRejectedError(Rejection(Reason.BAD_REQUEST, message))
 
     def _missing(self, tenant: str, requested: Span) -> Iterable[Span]:
-        """Yield the ranges without roll-ups: before the first roll-up, uncompacted blocks, and recent data."""
+        """Yield the time ranges that roll-ups do not cover.
+
+        These are the time before the first roll-up, the ranges of uncompacted blocks, and the most recent period.
+        """
         first_ns = self._catalogue.first_ns(tenant)
         first_ms = requested.until_ms if first_ns is None else first_ns // NS_PER_MS
         yield Span(requested.from_ms, first_ms // MS_PER_HOUR * MS_PER_HOUR)
@@ -314,9 +320,10 @@ def _labels_of(sums: HourSums) -> Labels:
 def _without_deleted(
     stored: Sequence[HourSums], rollup: StoredRollup, profile_type: ProfileType, missing: list[Span]
 ) -> list[HourSums]:
-    """Return the sums that cannot include deleted profiles, and add the hours of the others to ``missing``.
+    """Return the hourly sums that no deletion affects. The hours of the affected sums are added to ``missing``.
 
-    Deleted profiles cannot be subtracted from a sum. The hours return when compaction has rewritten the block.
+    Deleted profiles cannot be subtracted from a sum. Those hours become available again when compaction has rewritten
+    the block.
     """
     found = []
     for sums in stored:
@@ -346,9 +353,10 @@ def _step_of(sums: HourSums, query: HistoryQuery) -> int:
 
 
 def _with_weights(found: Sequence[HourSums]) -> list[HourSums]:
-    """Return the sums of a gauge in one roll-up with their weight and coverage.
+    """Return one roll-up's hourly sums of a gauge, filling in the time weight and coverage where they are missing.
 
-    The oldest roll-ups have neither: their hours count as fully covered by the profiles of one process.
+    Roll-ups written by early versions store neither. Each of their hours is treated as fully covered by the profiles of
+    a single process.
     """
     profiles = {(one.service, one.labels, one.time_ns): one.profiles for one in found if one.is_whole}
     return [
@@ -364,7 +372,9 @@ def _with_weights(found: Sequence[HourSums]) -> list[HourSums]:
 
 
 def _points(steps: dict[int, _Step], covered_ns: Mapping[int, int]) -> list[HistoryPoint]:
-    """Return the points of a line; for a gauge, ``covered_ns`` is the time that profiles cover in each step."""
+    """Return the points of one time series. For a gauge, ``covered_ns`` is the time that profiles cover in
+    each step.
+    """
 
     def point(start_ms: int, step: _Step) -> HistoryPoint:
         held = [step.self_value, step.total_value, step.whole]

@@ -84,7 +84,9 @@ def occurrences(history: History, query: OccurrenceQuery) -> Occurrences:
 
 
 def _without_deleted(table: Any, deletions: Sequence[Deletion], missing: list[Span]) -> Any:
-    """Return the rows of one roll-up that cannot include deleted profiles, and add the others' hours to ``missing``."""
+    """Return the rows of one roll-up that no deletion affects. The hours of the affected rows are added to
+    ``missing``.
+    """
     if not deletions:
         return table
     is_valid = []
@@ -111,7 +113,7 @@ def _labels_of(row: dict[str, Any]) -> Labels:
 
 
 def _joined(rows: list[dict[str, Any]]) -> Iterator[Occurrence]:
-    """Yield one occurrence for all rows that differ only in the profile type."""
+    """Merge the rows that differ only in their profile type, and yield one occurrence per merged row."""
 
     def key(row: dict[str, Any]) -> tuple[str, Labels]:
         return row["function"], _labels_of(row)

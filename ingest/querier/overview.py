@@ -31,7 +31,10 @@ Steps = tuple[float | None, ...]
 
 @dataclass(frozen=True, slots=True)
 class Amount:
-    """The average over a range, and over an equally long profiled period before it. None means too few profiles."""
+    """The average usage in a range, and in an earlier period for comparison.
+
+    The earlier period has profiles for the same length of time. A value is None if there are too few profiles.
+    """
 
     now: float | None = None
     before: float | None = None
@@ -62,7 +65,7 @@ class ServiceUsage:
     memory_by_step: Steps = ()
 
     def reasons(self, cores_of_all: float) -> tuple[str, ...]:
-        """Return the reasons why the service needs attention, as phrases that follow its name."""
+        """Return the reasons why the service needs attention. Each is a phrase to display after the service's name."""
         found = []
         if self.cores.has_risen and self.cores.rise > _PART_OF_ALL * cores_of_all:
             since = f"; release {self.release} is new" if self.previous_release else ""
@@ -75,7 +78,7 @@ class ServiceUsage:
 def overview(
     querier: Querier, tenants: tuple[str, ...], start_ms: int, end_ms: int, release_label: str
 ) -> QueryResult[tuple[ServiceUsage, ...]]:
-    """Return all services with CPU time or memory in a range, those with the most cores first.
+    """Return all services that have CPU or memory profiles in a range, sorted by CPU cores in descending order.
 
     Raises QueryRejectedError and UnavailableError.
     """
@@ -149,7 +152,10 @@ class _Points:
     steps: dict[int, dict[str, float]] = field(default_factory=lambda: defaultdict(dict))
 
     def cores(self, start_ms: int, range_ns: int) -> Amount:
-        """Return the average cores in the range, and in an equal number of profiled steps before it."""
+        """Return the average number of cores used in the range, and before the range for comparison.
+
+        The earlier average uses the same number of steps with profiles as the range has.
+        """
         used = sorted((time_ms, sum(step.values())) for time_ms, step in self.steps.items())
         now = [value for time_ms, value in used if time_ms > start_ms]
         before = [value for time_ms, value in used if time_ms <= start_ms][-len(now) :]
@@ -165,7 +171,11 @@ class _Points:
         return tuple(None if step is None else sum(step.values()) / unit for step in found)
 
     def releases(self, start_ms: int) -> tuple[str, str]:
-        """Return the newest running release, and its predecessor if the newest started or returned in the range."""
+        """Return the newest running release and the previous release.
+
+        The previous release is an empty string unless the newest release was deployed, or deployed again, during the
+        range.
+        """
         times = [time_ms for time_ms in sorted(self.steps) if self.steps[time_ms].keys() - {""}]
         seen: dict[str, list[int]] = defaultdict(list)  # indexes into ``times``
         for at, time_ms in enumerate(times):

@@ -28,7 +28,7 @@ from ingest.storage.block.meta import COMPACTED
 
 @dataclass(frozen=True, slots=True)
 class PartDigest:
-    """Digest of one part of the selection: for each series the number of rows and a digest of their identities."""
+    """A summary of the matching rows in one part. For each series it has the row count and a digest of the row ids."""
 
     source: str  #: the source that reported it: an ingester id, or ``bucket``
     part_id: str  #: ULID of the head or block
@@ -43,7 +43,9 @@ class PartDigest:
 
     @property
     def processes(self) -> U64:
-        """Process id of each series: its fingerprint, unless it has sample labels."""
+        """The id of the process that each series comes from. For a series without sample labels, this is its
+        fingerprint.
+        """
         return self.fingerprint if self.process is None else self.process
 
     def only(self, mask: NDArray[np.bool_]) -> PartDigest:
@@ -56,7 +58,7 @@ class PartDigest:
 
 @dataclass(frozen=True, slots=True)
 class PartIdentities:
-    """The row identities of the disputed series in one part."""
+    """The ids of one part's rows in the disputed series, which are the series whose replicas may differ."""
 
     source: str
     part_id: str
@@ -80,7 +82,10 @@ class PartRead:
 
 @dataclass(frozen=True, slots=True)
 class ReadPlan:
-    """The result of comparing digests: series to read in full, and disputed series whose identities are needed."""
+    """The result of comparing digests.
+
+    It lists the series to read in full, and the *disputed* series, whose replicas must be compared row by row.
+    """
 
     whole: Mapping[tuple[str, str], U64]  #: (source, part id) -> fingerprints
     disputed: Mapping[tuple[str, str], U64] = field(default_factory=dict)
@@ -97,10 +102,10 @@ def collapse_parts(digests: Sequence[PartDigest]) -> list[PartDigest]:
 
 
 def make_plan(digests: Sequence[PartDigest], rotation: int = 0, ahead: Collection[str] = ()) -> ReadPlan:
-    """Decide which series are read in full from which part, and which are disputed.
+    """Decide which part to read each series from, and which series are disputed and must be compared row by row.
 
-    Among owners with equal digests, those that have read ``ahead`` are preferred. Otherwise ``rotation`` chooses, which
-    spreads repeated queries over the replicas.
+    If several owners (ingesters) have equal digests, the plan prefers the owners in ``ahead``, which have already
+    computed their result. Otherwise ``rotation`` selects the owner, which spreads repeated queries over the replicas.
     """
     parts = collapse_parts(digests)
     alone = _compacted_alone(parts)
@@ -117,9 +122,9 @@ def _key(part: PartDigest) -> tuple[str, str]:
 
 
 def _compacted_alone(parts: Sequence[PartDigest]) -> list[NDArray[np.bool_]]:
-    """Mark the series in each compacted part that no other part overlaps in time.
+    """Mark the series of each compacted part that does not overlap any other part in time.
 
-    No other part can contain their rows, because an identity includes the timestamp.
+    The rows of such a series cannot be in another part too, because a row's identity includes its timestamp.
     """
     if not any(part.owner == COMPACTED for part in parts):
         return [np.zeros(len(part.fingerprint), np.bool_) for part in parts]
@@ -132,7 +137,11 @@ def _compacted_alone(parts: Sequence[PartDigest]) -> list[NDArray[np.bool_]]:
 
 
 def _compare(parts: Sequence[PartDigest], rotation: int, ahead: Collection[str]) -> ReadPlan:
-    """Compare the owners' digests per series. If they agree, read one owner; otherwise mark the series as disputed."""
+    """Compare the owners' digests for each series.
+
+    If the digests are equal, the series is read from one owner. Otherwise it is marked as disputed, and is compared row
+    by row later.
+    """
     owners = sorted({part.owner for part in parts})
     owner_of_part = np.array([owners.index(part.owner) for part in parts], np.int64)
     fingerprint = np.concatenate([part.fingerprint for part in parts])
@@ -156,13 +165,15 @@ def _compare(parts: Sequence[PartDigest], rotation: int, ahead: Collection[str])
 
 
 def _first_holder(held: NDArray[np.bool_], order: Sequence[int]) -> I64:
-    """Return, for each series, the first owner in ``order`` that has it."""
+    """Return, for each series, the first owner in ``order`` that has the series."""
     first: I64 = np.array(order, np.int64)[np.argmax(held[:, order], axis=1)]
     return first
 
 
 def _cells_with_overlap(parts: Sequence[PartDigest], cell: I64, cells: int) -> NDArray[np.bool_]:
-    """Mark (series, owner) cells in which two parts of the owner overlap in time: they may share rows."""
+    """Mark each (series, owner) pair for which two of the owner's parts overlap in time, and so may contain the same
+    rows.
+    """
     low = np.concatenate([part.min_time_ns for part in parts])
     high = np.concatenate([part.max_time_ns for part in parts])
     order = np.lexsort((low, cell))
@@ -209,10 +220,10 @@ def is_all_of(digests: Sequence[PartDigest], plan: ReadPlan) -> bool:
 
 
 def settle(plan: ReadPlan, identities: Sequence[PartIdentities]) -> list[PartRead]:
-    """Assign each disputed identity to exactly one part, and combine that with the plan's undisputed series.
+    """Assign each row of the disputed series to exactly one part, and add the plan's undisputed series.
 
-    Parts with the most rows are preferred, so that few sources have to select individual rows. A part that did not
-    respond contributes nothing; the caller reports it as missing.
+    Parts with the most rows are preferred, so that few sources have to select individual rows. No rows are assigned to
+    a part that did not respond; the caller reports that part as missing.
     """
     ordered = sorted(identities, key=lambda part: (-len(part.fingerprint), part.source, part.part_id))
     claims = _first_claims(ordered)
@@ -264,10 +275,10 @@ def _first_claims(ordered: Sequence[PartIdentities]) -> list[NDArray[np.bool_]]:
 
 
 def _series_of_several_owners(ordered: Sequence[PartIdentities], claims: Sequence[NDArray[np.bool_]]) -> U64:
-    """Return the series whose result is read from more than one owner.
+    """Return the series whose rows are read from more than one owner.
 
-    A row that arrives between planning and reading reaches all replicas. Reading such a series in full from two owners
-    would count that row twice, so it is read by identity only.
+    A row that arrives between planning and reading is stored on all replicas. If two owners each returned the whole
+    series, that row would be counted twice. So the rows of these series are requested individually, by identity.
     """
     owners = sorted({part.owner for part in ordered})
     seen: list[U64] = []

@@ -36,9 +36,10 @@ def merge_points(
     average: bool,
     with_exemplars: bool = False,
 ) -> tuple[TimeSeries, ...]:
-    """Sum the points by label group, and return the ``limit`` largest groups first (all if it is 0 or None).
+    """Sum the points by label group, and return the ``limit`` largest groups, largest first.
 
-    Python integers are used, because totals across many sources may exceed 2**63.
+    A ``limit`` of 0 or None returns all groups. Python integers are used, because totals across many sources may exceed
+    2**63.
     """
     groups = _merged(points)
     ranked = sorted(groups.items(), key=lambda item: (-sum(total for total, _ in item[1][0].values()), item[0]))
@@ -56,10 +57,12 @@ def merge_gauges(
     limit: int | None,
     with_exemplars: bool = False,
 ) -> tuple[TimeSeries, ...]:
-    """Return the gauge of each label group, for each step that has a profile or is at least half covered.
+    """Return the time series of a gauge for each label group.
 
-    All groups are averaged over the time that any of them covers, so that they add up to the ungrouped series. The
-    ``limit`` largest groups are returned, largest first (all if it is 0 or None).
+    A step gets a point if it contains a profile, or if profiles cover at least half of it. Every group is averaged over
+    the same time, namely the time that any group's profiles cover. The groups therefore add up to the ungrouped series.
+
+    The ``limit`` largest groups are returned, largest first. A ``limit`` of 0 or None returns all groups.
     """
     groups = _by_group(integrals)
     best = {labels: best for labels, (_, best) in _merged(points).items()}
@@ -113,7 +116,10 @@ def _by_group(integrals: Sequence[IntegralReply]) -> dict[Labels, dict[int, floa
 def merge_heatmap(
     points: Sequence[PointsReply], floors: list[int], start_ms: int, step_ms: int, limit: int | None
 ) -> Heatmap:
-    """Sum the counts by label group, and return the ``limit`` largest groups first (all if it is 0 or None)."""
+    """Sum the counts by label group, and return the ``limit`` largest groups, largest first.
+
+    A ``limit`` of 0 or None returns all groups.
+    """
     groups = _merged(points)
     ranked = sorted(groups.items(), key=lambda item: (-sum(count for _, count in item[1][0].values()), item[0]))
     series = [

@@ -24,7 +24,7 @@ BUCKET = "bucket"
 
 @dataclass(frozen=True, slots=True)
 class ReadSet:
-    """The ingesters for a read: the available ones, the unavailable ones with reasons, and their zones."""
+    """The ingesters involved in a read: which are available, which are unavailable and why, and the zone of each."""
 
     instances: tuple[str, ...]
     missing: tuple[MissingSource, ...]
@@ -37,7 +37,9 @@ class ReadSet:
 
     @property
     def needed(self) -> int:
-        """Number of groups (:meth:`groups`) that together hold every acknowledged write; at least 1."""
+        """The number of :meth:`groups` that must respond for the result to include every acknowledged write. At least
+        1.
+        """
         if self.zones:
             zones = len(set(self.zones.values()))
             return zones - min(self.replication_factor // 2, zones // 2)
@@ -45,7 +47,7 @@ class ReadSet:
 
     @property
     def apart(self) -> int:
-        """Number of groups that can read concurrently without reading replicas of the same data."""
+        """The number of ingester groups that can be read at the same time without any data being read twice."""
         return self.needed if self.replication_factor == 1 else 1
 
     def groups(self, lost: Collection[str], own_zone: str, rotation: int) -> list[QuorumGroup]:
@@ -80,10 +82,10 @@ class Sources(Protocol):
     def ask(
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, can_do_without: CanDoWithout
     ) -> Mapping[str, ReadReply | str]:
-        """Query several sources concurrently. Return a reply or a failure reason for each.
+        """Query several sources concurrently. Return a reply or a failure reason for each source.
 
-        Once ``can_do_without`` accepts the set of pending sources, they get only a short grace period. Must not raise
-        if a source is unavailable.
+        ``can_do_without`` is called with the sources that have not responded yet. Once it returns True, those sources
+        get only a short grace period. This method must not raise if a source is unavailable.
         """
 
 
@@ -128,9 +130,9 @@ class Catalogue(Protocol):
         """Return the tenant's blocks that overlap ``start_ns <= time < end_ns``."""
 
     def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Collection[str]:
-        """Return the ULIDs of the tenant's blocks in the range that compaction has replaced.
+        """Return the ULIDs of the tenant's blocks that overlap the range and have been replaced by compaction.
 
-        An ingester may still have these blocks.
+        An ingester may still have local copies of these blocks.
         """
 
     def totals(self, tenant: str, start_ns: int, end_ns: int) -> BlockTotals:

@@ -1,12 +1,13 @@
 """Exposes profiles as PromQL time series, such as the cores of a service or the hourly cost of a function.
 
-``profile_value`` is the per-second total of a profile type, such as cores, with all labels of its series.
-``profile_function_self`` and ``profile_function_total`` are the same for one function, with the labels that roll-ups
-store, and ``profile_function_share`` is its share of the total. For gauges, such as memory in use, the value is the
-amount rather than a rate.
+``profile_value`` is the per-second total of a profile type, such as cores. It has all labels of the profile series.
+``profile_function_self`` and ``profile_function_total`` are the per-second values of one function, and have only the
+labels that roll-ups store. ``profile_function_share`` is the function's share of the total. For gauges, such as memory
+in use, the value is the amount rather than a rate.
 
 A profile is spread over its duration instead of being counted at its timestamp. A series gets a staleness marker at the
-first step without a value: otherwise PromQL would add its last value to that of its replacement for five minutes.
+first step without a value. Without the marker, PromQL would repeat the last value for five minutes, and a sum would
+include both the ended series and the series that replaced it.
 """
 
 from __future__ import annotations
@@ -84,7 +85,8 @@ class ProfileMetrics:
     def label_sets(self, alternatives: Sequence[Sequence[Matcher]], start_ms: int, end_ms: int) -> list[Labels]:
         """Return the label sets of the matching series.
 
-        Function metrics are included only if the selector names a function, because there are too many to list.
+        Function metrics are included only if the selector names a function, because there are too many functions to
+        list.
         """
         found: set[Labels] = set()
         for matchers in alternatives:
@@ -157,7 +159,10 @@ class ProfileMetrics:
 
 
 def _since_ms(start_ms: int, end_ms: int) -> int:
-    """Return the start time for type and label lookups, extended because a short range may contain no profile."""
+    """Return the start time for looking up profile types and labels.
+
+    The start is moved earlier than requested, because a short range may contain no profile.
+    """
     return max(1, min(start_ms, end_ms - LOOK_BACK_NS // 10**6))
 
 
@@ -206,12 +211,18 @@ def _public(labels: Iterable[tuple[str, str]], type_id: str) -> Labels:
 
 
 def _units(one: ProfileType, step_ms: int) -> float:
-    """Return the divisor of a step's value: CPU seconds per second are cores, a gauge stays as it is."""
+    """Return the number by which a step's total is divided to give the metric's value.
+
+    For CPU time, the division gives CPU seconds per second, that is, cores. For a gauge, the divisor is 1.
+    """
     return 1.0 if one.is_gauge else _UNITS_PER_SECOND.get(one.sample_unit, 1.0) * step_ms / 1000
 
 
 def _samples(ends_ms: I64, values: F64, step_ms: int) -> tuple[I64, F64]:
-    """Repeat each value at the lookback interval, so that PromQL sees it throughout its step."""
+    """Return samples in which each value is repeated at the lookback interval.
+
+    A step may be longer than PromQL's lookback, and the value must be visible during the whole step.
+    """
     if step_ms <= _LOOKBACK_MS:
         return ends_ms, values
     within = np.arange(_LOOKBACK_MS, step_ms + 1, _LOOKBACK_MS) - step_ms

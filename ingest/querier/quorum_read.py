@@ -39,9 +39,9 @@ class QuorumReadTracker:
     """Tracks one quorum read. Not thread-safe."""
 
     def __init__(self, groups: Sequence[QuorumGroup], needed: int, hedge_seconds: float) -> None:
-        """``groups`` are in order of preference, and ``needed`` of them must respond in full.
+        """``groups`` are in order of preference. ``needed`` is the number of groups whose members must all respond.
 
-        Raises ValueError if the delay is negative, or if ``needed`` is below 1, which would give an empty result.
+        Raises ValueError if the hedging delay is negative or ``needed`` is below 1.
         """
         if hedge_seconds < 0:
             raise ValueError(f"the hedging delay must not be negative: {hedge_seconds:g} s")
@@ -63,7 +63,7 @@ class QuorumReadTracker:
         return complete >= self._needed
 
     def first(self, groups: int) -> frozenset[str]:
-        """Return the members of the first ``groups`` groups to be queried."""
+        """Return the members of the groups that are queried first. ``groups`` is the number of groups to include."""
         return frozenset(member for group in self._groups[:groups] for member in group.members)
 
     def started(self, now_seconds: float) -> NextStep:
@@ -71,7 +71,7 @@ class QuorumReadTracker:
         return self._go_on(now_seconds, 0)
 
     def answered(self, source: str, is_good: bool, now_seconds: float) -> NextStep:
-        """Record a response. One that is not good (an error or corrupt data) does not count for its group."""
+        """Record a source's response. An error or a corrupt response does not count towards the quorum."""
         (self._good if is_good else self._failed).add(source)
         return self._go_on(now_seconds, 0)
 
@@ -92,7 +92,11 @@ class QuorumReadTracker:
         return NextStep(to_query, wake_at_seconds, done=self._queried <= self._good | self._failed)
 
     def _begin(self, wanted: int) -> tuple[str, ...]:
-        """Return the members of the next ``wanted`` complete groups, or of all remaining groups if those run out."""
+        """Return the members of the next groups to query.
+
+        These are the next ``wanted`` groups whose members are all available. If there are not enough such groups, all
+        remaining groups are used.
+        """
         to_query: list[str] = []
         while wanted > 0 and self._begun < len(self._groups):
             group = self._groups[self._begun]

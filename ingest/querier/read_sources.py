@@ -1,4 +1,4 @@
-"""Tracks the sources of one fan-out read, and whether its result is complete without those that failed."""
+"""Tracks the sources of one fan-out read, and whether the result is complete despite failed sources."""
 
 from __future__ import annotations
 
@@ -34,11 +34,11 @@ class ReadSources:
 
     @property
     def apart(self) -> int:
-        """Number of groups that can read concurrently without reading replicas of the same data."""
+        """The number of ingester groups that can be read at the same time without any data being read twice."""
         return self._read_set.apart
 
     def expect(self, queried: Collection[str]) -> None:
-        """Record the ingesters that this attempt queried. The result has no data from the others."""
+        """Record which ingesters this attempt queried. The result has no data from other ingesters."""
         self._queried.update(queried)
         self._expected = set(queried)
 
@@ -62,17 +62,19 @@ class ReadSources:
 
     @property
     def lacks_bucket(self) -> bool:
-        """Whether the bucket, or any block in it, could not be read."""
+        """Whether the bucket was unavailable or any block in the bucket could not be read."""
         return BUCKET in self._lost or any(source == BUCKET for source, _ in self._damaged)
 
     def want_from_bucket(self, blocks: Sequence[BlockRef]) -> Sequence[BlockRef]:
-        """Record the blocks that this attempt needs from the bucket, and return those not known to be unreadable."""
+        """Record the blocks that this attempt needs from the bucket. Return these blocks, except any known to be
+        unreadable.
+        """
         self._only_in_bucket = {block.part_id: block.owner for block in blocks}
         self._damaged |= {(BUCKET, part): why for part, why in self._unreadable.items() if part in self._only_in_bucket}
         return [block for block in blocks if block.part_id not in self._unreadable]
 
     def note_copies(self, held: Collection[str]) -> None:
-        """Record parts that ingesters have, so that the bucket is not needed for them."""
+        """Record the parts that ingesters have locally. These parts do not have to be read from the bucket."""
         for part_id in held:
             self._only_in_bucket.pop(part_id, None)
             self._damaged.pop((BUCKET, part_id), None)
@@ -96,8 +98,8 @@ class ReadSources:
     def give_up_damaged_sources(self) -> None:
         """Exclude the parts that returned digests but then could not be read.
 
-        On an ingester, such a part excludes the whole ingester from this read. In the bucket, only the part is
-        excluded.
+        If such a part is on an ingester, the whole ingester is excluded from this read. If it is in the bucket, only
+        that part is excluded.
         """
         for (source, part_id), reason in self._damaged.items():
             if source == BUCKET:

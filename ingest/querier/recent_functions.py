@@ -1,4 +1,7 @@
-"""Values of a function in the last hours, read from the profiles because roll-ups are written hours later."""
+"""Computes a function's values for the most recent hours.
+
+These are read from raw profiles, because the roll-ups for an hour are written only some hours later.
+"""
 
 from __future__ import annotations
 
@@ -21,9 +24,10 @@ _MOST_QUERIES: Final = 300
 
 
 def recent_lines(querier: Querier, query: HistoryQuery, spans: Iterable[Span]) -> list[HistoryLine]:
-    """Return the series that contain the function, with a point per step that ends in the range and in ``spans``.
+    """Return the time series that contain the function.
 
-    Raises QueryError, QueryRejectedError and UnavailableError.
+    A step gets a point only if its end is within both the query's range and one of ``spans``. Raises QueryError,
+    QueryRejectedError and UnavailableError.
     """
     first_ms = (query.start_ms // STEP_MS + 1) * STEP_MS
     within = list(spans)
@@ -61,7 +65,7 @@ def _check(queries: int) -> None:
 
 
 def _sums(querier: Querier, query: HistoryQuery, labels: Labels, after_ms: int, end_ms: int) -> HistoryPoint:
-    """Return the sums of the function in ``after_ms < time <= end_ms``, for the line with these labels."""
+    """Return the function's sums in ``after_ms < time <= end_ms``, for the time series with these labels."""
     function, values = query.function or "", dict(labels)
     matchers = (*query.matchers, *(Matcher(name, "=", values.get(name, "")) for name in query.group_by))
     choice = SampleFilter(function=function)

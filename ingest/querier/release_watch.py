@@ -36,7 +36,7 @@ class NotifiedReleases(Protocol):
         """Return whether a message about the release was sent."""
 
     def add(self, tenant: str, release: Release) -> None:
-        """Mark the release as reported. The mark must last longer than ``LOOK_BACK_MS``."""
+        """Record that the release was reported. The record must be retained for longer than ``LOOK_BACK_MS``."""
 
 
 class ReleaseWatch:
@@ -51,9 +51,9 @@ class ReleaseWatch:
         escape: Escape,
         now_ms: Callable[[], int],
     ) -> None:
-        """``send`` returns whether the message was delivered; if not, a later run sends it again.
+        """``send`` delivers a message and returns whether it succeeded. A later run retries a message that failed.
 
-        ``escape`` escapes names for the markup of the receiver.
+        ``escape`` escapes names for the receiver's markup language.
         """
         self._querier = querier
         self._releases = releases
@@ -97,7 +97,7 @@ class ReleaseWatch:
 
 
 def message_of(tenant: str, release: Release, found: Comparison, profile_type: ProfileType, escape: Escape) -> Message:
-    """Build the notification. Chat services display its ``text`` field, in which names are escaped."""
+    """Build the notification. Chat services display its ``text`` field, so names in that field are escaped."""
     service, version, before = map(escape, (release.service_name, release.value, release.before))
     summary = sentence(escaped(found, escape), profile_type, SMALLEST_CHANGE)
     return {

@@ -36,7 +36,9 @@ class Release:
 
 
 class _Run(NamedTuple):
-    """A period in which a value was seen without a long gap. ``end_ms`` is the start of its last step."""
+    """A period in which one label value was seen without a long gap. ``end_ms`` is the start of the
+    period's last step.
+    """
 
     start_ms: int
     end_ms: int
@@ -51,8 +53,9 @@ Seen = Mapping[tuple[str, str], Collection[int]]
 def releases_in(seen: Seen, quiet_ms: int) -> tuple[Release, ...]:
     """Return the releases in time order.
 
-    A release is a value that appears after an absence of more than ``quiet_ms`` during which another value was present.
-    This excludes values that run from the start of the range, services that pause, and versions that run side by side.
+    A label value counts as a release when it appears after being absent for more than ``quiet_ms``, provided that
+    another value was present during that absence. So these are not releases: a value that is present from the start of
+    the range, a service that resumes after a pause, and versions that run side by side.
     """
     runs: dict[str, list[_Run]] = defaultdict(list)
     for (service, value), times in seen.items():
@@ -76,7 +79,10 @@ def _runs(value: str, times: Sequence[int], quiet_ms: int) -> Iterator[_Run]:
 
 
 def _begun(runs: Sequence[_Run], quiet_ms: int) -> Iterator[tuple[_Run, str]]:
-    """Yield each run that starts a release, with the newest other value that was present during its absence."""
+    """Yield each run that starts a release, together with the previous release.
+
+    The previous release is the newest other label value that was present while the run's value was absent.
+    """
     for at, run in enumerate(runs):
 
         def filled_it(one: _Run, run: _Run = run) -> bool:
@@ -107,7 +113,10 @@ class Releases:
         return QueryResult(releases_in(seen, _QUIET_STEPS * step_ms), result.sources, result.profiles)
 
     def _from_sums(self, sel: Selection, label: str) -> QueryResult[tuple[Release, ...]] | None:
-        """Find releases in the roll-ups, filling gaps from raw profiles. Return None if that would not be faster."""
+        """Find releases in the roll-ups, and use raw profiles for periods without roll-ups.
+
+        Returns None if this would not be faster than reading only raw profiles.
+        """
         names = [matcher.name for matcher in sel.matchers]
         if sel.profile_type is None or LABEL_SERVICE_NAME not in names or not self._history.labels >= {*names, label}:
             return None
@@ -133,7 +142,7 @@ class Releases:
     def _collect_steps(
         self, sel: Selection, label: str, step_ms: int, seen: dict[tuple[str, str], set[int]]
     ) -> QueryResult[tuple[()]]:
-        """Add the steps in which each value of ``label`` has profiles to ``seen``."""
+        """Record in ``seen``, for each value of ``label``, the steps in which that value has profiles."""
         result = self._querier.select_series(
             replace(sel, adds_up=True), step_ms, (LABEL_SERVICE_NAME, label), None, False
         )

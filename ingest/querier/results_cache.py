@@ -121,7 +121,10 @@ class ResultsCache:
 
 
 def _reach_ms(expression: ast.Expr | None) -> int | None:
-    """Return how far back from a step the expression reads, or None unless it reads only stored samples."""
+    """Return how many milliseconds the expression looks back from each step.
+
+    Returns None if the expression cannot be cached, for example because it reads data other than stored metric samples.
+    """
     is_stored = next(selectors(expression), None) is not None and not reads_profiles(expression)
     return reach_ms(expression, DEFAULTS.lookback_ms) if is_stored else None
 

@@ -1,8 +1,8 @@
-"""Detects when the roll-ups of blocks that retention has deleted cannot give an exact result.
+"""Detects when a result is inexact because it uses roll-ups whose blocks have been deleted by retention.
 
-While a block exists, queries deduplicate and filter its rows. Its roll-up has only sums, so two things cannot be done
-afterwards: deduplicating it against replicas that were uploaded too late for compaction, and removing deleted profiles
-without the rest of their hour.
+While a block exists, queries can deduplicate and filter its rows. After the block is deleted, only the sums in its
+roll-up remain, which has two consequences. Replicas that were uploaded too late for compaction can no longer be
+deduplicated. And a deleted profile can be removed only by omitting its whole hour.
 """
 
 from __future__ import annotations
@@ -33,10 +33,12 @@ class RollupExtent:
 def is_approximate(
     rollups: Sequence[RollupExtent], uploads: Sequence[tuple[int, int]], hours_of: Callable[[str], Collection[HourKey]]
 ) -> bool:
-    """Return whether the result may count profiles twice, or lack the hour around deleted ones.
+    """Return whether the result may count profiles twice, or may omit whole hours because they contain deleted
+    profiles.
 
     ``uploads`` are the inclusive time ranges of the query's rows that are not compacted yet. ``hours_of`` returns the
-    sums in a block's roll-up that match the query. It is called only for roll-ups that overlap something.
+    labels and hours that match the query in a block's roll-up. It is called only for roll-ups that overlap an upload, a
+    deletion or another roll-up.
     """
     hours = cache(hours_of)
     for one in (one for one in rollups if one.is_expired):

@@ -1,6 +1,6 @@
 """Sums the cost files of roll-ups and caches the sums per week.
 
-Pages repeatedly query the last month, of which only the first and the last week change.
+The web UI repeatedly queries the last month. Between such queries, only the first and the last week change.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ def weekly_costs(
 ) -> Iterator[WeekCosts]:
     """Yield the summed costs of each week. Raises UnavailableError.
 
-    ``matchers`` must select one profile type, and may otherwise match only on the service.
+    ``matchers`` must select one profile type. The only other label that they may use is the service name.
     """
     weeks: dict[int, list[CostsFile]] = defaultdict(list)
     for one in files:

@@ -1,7 +1,7 @@
-"""Serves long-range flame graphs and costs from roll-ups, including those of blocks that retention has deleted.
+"""Serves long-range flame graphs and costs from roll-ups, even after retention has deleted the underlying blocks.
 
-A query uses a block's roll-up only if it covers exactly as many rows as the query needs from that block. In that case
-none of the rows is deleted, duplicated elsewhere or out of range. All other blocks are read normally.
+A query uses a block's roll-up only if the roll-up covers exactly as many rows as the query needs from that block. Equal
+counts mean that none of the rows is deleted, duplicated elsewhere or out of range. All other blocks are read normally.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ class RollupResult:
     is_approximate: bool = False
 
     def report(self, others: SourceReport) -> SourceReport:
-        """Add the roll-ups to ``others``, the report on the remaining sources."""
+        """Return the source report ``others``, extended with the roll-ups that were read."""
         if not (self.replies or self.missing or self.is_approximate):
             return others
         queried, missing = (*others.asked, ROLLUPS), (*others.missing, *self.missing)
@@ -99,7 +99,7 @@ class RollupResult:
 
 @dataclass(frozen=True, slots=True)
 class _RollupQuery:
-    """The parameters that are the same for every file of a query."""
+    """The query parameters that are the same for every roll-up file."""
 
     request: ReadRequest
     matchers: Sequence[Matcher]
@@ -136,9 +136,9 @@ class RollupQuerier:
     ) -> RollupResult:
         """Run a merge-by-name request on the roll-ups. Raises UnavailableError.
 
-        This covers deleted blocks, and those visible ``blocks`` whose roll-up has exactly the number of ``rows`` that
-        the query needs. ``layout`` is the process layout for a gauge. ``digests`` are those of all parts that the query
-        counts.
+        The roll-ups of deleted blocks are always used. For a block in ``blocks``, the roll-up is used only if it covers
+        exactly the number of rows given in ``rows``. ``layout`` shows which parts have each process's profiles, and is
+        needed for gauges. ``digests`` describe all parts that contribute to the query.
         """
         found = RollupResult()
         matchers = matchers_from_json(request.matchers)
@@ -174,7 +174,9 @@ class RollupQuerier:
         blocks: Collection[str],
         digests: Sequence[PartDigest],
     ) -> RollupResult:
-        """Run a cost request. Cost files are not truncated, so they are used for short ranges too."""
+        """Run a cost request. Cost files are also used for short ranges, because they are not truncated like flame
+        graphs.
+        """
         found = RollupResult()
         matchers = matchers_from_json(request.matchers)
         if not {*_SERVICE_LABELS, LABEL_PROFILE_TYPE}.issuperset(matcher.name for matcher in matchers):
@@ -220,7 +222,9 @@ class RollupQuerier:
         return is_approximate(extents, uploads, lambda block: self._matching_hours(by_block[block], request))
 
     def _matching_hours(self, one: StoredFlameGraphs, request: ReadRequest) -> list[HourKey]:
-        """Return the hourly sums of a file that a request selects; none if the file cannot be read."""
+        """Return the hourly sums in a roll-up file that match the request. The result is empty if the file cannot be
+        read.
+        """
         matchers = matchers_from_json(request.matchers)
         profile_type = next((m.value for m in matchers if (m.name, m.op) == (LABEL_PROFILE_TYPE, "=")), None)
         try:
@@ -242,9 +246,10 @@ class RollupQuerier:
         found: RollupResult,
         covered: list[Coverage],
     ) -> Iterator[tuple[StackProfile, float]]:
-        """Yield the trees of the files that can be used, each with the weight of its values if it is of a gauge.
+        """Yield the call tree from each usable roll-up file, together with the tree's time weight (for gauges only).
 
-        Records in ``found`` which files these are, and in ``covered`` the time that their profiles cover.
+        The files that were used are recorded in ``found``. The time that their profiles cover is appended to
+        ``covered``.
         """
         request = query.request
 
@@ -277,7 +282,9 @@ class RollupQuerier:
     def _read(
         self, one: StoredFlameGraphs, query: _RollupQuery, span: tuple[int, int], rows: int | None
     ) -> _Sums | str:
-        """Return the number of matching rows in a file and their tree, or the reason why the file cannot be used."""
+        """Return the number of matching rows in a file and their call tree. If the file cannot be used, return the
+        reason.
+        """
         try:
             file = FlameGraphFile(open_object(self._bucket, one.key, one.size_bytes))
             cells = _chosen(file, query, span, one.deletions)
@@ -301,7 +308,10 @@ class RollupQuerier:
 
 
 def rows_of_blocks(digests: Sequence[PartDigest], reads: Sequence[PartRead]) -> dict[str, int]:
-    """Return the number of rows to read from each bucket block, omitting blocks with individually selected rows."""
+    """Return the number of rows to read from each bucket block.
+
+    A block is omitted if the query selects individual rows from it rather than whole series.
+    """
     whole = {read.part_id: read.whole for read in reads if read.source == BUCKET and not len(read.row_fingerprint)}
     return {
         one.part_id: int(one.count[np.isin(one.fingerprint, whole[one.part_id])].sum())
@@ -315,10 +325,10 @@ def _merged(trees: Iterable[tuple[StackProfile, float]], is_gauge: bool) -> tupl
 
 
 def _with_times(cell: RollupCell, interval_ns: int) -> RollupCell:
-    """Return the cell of a gauge with its weight and coverage.
+    """Return a gauge's roll-up cell, filling in its time weight and coverage if they are missing.
 
-    The oldest roll-ups have neither. Their hours count as fully covered by profiles ``interval_ns`` apart, or by those
-    of one process if that is 0.
+    Roll-ups written by early versions store neither. Such a cell is treated as fully covered by profiles that are
+    ``interval_ns`` apart. If ``interval_ns`` is 0, all profiles are assumed to come from a single process.
     """
     if cell.present is not None:
         return cell
@@ -329,7 +339,10 @@ def _with_times(cell: RollupCell, interval_ns: int) -> RollupCell:
 def _chosen(
     file: FlameGraphFile, query: _RollupQuery, span: tuple[int, int], deletions: Sequence[Deletion]
 ) -> list[RollupCell]:
-    """Return the daily cells that are fully inside ``span``, and for other days the hourly cells that overlap it."""
+    """Choose the roll-up cells to read for ``span``.
+
+    A day that is fully inside ``span`` uses its daily cell. Any other day uses the hourly cells that overlap ``span``.
+    """
     matchers = query.matchers
     equal = {matcher.name: matcher.value for matcher in matchers if matcher.op == "="}
     service = next((equal[name] for name in _SERVICE_LABELS if name in equal), None)

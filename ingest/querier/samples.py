@@ -51,7 +51,7 @@ def _cached_labels(identity: bytes) -> Labels:
 
 
 def _labels(identity: bytes) -> Labels:
-    """Decode the labels of a series identity, using the cache for short ones."""
+    """Decode a series identity into its labels. The results for short identities are cached."""
     return _cached_labels(identity) if len(identity) <= _MAX_CACHED_IDENTITY_BYTES else labels_of(identity)
 
 
@@ -59,7 +59,9 @@ class StoredSamples(PagedSource):
     """A per-request :class:`ingest.promql.series.SeriesSource` for stored metrics."""
 
     def __init__(self, querier: Callable[[], Querier], tenants: tuple[str, ...]) -> None:
-        """``querier`` returns the querier for metric blocks. It is called only when a query needs it."""
+        """``querier`` is a function that returns the querier for metric blocks. It is called only when a query needs
+        that querier.
+        """
         self._querier = querier
         self._tenants = tenants
 
@@ -77,8 +79,9 @@ class StoredSamples(PagedSource):
     ) -> Iterator[Series]:
         """Yield the result of :meth:`select` in pages, with only a few pages in memory at a time.
 
-        Usually there are few samples, and sources return them in reply to the first request. Otherwise they return
-        sample counts for runs of series, and the series are then fetched range by range.
+        Usually there are few samples, and the sources return all of them in reply to the first request. If there are
+        too many, the sources return only sample counts for ranges of series. The samples are then fetched one range at
+        a time.
         """
         first = Page(ALL_SERIES, length_ms, step_ms, end_ms, most=PAGE_SAMPLES * 3 // 2)
         for tenant in self._tenants:
@@ -129,9 +132,9 @@ class StoredSamples(PagedSource):
         return {labels: sorted(some, key=lambda one: one[0]) for labels, some in sorted(found.items())}
 
     def count(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> tuple[int, bool]:
-        """Return the number of matching samples, and whether it is exact.
+        """Return the number of matching samples, and whether that number is exact.
 
-        If there are too many to fetch, the number is the largest count of any single source.
+        If there are too many samples to fetch, the number is the largest count that any single source reported.
         """
         found, is_all = 0, True
         for tenant in self._tenants:
@@ -197,7 +200,10 @@ def _read_ahead(fetch: Callable[[Page], list[ReadReply]], pages: Sequence[Page])
 
 
 def _are_too_many(replies: Sequence[ReadReply]) -> bool:
-    """Return whether a source omitted samples. The bucket may have done so for only some of its blocks."""
+    """Return whether any source omitted samples because there were too many.
+
+    A reply from the bucket may have the samples of some blocks and omit the samples of other blocks.
+    """
     return any(reply.rows > sum(int(i64_column(one.count).sum()) for one in reply.samples) for reply in replies)
 
 
@@ -210,7 +216,7 @@ def _merged(replies: Sequence[ReadReply]) -> list[Samples[Any]]:
 
 
 def _series_ranges(replies: Sequence[ReadReply]) -> list[SeriesRange]:
-    """Partition the whole series space into pages, based on the counts or samples that the sources returned."""
+    """Split the sort order of series into ranges, one per page, based on the sample counts in the sources' replies."""
     weights = [one for reply in replies for one in reply.weights]
     for found in (decoded(one) for reply in replies for one in reply.samples):
         weights += zip(found.series, np.diff(found.weights).tolist(), strict=True)

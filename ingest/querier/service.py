@@ -92,7 +92,10 @@ class Querier:
         now_ms: Callable[[], int],
         names: SymbolLookup | None = None,
     ) -> None:
-        """Without ``names``, native frames that were not symbolized at ingestion are shown as addresses."""
+        """``names`` resolves native addresses to function names.
+
+        If it is not given, native frames that were not symbolized at ingestion are shown as addresses.
+        """
         self._names = names
         self._fanout = fanout
         self._limits_of = limits_of
@@ -109,7 +112,7 @@ class Querier:
         return QueryResult(types, found.sources, found.profiles)
 
     def label_names(self, sel: Selection) -> QueryResult[tuple[str, ...]]:
-        """Return the label names of the matching series, sorted, private ones included."""
+        """Return the sorted label names of the matching series, including private labels."""
         found = self._metadata(sel, ReadOp.LABEL_NAMES, [])
         return self._strings(found)
 
@@ -119,7 +122,10 @@ class Querier:
         return self._strings(found)
 
     def series(self, sel: Selection, label_names: tuple[str, ...]) -> QueryResult[tuple[Labels, ...]]:
-        """Return the distinct projections of the matching series on ``label_names`` (all labels when empty)."""
+        """Return the distinct label sets of the matching series, reduced to the labels in ``label_names``.
+
+        If ``label_names`` is empty, all labels are returned.
+        """
         found = self._metadata(sel, ReadOp.PROJECT, list(label_names))
         return QueryResult(tuple(distinct_labels(found.replies)), found.sources, 0)
 
@@ -163,7 +169,9 @@ class Querier:
         return QueryResult(cost, together([series.sources, *(found.sources for found, _ in each)]), 0)
 
     def count(self, sel: Selection) -> QueryResult[int]:
-        """Return the number of matching profiles, counting each once per non-empty sample type."""
+        """Return the number of matching profiles. A profile is counted once for each of its sample types that has
+        values.
+        """
         start_ns, end_ns = sel.start_ms * NS_PER_MS, (sel.end_ms + 1) * NS_PER_MS
         matchers = matchers_to_json(sel.conditions)
         request = ReadRequest(ReadOp.POINTS, "", matchers, start_ns, end_ns, step_ns=end_ns - start_ns)
@@ -178,7 +186,10 @@ class Querier:
         return QueryResult(graph, found.sources, found.rows)
 
     def merge_tree(self, sel: Selection, max_nodes: int) -> QueryResult[bytes]:
-        """Return the matching rows as an encoded tree by name; ``max_nodes`` 0 means the tenant's default."""
+        """Return the matching rows as an encoded call tree of function names.
+
+        A ``max_nodes`` of 0 means the tenant's default.
+        """
         nodes = checked_nodes(max_nodes, self._limits(sel))
         profile, found = self._merge(sel, by_name=True, nodes=nodes)
         return QueryResult(encode_tree(profile, nodes), found.sources, found.rows)
@@ -192,10 +203,11 @@ class Querier:
         return QueryResult(graph, together([one.sources for one in found]), sum(one.rows for one in found))
 
     def compare(self, left: Selection, right: Selection, smallest_change: float) -> QueryResult[Comparison]:
-        """Return the functions that changed between two selections of the same tenants, and which of them are causes.
+        """Return the functions that changed between two selections, and identify the functions that caused the changes.
 
-        Differences are tested for statistical significance. ``smallest_change`` is the smallest share worth reporting.
-        Whole profiles are compared, regardless of sample filters.
+        Both selections must have the same tenants. Differences are tested for statistical significance.
+        ``smallest_change`` is the smallest share worth reporting. Whole profiles are compared, regardless of sample
+        filters.
         """
         merged = [self._merged(sel, by_name=True, observe=True) for sel in (left, right)]
         sides = [Side(one.profile, sums_of(one.found.replies, one.weight), one.found.rows, one.unit) for one in merged]
@@ -254,7 +266,7 @@ class Querier:
         average: bool,
         exemplars: ExemplarKind = ExemplarKind.NONE,
     ) -> QueryResult[tuple[TimeSeries, ...]]:
-        """Return values over time: a point at t sums (or averages) the rows in (t - step, t].
+        """Return values over time. The point at time t is the sum (or average) of the rows in (t - step, t].
 
         A gauge is always averaged over time and summed over processes, regardless of ``average``.
         """
@@ -281,7 +293,10 @@ class Querier:
         return QueryResult(tuple(one for reply in found.replies for one in reply.points), found.sources, found.rows)
 
     def gauge_averages(self, sel: Selection, group_by: tuple[str, ...]) -> QueryResult[tuple[GaugeAverage, ...]]:
-        """Return the average of a gauge for each label group. It equals the flame graph total of that group alone."""
+        """Return the average of a gauge for each label group.
+
+        Each average equals the total of a flame graph that selects only that group.
+        """
         bounds = self._bounds(sel, required=True)
         request = over_time(sel, ReadOp.POINTS, (bounds[1], bounds[1]), bounds[1] - bounds[0] + 1, group_by)
         found = self._rows(sel, self._weighted(sel, request))
@@ -298,7 +313,8 @@ class Querier:
         counted: ExemplarKind,
         exemplars: bool,
     ) -> QueryResult[Heatmap]:
-        """Return the number of profiles (or spans) by value bucket; a slot at t counts (t - step, t].
+        """Return the number of profiles (or spans) per time step and value bucket. The slot at time t covers (t - step,
+        t].
 
         The sources are queried twice, because the bucket bounds depend on the overall minimum and maximum.
         """
@@ -320,7 +336,9 @@ class Querier:
         return QueryResult(heatmap, together([spread.sources, found.sources]), found.rows)
 
     def _merge(self, sel: Selection, by_name: bool, nodes: int = 0) -> tuple[StackProfile, FanoutResult]:
-        """Return the merged rows and the fan-out result. ``nodes``, if set, is the most nodes that will be shown."""
+        """Return the merged rows and the fan-out result. ``nodes``, if set, is the maximum number of nodes to be
+        displayed.
+        """
         if sel.frames != EVERY_FRAME:
             plain = replace(sel, frames=EVERY_FRAME, choice=replace(sel.choice, call_site=()))
             profile, found = self._merge(plain, by_name=False)
@@ -392,11 +410,11 @@ class Querier:
         return QueryResult(tuple(sorted({text for reply in found.replies for text in reply.strings})), found.sources, 0)
 
     def _bounds(self, sel: Selection, required: bool) -> tuple[int, int]:
-        """Return the range to read, both ends inclusive.
+        """Validate the query's time range and return the range to read, with both ends inclusive.
 
-        The checks run in the conventional order: reject a missing range, reject a reversed one, clamp it, then check
-        its length. A range that ends before the lookback limit is rejected, because an empty result would suggest that
-        there is no data.
+        The checks run in the conventional order: reject a missing range, reject a reversed range, clamp the range, then
+        check its length. A range that is entirely older than the lookback limit is rejected, because an empty result
+        would suggest that there is no data.
         """
         limits = self._limits(sel)
         now_ms = self._now_ms()
@@ -431,7 +449,10 @@ def _integrals(found: FanoutResult) -> list[IntegralReply]:
 
 
 def checked_nodes(max_nodes: int, limits: Limits) -> int:
-    """Return the number of nodes for a flame graph, the default for 0. Raises QueryRejectedError above the limit."""
+    """Return the maximum number of nodes for a flame graph. A request for 0 nodes gets the default.
+
+    Raises QueryRejectedError if the requested number exceeds the limit.
+    """
     if max_nodes < 0:
         raise QueryRejectedError(Rejection(Reason.BAD_REQUEST, "max_nodes must not be negative."))
     if max_nodes > limits.max_flamegraph_nodes_max > 0:

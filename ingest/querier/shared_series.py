@@ -1,6 +1,7 @@
-"""Detects series into which several processes send gauge profiles, from their timestamps.
+"""Uses timestamps to detect that several processes send gauge profiles with identical labels, and so share a series.
 
-One process sends at regular intervals. Several send at irregular ones, but every n-th timestamp is regular again.
+The profiles of a single process arrive at regular intervals. If n processes share a series, the intervals are
+irregular, but every n-th timestamp forms a regular sequence.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ _MORE_REGULAR: Final = 5
 
 
 def shared_series(querier: Querier, tenant: str, start_ms: int, end_ms: int) -> Mapping[str, frozenset[str]]:
-    """Return the services that have a shared series in the range, each with the label names of that series.
+    """Return the services in which several processes share one series, each with the label names of that series.
 
     Raises QueryRejectedError and UnavailableError.
     """
@@ -52,7 +53,9 @@ def shared_series(querier: Querier, tenant: str, start_ms: int, end_ms: int) -> 
 
 
 def has_several_senders(time_ms: I64) -> bool:
-    """Return whether ascending timestamps are those of several regular senders."""
+    """Return whether these ascending timestamps appear to come from several processes that each send at regular
+    intervals.
+    """
     if len(time_ms) < 2 * _MIN_ROUNDS or time_ms[-1] - time_ms[0] < _MIN_SPAN_MS:
         return False
     gaps = np.diff(time_ms)

@@ -49,7 +49,7 @@ def held_by_bucket(stored: BlockTotals) -> DataStats:
 
 
 def owners_of(found: FanoutResult) -> set[str]:
-    """Return the owners of the ingester parts that have matching rows."""
+    """Return the ids of the ingesters whose heads or local blocks have matching rows."""
     return {part.owner for reply in found.replies for part in reply.held if part.rows}
 
 

@@ -1,4 +1,4 @@
-"""Symbolizes native frames in query results. Sources know those frames only by address."""
+"""Symbolizes native frames in query results. Ingesters and block workers return only the addresses of these frames."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """Reads several tenants as one data set.
 
-Each tenant is read separately, with its own shard and parts, so that equal series of two tenants are never deduplicated
-as replicas. Tenants are read sequentially to bound the memory of a query. The number of tenants is limited where
-requests are received.
+Each tenant is read separately, with its own shard and parts. This ensures that identical series in two tenants are
+never mistaken for replicas. Tenants are read sequentially to bound the memory of a query. The limit on the number of
+tenants is enforced earlier, when the request is received.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ def read_each(
 
 
 def together(reports: Sequence[SourceReport]) -> SourceReport:
-    """Combine the reports of several reads. A source that is missing from any of them is reported as missing."""
+    """Combine the source reports of several reads. A source that is missing from any read is reported as missing."""
     queried = {name for report in reports for name in report.asked}
     missing: dict[str, MissingSource] = {}
     for report in reports:

@@ -1,9 +1,12 @@
 """The querier's side of weighting rows by time, see :mod:`ingest.profiles.gauges`.
 
-A profile's hold time depends on the adjacent timestamps of its process, which may be stored in other parts. The querier
-collects those timestamps from the deduplicated rows and sends each part its neighbours. If the parts of a process are
-consecutive, a few timestamps per part suffice. All are needed only if the parts are interleaved: by out-of-order
-profiles, replicas with gaps, or sample labels on other ingesters.
+A profile's *hold* is the interval for which its values are valid. The hold depends on the timestamps of the previous
+and next profiles from the same process, which may be stored in other parts (heads or blocks). The querier collects
+these neighbouring timestamps from the deduplicated rows, and sends them with the request for each part.
+
+If a process's parts follow each other in time, a few timestamps per part suffice. All timestamps are needed only if the
+parts are *interleaved* in time. Interleaving is caused by out-of-order profiles, by replicas with gaps, or by sample
+labels that place a process's series on different ingesters.
 """
 
 from __future__ import annotations
@@ -46,7 +49,11 @@ _NO_TIMES: Final = np.zeros(0, np.int64)
 
 
 def time_weighted(request: ReadRequest, is_gauge: bool, now_ns: int) -> ReadRequest:
-    """Return the request with its rows weighted by time: gauges by their holds, sums by their durations."""
+    """Return a copy of the request that weights rows by time.
+
+    A gauge profile is weighted by the time for which its values are valid. Other profiles are weighted by their
+    duration.
+    """
     back_ns, ahead_ns = (LOOK_BACK_NS, LOOK_AHEAD_NS) if is_gauge else (MAX_GAP_NS, MAX_GAP_NS)
     start_ns, end_ns = max(request.start_ns - back_ns, -_MAX_NS), min(request.end_ns + ahead_ns, _MAX_NS)
     whole = Coverage.from_pairs([request.start_ns, request.end_ns]).to_bytes()
@@ -60,9 +67,9 @@ def covered_ns(replies: Sequence[ReadReply]) -> int:
 
 
 class ProcessLayout:
-    """The parts that have rows of each process, with their time ranges.
+    """Records which parts (heads or blocks) have rows from each process, and for which time ranges.
 
-    The columns have one entry per process and part that is read, ordered by process and first timestamp.
+    The columns have one entry per (process, part) pair that is read, ordered by process and first timestamp.
     """
 
     def __init__(self, digests: Sequence[PartDigest], reads: Sequence[PartRead]) -> None:
@@ -85,9 +92,11 @@ class ProcessLayout:
         self._is_interleaved = overlapping(self._process, self._first_ns, self._last_ns)
 
     def self_contained(self, start_ns: int, end_ns: int) -> set[str]:
-        """Return the parts within a range whose holds hardly depend on other parts, so that their roll-ups are valid.
+        """Return the parts inside the range whose roll-ups have valid time weights.
 
-        That excludes parts with an interleaved process, and with the only profile of a process that sends rarely.
+        A roll-up's weights are computed from one part alone, so they must not depend much on other parts. A part is
+        therefore excluded if one of its processes is interleaved in time with another part. It is also excluded if it
+        has just one profile from a process that sends rarely.
         """
         gap_ns = self._first_ns[1:] - self._last_ns[:-1]
         is_slow = (self._process[1:] == self._process[:-1]) & (gap_ns > MIN_OUTAGE_NS) & (gap_ns <= MAX_GAP_NS)
@@ -99,7 +108,10 @@ class ProcessLayout:
         return {part_id for part_id, number in self._numbers.items() if number not in excluded}
 
     def wanted_timestamps(self, read: Collection[str]) -> dict[str, U64]:
-        """Return the parts with timestamps that the parts in ``read`` depend on, and their interleaved processes."""
+        """Return the parts whose timestamps are needed to compute the time weights for the parts in ``read``.
+
+        The result maps each part id to the processes in that part that are interleaved in time with other parts.
+        """
         is_read = np.isin(self._part, [self._numbers[part_id] for part_id in read])
         is_wanted = self._is_interleaved.copy()
         # An entry may have a single timestamp, and an interleaved one need not be adjacent to its neighbours.
@@ -141,7 +153,10 @@ class ProcessLayout:
         return completed
 
     def upgraded(self, request: ReadRequest, reply: ReadReply) -> ReadReply:
-        """Approximate time weights for a reply from an earlier version with plain sums. Return others unchanged."""
+        """Add approximate time weights to a reply from an older version, which has only plain sums.
+
+        Replies that already have weights are returned unchanged.
+        """
         if reply.profile and not reply.coverage:
             whole = request.legacy_coverage or b""
             return msgspec.structs.replace(reply, weight=reply.weight or self._legacy_weight(request), coverage=whole)
@@ -152,7 +167,10 @@ class ProcessLayout:
 
     @property
     def usual_interval_ns(self) -> int:
-        """Median interval between the profiles of a series, 0 without any. For sums that were stored unweighted."""
+        """The median interval between the profiles of a series, or 0 if it is unknown.
+
+        It is used to estimate weights for sums that were stored without time weights.
+        """
         intervals = np.concatenate([_NO_TIMES, *map(_mean_intervals, self._digests.values())])
         return int(np.median(intervals)) if len(intervals) else 0
 

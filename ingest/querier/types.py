@@ -1,7 +1,7 @@
 """Query and result types shared by the querier and its callers.
 
-Every result reports which sources were queried and which did not respond. The rejection of a whole query is an
-exception, because callers can only pass it on.
+Every result reports which sources were queried and which did not respond. A rejected query raises an exception instead
+of returning a result, because callers can do nothing but propagate the rejection.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class Selection:
 
     @property
     def conditions(self) -> tuple[Matcher, ...]:
-        """The matchers, plus one for the profile type if it is set."""
+        """The selection's matchers, including a matcher for the profile type if a type is set."""
         if self.profile_type is None:
             return self.matchers
         return (*self.matchers, Matcher(LABEL_PROFILE_TYPE, "=", self.profile_type.id))

@@ -1,7 +1,8 @@
 """Runs read requests on bucket blocks, and caches the results that cover a whole block.
 
-Pages repeatedly query the same month, and blocks are immutable. The cache key contains everything else that a result
-depends on: the selection, the sample filter and the deletions that overlap the block.
+Caching pays off because the web UI repeatedly queries the same month, and blocks are immutable. The cache key contains
+everything besides the block that a result depends on: the selection, the sample filter and the deletions that overlap
+the block.
 """
 
 from __future__ import annotations
@@ -70,7 +71,7 @@ def _execute_cached(block: Block, request: ReadRequest) -> ReadReply:
 
 
 def _is_cacheable(block: Block, request: ReadRequest) -> bool:
-    """Return whether the reply about a block depends neither on the range of the request nor on the current time."""
+    """Return whether the reply for a block is independent of both the request's time range and the current time."""
     weighting = request.time_weighting
     if weighting is None or request.op is not ReadOp.MERGE:
         start_ns, end_ns = request.scan_range

@@ -62,16 +62,16 @@ _IDENTITY = np.dtype([("fingerprint", np.uint64), ("hi", np.uint64), ("lo", np.u
 
 
 def execute_read(request: ReadRequest, parts: Iterable[Part], damaged: list[str] | None = None) -> ReadReply:
-    """Run one request on ``parts``, which belong to the request's tenant and are iterated once.
+    """Run one request on ``parts``, which must belong to the request's tenant. ``parts`` is iterated only once.
 
-    ``damaged`` lists the parts that could not be opened. It may grow during the iteration.
+    ``damaged`` lists the parts that could not be opened. Entries may be added to it while ``parts`` is iterated.
     """
     reply = _Reader(request, parts, [] if damaged is None else damaged).answer()
     return reply if request.choice.frame_filter is None else msgspec.structs.replace(reply, is_filtered=True)
 
 
 def execute_read_ahead(request: ReadRequest, parts: Sequence[Part]) -> ReadReply:
-    """Run a digest request and, if there are few rows, its ``ahead`` operation on all rows in the digests."""
+    """Run a digest request. If only a few rows match, also run the operation ``request.ahead`` on those rows."""
     found = execute_read(request, parts)
     if request.ahead is None or found.damaged:
         return found
@@ -150,7 +150,7 @@ class _Reader:
                 self._damaged.append(f"{part.part_id} {error}")
 
     def _selected(self) -> Iterator[Part]:
-        """Yield the parts that the request names. Those that are never seen are reported as gone."""
+        """Yield the parts that the request names. Named parts that this source no longer has are reported as gone."""
         for part in self._parts:
             if part.part_id in self._gone:
                 self._gone.remove(part.part_id)
@@ -198,7 +198,9 @@ class _Reader:
         )
 
     def _series_digests(self, part: Part) -> SeriesDigest:
-        """Compute a digest per series. If all rows of the series match, a block does not need to read them."""
+        """Compute a digest per series. If all rows of a series match, a block returns its stored digest without reading
+        the rows.
+        """
         request = self._request
         is_inside = self._start_ns <= part.min_time_ns and part.max_time_ns < self._end_ns
         if is_inside and not request.choice.profile_ids and self._visible.is_whole(part):
@@ -263,11 +265,14 @@ class _Reader:
         return ReadReply(sum(one.rows for one in costs), sorted(self._gone), self._damaged, costs=costs)
 
     def _timed(self, weighting: TimeWeighting, part: Part) -> TimedRows:
-        """Return the rows to read that cover part of the range. Some may not match the selector."""
+        """Return the rows to read, with their time weights. Rows that cover no part of the range are omitted.
+
+        The result may include rows that do not match the selector.
+        """
         return timed_rows(self._request, weighting, self._selections[part.part_id], part, self._rows_to_read(part))
 
     def _matches(self, part: Part, rows: Rows) -> NDArray[np.bool_]:
-        """Mark the rows that match the selector. The others have only been read for their timestamps."""
+        """Return a mask of the rows that match the selector. The other rows were read only for their timestamps."""
         return np.isin(rows.series, part.select_series(matchers_from_json(self._request.matchers)))
 
     def _is_in_range(self, rows: Rows) -> NDArray[np.bool_]:
@@ -347,7 +352,7 @@ class _Reader:
     def _of_series(self, extract: Callable[[Series, I64], Result]) -> Iterator[Result]:
         """Yield the result of ``extract`` for the matching series of each part in the range.
 
-        Metadata is filtered by time only at the granularity of whole parts.
+        The time range selects whole parts: individual series within a part are not filtered by time.
         """
 
         def read(part: Part) -> Result:
@@ -368,7 +373,10 @@ def _of_profiles(rows: Rows, profile_ids: Sequence[bytes]) -> Rows:
 
 
 def _in_band(part: Part, rows: Rows, band: Band) -> I64:
-    """Return the indexes of the rows whose value, or the value of one of whose spans, is in the band."""
+    """Return the indexes of the rows whose total is within the value range ``band``.
+
+    If the band applies to spans, a row is selected when the total of any of its spans is within the band.
+    """
     if band.counted is not ExemplarKind.SPAN:
         return np.flatnonzero(band.holds(rows.total)).astype(np.int64)
     found = [spans.row[band.holds(spans.value)] for spans in part.span_totals(rows.row_index, EVERY_SAMPLE)]
@@ -382,7 +390,7 @@ def _project(series: Series, found: I64, names: tuple[str, ...]) -> set[Labels]:
 
 
 def _is_named(selection: PartSelection, fingerprint: U64, rows: Rows) -> NDArray[np.bool_]:
-    """Mark the rows whose (fingerprint, identity) the selection names."""
+    """Return a mask of the rows that the selection lists individually by (fingerprint, identity)."""
     named = _identity_keys(
         u64_column(selection.row_fingerprint), u64_column(selection.row_hi), u64_column(selection.row_lo)
     )
@@ -400,7 +408,10 @@ MAX_INSTANCES: Final = 64
 
 
 def _cells(request: ReadRequest, part: Part, rows: Rows) -> tuple[I64, I64]:
-    """Return the step and the instance of each row. A gauge profile from before the range counts in the first step."""
+    """Return the time step and the instance of each row.
+
+    A gauge profile whose timestamp is before the start of the range is assigned to the first step.
+    """
     return np.maximum((rows.time_ns - request.origin_ns) // request.step_ns, 0), _instances(request, part, rows)
 
 
@@ -409,7 +420,10 @@ def _function_sums_reply(sums: FunctionSums, weight: float = 0.0) -> FunctionSum
 
 
 def _instances(request: ReadRequest, part: Part, rows: Rows) -> I64:
-    """Return each row's instance cell. It is a hash of the labels, so all sources agree on it."""
+    """Return a number for the instance that each row comes from.
+
+    The number is a hash of the labels, so all sources compute the same number.
+    """
     series, of_row = np.unique(rows.series, return_inverse=True)
     cells = [
         -1 - fingerprint(tuple(pair for pair in part.series.labels(one) if pair[0] in request.labels)) % MAX_INSTANCES

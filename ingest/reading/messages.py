@@ -77,9 +77,9 @@ class PartSelection(msgspec.Struct, array_like=True, frozen=True):
 class TimeWeighting(msgspec.Struct, array_like=True, frozen=True):
     """Weights each row by the time that it covers in the range, see :mod:`ingest.profiles.gauges`.
 
-    Weights depend on rows that the request does not select: those just outside its range, and those of the same
-    processes with other sample labels. Digests, identities and selections therefore use the matchers and range given
-    here.
+    Weights also depend on rows that the request does not select. These are the rows just outside the request's range,
+    and the rows from the same processes that have different sample labels. So digests, identities and selections use
+    the wider matchers and range given here.
     """
 
     is_gauge: bool  #: weight by hold time; otherwise values are spread over their durations
@@ -145,12 +145,15 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
 
     @property
     def scan_range(self) -> tuple[int, int]:
-        """Start and exclusive end of the rows that the result may depend on."""
+        """The time range of all rows that the result may depend on, as (start, exclusive end)."""
         scanned = self.weighting or self
         return scanned.start_ns, scanned.end_ns
 
     def shared_by(self, sources: int) -> ReadRequest:
-        """Return the request with its sample limit divided among ``sources``, since the caller buffers all replies."""
+        """Return the request with its sample limit divided by the number of ``sources``.
+
+        The limit is divided because the caller holds the replies of all sources in memory at once.
+        """
         if not self.page.most or sources < 2:
             return self
         page = msgspec.structs.replace(self.page, most=-(-self.page.most // sources))
@@ -217,7 +220,7 @@ class PointsReply(msgspec.Struct, array_like=True, frozen=True):
 
 
 class FunctionSumsReply(msgspec.Struct, array_like=True, frozen=True):
-    """Function totals of one part. Each value is counted twice: once by step and once by instance."""
+    """Function totals of one part. The same values are grouped in two ways: by time step and by instance."""
 
     names: list[str]  #: function names; negligible functions are omitted
     cell: bytes  #: int64[n], number of the step, 0 at ``origin_ns``; or -1, -2, ... for an instance
@@ -333,7 +336,7 @@ def encode_labels(labels: Labels) -> msgspec.Raw:
 def distinct_labels(replies: Iterable[ReadReply]) -> list[Labels]:
     """Return the distinct label sets in the replies, sorted.
 
-    Most occur in several replies. Equal sets have equal encodings, so each is decoded only once.
+    Most label sets occur in several replies. Equal sets have equal encodings, so each set is decoded only once.
     """
     # Each reply is sorted, so preserving their order makes the final sort cheap.
     written = dict.fromkeys(bytes(one) for reply in replies for one in reply.series)

@@ -1,4 +1,4 @@
-"""Reports the progress of a query that reads many blocks to its client."""
+"""Sends progress reports to the client while its query reads many blocks."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ class Progress:
     def __init__(
         self, report: Callable[[int, int], None], pause_seconds: float, now_seconds: Callable[[], float]
     ) -> None:
-        """``report`` is called with the blocks read and the total, at most once per ``pause_seconds``.
+        """``report`` is called with the number of blocks read so far and the total number of blocks.
 
-        The first report also waits for that long.
+        It is called at most once every ``pause_seconds``, and not at all during the first ``pause_seconds``.
         """
         self._report = report
         self._pause_seconds = pause_seconds

@@ -70,13 +70,16 @@ class SamplePart(Protocol):
         """Yield the samples of the series that satisfy all matchers, with ``start_ms <= time <= end_ms``."""
 
     def weights(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[tuple[bytes, float]]:
-        """Estimate the size of :meth:`read`: yield (last series, weight) for each run of series."""
+        """Estimate the memory size (weight) of the samples that :meth:`read` would yield.
+
+        For each run of consecutive series, yields the identity of the last series and the weight of the run.
+        """
 
 
 def execute_sample_read(request: ReadRequest, parts: Iterable[SamplePart], damaged: list[str]) -> ReadReply:
     """Run one request on ``parts``. Raises CallerTooOldError.
 
-    ``damaged`` lists the parts that could not be opened. It may grow during the iteration.
+    ``damaged`` lists the parts that could not be opened. Entries may be added to it while ``parts`` is iterated.
     """
     wanted = (part for part in parts if part.min_time_ns < request.end_ns and part.max_time_ns >= request.start_ns)
     return (_samples if request.op is ReadOp.SAMPLES else _series)(request, wanted, damaged)
@@ -130,7 +133,10 @@ def _weights(request: ReadRequest, parts: Iterable[SamplePart], damaged: list[st
 
 
 def in_runs(weights: Iterable[tuple[bytes, float]], most: int) -> list[tuple[bytes, int]]:
-    """Sort (last series, weight) pairs, and merge adjacent runs up to a combined weight of ``most``."""
+    """Sort runs of series, and merge adjacent runs as long as their combined weight is at most ``most``.
+
+    Each run is a pair: the identity of its last series, and its weight (the memory size of its samples).
+    """
     by_last: dict[bytes, float] = {}
     for last, weight in weights:
         by_last[last] = by_last.get(last, 0) + weight

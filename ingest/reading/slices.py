@@ -1,4 +1,4 @@
-"""Splits a request over many bucket blocks into slices for the workers, and merges their replies.
+"""Splits a request that covers many bucket blocks into slices, one per worker task, and merges the replies.
 
 A worker handles one slice at a time, so the slice size determines how long other queries wait.
 """
@@ -83,7 +83,10 @@ def joined(replies: Sequence[ReadReply]) -> ReadReply:
 
 
 def merged_profiles(replies: Sequence[ReadReply]) -> tuple[StackProfile | None, float]:
-    """Return the merged profile of the replies (None if there is none) and its weight (0 for plain sums)."""
+    """Return the merged profile of the replies and its time weight.
+
+    The profile is None if no reply has a profile. The weight is 0 if the values are plain sums.
+    """
     found = [reply for reply in replies if reply.profile]
     profiles = (decode_stack_profile(reply.profile) for reply in found)
     if not any(reply.weight for reply in found):
@@ -93,7 +96,10 @@ def merged_profiles(replies: Sequence[ReadReply]) -> tuple[StackProfile | None, 
 
 
 def _coverage(replies: Sequence[ReadReply]) -> bytes:
-    """Return the union of the replies' coverage, or empty bytes if a reply with a profile has no coverage."""
+    """Return the union of the time ranges that the replies cover.
+
+    Returns empty bytes if any reply has a profile but does not report its coverage.
+    """
     found = [reply for reply in replies if reply.profile]
     if not all(reply.coverage for reply in found):
         return b""

@@ -1,6 +1,8 @@
-"""Integrates the rows of a part over time: gauges over their holds, sums over their durations.
+"""Integrates the rows of a part over time.
 
-See :mod:`ingest.profiles.gauges` for the definition, and :mod:`ingest.querier.time_weights` for the querier's side.
+A gauge profile counts for its *hold*, the interval for which its values are valid. Other profiles count for their
+duration. See :mod:`ingest.profiles.gauges` for the definition, and :mod:`ingest.querier.time_weights` for the querier's
+side.
 """
 
 from __future__ import annotations
@@ -38,7 +40,7 @@ _MAX_CELLS: Final = 1 << 20
 
 @dataclass(frozen=True, slots=True)
 class TimedRows:
-    """Rows of a part, each with the non-empty interval of the queried range in which it counts."""
+    """Rows of a part, each with the time interval that it covers within the queried range. No interval is empty."""
 
     rows: Rows
     start_ns: I64
@@ -58,7 +60,10 @@ class TimedRows:
 def timed_rows(
     request: ReadRequest, weighting: TimeWeighting, selection: PartSelection, part: Part, rows: Rows
 ) -> TimedRows:
-    """Return those of ``rows`` that count in the range of the request, given the neighbours in ``selection``."""
+    """Return the ``rows`` that cover some of the request's time range, with the interval that each row covers.
+
+    ``selection`` provides the timestamps of neighbouring profiles in other parts.
+    """
     process = processes(part)[rows.series]
     if weighting.is_gauge:
         process = with_unmarked_samples(process, rows.time_ns, rows.series.astype(np.int64), part.series.labels)
@@ -80,7 +85,10 @@ def timed_rows(
 
 
 def timestamps_of(selection: PartSelection, part: Part, rows: Rows) -> TimestampsReply:
-    """Return the first and last timestamps of each process in ``rows``, and all timestamps of interleaved processes."""
+    """Return the first and last timestamps of each process in ``rows``.
+
+    For a process whose profiles are interleaved in time with another part, all timestamps are returned.
+    """
     process, time_ns, _ = distinct_timestamps(processes(part)[rows.series], rows.time_ns)
     is_inner = np.zeros(len(process), np.bool_)
     is_inner[NEIGHBOURS:-NEIGHBOURS] = process[: -2 * NEIGHBOURS] == process[2 * NEIGHBOURS :]
@@ -99,7 +107,9 @@ class IntegralTimeline:
         self._covered: tuple[I64, I64, I64] = (nothing, nothing, nothing)  # group, start, end
 
     def add(self, part: Part, timed: TimedRows, total: I64) -> None:
-        """Add rows of a part with these totals. A row with a total of 0 adds only to the coverage."""
+        """Add rows of a part, given the total of each row. A row whose total is 0 still counts towards the covered
+        time.
+        """
         request = self._request
         series, of_row = np.unique(timed.rows.series, return_inverse=True)
         group = np.array([self._number(part.series.labels(one)) for one in series.tolist()], np.int64)[of_row]
@@ -136,7 +146,7 @@ class IntegralTimeline:
 
 
 def _batches(count: I64) -> Iterator[slice]:
-    """Divide rows into batches of about ``_MAX_CELLS`` steps, given the number of steps of each row."""
+    """Divide rows into batches. The rows of one batch together span about ``_MAX_CELLS`` steps."""
     ends = np.cumsum(count)
     first = 0
     while first < len(ends):
@@ -147,7 +157,7 @@ def _batches(count: I64) -> Iterator[slice]:
 
 
 def _summed(group: I64, step: I64, value: NDArray[np.float64]) -> tuple[I64, I64, NDArray[np.float64]]:
-    """Sum the values with the same group and step. The result is ordered by both."""
+    """Sum the values with the same group and step. The result is ordered by group, then by step."""
     if not len(group):
         return group, step, value
     order = np.lexsort((step, group))

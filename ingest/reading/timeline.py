@@ -52,7 +52,7 @@ class Timeline:
         self._with_exemplars = with_exemplars
 
     def numbers(self, labels: Labels) -> tuple[int, int]:
-        """Return the index of a series' label group, and the index of its remaining labels."""
+        """Return two indexes for a series: one for its group-by labels, and one for its remaining labels."""
         group = tuple(pair for pair in labels if pair[0] in self._group_by)
         others = tuple(pair for pair in labels if pair[0] not in self._group_by) if self._with_exemplars else ()
         return self._groups.setdefault(group, len(self._groups)), self._others.setdefault(others, len(self._others))
@@ -68,7 +68,7 @@ class Timeline:
         )
 
     def suggest(self, seen: Observations) -> None:
-        """Consider these observations as exemplars. The largest of each cell is retained."""
+        """Offer these observations as exemplars. Only the largest observation in each cell is retained."""
         if len(seen.group):
             self._best = largest(seen if self._best is None else _joined(self._best, seen))
 
@@ -123,7 +123,10 @@ def steps_of(time_ns: I64, origin_ns: int, step_ns: int) -> I64:
 
 
 def largest(seen: Observations) -> Observations:
-    """Return the largest observation of each group and cell, sorted by both. The earliest wins a tie."""
+    """Return the largest observation for each group and cell, sorted by group and then by cell.
+
+    If several observations have the same value, the earliest is chosen.
+    """
     order = np.lexsort((seen.span, seen.id_lo, seen.id_hi, seen.time_ns, -seen.value, seen.cell, seen.group))
     group, cell = seen.group[order], seen.cell[order]
     first = np.ones(len(order), np.bool_)
@@ -132,7 +135,7 @@ def largest(seen: Observations) -> Observations:
 
 
 def _summed(group: I64, cell: I64, total: I64, count: I64) -> tuple[I64, I64, I64, I64]:
-    """Sum the entries with the same group and cell. The result is sorted by both."""
+    """Sum the entries with the same group and cell. The result is sorted by group, then by cell."""
     if not len(group):
         return group, cell, total, count
     order = np.lexsort((cell, group))

@@ -138,7 +138,9 @@ def step(state: BlockState, action: RetentionAction) -> BlockState | None:
 
 
 def cutoff_ns(period_ns: int, now_ns: int) -> int | None:
-    """Return the cutoff: a block expires if its newest profile is older. None means unlimited retention."""
+    """Return the cutoff time, or None for unlimited retention. A block expires if its newest profile is older than the
+    cutoff.
+    """
     return now_ns - period_ns if period_ns > 0 else None
 
 

@@ -53,7 +53,7 @@ class RuleShare:
     old_rows: int = 0  #: rows older than the rule's period
 
     def sentence(self, selector: str, period: str, all_rows: int) -> str:
-        """Describe the share in a message for the user."""
+        """Return a message for the user that describes how much data the rule applies to."""
         if not self.rows:
             return f"{selector} {period}: no {self.content} match first."
         return (

@@ -1,8 +1,9 @@
-"""One retention run over all tenants: marks expired blocks, unmarks those no longer expired, and deletes due ones.
+"""One retention run over all tenants.
 
-A run can be killed at any point and repeated, because each state is written before the action that it announces. A
-transition applies only if the block is unchanged since planning, so concurrent runs are safe. In case of doubt, a block
-is retained.
+A run marks expired blocks for deletion, unmarks blocks that are no longer expired, and deletes blocks whose deletion
+delay has passed. A run can be killed at any point and repeated, because a block's new state is recorded before the
+corresponding action is taken. A transition applies only if the block is unchanged since planning, so concurrent runs
+are safe. In case of doubt, a block is retained.
 """
 
 from __future__ import annotations
@@ -52,7 +53,7 @@ class RetentionCatalogue(Protocol):
     """Uncached access to the block catalogue and tenant settings. All methods may raise RetentionDatabaseError."""
 
     def now_ns(self) -> int:
-        """Return the database's time, which is also used for ``since_ns``."""
+        """Return the database's current time. The blocks' ``since_ns`` timestamps come from the same clock."""
 
     def due(
         self,
@@ -60,10 +61,10 @@ class RetentionCatalogue(Protocol):
         now_ns: int,
         waited_since_ns: Mapping[BlockState, int],
     ) -> Sequence[str]:
-        """Return the tenants that may have a step due, in a stable order.
+        """Return, in a stable order, the tenants that may have blocks due for a state transition.
 
-        This includes all tenants that have blocks and invalid settings, for which ``periods_of`` returns an error
-        message. The cost must not grow with the number of tenants that have unlimited retention.
+        The result includes every tenant that has blocks and whose retention settings are invalid, so that the error can
+        be reported. The cost of this call must not grow with the number of tenants that have unlimited retention.
         """
 
     def limits(self, tenant: str) -> Limits:
@@ -72,13 +73,16 @@ class RetentionCatalogue(Protocol):
     def candidates(
         self, tenant: str, periods: Periods, now_ns: int, waited_since_ns: Mapping[BlockState, int], most: int
     ) -> Sequence[CatalogueBlock]:
-        """Return up to ``most`` blocks per state that may have a step due, the most overdue first.
+        """Return the blocks that may be due for a state transition, the most overdue first, and at most ``most`` per
+        state.
 
         A block has waited long enough if it entered its state at or before ``waited_since_ns[state]``.
         """
 
     def move(self, blocks: Sequence[CatalogueBlock], to: BlockState, since_ns: int) -> int:
-        """Set the state of those blocks that are unchanged since they were read, and return their number."""
+        """Set the state of the blocks, skipping any that changed after they were read. Return the number of blocks
+        updated.
+        """
 
     def forget(self, block: CatalogueBlock) -> bool:
         """Remove a block's row if it is unchanged since it was read. Return whether it was removed."""
@@ -118,9 +122,10 @@ class Retention:
         grace_ns: int,
         folder_of: Callable[[str], str] = escape_component,
     ) -> None:
-        """``held_ns`` is how long a profile may stay on an ingester. For the delays, see :class:`StateDelays`.
+        """``held_ns`` is the maximum time for which an ingester may retain a profile.
 
-        ``folder_of`` returns the bucket folder that contains a tenant's blocks.
+        For the delays, see :class:`StateDelays`. ``folder_of`` returns the bucket folder that contains a tenant's
+        blocks.
         """
         self._folder_of_tenant = folder_of
         self._records = records
@@ -258,7 +263,10 @@ class Retention:
         return bool(keys)
 
     def _forget(self, block: CatalogueBlock) -> None:
-        """Remove the row. If objects have reappeared, delete them and restart the waiting period instead."""
+        """Remove a deleted block's catalogue row.
+
+        If the block's objects have reappeared in the bucket, delete them again and restart the waiting period instead.
+        """
         if self._delete_objects(block):
             self._moved([block], RetentionAction.FINISH, self._records.now_ns())
         else:

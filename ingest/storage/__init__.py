@@ -1,3 +1,4 @@
-"""The storage engine: WAL, heads, Parquet blocks, compaction and roll-ups. The formats are described in ``docs``
-here.
+"""The storage engine: WAL, heads, Parquet blocks, compaction and roll-ups.
+
+The file formats are described in ``ingest/storage/docs``.
 """

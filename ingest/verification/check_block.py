@@ -57,7 +57,11 @@ def _add_expected(expected: U64, table: Any) -> None:
 
 
 def _counted(block: Block) -> tuple[U64, I64]:
-    """Return, per series, the row count with the sums of both identity halves, and the sum of the values."""
+    """Read all rows, and return two arrays of per-series totals.
+
+    The first array has the row count and the sums of the high and low halves of the profile ids. The second array has
+    the sum of the values.
+    """
     meta, groups = block.meta, block.row_groups()
     found = np.zeros((3, meta.stats.series), np.uint64)
     totals = np.zeros(meta.stats.series, np.int64)

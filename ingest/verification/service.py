@@ -50,10 +50,13 @@ class VerificationCatalogue(Protocol):
         """Return the time of the database's clock."""
 
     def rows(self, ulids: Collection[str]) -> Mapping[str, CatalogueRow]:
-        """Return the rows of those blocks that are in the catalogue."""
+        """Return the catalogue rows of the given blocks. Blocks that are not in the catalogue are omitted."""
 
     def readable(self, after: str, most: int) -> Sequence[str]:
-        """Return up to ``most`` ULIDs greater than ``after``, ascending, of blocks that must be complete."""
+        """Return the ULIDs of the blocks that queries may read, and that must therefore be complete in the bucket.
+
+        Returns at most ``most`` ULIDs greater than ``after``, in ascending order.
+        """
 
 
 @dataclass(slots=True)
@@ -75,7 +78,9 @@ class Verifier:
         described: Callable[[BlockMeta], Mapping[str, object]],
         is_thorough: bool,
     ) -> None:
-        """``described`` returns the expected catalogue columns for a block. ``is_thorough`` also reads its content."""
+        """``described`` returns the expected catalogue columns for a block. With ``is_thorough``, block contents are
+        read too.
+        """
         self._catalogue = catalogue
         self._bucket = bucket
         self._waits = waits
@@ -84,7 +89,9 @@ class Verifier:
         self.looked = VerificationStats()
 
     def findings(self) -> Iterator[BlockProblem]:
-        """Yield the problems. Raises BucketError and CompactionDatabaseError, leaving the rest unchecked."""
+        """Yield the problems found. If BucketError or CompactionDatabaseError is raised, the remaining blocks are not
+        checked.
+        """
         seen: set[str] = set()
         suspects: list[str] = []
         folders = self._folders("")

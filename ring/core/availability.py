@@ -36,9 +36,9 @@ class WriteShares:
 
 
 def write_shares(shard: Snapshot, now_ms: int, refusing: Collection[str] = ()) -> WriteShares:
-    """Return the exact writable share of a shard, by checking the range of every token.
+    """Return the exact fraction of a shard that is writable, by checking the range of every token.
 
-    ``refusing`` are ids of instances that receive pushes but reject them, whatever their state.
+    ``refusing`` are the ids of instances that receive pushes but reject them, regardless of their state in the ring.
     """
     tokens = shard.topology.tokens
     if not len(tokens):
@@ -63,8 +63,9 @@ def _storing(found: ReplicaSet | RingRejection, refusing: Collection[str]) -> in
 def may_lose_a_shard(snapshot: Snapshot, now_ms: int, refusing: Collection[str] = ()) -> bool:
     """Return whether some tenant's shuffle shard may have too few instances left for a quorum.
 
-    A shard depends on the tenant's name. Failed instances in different zones, or any failed instances without zone
-    awareness, may therefore be in the same shard.
+    The members of a shard depend on the tenant's name, so this assumes the worst case. With zone awareness, failed
+    instances in different zones may be in the same shard. Without zone awareness, any failed instances may be in the
+    same shard.
     """
     rules, healthy = snapshot.rules, snapshot.healthy(WRITE, now_ms).tolist()
     storing: dict[str, list[bool]] = {}  # per zone, or per instance without zones: which members accept writes

@@ -31,8 +31,9 @@ class Instance:
     )
 
     def reads_from(self, redis_name: str) -> bool:
-        """Return whether the instance consumes its queue on this Redis. It does on its own Redis and on the
-        main one.
+        """Return whether the instance consumes a queue on the given Redis.
+
+        Each instance consumes queues on both its own Redis and the main Redis.
         """
         return redis_name in (self.queue_redis, MAIN_REDIS)
 
@@ -74,11 +75,11 @@ class RingDesc:
         return self.instances.get(instance_id)
 
     def zones(self) -> tuple[str, ...]:
-        """Return the sorted zones of all instances, including the empty zone if it is used."""
+        """Return the sorted zone names of all instances. The empty string is included if some instance has no zone."""
         return tuple(sorted({instance.zone for instance in self}))
 
     def taken_tokens(self, besides: str = "") -> set[int]:
-        """Return all tokens of instances other than ``besides``."""
+        """Return the tokens of all instances except the instance ``besides``."""
         return {token for instance in self if instance.id != besides for token in instance.tokens}
 
     def compare(self, other: RingDesc) -> Change:

@@ -1,8 +1,8 @@
 """An immutable snapshot of a ring, which maps keys to the instances that store their replicas.
 
-A snapshot caches what it computes and passes the still valid parts to its successor. The index and the shard members
-are valid until members or tokens change, and walks until states change. A heartbeat invalidates only health and replica
-sets.
+A snapshot caches what it computes, and passes the caches that are still valid to the next snapshot. The token index and
+the shard members stay valid until instances or tokens change. Ring walks stay valid until an instance's state changes.
+A heartbeat invalidates only the health flags and the replica sets.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ class Snapshot:
     )
 
     def __init__(self, ring: RingDesc, rules: RingRules, topology: Topology | None = None) -> None:
-        """Index ``ring``, or reuse ``topology`` as its index."""
+        """Build the token index for ``ring``. If ``topology`` is given, it is used as the index instead."""
         self.ring = ring
         self.rules = rules
         self.topology = topology if topology is not None else build_topology(ring)
@@ -88,7 +88,7 @@ class Snapshot:
         return successor
 
     def _followed_by(self, ring: RingDesc) -> Snapshot:
-        """Return the snapshot of ``ring``, which has the same members with the same tokens."""
+        """Return the snapshot of ``ring``, which must have the same instances and tokens as this snapshot."""
         successor = Snapshot(ring, self.rules, self.topology)
         successor._shards = self._shards.copy()
         if all(was.state is now.state for was, now in zip(self.instances, successor.instances, strict=True)):
@@ -149,8 +149,8 @@ class Snapshot:
         return fresh & self._in_state(operation)
 
     def steady_until(self, now_ms: int) -> int:
-        """Return the last time at which all instances are as healthy as at ``now_ms``, if no further
-        heartbeat arrives.
+        """Return the time until which no instance's health changes from its value at ``now_ms``, assuming no new
+        heartbeats.
         """
         last = self._heartbeats + self.rules.heartbeat_timeout_ms  # [N], when each heartbeat expires
         return int(last[last >= now_ms].min(initial=_ALWAYS - 1))

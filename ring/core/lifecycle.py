@@ -1,11 +1,13 @@
 """The lifecycle of an instance as a pure state machine: an event yields the next membership and a list of instructions.
 
-The new membership replaces the old one only after all instructions have succeeded. If one fails, the event is retried
-with the ring's current content. Every step must therefore be correct when it has already been partly applied: a later
-state in the instance's own entry means that an earlier write succeeded but its response was lost.
+The new membership replaces the old membership only after all instructions have succeeded. If an instruction fails, the
+event is retried with the ring's current content. Every step must therefore be correct even if it has already been
+partly applied. For example, the instance's ring entry may already have a later state than expected. This means that an
+earlier write succeeded but its response was lost.
 
-Tokens, registration time and the read-only flag are owned by the ring entry and copied from it. Address, Redis, zone
-and versions are owned by the instance and overwrite the entry. So does the state, unless the entry's state is later.
+The ring entry is authoritative for the tokens, the registration time and the read-only flag. The instance is
+authoritative for its address, Redis, zone and versions, and overwrites these fields in the entry. The instance also
+overwrites the state, unless the entry has a later state.
 
 Two clocks are used and never mixed: ``clock_ms`` is the local monotonic clock, for waits; ``ring_ms`` is the Redis
 clock, for timestamps in entries.
@@ -54,13 +56,13 @@ class InstancePlan:
     queue_redis: str = MAIN_REDIS
 
     def written_over(self, entry: Instance) -> Instance:
-        """Return ``entry`` with the fields that the instance owns overwritten."""
+        """Return a copy of ``entry`` in which the fields that come from the instance's settings are updated."""
         return replace(entry, addr=self.addr, zone=self.zone, versions=self.versions, queue_redis=self.queue_redis)
 
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """One read of the ring."""
+    """The state of the ring as seen by one read."""
 
     ring: RingDesc
     ring_ms: int
@@ -92,9 +94,10 @@ class Membership:
 
 @dataclass(frozen=True, slots=True)
 class Publish:
-    """Write the instance's entry if it still equals ``expected``, and the ring is still at ``revision`` (if given).
+    """An instruction to write the instance's ring entry with compare-and-swap.
 
-    Otherwise the step is discarded and the event is retried. The store sets the heartbeat.
+    The write happens only if the stored entry still equals ``expected``. If ``revision`` is given, the ring must also
+    still be at that revision. Otherwise the step is discarded and the event is retried. The store sets the heartbeat.
     """
 
     entry: Instance
@@ -105,7 +108,10 @@ class Publish:
 
 @dataclass(frozen=True, slots=True)
 class Remove:
-    """Delete an entry, provided that its heartbeat is at most ``heartbeat_ms`` (None: in any case)."""
+    """An instruction to delete a ring entry, unless its heartbeat is newer than ``heartbeat_ms``.
+
+    If ``heartbeat_ms`` is None, the entry is deleted unconditionally.
+    """
 
     instance_id: str
     reason: str
@@ -114,7 +120,9 @@ class Remove:
 
 @dataclass(frozen=True, slots=True)
 class SaveTokens:
-    """Save the tokens for a restart that finds no ring entry. A failure is not fatal."""
+    """An instruction to save the tokens locally, in case the ring entry is missing after a restart. A failure is not
+    fatal.
+    """
 
     tokens: tuple[int, ...]
 
@@ -136,7 +144,7 @@ class Step:
 def start(plan: InstancePlan, view: View, file_tokens: tuple[int, ...], clock_ms: int, rng: random.Random) -> Step:
     """Register in the ring, or resume from the existing entry.
 
-    ``file_tokens`` are used only if the entry has no tokens, and only those that no other instance has taken.
+    ``file_tokens`` are used only if the entry has no tokens. Tokens that another instance has taken are skipped.
     """
     found = view.ring.get(plan.id)
     if found is None:
@@ -168,7 +176,11 @@ def start(plan: InstancePlan, view: View, file_tokens: tuple[int, ...], clock_ms
 
 
 def look(membership: Membership, view: View, clock_ms: int, rng: random.Random) -> Step:
-    """Advance after a wait: join when the delay is over, and become active if no token had a conflict."""
+    """Handle a timer event.
+
+    The instance joins the ring once the join delay is over. It becomes active after the observation period, if none of
+    its tokens had a conflict.
+    """
     found = view.ring.get(membership.plan.id)
     if found is None:
         return _register_again(membership, view.ring_ms)
@@ -185,16 +197,16 @@ def look(membership: Membership, view: View, clock_ms: int, rng: random.Random) 
 
 
 def must_wait(membership: Membership, ring: RingDesc, clock_ms: int) -> bool:
-    """Return whether the predecessor has not joined yet and the timeout has not expired."""
+    """Return whether the instance must still wait for the preceding instance to join. The wait ends at a timeout."""
     before, until_ms = membership.plan.joins_after, membership.join_by_ms
     return bool(before) and not has_joined(ring, before) and until_ms is not None and clock_ms < until_ms
 
 
 def beat(membership: Membership, found: Instance | None, ring_ms: int, clock_ms: int) -> Step:
-    """Process the result of a heartbeat. ``found`` is the instance's entry, or None if the ring has lost it.
+    """Process the result of a heartbeat. ``found`` is the instance's entry, or None if the ring has lost the entry.
 
-    A lost entry is rewritten with the same tokens and a new registration time: other instances may have taken writes
-    for its keys meanwhile, and a lookback must include them.
+    A lost entry is rewritten with the same tokens and a new registration time. Other instances may have received writes
+    for this instance's keys in the meantime, and the new time makes reads with a lookback include those instances.
     """
     if found is None:
         return _register_again(membership, ring_ms)
@@ -226,7 +238,7 @@ def forget_silent(membership: Membership, view: View) -> Step:
 
 
 def leave(membership: Membership, found: Instance | None, ring_ms: int) -> Step:
-    """Start leaving, which stops new writes. An instance that never became active publishes nothing."""
+    """Start leaving the ring, which stops new writes. If the instance never became active, its entry is not updated."""
     if membership.state in (InstanceState.PENDING, InstanceState.JOINING):
         return Step(replace(membership, join_at_ms=None, join_by_ms=None, observe_until_ms=None))
     state = step(membership.state, InstanceState.LEAVING)
@@ -269,7 +281,11 @@ def _register_again(membership: Membership, ring_ms: int) -> Step:
 
 
 def _join(membership: Membership, found: Instance, view: View, clock_ms: int, rng: random.Random) -> Step:
-    """Publish the entry's tokens, or else the saved ones, topped up to the configured number."""
+    """Join the ring by publishing tokens.
+
+    The tokens come from the ring entry or, if the entry has none, from the tokens file. New tokens are generated to
+    reach the configured number.
+    """
     plan = membership.plan
     taken = view.ring.taken_tokens(besides=plan.id)
     held = attributed_tokens(view.ring, plan.id) or tuple(t for t in membership.spare_tokens if t not in taken)
@@ -309,7 +325,7 @@ def _publish_tokens(
 
 
 def _filled(plan: InstancePlan, held: tuple[int, ...], taken: set[int], rng: random.Random) -> tuple[int, ...]:
-    """Return ``held`` with new tokens up to the configured number."""
+    """Return the tokens in ``held``, plus as many new tokens as are needed to reach the configured number."""
     missing = plan.tokens_per_instance - len(held)
     if missing <= 0:
         return held

@@ -1,5 +1,5 @@
-"""Quorum arithmetic: turns the instances that a walk found into a replica set and the number of failures it
-tolerates.
+"""Quorum arithmetic. Given the instances found for a key on the ring, computes the replica set and how many
+may fail.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class ReplicaSet:
 
     @property
     def ids(self) -> tuple[str, ...]:
-        """Ids of the instances, in the order of the walk."""
+        """Ids of the instances, in the order in which they were found on the ring."""
         return tuple(instance.id for instance in self.instances)
 
 
@@ -62,7 +62,8 @@ EMPTY_RING = RingRejection(RejectionKind.EMPTY_RING, "The ring is empty: no inst
 def min_success(replication_factor: int, set_size: int) -> int:
     """Return the quorum size of a replica set.
 
-    The replication factor applies even if the ring is smaller: one replica out of three is never a quorum.
+    The quorum is based on the replication factor even if the ring has fewer instances. With a replication factor of 3,
+    a single replica is never a quorum.
     """
     return max(replication_factor, set_size) // 2 + 1
 
@@ -70,10 +71,11 @@ def min_success(replication_factor: int, set_size: int) -> int:
 def quorum_set(
     walked: Sequence[Instance], healthy: Sequence[bool], replication_factor: int, zone_aware: bool
 ) -> ReplicaSet | RingRejection:
-    """Return the replica set of the healthy instances in ``walked``, or a rejection if they are too few.
+    """Return the replica set of the healthy instances in ``walked``, or a rejection if there are too few for a quorum.
 
-    An ACTIVE instance without a recent heartbeat still owns the key, because the walk chose no substitute for it. An
-    instance in any other state has a substitute and is left out.
+    ``walked`` are the instances found by walking the ring from the key. An ACTIVE instance without a recent heartbeat
+    still owns the key, because the walk does not add a substitute for it. The walk does add a substitute for an
+    instance in any other state, so such an instance is left out.
     """
     needed = min_success(replication_factor, len(walked))
     if all(healthy) and len(walked) == len(healthy) >= needed:  # fast path; a third of the cost of a lookup
@@ -96,8 +98,9 @@ def quorum_set(
 def nothing_is_lost(missing: Collection[str], zones: Mapping[str, str], replication_factor: int) -> bool:
     """Return whether every acknowledged write is on at least one instance that is not ``missing``.
 
-    A write is acknowledged by ``rf // 2 + 1`` replicas, so any ``rf // 2`` may be missing. If ``zones`` (instance id ->
-    zone) is given, a whole zone counts as one, because it has at most one replica of a key.
+    With the replication factor ``rf``, a write is acknowledged by ``rf // 2 + 1`` replicas, so up to ``rf // 2``
+    instances may be missing. If ``zones`` (instance id -> zone) is given, all missing instances of a zone count as one
+    failure, because a zone has at most one replica of a key.
     """
     tolerated = replication_factor // 2
     if zones:

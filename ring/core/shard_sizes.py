@@ -1,7 +1,7 @@
 """The history of a tenant's shard size, from which writers and readers derive the size they use.
 
-A shard contains every smaller shard of the same tenant. A reader that uses the largest size since some time, with a
-lookback to that time, therefore finds every instance that was written to since then.
+A tenant's larger shard always contains the tenant's smaller shards. To find every instance that received writes since
+time T, a reader therefore uses the largest size in effect since T, with a lookback to T.
 """
 
 from __future__ import annotations
@@ -12,16 +12,17 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class SizeChange:
-    """A change of the shard size. ``size`` 0 is the whole ring, and None the default for all tenants."""
+    """A change of the shard size. A ``size`` of 0 means the whole ring. None means the default size for all tenants."""
 
     effective_ms: int  #: when writers start using it
     size: int | None
 
 
 def in_order(changes: Iterable[SizeChange]) -> tuple[SizeChange, ...]:
-    """Return the changes, given in the order they were made, with non-decreasing times.
+    """Adjust the timestamps of the changes so that they never decrease. The changes must be in the order they were
+    made.
 
-    This keeps an older change from overriding a newer one after the clock was set back.
+    This prevents an older change from overriding a newer change after the clock was set back.
     """
     ordered: list[SizeChange] = []
     latest_ms = 0
@@ -32,7 +33,7 @@ def in_order(changes: Iterable[SizeChange]) -> tuple[SizeChange, ...]:
 
 
 def size_at(own: Sequence[SizeChange], defaults: Sequence[SizeChange], at_ms: int) -> int:
-    """Return the size in effect at ``at_ms``, from the tenant's changes and those of the default.
+    """Return the shard size in effect at ``at_ms``, from the history of the tenant's size and of the default size.
 
     Before the first change the size is unknown, so 0 (the whole ring) is returned.
     """
@@ -43,9 +44,9 @@ def size_at(own: Sequence[SizeChange], defaults: Sequence[SizeChange], at_ms: in
 
 
 def covering_size(own: Sequence[SizeChange], defaults: Sequence[SizeChange], since_ms: int) -> int:
-    """Return the largest size in effect from ``since_ms`` on, including scheduled changes.
+    """Return the largest shard size in effect at any time since ``since_ms``, including scheduled changes.
 
-    0, the whole ring, counts as the largest.
+    The size 0 means the whole ring, so it counts as larger than any other size.
     """
     later = {change.effective_ms for change in (*own, *defaults) if change.effective_ms > since_ms}
     sizes = {size_at(own, defaults, change_ms) for change_ms in {since_ms, *later}}

@@ -19,9 +19,10 @@ _U64 = (1 << 64) - 1
 
 
 def shard_seed(tenant: str, zone: str = "") -> int:
-    """Return the seed of a tenant's draws in one zone, a signed 64-bit number.
+    """Return the random seed for a tenant's shard in one zone, as a signed 64-bit number.
 
-    The first 8 bytes, big endian, of MD5 over the tenant, and over a zero byte and the zone if there is one.
+    The seed is the first 8 bytes (big endian) of an MD5 hash. The hashed data is the tenant's name, followed by a zero
+    byte and the zone's name if there is a zone.
     """
     text = tenant.encode() if not zone else tenant.encode() + b"\0" + zone.encode()
     digest = hashlib.md5(text, usedforsecurity=False).digest()
@@ -40,13 +41,13 @@ def draws(seed: int) -> Iterator[int]:
 
 
 def instances_a_zone(size: int, zones: int) -> int:
-    """Return the number of instances that each of ``zones`` zones supplies to a shard of ``size``: rounded up."""
+    """Return how many instances each zone contributes to a shard: ``size`` divided by ``zones``, rounded up."""
     return -(-size // zones) if zones else size
 
 
 def is_shared(topology: Topology, rules: RingRules, size: int) -> bool:
-    """Return whether all tenants get the same shard of this size (without lookback), because it covers the
-    whole ring.
+    """Return whether a shard of this size covers the whole ring, so that all tenants get the same shard. Ignores
+    lookback.
     """
     if size <= 0:
         return True
@@ -63,11 +64,13 @@ def shard_indexes(
     size: int,
     lookback_from_ms: int | None = None,
 ) -> list[int]:
-    """Return the sorted indexes of the instances in a tenant's shard. ``instances`` are in the order of ``topology``.
+    """Return the sorted indexes of the instances in a tenant's shard.
 
-    ``size`` <= 0 selects the whole ring. With ``lookback_from_ms`` the result is a read shard: it also contains every
-    instance that owned the tenant's data since then, so it may exceed ``size`` and be uneven across zones. Without it,
-    read-only instances are excluded.
+    ``instances`` must be in the order of ``topology``. A ``size`` of 0 or less selects the whole ring.
+
+    If ``lookback_from_ms`` is given, the result is a read shard, which also contains every instance that owned the
+    tenant's data since that time. A read shard may exceed ``size`` and be uneven across zones. If ``lookback_from_ms``
+    is not given, read-only instances are excluded.
     """
 
     def is_usable(index: int) -> bool:
@@ -132,9 +135,10 @@ def _take_one(
     is_usable: Callable[[int], bool],
     extends: Callable[[int], bool],
 ) -> bool:
-    """Add the first usable instance from ``start`` on, and continue while the added ones may lack older data.
+    """Walk the ring from ``start``, and add the first usable instance to ``chosen``.
 
-    Return whether an instance with all the data was found.
+    If that instance may lack older data, continue to add instances until one has all the data. Returns whether such an
+    instance was found.
     """
     visited: set[int] = set()
     for step in range(len(owners)):

@@ -1,11 +1,11 @@
-"""Spread-minimizing tokens: computed instead of random, so that all instances own almost the same share.
+"""Spread-minimizing tokens: computed instead of random, so that all instances own almost the same share of the ring.
 
 An instance is identified by its zone and the number at the end of its id. Instance 0 of a zone gets 512 evenly spaced
-tokens. Each further instance takes slices from the largest ranges of the instances that own most, until all own the
-same. The same zone and number always give the same tokens.
+tokens. Each further instance repeatedly splits the largest range of the instance with the largest share, until the
+shares are equal. The same zone and number always give the same tokens.
 
-All tokens of a zone are congruent to the zone's index modulo 8, so zones cannot collide, and each zone's ring is a
-shifted copy of the first.
+All tokens of a zone are congruent to the zone's index modulo 8, so tokens of different zones cannot collide. Each
+zone's tokens are a shifted copy of the first zone's tokens.
 """
 
 from __future__ import annotations
@@ -27,7 +27,9 @@ _NUMBERED = re.compile(r".*-([0-9]+)")
 
 
 def instance_number(instance_id: str) -> int:
-    """Return the number an id ends in, after a hyphen. Raises ValueError if there is none."""
+    """Return the number after the last hyphen of an instance id. Raises ValueError if the id does not end in such a
+    number.
+    """
     match = _NUMBERED.fullmatch(instance_id)
     if match is None:
         raise ValueError(f"the id {instance_id!r} does not end in -<number>")
@@ -54,7 +56,9 @@ class SpreadMinimizing:
         self._zone_index = zone_index(zone, zones)
 
     def __call__(self, instance_id: str, count: int, taken: set[int], _rng: random.Random) -> tuple[int, ...]:
-        """Return up to ``count`` of the instance's tokens that are not taken; it never has more than 512."""
+        """Return up to ``count`` of the instance's tokens, skipping tokens that are taken. An instance has at most 512
+        tokens.
+        """
         own = spread_tokens(instance_number(instance_id))
         shifted = (token + self._zone_index for token in own)
         return tuple(sorted([token for token in shifted if token not in taken][:count]))
@@ -64,7 +68,7 @@ class SpreadMinimizing:
 def spread_tokens(number: int) -> tuple[int, ...]:
     """Return the tokens of instance ``number`` in the first zone, in the order they were chosen.
 
-    The instances before it are computed too, at about 3 ms each.
+    This requires computing the tokens of all lower-numbered instances, which takes about 3 ms per instance.
     """
     owned: list[list[tuple[int, int]]] = []  # per instance, a heap of (-width, end)
     shares: list[int] = []
@@ -83,7 +87,10 @@ def _first_instance(owned: list[list[tuple[int, int]]], shares: list[int]) -> li
 
 
 def _add_instance(newcomer: int, owned: list[list[tuple[int, int]]], shares: list[int]) -> list[int]:
-    """Return the tokens of a new instance. Each splits the largest range of the instance that owns most."""
+    """Return the tokens of a new instance.
+
+    Each token splits the largest range of the instance that currently owns the largest share of the ring.
+    """
     goal = RING_SIZE // (newcomer + 1)
     richest = [(-share, index) for index, share in enumerate(shares)]
     heapq.heapify(richest)

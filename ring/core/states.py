@@ -16,7 +16,7 @@ from ring.errors import IllegalTransitionError
 
 
 class InstanceState(StrEnum):
-    """State of an instance, as it reports it."""
+    """The state that an instance reports for itself."""
 
     PENDING = "PENDING"  #: started; owns no keys yet
     JOINING = "JOINING"  #: its tokens are published and are watched for conflicts
@@ -50,7 +50,7 @@ RESUMED: MappingProxyType[InstanceState, InstanceState] = MappingProxyType(
 
 
 def step(current: InstanceState, target: InstanceState) -> InstanceState:
-    """Return ``target``. Raises IllegalTransitionError unless it equals ``current`` or may follow it."""
+    """Return ``target`` if it equals ``current`` or is a legal next state. Otherwise raise IllegalTransitionError."""
     if target is not current and target not in ALLOWED[current]:
         raise IllegalTransitionError(current, target)
     return target
@@ -58,7 +58,11 @@ def step(current: InstanceState, target: InstanceState) -> InstanceState:
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """Which states can serve an operation, and which extend the replica set by another instance."""
+    """Defines how a ring operation (read or write) treats each instance state.
+
+    It lists the states in which an instance can serve the operation, and the states that cause an additional instance
+    to be added to the replica set.
+    """
 
     name: str
     healthy: frozenset[InstanceState]  #: states that can serve it while the heartbeat is fresh

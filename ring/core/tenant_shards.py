@@ -19,9 +19,9 @@ def write_shard(snapshot: Snapshot, tenant: str, size: int) -> Snapshot:
 
 
 def read_shard(snapshot: Snapshot, tenant: str, size: int, since_ms: int) -> Snapshot:
-    """Return the sub-ring with every instance that took the tenant's writes since ``since_ms``.
+    """Return the sub-ring with every instance that received the tenant's writes since ``since_ms``.
 
-    ``size`` is the largest since then (:func:`ring.core.shard_sizes.covering_size`).
+    ``size`` must be the largest shard size since that time; see :func:`ring.core.shard_sizes.covering_size`.
     """
     wanted = lifted(size, snapshot.rules.replication_factor)
     if wanted and snapshot.rules.zone_awareness_enabled:
@@ -30,10 +30,11 @@ def read_shard(snapshot: Snapshot, tenant: str, size: int, since_ms: int) -> Sna
 
 
 def _for_fewest_zones(instances: Iterable[Instance], size: int, since_ms: int, zones: int) -> int:
-    """Return the size at which each zone supplies as many instances as it did when the ring had the fewest zones.
+    """Return a shard size that compensates for zones that were added after ``since_ms``.
 
-    The size is divided evenly among zones, so adding a zone shrinks each zone's part. A zone has existed since
-    ``since_ms`` if one of its instances has.
+    The shard size is divided evenly among zones, so adding a zone reduces the number of instances per zone. With the
+    returned size, each zone supplies as many instances as it did before zones were added. A zone counts as old if any
+    of its instances has existed since ``since_ms``.
     """
     lasting = {instance.zone for instance in instances if instance.registered_ms < since_ms}
     return -(-size // max(1, len(lasting))) * zones

@@ -46,9 +46,9 @@ def token_for(tenant: str, placement: str) -> int:
 
 
 def random_tokens(count: int, taken: Collection[int], rng: random.Random) -> tuple[int, ...]:
-    """Return ``count`` new tokens in order, drawn uniformly, none of them in ``taken``.
+    """Return ``count`` uniformly random tokens that are not in ``taken``, in ascending order.
 
-    Raises ValueError when the circle has fewer than ``count`` positions left.
+    Raises ValueError if the ring has fewer than ``count`` free positions.
     """
     if count > RING_SIZE - len(taken):
         raise ValueError(f"no room for {count} more tokens on the ring")
@@ -72,7 +72,7 @@ def keeps_token(claimant: Instance, other: Instance) -> bool:
 
 
 def attributed_tokens(ring: RingDesc, instance_id: str) -> tuple[int, ...]:
-    """Return the tokens of ``instance_id``, without those that it loses in a conflict."""
+    """Return the tokens of ``instance_id``, excluding tokens that another instance also claims and wins."""
     own = ring.get(instance_id)
     if own is None:
         return ()

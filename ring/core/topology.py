@@ -60,13 +60,16 @@ class Topology:
 
     @cached_property
     def _positions(self) -> tuple[I64, list[int]]:
-        """Token positions grouped by owner (int64[T]), and the offset of each owner's group, followed by T."""
+        """The positions of all T tokens (int64[T]) grouped by owner, and the offset at which each owner's group starts.
+
+        The offsets have one extra entry at the end, which is T.
+        """
         ends = np.cumsum(np.bincount(self.owner, minlength=len(self.ids)))
         return np.argsort(self.owner, kind="stable"), [0, *ends.tolist()]
 
     @cached_property
     def owned(self) -> I64:
-        """int64[N]: positions of the circle each instance owns among the instances of its zone."""
+        """int64[N]: the number of ring positions that each instance owns. Each zone is treated as a separate ring."""
         owned = np.zeros(len(self.ids), np.int64)
         for zone in range(len(self.zones)):
             tokens, owner = self.of_zone(zone)
@@ -79,9 +82,10 @@ class Topology:
         return self._zone_tokens[zone]
 
     def part(self, indexes: Sequence[int]) -> Topology:
-        """Return the index of only the instances at ``indexes`` (ascending), derived from this one.
+        """Derive a topology that contains only the instances at ``indexes``, which must be in ascending order.
 
-        Not valid if tokens have conflicts: the subset may then own tokens that it loses in the whole ring.
+        Do not use this if the ring has token conflicts. In the smaller ring, an instance may then own tokens that it
+        loses in the whole ring.
         """
         positions, starts = self._positions
         held = [positions[starts[index] : starts[index + 1]] for index in indexes]
@@ -116,7 +120,7 @@ class Topology:
 
 
 def _widths(tokens: U32) -> I64:
-    """Return the number of keys that each token owns: the distance from the one before it."""
+    """Return the number of keys that each token owns, which is the distance from the previous token."""
     positions = tokens.astype(np.int64)
     widths = np.diff(positions, prepend=positions[-1] - RING_SIZE)
     return widths.astype(np.int64, copy=False)

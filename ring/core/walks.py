@@ -1,10 +1,9 @@
 """Ring walks: the instances found by going clockwise from a token, whatever their health.
 
-Only the stored state extends a walk. An active instance with an old heartbeat gets no substitute, so that a short
-outage does not move series.
-
-Walks are cached by token position, because there are far fewer positions than keys. A few positions are walked one by
-one in Python; many are walked together with NumPy.
+Only an instance's stored state can cause a walk to add a substitute instance. An active instance with an old heartbeat
+gets no substitute, so that a short outage does not move series. Walks are cached by token position, because there are
+far fewer positions than keys. Small batches of positions are walked in a Python loop, and large batches are vectorized
+with NumPy.
 """
 
 from __future__ import annotations
@@ -65,7 +64,7 @@ class Walks:
         self.found: list[tuple[int, ...]] = []
 
     def numbers(self, positions: I64) -> NDArray[Any]:
-        """Return the walk number of each position, an index into ``found``."""
+        """Return, for each token position, the index of its walk in ``found``."""
         known = self._known[positions]
         is_new = known == _UNKNOWN
         if is_new.any():
@@ -152,7 +151,10 @@ class Walks:
 
 
 def _without(rows: I64, adds: Bools, is_done: Bools) -> I64:
-    """Return ``rows`` without the finished ones. ``is_done`` has one entry per row selected by ``adds``."""
+    """Remove the finished walks from ``rows``.
+
+    ``is_done`` marks the finished walks. It has one entry for each row where ``adds`` is true.
+    """
     stays = np.ones(len(rows), np.bool_)
     stays[np.flatnonzero(adds)[is_done]] = False
     return rows[stays]

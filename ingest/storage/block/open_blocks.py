@@ -28,7 +28,7 @@ class _Share:
         self.sizes[block.part_id] = size
 
     def shrink(self) -> None:
-        """Evict the symbols of one block, or a whole block if none has symbols loaded."""
+        """Evict the symbols of one block. If no block has its symbols loaded, evict a whole block."""
         if self.with_symbols:
             _, block = self.with_symbols.popitem(last=False)
             block.forget_symbols()

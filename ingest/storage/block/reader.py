@@ -41,7 +41,7 @@ _RESULT_CACHE_BYTES: Final = 1 << 20
 
 
 class BlockAttachment(Protocol):
-    """Data that the reader of another kind of block caches on a :class:`Block`."""
+    """Data that a specialized reader, such as the reader of metrics blocks, caches on a :class:`Block`."""
 
     @property
     def memory_bytes(self) -> int:
@@ -174,7 +174,7 @@ class Block:
         return self.series.digests(series)
 
     def durations(self, row_index: I64) -> I64:
-        """Return the duration of each of these rows. Few queries need them, so they are not cached."""
+        """Return the duration of each of these rows. Durations are not cached, because few queries need them."""
         found = np.zeros(len(row_index), np.int64)
         starts = self._row_bounds().starts
         order = np.argsort(row_index, kind="stable")
@@ -208,10 +208,10 @@ class Block:
         return totals_of_spans(self, row_index, choice)
 
     def known_sums(self, row_index: I64, node_self: I64) -> I64:
-        """Add precomputed sums to ``node_self``, and return the rows that they do not cover.
+        """Add precomputed sums to ``node_self``, and return the rows that those sums do not cover.
 
-        The sums of a service and profile type are used only if all of its rows are requested. See
-        :class:`~ingest.storage.parts.sample_sums.SampleSource`.
+        A sum covers one service and profile type. It is used only if the query needs every row of that service and
+        type. See :class:`~ingest.storage.parts.sample_sums.SampleSource`.
         """
         if self.meta.level == 1 or np.any(row_index[1:] <= row_index[:-1]):
             return row_index
@@ -231,7 +231,7 @@ class Block:
         return row_index[left]
 
     def runs(self, row_index: I64, with_spans: bool, with_traces: bool) -> Iterator[SampleRun]:
-        """Yield the samples of these rows, one run per row group."""
+        """Yield the samples of these rows, as one ``SampleRun`` per row group."""
         starts = self._row_bounds().starts
         order = np.argsort(row_index, kind="stable")
         index = row_index[order]
@@ -293,7 +293,10 @@ class Block:
         return self.meta.file(schema.STACKS).rows + 1
 
     def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
-        """Return symbols that cover the nodes with a non-zero value, and ``node_self`` renumbered to match them."""
+        """Return the symbols of the nodes that have a non-zero value in ``node_self``.
+
+        The second result is ``node_self``, reindexed by the node numbers of the returned symbols.
+        """
         used = np.flatnonzero(node_self[1:]) + 1
         if not len(used):
             return empty_symbols(), node_self[:1]

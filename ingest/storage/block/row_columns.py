@@ -48,7 +48,10 @@ class GroupBounds:
     last_ns: I64
 
     def matching(self, series: I64, start_ns: int, end_ns: int) -> list[int]:
-        """Return the groups that may have rows of these series (ascending) with ``start_ns <= time < end_ns``."""
+        """Return the row groups that may contain rows of these series with ``start_ns <= time < end_ns``.
+
+        The series indexes must be in ascending order.
+        """
         between = np.searchsorted(series, self.last_series, side="right") - np.searchsorted(series, self.first_series)
         found: list[int] = np.flatnonzero(
             (between > 0) & (self.first_ns < end_ns) & (self.last_ns >= start_ns)
@@ -75,7 +78,11 @@ def _range_of(chunk: Any, otherwise: tuple[int, int]) -> tuple[int, int]:
 
 
 def read_rows(file: Any, group: int, series: int) -> RowColumns:
-    """Read one row group. Raises ValueError if its rows are unsorted or a series index is not below ``series``."""
+    """Read the row metadata of one row group.
+
+    ``series`` is the number of series in the block. Raises ValueError if the rows are unsorted or a series index is out
+    of range.
+    """
     table = file.read_row_group(group, columns=_COLUMNS, use_threads=False)
     ids = id_halves(table["profile_id"])
     rows = RowColumns(

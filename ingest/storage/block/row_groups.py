@@ -88,7 +88,7 @@ class RowGroups:
             return GroupRows(series, times, ids[:, 0], ids[:, 1], durations, periods, totals)
 
     def samples(self, group: int, with_spans: bool = True, with_traces: bool = True) -> RowGroupSamples:
-        """Return the samples of a group, checked against the totals of their rows."""
+        """Return the samples of a row group, after checking that each row's samples add up to its stored total."""
         with reading(self._meta.ulid, schema.PROFILES):
             totals = column(self._file.read_row_group(group, columns=["total_value"]), "total_value", np.int64)
         return read_samples(self._meta, self._file, group, totals, with_spans, with_traces)

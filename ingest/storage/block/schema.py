@@ -1,6 +1,7 @@
-"""The columns and encodings of a block's Parquet files. ``docs/block.md`` has the measurements behind them.
+"""The columns and encodings of a block's Parquet files.
 
-Every file is plain Parquet with standard types, so any Parquet reader can open a block.
+``docs/block.md`` has the measurements that justify the encodings. Every file is plain Parquet with standard types, so
+any Parquet reader can open a block.
 """
 
 from __future__ import annotations

@@ -78,11 +78,14 @@ class BlockSeries:
         return self._digests.take(series[self._digests.count[series] > 0])
 
     def first_rows(self) -> I64:
-        """Return the index of each series' first row, followed by the total number of rows."""
+        """Return the index of each series' first row. One extra entry at the end is the total number of rows."""
         return np.concatenate((np.zeros(1, np.int64), np.cumsum(self._digests.count)))
 
     def kinds(self) -> I64:
-        """Return the index of the first series of each (service, profile type), followed by the number of series."""
+        """Return the index at which the series of each (service, profile type) pair begin.
+
+        One extra entry at the end is the total number of series.
+        """
         changes = np.zeros(len(self) + 1, np.bool_)
         changes[[0, -1]] = True
         for name in (LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE):
@@ -105,12 +108,14 @@ class BlockSeries:
         return np.flatnonzero(mask).astype(np.int64)
 
     def label_names(self, series: I64 | None = None) -> list[str]:
-        """Return the sorted label names of these series, or of all."""
+        """Return the sorted label names of the given series, or of all series if the argument is None."""
         names = self._name if series is None else self._name[self._is_any(series, self._series)]
         return sorted(self._names[code] for code in np.unique(names).tolist())
 
     def label_values(self, name: str, series: I64 | None = None) -> list[str]:
-        """Return the sorted non-empty values of a label among these series, or among all."""
+        """Return the sorted non-empty values of a label in the given series, or in all series if that
+        argument is None.
+        """
         pairs = self._pairs_of(name)
         if series is not None:
             pairs = pairs[self._is_any(series, self._series[pairs])]

@@ -1,8 +1,8 @@
-"""Uploads a finished block: first the data files, then ``meta.json``. The caller then makes it visible.
+"""Uploads a finished block: first the data files, then ``meta.json``. The caller then makes the block visible.
 
-A block exists in the bucket once its ``meta.json`` does, so every file that it lists is present. A crash leaves files
-without metadata, which readers ignore. These files are not deleted, so that a retry can resume without uploading the
-same bytes again.
+A block counts as uploaded only when its ``meta.json`` is in the bucket, so an uploaded block always has all of its
+files. A crash may leave data files without metadata, which readers ignore. These files are not deleted, so that a retry
+can resume without uploading the same bytes again.
 """
 
 from __future__ import annotations
@@ -50,11 +50,13 @@ def block_key(prefix: str, block_id: str, path: str) -> str:
 
 
 def ship_block(block_dir: Path, bucket: Bucket, prefix: str, on_visible: Callable[[Meta], None]) -> UploadStats:
-    """Upload the block in ``block_dir``, which is named by its id, and call ``on_visible`` with its metadata.
+    """Upload the block in ``block_dir``, and call ``on_visible`` with the block's metadata.
 
-    Safe to retry after an error or crash at any point. Every successful run calls ``on_visible``, so it must be
-    idempotent. If the bucket already has the metadata, the block is complete: that metadata is used and nothing is
-    uploaded. Raises BlockIncompleteError (before uploading anything), BucketError, or any error of ``on_visible``.
+    The name of the directory is the block id. The upload is safe to retry after an error or crash at any point. Every
+    successful run calls ``on_visible``, so the callback must be idempotent. If the bucket already has the metadata, the
+    block is complete: that metadata is used and nothing is uploaded.
+
+    Raises BlockIncompleteError (before uploading anything) or BucketError. Errors from ``on_visible`` propagate.
     """
     block_id = block_dir.name
     meta_key = block_key(prefix, block_id, META_NAME)

@@ -1,7 +1,7 @@
 """Precomputed per-stack totals for each service and profile type in a compacted block.
 
-A month-long query for a service reads these instead of millions of samples. They are a column of ``stacks.parquet``,
-and are stored only where there are far fewer totals than samples.
+A month-long query for a service reads these totals instead of millions of samples. The totals are a column of
+``stacks.parquet``. They are stored only for services and types that have far fewer stacks than samples.
 """
 
 from __future__ import annotations
@@ -75,9 +75,9 @@ class TotalsWriter:
         )
 
     def _finish(self) -> None:
-        """Record the totals of the current service and type, if they are worth storing.
+        """Record the totals of the current service and profile type, if they are worth storing.
 
-        They are skipped if the root has a value, because the root has no row to store it in.
+        The totals are skipped if the root node has a value, because ``stacks.parquet`` has no row for the root.
         """
         first, end = self._touched
         stack = first + np.flatnonzero(self._sums[first:end])

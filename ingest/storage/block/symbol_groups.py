@@ -1,7 +1,7 @@
 """Splits a compacted block's symbols into row groups, so that a query reads only the symbols of its services.
 
-In a compacted block, services share no symbols. A row group of stacks ends at a point that no later row refers back
-across. Locations and functions are split at the corresponding points.
+In a compacted block, services share no symbols. The stacks table is split only at points where no stack after the split
+refers to a row before it. The locations and functions tables are split at the corresponding points.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ LEAST_FUNCTIONS: Final = 16 * 1024
 
 
 def symbol_cuts(symbols: Symbols) -> dict[str, list[int]]:
-    """Return, for each file, the first row of every row group except the first.
+    """Return, for each symbol file, the row numbers at which a new row group starts (excluding row 0).
 
-    Symbols must be numbered by first use and nodes depth first, as the writer numbers them.
+    The numbering must be the block writer's: symbols in order of first use, and nodes in depth-first order.
     """
     location = symbols.node_location[1:]
     if not len(location):
@@ -67,7 +67,7 @@ class PartialSymbols:
         return self.before < first_stack and last_stack < self.before + self.symbols.node_count
 
     def pick(self, stack_self: I64) -> I64:
-        """Return the entries for the root and this range, from a column that covers the root and all stacks."""
+        """Slice a column that has entries for all stacks: return the root's entry and the entries for this range."""
         return np.concatenate((stack_self[:1], stack_self[self.before + 1 : self.before + self.symbols.node_count]))
 
 
@@ -119,7 +119,7 @@ class SymbolFiles:
 
 
 def _starts(metadata: Any) -> I64:
-    """Return the first row of each row group, followed by the total number of rows."""
+    """Return the first row number of each row group. One extra entry at the end is the total number of rows."""
     rows = [metadata.row_group(group).num_rows for group in range(metadata.num_row_groups)]
     return np.cumsum([0, *rows]).astype(np.int64)
 

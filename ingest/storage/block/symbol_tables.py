@@ -180,10 +180,10 @@ def _offsets(lists: Any) -> I64:
 
 
 def _strings(columns: list[Any]) -> tuple[I64, U8, list[U32]]:
-    """Build one string table for these columns. Return its offsets and bytes, and each column's indexes into it.
+    """Build one string table for these columns.
 
-    The empty string has index 0. This works on the columns' dictionaries, so a string that thousands of rows share is
-    processed once.
+    Returns the table's offsets, the table's bytes, and each column as indexes into the table. The empty string has
+    index 0. Only the columns' dictionaries are read, so a string that thousands of rows share is processed once.
     """
     dictionaries = [pa.array([""], pa.large_string())]
     references = []

@@ -75,9 +75,9 @@ def write_block(content: Content, identity: BlockIdentity, blocks: Path, files: 
 def put_block(ulid: str, blocks: Path, files: Files, write: Callable[[Path], BlockMeta]) -> BlockMeta:
     """Call ``write`` to fill the directory ``blocks / ulid``, and return the block's metadata.
 
-    The directory is named ``<ulid>.tmp`` until all files are fsynced, so what a crash leaves is never read as a block.
-    Raises FileExistsError if the block exists, and OSError if the disk fails or is full. The temporary directory is
-    removed on error.
+    The directory is named ``<ulid>.tmp`` until all files are fsynced, so an incomplete directory is never read as a
+    block after a crash. Raises FileExistsError if the block exists, and OSError if the disk fails or is full. The
+    temporary directory is removed on error.
     """
     final = blocks / ulid
     if final.exists():
@@ -159,7 +159,10 @@ def _series_order(content: Content, key: Callable[[Labels], tuple[str, str, Labe
 
 
 def _kinds(content: Content, series_order: I64) -> I64:
-    """Return the index of the first series of each (service, profile type), followed by the number of series."""
+    """Return the index at which the series of each (service, profile type) pair begin.
+
+    One extra entry at the end is the total number of series.
+    """
     kinds = [service_first(content.series[index])[:2] for index in series_order.tolist()]
     begins = [at for at, kind in enumerate(kinds) if at == 0 or kinds[at - 1] != kind]
     return np.array([*begins, len(kinds)], np.int64)
@@ -210,7 +213,7 @@ def _write_profiles(
 
 
 def _row_groups(counts: I64, row_order: I64, cuts: list[int]) -> Iterator[I64]:
-    """Split the rows into groups of about ROW_GROUP_SAMPLES samples, and always at ``cuts``."""
+    """Split the rows into groups of about ROW_GROUP_SAMPLES samples. Each position in ``cuts`` also starts a group."""
     ends = np.cumsum(counts[row_order])
     for start, last in pairwise([0, *cuts, len(row_order)]):
         while start < last:
@@ -284,7 +287,7 @@ def _series_table(content: Content, order: I64, row_series: I64) -> Any:
     labels = [content.series[index] for index in order.tolist()]
 
     def spread(column: Any, missing: int = 0) -> Any:
-        """Expand a column to all series, using ``missing`` for series without rows."""
+        """Expand a column so that it has one entry per series. Series without rows get the value ``missing``."""
         full = np.full(len(order), missing, column.dtype)
         full[digest.series] = column
         return full
@@ -308,7 +311,7 @@ def _series_table(content: Content, order: I64, row_series: I64) -> Any:
 
 @contextmanager
 def _parquet_writer(path: Path, table_schema: Any) -> Iterator[Any]:
-    """Open a Parquet writer with the encodings for the file name of ``path``."""
+    """Open a Parquet writer for ``path``. The file name determines the column encodings."""
     with (
         pa.output_stream(str(path), compression=None, buffer_size=_WRITE_BYTES) as sink,
         pq.ParquetWriter(sink, table_schema, **_writer_options(path.name, table_schema)) as writer,

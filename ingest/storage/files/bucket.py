@@ -66,7 +66,8 @@ class Bucket(Protocol):
 def check_key(key: str) -> str:
     """Return ``key`` if it is a valid relative path; otherwise raise InvalidKeyError.
 
-    No component may be empty or start with a dot: such names are special, hidden or unfinished uploads.
+    No path component may be empty or start with a dot. A leading dot is reserved for ``.``, ``..``, hidden files and
+    unfinished uploads.
     """
     if any(not part or part.startswith(".") for part in key.split("/")) or "\0" in key or "\\" in key:
         raise InvalidKeyError(key)
@@ -141,9 +142,9 @@ class LocalBucket:
             self._remove_empty(path.parent)
 
     def remove_stale_uploads(self, now_ns: int, min_age_ns: int) -> int:
-        """Delete the temporary files of interrupted puts and return their number.
+        """Delete the temporary files of interrupted uploads, and return how many were deleted.
 
-        Files younger than ``min_age_ns`` are skipped, because their put may still be running.
+        Files younger than ``min_age_ns`` are skipped, because their upload may still be running.
         """
         removed = 0
         with _reporting(""):

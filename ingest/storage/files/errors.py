@@ -37,7 +37,7 @@ class WalWriteError(WalError):
 class BucketError(StorageError):
     """An object store operation failed.
 
-    ``transient`` is true if a retry may succeed: for a timeout, but not for denied access.
+    ``transient`` is true if a retry may succeed. For example, a timeout is transient and denied access is not.
     """
 
     def __init__(self, message: str, *, transient: bool) -> None:

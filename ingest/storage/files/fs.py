@@ -117,7 +117,7 @@ def is_full(error: OSError) -> bool:
 def write_all(files: Files, fd: int, buffers: Sequence[Buffer]) -> None:
     """Write all buffers in order, continuing after short writes.
 
-    After an OSError, an unknown number of leading bytes has been written.
+    If OSError is raised, part of the data may already have been written.
     """
     pending = [view for view in (memoryview(buffer).cast("B") for buffer in buffers) if len(view)]
     start = 0
@@ -133,10 +133,11 @@ def write_all(files: Files, fd: int, buffers: Sequence[Buffer]) -> None:
 
 
 def write_file_durably(path: Path, data: Buffer | Iterable[Buffer], files: Files = DISK) -> None:
-    """Atomically replace ``path`` with ``data``: after a crash it has either the old or the new content.
+    """Atomically replace ``path`` with ``data``: after a crash the file has either the old or the new content.
 
-    An iterable is streamed, so the content may be larger than memory. The parent directory must exist. After an
-    OSError, ``path`` is unchanged, unless only the fsync of the parent failed.
+    If ``data`` is an iterable, it is streamed, so the content may be larger than memory. The parent directory must
+    exist. An OSError normally leaves ``path`` unchanged. The exception is a failure of the final fsync of the parent
+    directory.
     """
     buffers = [data] if isinstance(data, (bytes, bytearray, memoryview)) else data
     tmp = path.with_name(path.name + TMP_SUFFIX)
@@ -254,7 +255,7 @@ def unescape_component(component: str) -> str | None:
 
 
 def _leading(pieces: Iterable[str], budget: int) -> str:
-    """Join as many whole pieces as fit into ``budget`` characters."""
+    """Join as many whole pieces as fit into ``budget`` characters, starting with the first piece."""
     fitting: list[str] = []
     for piece in pieces:
         budget -= len(piece)

@@ -1,4 +1,6 @@
-"""A file interface to a bucket object that uses range requests, for readers that need only a small part of it."""
+"""Reads a bucket object like a file, using range requests. Meant for readers that need only a small part of
+the object.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
 """The growing columns of a head: a row table that doubles in size, and sample chunks that are never copied.
 
-There is a single writer. A reader that took the arrays together with the row count can use them without a lock: entries
-below the count never change, growing allocates a new table, and chunks never move.
+There is a single writer. A reader takes references to the arrays and the row count at the same time, and can then read
+without a lock. This is safe because existing rows never change, the table grows by allocating a new array, and chunks
+never move.
 """
 
 from __future__ import annotations
@@ -54,9 +55,10 @@ class HeadColumns:
         self._filling = -1  # index of the chunk that is currently being filled
 
     def append(self, node_map: U32, samples: SampleColumns, is_fresh: NDArray[np.bool_], series: I64) -> None:
-        """Append one row per fresh group and sample type that has a non-zero value.
+        """Append the profile groups of a push that the head does not have yet.
 
-        ``node_map`` maps the push's nodes to the head's nodes. ``series`` has one entry per group and sample type.
+        Each group adds one row per sample type that has a non-zero value. ``node_map`` maps the push's nodes to the
+        head's nodes. ``series`` has one entry per group and sample type.
         """
         self._reserve_rows(len(series))
         index = self._chunk_for(int(np.count_nonzero(samples.values)))

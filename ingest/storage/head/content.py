@@ -1,6 +1,7 @@
-"""A head's content as the block writer reads it: rows in place, and samples gathered for a few rows at a time.
+"""Presents a head's content to the block writer.
 
-Copying all samples at once would double the head's memory while its block is written.
+Row metadata is read without copying. Samples are copied for only a few rows at a time, because copying all samples at
+once would double the head's memory use.
 """
 
 from __future__ import annotations

@@ -68,7 +68,10 @@ class Head:
         return tuple(self._story)
 
     def advance(self, to: HeadState, at_ns: int, why: str) -> None:
-        """Change the state to ``to``. EVICTED frees the memory. Raises HeadTransitionError if that is not allowed."""
+        """Change the state to ``to``. Changing to EVICTED frees the head's memory.
+
+        Raises HeadTransitionError if the transition is not allowed.
+        """
         with self._lock:
             self._state = step(self._state, to, self._story)
             self._story.append(HeadTransition(at_ns, to, why))
@@ -144,11 +147,14 @@ class Head:
 
     @property
     def series(self) -> SeriesTable:
-        """Labels and fingerprint of each series present now."""
+        """Labels and fingerprint of each series that the head currently has."""
         return self._index.table()
 
     def _fresh(self, profile_ids: Sequence[bytes]) -> list[bool]:
-        """Return for each group whether its id is in neither the head nor an earlier group of the push."""
+        """Return, for each profile id, whether it is new.
+
+        An id is not new if the head already has it, or if it occurs earlier in the same push.
+        """
         here: set[bytes] = set()
         fresh = []
         for profile_id in profile_ids:
@@ -180,6 +186,6 @@ class Head:
 
 
 def _labels_bytes(labels: Labels) -> int:
-    """Return the memory size of the labels, assuming that none of their strings is shared."""
+    """Return the memory size of the labels, assuming that no label string is shared with another series."""
     pairs = sum(sys.getsizeof(pair) + sys.getsizeof(pair[0]) + sys.getsizeof(pair[1]) for pair in labels)
     return sys.getsizeof(labels) + pairs

@@ -35,11 +35,12 @@ def append_groups(
     chunk_trace: U64,
     offset: int,
 ) -> tuple[int, int]:
-    """Append one row per fresh group and sample type that has a value. Return the new row count and chunk offset.
+    """Append the profile groups that the head does not have yet. Return the new row count and chunk offset.
 
-    ``samples`` is the :class:`~ingest.profiles.record.record_columns.SampleColumns` of all groups, and ``series`` has
-    one entry per group and sample type. The caller must reserve one row per sample type in ``table``, and one chunk
-    entry per non-zero value. ``chunk_span`` and ``chunk_trace`` are empty if no sample in the chunk has those ids.
+    Each group adds one row per sample type that has a non-zero value. ``samples`` is the
+    :class:`~ingest.profiles.record.record_columns.SampleColumns` of all groups, and ``series`` has one entry per group
+    and sample type. The caller must reserve one row per sample type in ``table``, and one chunk entry per non-zero
+    value. ``chunk_span`` and ``chunk_trace`` are empty if no sample in the chunk has span or trace ids.
     """
     values, spans, traces, words, sample_node, group_counts, profile_ids = samples
     groups = len(is_fresh)

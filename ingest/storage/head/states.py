@@ -52,7 +52,10 @@ class HeadTransitionError(Exception):
 
 
 def step(state: HeadState, to: HeadState, story: Sequence[HeadTransition] = ()) -> HeadState:
-    """Return ``to`` if the transition is allowed; otherwise raise :class:`HeadTransitionError` with ``story``."""
+    """Return ``to`` if the transition is allowed.
+
+    Otherwise raise :class:`HeadTransitionError`, whose message includes the earlier transitions in ``story``.
+    """
     if to not in ALLOWED[state]:
         raise HeadTransitionError(state, to, story)
     return to

@@ -31,7 +31,7 @@ from ingest.storage.parts.series_table import SeriesTable
 
 @dataclass(frozen=True, slots=True)
 class HeadView:
-    """The rows that a head had when the snapshot was taken; later appends do not affect it. A :class:`Part`."""
+    """A snapshot of a head's rows, which later appends do not affect. Implements :class:`Part`."""
 
     part_id: str
     tenant: str
@@ -61,7 +61,8 @@ class HeadView:
     def select_series(self, matchers: Sequence[Matcher]) -> I64:
         """Return the ascending indexes of the series that match all matchers and have rows.
 
-        A sample type that a profile declares but that never had a value has a series in the head, but none in a block.
+        A head has a series without rows if a profile declares a sample type but has no values for it. Blocks do not
+        store such series, so they are omitted here too.
         """
         with_rows = np.zeros(len(self.series), np.bool_)
         with_rows[self.table[SERIES]] = True
@@ -125,7 +126,7 @@ class HeadView:
         return self.symbol_columns
 
     def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
-        """Return all symbols and ``node_self`` unchanged, because a head's symbols are always in memory."""
+        """Return all symbols, together with the unchanged ``node_self``. A head's symbols are always in memory."""
         return self.symbol_columns, node_self
 
     def known_sums(self, row_index: I64, node_self: I64) -> I64:
@@ -133,7 +134,7 @@ class HeadView:
         return row_index
 
     def runs(self, row_index: I64, with_spans: bool, with_traces: bool) -> Iterator[SampleRun]:
-        """Yield the samples of these rows, one run per chunk."""
+        """Yield the samples of these rows, as one ``SampleRun`` per chunk."""
         for number, at in by_chunk(self.table, row_index):
             chunk, picked = self.chunks[number], row_index[at]
             yield SampleRun(

@@ -46,7 +46,10 @@ def bounds_within(memory_bytes: int) -> Bounds:
 
 
 def check_size(block: Block, groups: RowGroups, bounds: Bounds) -> None:
-    """Raise CompactionTooLargeError if the block's metadata or footers show that part of it is too large to read."""
+    """Raise CompactionTooLargeError if reading the block would need too much memory.
+
+    Only the block's metadata and Parquet footers are examined.
+    """
 
     def check(size: int, most: int, what: str) -> None:
         if size > most:

@@ -44,13 +44,14 @@ def compact(
     """Compact one tenant's ``blocks`` into new blocks in ``folder``, and return their metadata (empty if no rows
     remain).
 
-    Each output stays within one epoch-aligned window of ``window_ns`` (an hour or a day), and is named by ``new_ulid``.
-    Series with different retention rules (``rule_for``) go to different blocks. Rows covered by ``deletions`` are
-    dropped, and so are rows of level-1 blocks whose keys are in the sorted ``duplicates``. The outputs are read back
-    and verified against the sources.
+    Each output stays within one epoch-aligned window of ``window_ns`` (an hour or a day), and gets its id from
+    ``new_ulid``. Series with different retention rules (``rule_for``) go to different blocks. Rows covered by
+    ``deletions`` are dropped. A row of a level-1 block is also dropped if its key is in ``duplicates``, which must be
+    sorted. The outputs are read back and verified against the sources.
 
-    Raises BlockDamagedError for a damaged source, CompactionTooLargeError for one that does not fit in memory,
-    CompactionMismatchError, or OSError if the disk fails or is full. After an error, all outputs are removed.
+    Raises BlockDamagedError if a source is damaged, CompactionTooLargeError if a source does not fit in memory,
+    CompactionMismatchError if the verification fails, and OSError if the disk fails or is full. After an error, all
+    outputs are removed.
     """
     if len({block.tenant for block in blocks}) > 1:
         raise ValueError("blocks of several tenants")
@@ -92,7 +93,10 @@ class _Job:
         self.written: list[BlockMeta] = []
 
     def write(self, piece: Piece) -> tuple[Piece, ...]:
-        """Write a piece as a block. If it is too large, return the two halves to write instead."""
+        """Write the rows of a piece (a range of services and time) as one block.
+
+        If the piece is too large, return its two halves, which the caller must write instead.
+        """
         try:
             rows, read = rows_of(self._sources, self._series, piece, self._bounds)
             if len(rows):

@@ -1,8 +1,9 @@
-"""Finds the rows of ingesters' blocks that a compacted block outside the job already has.
+"""Finds the rows in a compaction job's ingester blocks that are already stored in another compacted block.
 
-A job deduplicates its own sources. Replicas also end up in different jobs: an ingester uploads late, or a job is full.
-Queries on profiles deduplicate those, but roll-ups are sums and cannot. So compaction drops such rows, and each profile
-is in one compacted block only. Rows of compacted blocks are never dropped, so two jobs cannot drop both copies.
+A job deduplicates its own source blocks. But replicas of a profile can end up in different jobs, when an ingester
+uploads late or a job is full. Queries on raw profiles deduplicate such replicas. Roll-ups cannot, because they contain
+only sums. So compaction drops these rows, and each profile is in only one compacted block. Rows of compacted blocks are
+never dropped, so two jobs cannot each drop their copy of the same profile.
 """
 
 from __future__ import annotations
@@ -34,21 +35,26 @@ NO_ROWS: Final[RowKeys] = np.zeros(0, "S16")
 
 
 def row_keys(fingerprint: U64, id_hi: U64, id_lo: U64) -> RowKeys:
-    """Return the keys of rows. The sample types of a profile share its id, but not always its block."""
+    """Return the deduplication key of each row.
+
+    The profile id alone is not enough: the sample types of a profile share one id, but may be stored in different
+    blocks.
+    """
     return np.stack((id_hi ^ fingerprint, id_lo), axis=1).view("S16").ravel()
 
 
 def contains(sorted_keys: RowKeys, keys: RowKeys) -> NDArray[np.bool_]:
-    """Return which of ``keys`` are among ``sorted_keys``, which is not empty."""
+    """Return a mask of the ``keys`` that occur in ``sorted_keys``. ``sorted_keys`` must not be empty."""
     found: NDArray[np.bool_] = sorted_keys.take(np.searchsorted(sorted_keys, keys), mode="clip") == keys
     return found
 
 
 def find_duplicates(sources: Sequence[Block], bucket: Bucket, prefix: str, neighbours: Sequence[str]) -> RowKeys:
-    """Return the sorted keys of the rows of ``sources`` that one of the blocks ``neighbours`` has.
+    """Return the sorted keys of the rows that occur both in ``sources`` and in one of the ``neighbours`` blocks.
 
-    Only the row metadata of the neighbours is read, one row group at a time. A neighbour that is lost or damaged is
-    skipped: then the sources may have the only readable copy. Raises BlockDamagedError for a source, and BucketError.
+    Only the row metadata of the neighbours is read, one row group at a time. A missing or damaged neighbour is skipped,
+    because the sources may then have the only readable copy. Raises BlockDamagedError if a source is damaged, and
+    BucketError if the bucket fails.
     """
     first_ns, last_ns = min(one.min_time_ns for one in sources), max(one.max_time_ns for one in sources)
     own = NO_ROWS
@@ -83,7 +89,7 @@ def _open(bucket: Bucket, prefix: str, ulid: str) -> tuple[RowGroups, U64]:
 
 
 def _keys(groups: RowGroups, fingerprints: U64, first_ns: int, last_ns: int) -> Iterator[RowKeys]:
-    """Yield the keys of each row group that overlaps a range, whose ends are inclusive."""
+    """Yield the row keys of each row group that overlaps a time range. Both ends of the range are inclusive."""
     for number, extent in enumerate(groups.extents):
         if extent.min_time_ns <= last_ns and extent.max_time_ns >= first_ns:
             rows = groups.rows(number)

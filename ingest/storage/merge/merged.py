@@ -1,4 +1,4 @@
-"""The content of a compaction output for the block writer. Rows are in memory; samples are read on demand."""
+"""Presents the content of a compaction output to the block writer. Rows are in memory; samples are read on demand."""
 
 from __future__ import annotations
 
@@ -82,7 +82,9 @@ class MergedContent:
 
 
 class _RecentSamples:
-    """An LRU cache of the sources' row groups, with nodes mapped to the shared symbols."""
+    """An LRU cache of the samples in the source blocks' row groups. Node numbers are converted to those of the merged
+    symbols.
+    """
 
     def __init__(self, sources: Sequence[Source], stacks: Stacks) -> None:
         self._sources = sources
@@ -91,7 +93,7 @@ class _RecentSamples:
         self._cached_bytes = 0
 
     def of(self, source: int, group: int) -> RowGroupSamples:
-        """Return the samples of a row group. Rows that are not in the output have arbitrary node numbers."""
+        """Return the samples of a row group. Node numbers are valid only for the rows that go into the output block."""
         known = self._cache.get((source, group))
         if known is not None:
             self._cache.move_to_end((source, group))

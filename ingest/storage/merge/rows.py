@@ -1,4 +1,7 @@
-"""Collects and deduplicates the source rows of one piece: a range of services and a range of time."""
+"""Collects and deduplicates the source rows for one output block.
+
+The range of services and the range of time that an output block covers are together called a *piece*.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +46,9 @@ class Piece:
     end_ns: int
 
     def halves(self) -> tuple[Piece, Piece] | None:
-        """Split the piece by service, or by time if it has only one service. Return None if it cannot be split."""
+        """Split the piece in two by service, or by time if it has only one service. Return None if it
+        cannot be split.
+        """
         if self.end_service - self.first_service > 1:
             service = (self.first_service + self.end_service) // 2
             return replace(self, end_service=service), replace(self, first_service=service)
@@ -67,10 +72,11 @@ def windows_of(sources: Sequence[Source], window_ns: int) -> list[int]:
 
 
 def rows_of(sources: Sequence[Source], series: AllSeries, piece: Piece, bounds: Bounds) -> tuple[Rows, I64]:
-    """Return the deduplicated rows of a piece, and the number of rows read from each source, including deleted ones.
+    """Return the deduplicated rows of a piece, and the number of rows read from each source block.
 
-    The rows are sorted by source, row group and position. Among rows with the same series and profile id, the first
-    source wins. Raises CompactionTooLargeError if the piece must be split.
+    The counts include deleted rows. The rows are sorted by source, row group and position. Among rows with the same
+    series and profile id, the row from the first source is retained. Raises CompactionTooLargeError if the piece must
+    be split.
     """
     held: list[Rows] = [np.zeros(0, ROW)]
     read = np.zeros(len(sources), np.int64)
@@ -159,7 +165,7 @@ def _check_rows(count: int, source: Source, bounds: Bounds) -> None:
 
 
 def _output_bytes(rows: Rows, sources: Sequence[Source]) -> int:
-    """Estimate the file size of these rows from their share of each source row group."""
+    """Estimate the size of a file with these rows, from the fraction of each source row group that they make up."""
     size = 0.0
     for number, group, part in runs(rows):
         extent = sources[number].groups.extents[group]

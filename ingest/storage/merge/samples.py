@@ -39,10 +39,11 @@ def compact_metrics(
     deletions: Sequence[Deletion] = (),
     files: Files = DISK,
 ) -> tuple[BlockMeta, ...]:
-    """The metrics counterpart of :func:`ingest.storage.merge.compact.compact`. It raises the same errors.
+    """Compact metrics blocks, as :func:`ingest.storage.merge.compact.compact` does for profiles. Raises the same
+    errors.
 
-    All blocks are read in the same series order, so only one row group per source is in memory, whatever their size.
-    After an error, partial outputs are left in ``folder``.
+    All blocks are read in the same series order, so only one row group per source is in memory, however large the
+    blocks are. After an error, partial outputs are left in ``folder``.
     """
     outputs: dict[tuple[int, str], SamplesFile] = {}
     opened = [SampleBlock(block) for block in blocks]
@@ -65,7 +66,7 @@ def compact_metrics(
 
 
 def _put(meta: BlockMeta, written: Path, folder: Path, files: Files) -> BlockMeta:
-    """Move the written files into a block, and verify it by reading it back. Raises CompactionMismatchError."""
+    """Turn the written files into a block, and read the block back to verify it. Raises CompactionMismatchError."""
 
     def move(directory: Path) -> BlockMeta:
         for file in meta.files:
@@ -96,7 +97,10 @@ def _divided(
 
 
 def _side_by_side(blocks: Sequence[SampleBlock], file: str) -> Iterator[Samples[Any]]:
-    """Merge ``file`` of all blocks in series order, yielding batches of series with their samples from every block."""
+    """Read the file named ``file`` from all blocks together, in series order.
+
+    Yields batches of series. Each batch has the samples of its series from every block.
+    """
     share = AT_ONCE // len(blocks)
     readers = [_Reader(block.in_order(file)) for block in blocks if file in block.files]
     while readers := [reader for reader in readers if reader.has_more()]:
@@ -125,8 +129,10 @@ class _Reader:
         return True
 
     def reach(self, samples: int) -> Place:
-        """Return the sort key of the last buffered series that fits in a budget of ``samples``, or else of
-        the first.
+        """Return the sort key of the last series that can be taken from the buffer without exceeding ``samples``
+        samples.
+
+        If even the first buffered series exceeds that limit, its sort key is returned.
         """
         whole = int(np.searchsorted(self._next.weights, samples, side="right")) - 1
         return self._places[max(0, whole - 1)]

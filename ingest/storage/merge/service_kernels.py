@@ -17,7 +17,8 @@ from ingest.profiles.stacks.columns import I64, U32, U64
 def used_nodes(service: I64, place: I64, offsets: I64, node: U32, stamps: U32, keys: U64) -> int:
     """Write ``service << 32 | node`` for the samples of these rows into ``keys``, and return the number written.
 
-    A key is repeated only if another service used the node in between. ``keys`` must have one entry per sample.
+    Most duplicates are skipped: a key is written again only if another service has used the same node since. ``keys``
+    must have one entry per sample.
     """
     count = 0
     for i in range(len(place)):
@@ -54,7 +55,9 @@ def with_ancestors(parents: U32, starts: I64, nodes: U32) -> tuple[U32, I64]:
 
 @kernel
 def parents_of(parents: U32, starts: I64, members: U32) -> U32:
-    """Return each member's parent as a 1-based index into ``members``; 0 is the root."""
+    """Return the parent of each node in ``members``, as a 1-based index into ``members``. The index 0 means
+    the root.
+    """
     places = np.zeros(len(parents), np.uint32)
     found = np.empty(len(members), np.uint32)
     for service in range(len(starts) - 1):
@@ -68,7 +71,8 @@ def parents_of(parents: U32, starts: I64, members: U32) -> U32:
 def number_by_service(starts: I64, references: U32, stamps: U32) -> tuple[U32, U32, I64]:
     """Renumber the referenced rows separately for each service, in order of first use.
 
-    Returns the new number of each reference, the old row of each new row, and each service's first new row.
+    Returns three arrays: the renumbered references, the old row number of each new row, and the first new row number of
+    each service.
     """
     numbers = np.empty(len(stamps), np.uint32)
     found = np.empty(len(references), np.uint32)

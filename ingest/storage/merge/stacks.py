@@ -91,7 +91,7 @@ def _merge_symbols(source: Source, store: SymbolStore, nodes: U32) -> NodeMap:
 
 
 def _needed_symbols(source: Source, nodes: U32) -> tuple[Symbols, U32]:
-    """Return the subset of a source's symbols that these nodes need, and the map from old to new nodes."""
+    """Return the subset of a source's symbols that these nodes need, and the map from old to new node numbers."""
     arrow = pa.default_memory_pool()
     arrow.release_unused()  # the pool still holds memory from the rows and the previous output
     symbols = source.block.symbols()
@@ -127,7 +127,10 @@ def _scan(source: Source, service: I64, rows: Rows, bounds: Bounds) -> _Seen:
 
 
 def _any_marked(marked: NDArray[np.bool_], offsets: I64, place: I64) -> bool:
-    """Return whether any sample in the rows ``place`` is marked. An empty ``marked`` array marks nothing."""
+    """Return whether ``marked`` is true for any sample of the rows whose indexes are in ``place``.
+
+    Returns False if ``marked`` is empty.
+    """
     rows = np.zeros(len(offsets) - 1, np.bool_)
     rows[np.searchsorted(offsets, np.flatnonzero(marked), side="right") - 1] = True
     return bool(rows[place].any())

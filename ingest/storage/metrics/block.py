@@ -192,10 +192,10 @@ class SampleBlock:
             yield from self._read(name, matchers, (start_ms, end_ms), stretch)
 
     def weights(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[tuple[bytes, float]]:
-        """Estimate the weight of what :meth:`read` would yield. Yields (last series, weight) for runs of series.
+        """Estimate the memory size (weight) of the samples that :meth:`read` would yield.
 
-        No samples are read: a row group's samples are assumed to be spread evenly over its series and the block's time
-        range.
+        For each run of consecutive series, yields the identity of the last series and the weight of the run. No samples
+        are read: a row group's samples are assumed to be spread evenly over its series and over the block's time range.
         """
         first_ms, last_ms = self.min_time_ns // NS_PER_MS, self.max_time_ns // NS_PER_MS
         share = (min(end_ms, last_ms) - max(start_ms, first_ms) + 1) / (last_ms - first_ms + 1)
@@ -211,7 +211,8 @@ class SampleBlock:
     def in_order(self, name: str = SAMPLES) -> Iterator[Samples[Any]]:
         """Yield all samples of one file, with series in :func:`place_of` order.
 
-        A format 1 block is not sorted by job, so it is scanned once per metric and job to bound memory use.
+        Blocks in format version 1 are not sorted by job. To bound memory use, such a block is scanned once for each
+        combination of metric and job.
         """
         if self.block.meta.is_by_job:
             yield from self._read(name, (), _EVER)
@@ -249,9 +250,9 @@ class SampleBlock:
     def _matching(
         self, name: str, matchers: Sequence[Matcher], stretch: SeriesRange = ALL_SERIES, *, is_scan: bool = False
     ) -> Iterator[tuple[Any, int, I64, list[bytes]]]:
-        """Yield (file, row group, matching rows, their series identities) for each row group with a match.
+        """Yield (file, row group, matching rows, identities of their series) for each row group with a match.
 
-        Series read by a scan are not cached, because they would evict those of all other queries.
+        With ``is_scan`` the series are not cached, because a full scan would evict the series that other queries use.
         """
         is_ordered = self.block.meta.is_by_job
         with reading(self.part_id, name):

@@ -92,7 +92,9 @@ class MetricBlockSeries:
         return [at for at in groups if (known := self._groups.get(at)) is None or known.has_all(values)]
 
     def within(self, file: Any, groups: list[int], series_range: SeriesRange) -> list[int]:
-        """Return those ``groups`` that may overlap a range of series. The file must be sorted by job."""
+        """Return the row groups in ``groups`` that may contain series of the given range. The file must be sorted by
+        job.
+        """
 
         def last(group: int) -> Place:
             return place_of(self._lasts.get(group) or self.of(file, group, use_cache=False).identities[-1])

@@ -33,15 +33,20 @@ class Columns(NamedTuple):
     encodings: Mapping[str, str]
     written: Callable[[Samples[Any]], list[Any]]  #: builds the columns that follow metric and labels
     read: Callable[[Any, I64, Sequence[bytes], tuple[int, int]], Samples[Any]]
-    """Takes a table, row numbers, their series and a time range, and returns the samples in that range."""
+    """Reads the samples in a time range. The arguments are a table, row numbers, the series of those rows, and the
+    range.
+    """
 
     @property
     def of_samples(self) -> list[str]:
-        """The names of the columns that follow metric and labels."""
+        """The names of the sample columns, which come after the metric and labels columns."""
         return list(self.schema.names[2:])
 
     def weight(self, group: Any) -> int:
-        """Return the weight of a row group's samples from its metadata. Leaf column 3 has the timestamps."""
+        """Estimate the memory size (weight) of a row group's samples from its metadata.
+
+        The timestamps are in Parquet leaf column 3.
+        """
         times, last = (int(group.column(at).num_values) for at in (3, group.num_columns - 1))
         return times if self is FLOAT_COLUMNS else HEAD_WEIGHT * times + last
 

@@ -28,7 +28,7 @@ def exemplar_labels(series: Labels, own: Labels) -> Labels:
 
 
 def exemplar_of(labels: Labels) -> tuple[Labels, dict[str, str]]:
-    """Reverse :func:`exemplar_labels`: return the labels of the series and those of the exemplar."""
+    """Reverse :func:`exemplar_labels`: return the series' labels and the exemplar's own labels."""
     given = dict(labels)
     own: dict[str, str] = msgspec.json.decode(given.pop(_OWN), type=dict[str, str])
     given[METRIC_NAME_LABEL] = given.pop(_METRIC)

@@ -62,7 +62,10 @@ class _Chunk:
         return int(self.offsets.nbytes + self.times.nbytes + self.values.nbytes)
 
     def run(self, series: I64, range_ms: tuple[int, int]) -> Run:
-        """Return the samples of the ascending ``series`` in a time range. The run's targets index into ``series``."""
+        """Return the samples of ``series`` in a time range.
+
+        ``series`` must be in ascending order. The ``targets`` of the returned run are indexes into ``series``.
+        """
         here = series[: np.searchsorted(series, len(self.offsets) - 1)]
         return Run.between(here, self.offsets, self.times, self.values, range_ms, self.first_ms)
 
@@ -135,7 +138,7 @@ class SampleHead:
 
     @property
     def series(self) -> SeriesTable:
-        """Labels of each series present now."""
+        """Labels of each series that the head currently has."""
         return self._index.table()
 
     def label_sets(self, matchers: Sequence[Matcher]) -> Iterator[Labels]:
@@ -144,7 +147,7 @@ class SampleHead:
         return map(table.labels, table.select(matchers).tolist())
 
     def weights(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[tuple[bytes, float]]:
-        """Yield each series that :meth:`read` would return, with the weight of its samples."""
+        """Yield each series that :meth:`read` would return, with the memory size (weight) of its samples."""
         for found in self.read(matchers, start_ms, end_ms):
             yield from zip(found.series, np.diff(found.weights).tolist(), strict=True)
 
@@ -176,8 +179,8 @@ class SampleHead:
     def _joined_once(self, recent: Sequence[_Columns]) -> Sequence[_Columns]:
         """Concatenate the recent batches into one or two arrays, and store the result for the next reader.
 
-        A first batch that is much larger than the rest is left as it is. Otherwise every read after a small write would
-        copy everything.
+        If the first batch is much larger than the others, only the others are concatenated. Otherwise every read after
+        a small write would copy all samples.
         """
         stays = int(len(recent[0][0]) > 8 * sum([len(part[0]) for part in recent[1:]]))
         if len(recent) <= stays + 1:

@@ -1,4 +1,4 @@
-"""The native histograms of a head. They are stored in arrival order, because there are few compared with floats."""
+"""The native histograms of a head. They are simply stored in arrival order, because they are much rarer than floats."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The sort order of series in metrics blocks, and ranges in that order. Reading one range skips most row groups."""
+"""The sort order of series in metrics blocks, and ranges of series in that order.
+
+A reader that needs only one range can skip most row groups.
+"""
 
 from __future__ import annotations
 
@@ -31,13 +34,16 @@ def metric_and_job(labels: Labels) -> tuple[str, str]:
 
 
 class SeriesRange(NamedTuple):
-    """The series after ``after`` and up to and including ``until``, in block order. An empty identity is unbounded."""
+    """A range of series in the sort order of blocks, from ``after`` (exclusive) to ``until`` (inclusive).
+
+    Both bounds are series identities. An empty bound leaves that end of the range open.
+    """
 
     after: bytes = b""
     until: bytes = b""
 
     def rows(self, identities: Sequence[bytes]) -> I64:
-        """Return the indexes of the ``identities`` that are in this range. They need not be sorted."""
+        """Return the indexes of the ``identities`` that are in this range. ``identities`` need not be sorted."""
         if self == ALL_SERIES:
             return np.arange(len(identities))
         after, until = (place_of(one) if one else None for one in self)

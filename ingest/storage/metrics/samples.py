@@ -48,7 +48,7 @@ def labels_of(identity: bytes) -> Labels:
 
 @dataclass(frozen=True, slots=True)
 class Samples(Generic[V]):
-    """Samples of several series: those of series i are at ``offsets[i]`` to ``offsets[i + 1]``."""
+    """Samples of several series. The samples of series i are at ``offsets[i]`` to ``offsets[i + 1]``."""
 
     series: Sequence[bytes]  #: their identities
     offsets: I64  #: int64[series + 1], the first is 0
@@ -70,14 +70,16 @@ class Samples(Generic[V]):
 
     @property
     def weights(self) -> I64:
-        """int64[series + 1], the cumulative :attr:`weight` of the samples before each series."""
+        """int64[series + 1]: entry i is the total memory size (:attr:`weight`) of the samples of all series before
+        series i.
+        """
         if isinstance(self.values, Histograms):
             return HEAD_WEIGHT * self.offsets + self.values.offsets[self.offsets]
         return self.offsets
 
     @property
     def weight(self) -> int:
-        """The memory size of all samples, measured in float samples."""
+        """The memory size of all samples, in units of one float sample."""
         return int(self.weights[-1])
 
     def of(self, rows: I64) -> Samples[V]:
@@ -93,16 +95,17 @@ class Samples(Generic[V]):
         return Samples(self.series[first:end], offsets - offsets[0], self.times_ms[here], self.values[here])
 
     def where(self, mask: Flags) -> Samples[V]:
-        """Return the samples that ``mask`` selects. Series without any are dropped."""
+        """Return the samples that ``mask`` selects. Series that have no samples left are dropped."""
         if mask.all():
             return self
         rows, offsets = left_of(self.offsets, mask)
         return Samples([self.series[row] for row in rows.tolist()], offsets, self.times_ms[mask], self.values[mask])
 
     def in_windows(self, end_ms: int, step_ms: int, length_ms: int) -> Samples[V]:
-        """Return the samples inside windows of ``length_ms`` that end a whole number of steps from ``end_ms``.
+        """Return only the samples that fall into a query's evaluation windows.
 
-        Series without any are dropped.
+        Each window is ``length_ms`` long. The windows end one step apart, and one of them ends at ``end_ms``. Series
+        that have no samples left are dropped.
         """
         if not 0 < length_ms < step_ms:
             return self
@@ -127,10 +130,10 @@ def ranges(starts: I64, stops: I64) -> I64:
 
 
 def in_order(series: int, rows: I64, times_ms: I64, values: F64) -> tuple[I64, I64, F64]:
-    """Sort samples by series and time and deduplicate them. Return offsets, timestamps and values.
+    """Sort samples by series and time, and deduplicate them. Return offsets, timestamps and values.
 
-    ``rows`` has each sample's series number, below ``series``. If two values have the same timestamp, the winner does
-    not depend on their order.
+    ``rows`` has the series number of each sample, and ``series`` is the number of series. If two samples of a series
+    have the same timestamp, the same value is retained whichever sample comes first.
     """
     if not len(rows):
         return np.zeros(series + 1, np.int64), times_ms, values
@@ -204,7 +207,9 @@ def merged_histograms(parts: Sequence[Samples[Histograms]]) -> Samples[Histogram
 
 
 def merged_by_kind(parts: Iterable[Samples[Any]]) -> list[Samples[Any]]:
-    """Merge each kind separately. Return the floats, followed by the histograms if there are any."""
+    """Merge floats and histograms separately. Return the merged floats, and then the merged histograms if there are
+    any.
+    """
     given = list(parts)
     histograms = [part for part in given if part.are_histograms and len(part)]
     floats = merged(part for part in given if not part.are_histograms)

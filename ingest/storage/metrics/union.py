@@ -16,7 +16,10 @@ F64 = NDArray[np.float64]
 
 
 def _read_only(column: NDArray[Any]) -> NDArray[Any]:
-    """Return a read-only view. The kernels are compiled for read-only arrays, which files and messages provide."""
+    """Return a read-only view of an array.
+
+    The kernels are compiled for read-only arrays, because arrays that come from files and messages are read-only.
+    """
     view = column.view()
     view.flags.writeable = False
     return view
@@ -43,9 +46,10 @@ class Run:
         range_ms: tuple[int, int],
         first_ms: int = 0,
     ) -> Run:
-        """Select the samples of ``series`` in the inclusive ``range_ms``, from columns indexed by ``offsets``.
+        """Build a run from the samples of ``series`` that are within ``range_ms`` (both ends inclusive).
 
-        The targets are 0 to ``len(series) - 1``.
+        ``offsets`` gives the start of each series in the sample columns. The run's ``targets`` number the selected
+        series from 0.
         """
         starts, stops = np.empty_like(series), np.empty_like(series)
         find_between(offsets, _read_only(times), series, range_ms[0] - first_ms, range_ms[1] - first_ms, starts, stops)
@@ -53,16 +57,19 @@ class Run:
 
 
 def in_windows(offsets: I64, times_ms: I64, end_ms: int, step_ms: int, length_ms: int) -> tuple[I64, I64]:
-    """Return the indexes of the samples in windows that end whole steps from ``end_ms``, and new series offsets."""
+    """Return the indexes of the samples that fall into a query's evaluation windows, and the new series offsets.
+
+    The windows end one step apart, and one of them ends at ``end_ms``.
+    """
     places, new_offsets = np.empty(len(times_ms), np.int64), np.zeros(len(offsets), np.int64)
     find_in_windows(offsets, _read_only(times_ms), end_ms, step_ms, length_ms, places, new_offsets)
     return places[: new_offsets[-1]], new_offsets
 
 
 def union(series: int, runs: Sequence[Run]) -> tuple[I64, I64, F64]:
-    """Merge ``runs`` into ``series`` series, and return offsets, timestamps and values.
+    """Merge ``runs``, and return offsets, timestamps and values. ``series`` is the number of series in the result.
 
-    If two values have the same timestamp, the winner does not depend on the order of the runs.
+    If two samples of a series have the same timestamp, the same value is retained whichever run comes first.
     """
     most = np.zeros(series + 1, np.int64)
     for run in runs:

@@ -13,7 +13,10 @@ from ingest.profiles.stacks.columns import I64, U32, U64, Labels, Symbols
 
 @dataclass(frozen=True, slots=True)
 class PickedSamples:
-    """The samples of selected rows. Those of the i-th row are at ``offsets[rows[i]]`` to ``offsets[rows[i] + 1]``."""
+    """The samples of selected rows.
+
+    The samples of the i-th selected row are at ``offsets[rows[i]]`` to ``offsets[rows[i] + 1]``.
+    """
 
     rows: I64  #: int64[r]
     offsets: I64  #: int64, long enough to include the end of every row in ``rows``
@@ -39,7 +42,7 @@ class Content(Protocol):
 
     @property
     def symbols(self) -> Symbols:
-        """Symbols that the nodes of samples refer to."""
+        """The symbols that the samples' node numbers refer to."""
 
     @property
     def row_series(self) -> I64:
@@ -80,7 +83,7 @@ class Content(Protocol):
         """Return whether any sample has a trace."""
 
     def used_nodes(self) -> NDArray[np.bool_]:
-        """Return bool[nodes]: whether any sample refers to each node."""
+        """Return bool[nodes], which is true for each node that at least one sample refers to."""
 
     def picked(self, rows: I64) -> PickedSamples:
         """Return the samples of these rows."""
@@ -120,7 +123,7 @@ class PartContent:
         return bool(self.sample_trace.any())
 
     def used_nodes(self) -> NDArray[np.bool_]:
-        """Return bool[nodes]: whether any sample refers to each node."""
+        """Return bool[nodes], which is true for each node that at least one sample refers to."""
         used = np.zeros(self.symbols.node_count, np.bool_)
         used[self.sample_node] = True
         return used

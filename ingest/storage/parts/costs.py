@@ -1,9 +1,11 @@
 """CPU time by service, library, function and caller, in tables that can be summed across parts.
 
-A row from :func:`calls` is one (service, function, caller). A sample counts towards ``self`` of its leaf frame,
-``total`` of the outermost frame of each function, and ``entered`` of the outermost frame of each library. So recursion
-and several functions of one library on a stack are not counted twice, and the callers of a function or library add up
-to its total.
+:func:`calls` produces one row per (service, function, caller), with three values. A sample is added to ``self`` for its
+leaf frame. It is added to ``total`` once for each function on its stack, at that function's outermost frame. It is
+added to ``entered`` once for each library on its stack, at that library's outermost frame.
+
+A recursive function, or a library with several frames on a stack, is therefore not counted twice. The values for the
+callers of a function or library add up to its total.
 """
 
 from __future__ import annotations
@@ -129,7 +131,9 @@ class GroupedSamples:
 
 
 def calls(symbols: Symbols, services: Sequence[str], samples: Iterable[GroupedSamples]) -> Iterator[Costs]:
-    """Yield cost tables for these samples, grouped by all keys. The caller must sum the tables."""
+    """Yield cost tables for these samples, with one row per (service, function, caller). The caller must sum the
+    tables.
+    """
     waiting: list[GroupedSamples] = []
     entries = 0
     for more in samples:
@@ -173,7 +177,9 @@ def _calls(symbols: Symbols, services: Sequence[str], samples: GroupedSamples) -
 
 @dataclass(frozen=True, slots=True)
 class _Tree:
-    """A call tree whose functions are identified by library and name. Function 0, used by the root, has neither."""
+    """A call tree whose functions are identified by library and name. The root uses function 0, which has no library or
+    name.
+    """
 
     parents: U32
     function: U32  #: indexed by node

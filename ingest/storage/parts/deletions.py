@@ -29,7 +29,8 @@ class Deletion(msgspec.Struct, array_like=True, frozen=True):
     def may_affect(self, known: Labels, min_time_ns: int, max_time_ns: int) -> bool:
         """Return whether a sum over this time range may include deleted profiles.
 
-        ``known`` has the labels that all summed profiles share. Any other label may have had any value.
+        ``known`` has the labels that all summed profiles share. Labels that are not in ``known`` are assumed to match
+        the deletion.
         """
         if not self.overlaps(min_time_ns, max_time_ns):
             return False
@@ -80,7 +81,7 @@ class VisibleRows:
 
 @dataclass(frozen=True, slots=True)
 class DeletedSeries:
-    """A deletion resolved against a list of series."""
+    """A deletion, together with the series that it matches in a given list."""
 
     is_about: NDArray[np.bool_]  #: bool[series], whether the deletion matches the series
     start_ns: int
@@ -92,7 +93,7 @@ class DeletedSeries:
 
 
 def deleted_series(deletions: Sequence[Deletion], labels: Sequence[Labels]) -> tuple[DeletedSeries, ...]:
-    """Resolve the deletions against these series, omitting deletions that match none."""
+    """Determine which of these series each deletion matches. Deletions that match no series are omitted."""
     found = []
     for one in deletions:
         matchers = matchers_from_json(one.matchers)

@@ -52,9 +52,10 @@ class Rows:
 
 @dataclass(frozen=True, slots=True)
 class SeriesDigest:
-    """A digest of each series that has rows, as columns of equal length sorted by series.
+    """A digest of each series that has rows. The columns have equal length and are sorted by series.
 
-    Two parts with the same profiles in a series have the same count and digest for it, regardless of arrival order.
+    If two parts have the same profiles in a series, they have the same count and digest for that series. The order in
+    which the profiles arrived does not matter.
     """
 
     series: U32  #: uint32[D], index into the part's series table
@@ -111,7 +112,10 @@ class Part(Protocol):
         """Return the rows of these series with ``start_ns <= time < end_ns``."""
 
     def digests(self, series: I64) -> SeriesDigest:
-        """Return a digest of the rows of each of these ascending series. See :func:`series_digests`."""
+        """Return one digest per series, computed over its rows. See :func:`series_digests`.
+
+        The series indexes must be in ascending order.
+        """
 
     def durations(self, row_index: I64) -> I64:
         """Return int64[R], the duration of each of these rows in nanoseconds; 0 if its profile had none."""
@@ -124,10 +128,13 @@ class Part(Protocol):
         """Return the symbols that the samples' node numbers refer to."""
 
     def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
-        """Return symbols that cover the nodes with a non-zero value, and ``node_self`` renumbered to match them."""
+        """Return the symbols of the nodes that have a non-zero value in ``node_self``.
+
+        The second result is ``node_self``, reindexed by the node numbers of the returned symbols.
+        """
 
     def runs(self, row_index: I64, with_spans: bool, with_traces: bool) -> Iterator[SampleRun]:
-        """Return the samples of these rows, each row in exactly one run."""
+        """Return the samples of these rows as runs (contiguous arrays). Each row is in exactly one run."""
 
     def row_totals(self, row_index: I64, choice: SampleFilter) -> I64:
         """Return int64[R]: for each row, the sum of the samples that ``choice`` selects."""
@@ -138,14 +145,15 @@ class Part(Protocol):
     def merge(self, row_index: I64, by_name: bool, choice: SampleFilter = EVERY_SAMPLE) -> StackProfile:
         """Sum these rows' values per stack, counting only the samples that ``choice`` selects.
 
-        With ``by_name``, stacks are projected to function names, which makes the result smaller; otherwise they consist
-        of locations. A row that is listed twice counts twice: the caller must deduplicate profiles.
+        With ``by_name``, stack frames are identified by function name, which makes the result smaller. Otherwise they
+        are identified by location. A row that is listed twice counts twice: the caller must deduplicate profiles.
         """
 
     def merge_functions(self, row_index: I64, cells: Sequence[I64]) -> tuple[StackProfile, FunctionSums]:
         """Return the rows merged by function name, and each function's total in each cell.
 
-        Each array in ``cells`` is int64[R] and assigns every row to a cell, so one call can compute several partitions.
+        A cell is a group of rows, such as one time step or one instance. Each array in ``cells`` is int64[R] and
+        assigns every row to a cell. Passing several arrays computes several groupings in one call.
         """
 
 

@@ -45,9 +45,9 @@ class SampleSource(Protocol):
         """Return the symbols that the samples' node numbers refer to."""
 
     def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
-        """Return symbols that cover the nodes with a non-zero value, and ``node_self`` renumbered to match them.
+        """Return the symbols of the nodes that have a non-zero value in ``node_self`` (int64[node_count]).
 
-        ``node_self`` is int64[node_count].
+        The second result is ``node_self``, reindexed by the node numbers of the returned symbols.
         """
 
     def known_sums(self, row_index: I64, node_self: I64) -> I64:
@@ -56,7 +56,7 @@ class SampleSource(Protocol):
         """
 
     def runs(self, row_index: I64, with_spans: bool, with_traces: bool) -> Iterator[SampleRun]:
-        """Return the samples of these rows, each row in exactly one run."""
+        """Return the samples of these rows as runs (contiguous arrays). Each row is in exactly one run."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,7 +138,10 @@ def _sample_mask(run: SampleRun, choice: SampleFilter) -> NDArray[np.bool_]:
 
 
 def _of_spans_in(run: SampleRun, band: Band) -> NDArray[np.bool_]:
-    """Return the bool[n] mask of the samples whose span has a total (within its row) inside ``band``."""
+    """Return a bool[n] mask that selects the samples of each span whose total is within ``band``.
+
+    A span's total is computed separately for each row.
+    """
     row = np.repeat(np.arange(len(run.count)), run.count)
     sample = np.arange(len(row)) + (run.offset - (np.cumsum(run.count) - run.count))[row]
     sample = sample[np.lexsort((run.span[sample], row))]

@@ -38,7 +38,7 @@ class Series(Protocol):
         """Return the labels of every series, in index order."""
 
     def fingerprints(self) -> U64:
-        """Return uint64[series], the fingerprint of each."""
+        """Return uint64[series], the fingerprint of each series."""
 
     def select(self, matchers: Sequence[Matcher]) -> I64:
         """Return the ascending indexes of the series that match every matcher.
@@ -47,10 +47,12 @@ class Series(Protocol):
         """
 
     def label_names(self, series: I64 | None = None) -> list[str]:
-        """Return the sorted label names of these series, or of all."""
+        """Return the sorted label names of the given series, or of all series if the argument is None."""
 
     def label_values(self, name: str, series: I64 | None = None) -> list[str]:
-        """Return the sorted non-empty values of a label among these series, or among all."""
+        """Return the sorted non-empty values of a label in the given series, or in all series if that
+        argument is None.
+        """
 
 
 class _Posting:
@@ -97,7 +99,7 @@ class SeriesIndex:
             return index
 
     def table(self) -> SeriesTable:
-        """Return a view of the series present now."""
+        """Return a view of the series that the index currently has."""
         return SeriesTable(self, len(self._labels))
 
     def _posting(self, pair: tuple[str, str]) -> _Posting:
@@ -155,7 +157,7 @@ class SeriesTable:
         return np.flatnonzero(mask).astype(np.int64)
 
     def label_names(self, series: I64 | None = None) -> list[str]:
-        """Return the sorted label names of these series, or of all."""
+        """Return the sorted label names of the given series, or of all series if the argument is None."""
         if series is not None:
             chosen = series.tolist()
             return sorted({name for index in chosen for name, _ in self.labels(index)})
@@ -164,7 +166,9 @@ class SeriesTable:
         return sorted(names)
 
     def label_values(self, name: str, series: I64 | None = None) -> list[str]:
-        """Return the sorted non-empty values of a label among these series, or among all."""
+        """Return the sorted non-empty values of a label in the given series, or in all series if that
+        argument is None.
+        """
         with self._index._lock:
             having = [(value, one.ids) for value, one in self._index._postings.get(name, {}).items() if value]
             first = np.cumsum([0, *(len(ids) for _, ids in having)])[:-1]

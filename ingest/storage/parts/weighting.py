@@ -24,7 +24,10 @@ _MAX_SUM: Final = 2.0**56
 
 
 def processes(part: Part) -> U64:
-    """Return uint64[series], the process id of each series. Without sample labels it is the fingerprint."""
+    """Return uint64[series], the id of the process that each series comes from.
+
+    For a series without sample labels, the process id is the series' fingerprint.
+    """
     found = part.series.fingerprints().copy()
     for series in part.series.select([Matcher(LABEL_SAMPLE_LABELS, "!=", "")]).tolist():
         found[series] = process_of(part.series.labels(series))
@@ -32,7 +35,10 @@ def processes(part: Part) -> U64:
 
 
 def unit_of(weights: NDArray[np.float64], total: I64) -> float:
-    """Return the weight that one integer unit represents when rows with these weights and totals are summed."""
+    """Return the fixed-point unit for a weighted sum of rows that have these weights and totals.
+
+    Weighted values are summed as integer multiples of this unit. The unit is large enough that the sum cannot overflow.
+    """
     return max(float(weights.max()) * _RESOLUTION, float((weights * total).sum()) / _MAX_SUM)
 
 
@@ -58,7 +64,7 @@ class WeightedRows:
         return self.part.symbols()
 
     def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
-        """Return the symbols of the nodes that have a value, and their values."""
+        """Return the symbols of the nodes that have a non-zero value, and the values of those nodes."""
         return self.part.symbols_for(node_self)
 
     def known_sums(self, row_index: I64, node_self: I64) -> I64:

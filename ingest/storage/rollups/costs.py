@@ -70,7 +70,7 @@ def _is_cpu_time(type_id: str) -> bool:
 
 
 def _samples(block: Block, series_service: I64) -> Iterator[GroupedSamples]:
-    """Yield the samples of the series whose service is not -1, a row group at a time."""
+    """Yield the block's samples, one row group at a time. Series with the service number -1 are skipped."""
     rows = block.row_groups()
     for number in range(len(rows.extents)):
         service = series_service[rows.rows(number).series]

@@ -75,7 +75,9 @@ class FlameGraphFile:
             yield self._tree(group, [cell.row for cell in cells if cell.group == group], None)[0]
 
     def gauge_trees(self, cells: Sequence[RollupCell]) -> Iterator[tuple[StackProfile, float]]:
-        """Like :meth:`trees` for a gauge. Each tree comes with the weight that a value of 1 represents."""
+        """Like :meth:`trees`, for a gauge. Each tree is paired with a weight, by which its values must be
+        multiplied.
+        """
         for group in sorted({cell.group for cell in cells}):
             mine = [cell for cell in cells if cell.group == group]
             yield self._tree(group, [cell.row for cell in mine], [cell.stands_ns or 0 for cell in mine])
@@ -115,7 +117,7 @@ class FlameGraphFile:
         return tree, unit
 
     def _may_have(self, group: int, wanted: tuple[int, str | None, str | None]) -> bool:
-        """Return whether a row group's column statistics allow it to contain a matching tree."""
+        """Return whether a row group may contain a matching tree, according to its column statistics."""
         columns = self._file.metadata.row_group(group)
         return all(
             value is None or lies_in(columns.column(at).statistics, value)

@@ -80,7 +80,7 @@ class _RowGroup:
 
 
 class _Sums:
-    """Sums per cell (one group and hour) and per node of the function-name tree."""
+    """Running sums for each node of the function-name tree, per cell. A cell is one hour of one group of series."""
 
     def __init__(self, block: Block, retained: Collection[str]) -> None:
         groups, self._series_group = groups_of(block.series.all_labels(), retained)
@@ -207,10 +207,10 @@ def _runs(column: I64) -> Iterator[tuple[int, int]]:
 
 
 def _least_weight(weights: I64, most: int) -> int:
-    """Return the minimum weight that a node needs to be among the top ``most``.
+    """Return the minimum weight that a node needs to be among the ``most`` largest nodes.
 
-    Values are often multiples of a period, so ties are common. If too many nodes tie at the threshold, all of them are
-    dropped.
+    Values are often multiples of the sampling period, so ties are common. If too many nodes tie at the threshold, all
+    of the tied nodes are dropped.
     """
     if len(weights) <= most:
         return 0

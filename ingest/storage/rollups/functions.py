@@ -53,7 +53,7 @@ def write_functions(block: Block, retained: Collection[str], path: Path) -> None
 
 
 class _Sums:
-    """Sums per cell (one group and hour) and per function."""
+    """Running sums for each function, per cell. A cell is one hour of one group of series."""
 
     def __init__(self, groups: list[RollupGroup], series_group: I64, block: Block) -> None:
         symbols, self._node_map = tree_by_name(block.symbols())
@@ -126,7 +126,9 @@ class _Sums:
 
 
 def _row_groups(entries: I64) -> Iterator[I64]:
-    """Split entries into row groups. The profile totals, which most readers need, get groups of their own."""
+    """Split the entries into row groups. The profile totals go into separate row groups, because most readers need
+    them.
+    """
     wholes = int(np.count_nonzero(entries[:, 1] == 0))
     for part in (entries[:wholes], entries[wholes:]):
         for start in range(0, len(part), ROW_GROUP_ROWS):

@@ -1,10 +1,12 @@
 """Time weights for the gauge profiles in a block's roll-up. See :mod:`ingest.profiles.gauges`.
 
-A profile's hold is the interval for which its values are valid. Each hour of a roll-up must be usable on its own, so
-holds are cut at full hours. The part that reaches into the next hour goes to the process's first profile in that hour.
+A profile's *hold* is the interval for which its values are valid. Each hour of a roll-up must be usable on its own, so
+holds are cut at hour boundaries. If a hold extends into the next hour, that remainder is assigned to the same process's
+first profile in the next hour.
 
-Samples are summed in a fine unit and then converted to the mean hold of their cell. The values of a cell therefore add
-up to the plain sum of its profiles, which is what readers that ignore the weights expect.
+A *cell* is one hour of one group of series. Samples are multiplied by their holds and summed, and each sum is then
+divided by the mean hold of its cell. The stored values are therefore on the scale of a plain sum of the cell's
+profiles, as expected by readers that ignore the weights.
 """
 
 from __future__ import annotations
@@ -68,7 +70,9 @@ class GaugeCells:
         self._covered = union_by_key(*map(np.concatenate, zip(*covered, strict=True)))
 
     def weighted(self, row_group: int, samples: RowGroupSamples) -> RowGroupSamples:
-        """Return the samples of a row group with the values of gauges multiplied by their holds."""
+        """Return the samples of a row group, with each gauge value multiplied by the time for which it is valid (its
+        hold).
+        """
         first_row, end_row = self._first_rows[row_group : row_group + 2]
         own = slice(*np.searchsorted(self._row_index, (first_row, end_row)))
         if own.start == own.stop:
@@ -79,12 +83,17 @@ class GaugeCells:
         return replace(samples, value=scaled_values(samples.value, factor))
 
     def factor(self, first: int, end: int) -> float:
-        """Return the factor that converts weighted sums to stored values, for a range of one group's cells."""
+        """Return the factor that converts weighted sums to stored values. It applies to consecutive hourly cells of one
+        group.
+        """
         mean_ns = self._mean_hold_ns(first, end)
         return float(self._unit_ns[first // self._hours] / mean_ns) if mean_ns else 1.0
 
     def columns(self, cell_ranges: Sequence[tuple[int, int]]) -> tuple[Any, Any]:
-        """Return the columns ``stands_ns`` and ``present``, with one entry per range of one group's cells."""
+        """Return the columns ``stands_ns`` (mean hold time) and ``present`` (the time that profiles cover).
+
+        Each column has one entry per item of ``cell_ranges``. An item is a range of hourly cells of one group.
+        """
         holds = [self._mean_hold_ns(*cells) for cells in cell_ranges]
         covered = [self._coverage(*cells) if hold else None for cells, hold in zip(cell_ranges, holds, strict=True)]
         return pa.array(holds, schema.GAUGES[0].type), pa.array(covered, schema.GAUGES[1].type)
@@ -100,10 +109,10 @@ class GaugeCells:
 
 
 def _holds_by_hour(process: U64, time_ns: I64, duration_ns: I64, first_hour_ns: int) -> tuple[I64, I64]:
-    """Return the start and end of each row's hold, limited to its hour.
+    """Return the start and end of the interval for which each row is valid (its hold), clipped to the row's hour.
 
-    The previous block is not available, so a process that starts within one hold of ``first_hour_ns`` is assumed to
-    have been running already.
+    The previous block is not available here. So if a process's first profile comes at most one hold after
+    ``first_hour_ns``, the process is assumed to have been running already.
     """
     end_ns = hold_ends(process, time_ns, duration_ns)
     distinct_process, distinct_ns, index = distinct_timestamps(process, time_ns)

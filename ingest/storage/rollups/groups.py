@@ -39,7 +39,10 @@ def groups_of(series: Sequence[Labels], retained: Collection[str]) -> tuple[list
 
 
 def sections_of(groups: Sequence[RollupGroup]) -> I64:
-    """Return int64[groups]: an ascending number for each (service, profile type) in the sorted ``groups``."""
+    """Return int64[groups], the section number of each of the sorted ``groups``.
+
+    Groups with the same service and profile type form one section. Sections are numbered in ascending order.
+    """
     sections = [(group.service, group.profile_type) for group in groups]
     return np.cumsum([at > 0 and one != sections[at - 1] for at, one in enumerate(sections)], dtype=np.int64)
 

@@ -61,7 +61,7 @@ def added(tables: Sequence[Any]) -> Any:
 
 
 def _may_have(group: Any, sought: FunctionSearch) -> bool:
-    """Return whether a row group's name statistics allow it to contain a matching function."""
+    """Return whether a row group may contain a matching function, according to the statistics of its name column."""
     [names] = [
         group.column(at).statistics for at in range(group.num_columns) if group.column(at).path_in_schema == "function"
     ]

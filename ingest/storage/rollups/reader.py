@@ -108,7 +108,7 @@ def read_function(source: Any, wanted: RollupQuery) -> Iterator[HourSums]:
 
 
 def _may_have(group: Any, wanted: RollupQuery) -> bool:
-    """Return whether a row group's column statistics allow it to contain a matching row."""
+    """Return whether a row group may contain a matching row, according to its column statistics."""
     columns = {group.column(at).path_in_schema: group.column(at).statistics for at in range(group.num_columns)}
     functions = columns["function"]
     has_whole = functions is None or functions.null_count > 0

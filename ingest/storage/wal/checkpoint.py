@@ -1,8 +1,9 @@
-"""WAL checkpoints: a directory that replaces the oldest segments and contains their records that are still needed.
+"""WAL checkpoints. A checkpoint replaces the oldest segments, and contains only the records that are still needed.
 
-``checkpoint.<N>`` has the layout of a WAL and replaces the segments up to N. It gets its name once it is complete and
-fsynced; only then are those segments and older checkpoints deleted. So the newest checkpoint plus the segments after N
-always contain all data, and a crash can only leave extra files, which the next startup removes.
+The directory ``checkpoint.<N>`` has the layout of a WAL and replaces the segments up to N. The directory gets that name
+once it is complete and fsynced. Only then are the replaced segments and older checkpoints deleted. So the newest
+checkpoint plus the segments after N always contain all data. A crash can only leave extra files, which the next startup
+removes.
 """
 
 from __future__ import annotations
@@ -57,10 +58,10 @@ def last_replaced(finished: list[int]) -> int | None:
 def write_checkpoint(
     directory: Path, number: int, records: Iterable[tuple[int, Buffer]], segment_bytes: int, files: Files
 ) -> None:
-    """Write (kind, payload) records, in WAL order, as the checkpoint that replaces the segments up to ``number``.
+    """Write a checkpoint that replaces the segments up to ``number``, from (kind, payload) records in WAL order.
 
-    No segment is deleted. After a WalError or OSError the checkpoint does not exist, unless only the fsync after the
-    rename failed. In that case it is complete and harmless.
+    No segment is deleted. If WalError or OSError is raised, the checkpoint normally does not exist. The exception is a
+    failure of the fsync after the rename, which leaves a complete and harmless checkpoint.
     """
     final = directory / checkpoint_name(number)
     temporary = final.with_name(final.name + TMP_SUFFIX)
@@ -81,7 +82,10 @@ def write_checkpoint(
 
 
 def discard_checkpoint(directory: Path, number: int, files: Files) -> None:
-    """Delete a checkpoint. A crash leaves it intact or under a name that startup removes. Raises OSError."""
+    """Delete a checkpoint. Raises OSError.
+
+    After a crash, the checkpoint is either intact or has a temporary name, in which case the next startup removes it.
+    """
     final = directory / checkpoint_name(number)
     temporary = final.with_name(final.name + TMP_SUFFIX)
     shutil.rmtree(temporary, ignore_errors=True)
@@ -140,7 +144,10 @@ class LogReplay:
 
     @property
     def report(self) -> ReplayReport:
-        """Counts and corruption found so far. Corruption in a checkpoint has that checkpoint's own segment numbers."""
+        """Counts and corruption found so far.
+
+        For corruption inside a checkpoint, the segment number refers to a file in the checkpoint directory.
+        """
         reports = [part.report for part in self._parts]
         return ReplayReport(
             segments=sum(one.segments for one in reports),

@@ -61,7 +61,9 @@ class Damage(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class WalRecord:
-    """One verified record. ``data`` is 8-byte aligned, and a reference to it may pin a 1 MiB read window."""
+    """One verified record. ``data`` is 8-byte aligned. Holding a reference to it may keep a 1 MiB read buffer in
+    memory.
+    """
 
     kind: int
     data: memoryview
@@ -160,7 +162,9 @@ class Replay:
                 self._files.close(fd)
 
     def _settle(self, damage: WalDamage, segment: _Segment, fd: int) -> WalDamage:
-        """Quarantine a copy of the damaged range, and truncate it if it is the tail of the newest segment."""
+        """Copy the damaged range to quarantine. If the range is at the end of the newest segment, truncate
+        the segment.
+        """
         if not self._repair:
             return damage
         at_end = damage.offset + damage.length == segment.size
@@ -229,7 +233,9 @@ class _Segment:
         self._sequence = 0  # last valid record; sequences must increase, which detects repeated records
 
     def walk(self) -> Iterator[WalRecord | WalDamage]:
-        """Yield the valid records and the damaged ranges between them. Together they cover all but the header."""
+        """Yield the valid records and the damaged ranges between them. They cover the whole file after the segment
+        header.
+        """
         offset = 0
         if self.size:  # a crash before the first write leaves an empty file, which is not corruption
             header = decode_segment_header(self.view(0, min(SEGMENT_HEADER_BYTES, self.size)))

@@ -73,8 +73,8 @@ class WalWriter:
     ) -> None:
         """Open the WAL in ``directory``, creating the directory if needed.
 
-        A segment exceeds ``segment_bytes`` only if a single batch does. New segments are numbered above ``after``, even
-        if no older segment exists.
+        A segment grows beyond ``segment_bytes`` only if a single batch is larger than that. New segments get numbers
+        greater than ``after``, even if the directory has no segments.
         """
         directory.mkdir(parents=True, exist_ok=True)
         self._directory = directory
@@ -88,12 +88,16 @@ class WalWriter:
 
     @property
     def first_segment(self) -> int:
-        """Lowest segment that exists, or the one the next append will create."""
+        """The number of the oldest segment. If there are no segments, the number of the segment that the next append
+        creates.
+        """
         return self._segments[0] if self._segments else self._next
 
     @property
     def last_segment(self) -> int:
-        """The segment that is being written, or the one the next append will create."""
+        """The number of the open segment. If no segment is open, the number of the segment that the next append
+        creates.
+        """
         return self._open.number if self._open else self._next
 
     @property
@@ -138,8 +142,9 @@ class WalWriter:
     def sync(self) -> None:
         """Make all appended records durable.
 
-        Raises WalFullError or WalWriteError if any record appended since the last ``sync`` may not be durable. That
-        includes an fsync that failed when a segment was cut: it is reported once, even if the new segment is fine.
+        Raises WalFullError or WalWriteError if any record appended since the last ``sync`` may not be durable. This
+        includes a failed fsync of the previous segment during a switch to a new segment. Such a failure is raised once,
+        even if the new segment was synced successfully.
         """
         self._flush()
         lost, self._lost = self._lost, None
