@@ -44,8 +44,9 @@ def noted_senders(tenant: str, now_ms: int) -> list[Sender]:
 
 
 def _work(tenant: str, services: Collection[str], now_ms: int) -> Mapping[str, Work]:
-    """Return each service's recent activity, measured in CPU time. The result is empty if any query result is
-    incomplete.
+    """Return each service's recent activity, measured in CPU time, or in wall time if it has no CPU profiles.
+
+    The result is empty if any query result is incomplete.
     """
     querier = processes.get_querier()
     types = querier.profile_types((tenant,), now_ms - RECENT_MS, now_ms)
