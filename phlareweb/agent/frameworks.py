@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from functools import partial, wraps
+from importlib import import_module
 from typing import Any
 
 from phlareweb.agent.labels import ActiveLabels, current
@@ -84,6 +85,8 @@ def _hook_fastapi(profiler: ProcessProfiler, module: Any) -> None:
 
 
 def _hook_django(_profiler: ProcessProfiler, module: Any) -> None:
+    # This fails with asgiref before 3.6. Here the error is reported; in `load_middleware` it would stop the program.
+    import_module(MIDDLEWARE.rpartition(".")[0])
     original, settings = module.BaseHandler.load_middleware, module.settings
 
     @wraps(original)

@@ -15,6 +15,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import wraps
 from importlib import import_module
+from time import monotonic  # bound early, so that the flush thread does not call the program's mock
 from typing import Any, NoReturn
 
 from phlareweb.agent import schemas
@@ -146,14 +147,14 @@ class ProcessProfiler:
 
         thread_ended = self._thread_ended
         try:
-            due = time.monotonic() + _FLUSH_SECONDS
+            due = monotonic() + _FLUSH_SECONDS
             while self._run is run:
-                pause = max(0, min(due - time.monotonic(), _FLUSH_SECONDS))
+                pause = max(0, min(due - monotonic(), _FLUSH_SECONDS))
                 if self.tasks.exist:  # at random times, so as not to fall into step with a periodic task
                     pause = min(pause, _TASK_SAMPLE_SECONDS * (0.5 + os.urandom(1)[0] / 256))
-                wakes_at = time.monotonic() + pause
+                wakes_at = monotonic() + pause
                 sampler.wait(pause, finish)
-                now = time.monotonic()
+                now = monotonic()
                 if self._run is not run:
                     break
                 with self._lock:
@@ -227,6 +228,7 @@ class ProcessProfiler:
                 with suppress(Exception):
                     sampler.add_thread(thread.name)
 
+        _exit.__module__ = "os"  # pickle looks the function up there; `posix` still has the original
         os._exit = _exit
         threading.Thread._set_ident = _set_ident  # type: ignore[attr-defined]
 

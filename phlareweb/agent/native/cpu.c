@@ -32,19 +32,24 @@ enum caller_state { CALLER_RUNS, CALLER_WAITS, CALLER_SLEEPS, CALLER_UNRELATED }
 _Atomic(PyThreadState *) collecting_state;
 
 static int timer_signal;
+static int64_t tick_ns;
 static double ticks_per_period;
 static _Atomic double mean_stride;
 static uintptr_t runtime_address, runtime_size; /* of `_PyRuntime`, which contains the GIL */
+
+/* The kernel's encoding of a thread's CPUCLOCK_PROF, which advances in whole ticks. 0 is the calling thread. */
+static clockid_t tick_clock_of(pid_t tid) { return (clockid_t)(~(unsigned)tid << 3 | 4); }
 
 static enum caller_state state_of_caller(struct thread *thread) {
     char path[48] = "/proc/self/task/", text[48] = {0}, *end = path + strlen(path);
     for (pid_t rest = thread->tid; rest; rest /= 10) end++;
     strcpy(end, "/syscall");
     for (pid_t rest = thread->tid; rest; rest /= 10) *--end = (char)('0' + rest % 10);
-    int file = open(path, O_RDONLY | O_CLOEXEC);
+    /* libc's wrappers are cancellation points: pthread_cancel would end this thread while it holds the lock. */
+    int file = (int)syscall(SYS_openat, AT_FDCWD, path, O_RDONLY | O_CLOEXEC);
     if (file < 0) return CALLER_UNRELATED;
-    ssize_t size = read(file, text, sizeof text - 1);
-    close(file);
+    ssize_t size = syscall(SYS_read, file, text, sizeof text - 1);
+    syscall(SYS_close, file);
     if (size <= 0) return CALLER_UNRELATED;
 
     /* "running", "-1 ..." during a page fault, or the number of a system call and its arguments. */
@@ -100,14 +105,21 @@ static void log_sample(struct thread *thread) {
     thread->stride = takes_every_tick ? 1 : (int)round_randomly(mean_stride * (0.5 + random_fraction()));
 }
 
+/* Returns the number of ticks that a timer signal represents. A long system call gets one signal for all its ticks. */
+static int count_ticks(struct thread *thread) {
+    int64_t previous_ns = thread->ticked_ns;
+    thread->ticked_ns = read_clock(tick_clock_of(0));
+    return (int)Py_MAX(1, (thread->ticked_ns - previous_ns + tick_ns / 2) / tick_ns);
+}
+
 static void on_timer(int number, siginfo_t *info, void *context) {
     (void)number, (void)context;
     unsigned slot = (unsigned)info->si_value.sival_int;
     if (info->si_code != SI_TIMER || slot >= MAX_THREADS || !is_recording) return;
     struct thread *thread = &threads[slot];
-    if (++thread->ticks < thread->stride) return;
     int saved_errno = errno;
-    if (log_try_lock()) {
+    thread->ticks += count_ticks(thread);
+    if (thread->ticks >= thread->stride && log_try_lock()) {
         if (thread->tid == current_tid()) log_sample(thread);
         log_unlock();
     }
@@ -150,6 +162,7 @@ void start_cpu_timer(struct thread *thread, clockid_t clock) {
     struct sigevent event = {.sigev_notify = SIGEV_THREAD_ID, .sigev_signo = timer_signal};
     event.sigev_value.sival_int = (int)(thread - threads);
     event.sigev_notify_thread_id = thread->tid;
+    thread->ticked_ns = read_clock(tick_clock_of(thread->tid));
     thread->has_timer = timer_signal && timer_create(clock, &event, &thread->timer) == 0;
     if (thread->has_timer)
         timer_settime(thread->timer, 0, &(struct itimerspec){{0, EVERY_TICK_NS}, {0, EVERY_TICK_NS}}, NULL);
@@ -177,7 +190,8 @@ static void locate_runtime(void) {
 bool cpu_start(int64_t period_ns) {
     struct timespec tick;
     if (clock_getres(CLOCK_MONOTONIC_COARSE, &tick) != 0) return false;
-    ticks_per_period = (double)period_ns / (double)Py_MAX(tick.tv_nsec, MILLISECOND);
+    tick_ns = Py_MAX(tick.tv_nsec, MILLISECOND);
+    ticks_per_period = (double)period_ns / (double)tick_ns;
     set_cpu_utilization(0);
     if (!runtime_size) locate_runtime();
     return keep_timer_signal(0) || (errno = EBUSY, false);

@@ -100,7 +100,8 @@ struct thread {
     unsigned long state_owner;    /* `native_id_of(state)` while `state` is valid */
     int64_t cpu_ns, unreported_ns;
     int64_t active_at;            /* when its CPU clock was last seen to advance */
-    int ticks, stride;            /* timer signals since the last CPU sample, and between two samples */
+    int ticks, stride;            /* ticks since the last CPU sample, and between two samples */
+    int64_t ticked_ns;            /* its tick clock at the last timer signal */
     int64_t samples;
     int64_t wall_at, wall_cpu_ns; /* time and CPU clock of the last wall sample */
     struct event *wall_event;
