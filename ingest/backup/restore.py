@@ -102,19 +102,26 @@ def restore_database(
 
     ``bucket`` is the identity of the target's bucket. Raises BackupError, BucketError and OSError.
     """
+    mark = target.data_dir / RESTORE_MARK
+    if mark.exists() and mark.read_text() == _BUCKET_WAS_EMPTY:
+        raise BackupError(
+            "A full restore has not finished, so the bucket may lack blocks. Repeat it without --database-only."
+        )
     with _opened(folder) as contents:
         generation, chosen = _choose(folder, contents, number, target.database)
         if generation is not None and generation.bucket_id:
             is_its_bucket = bucket is not None and bucket.bucket_id == generation.bucket_id
         else:
-            is_its_bucket = not chosen.manifest.blocks or next(target.bucket.list(""), None) is not None
+            # A worker writes the metadata to a new, empty bucket too.
+            has_data = any(not key.startswith(f"{METADATA_FOLDER}/") for key in target.bucket.list(""))
+            is_its_bucket = not chosen.manifest.blocks or has_data
         if not is_its_bucket:
             raise BackupError(
                 "The configured bucket is not the one that was backed up. Correct PHLARE_BUCKET_DIR or PHLARE_S3_*, or "
                 "restore everything into an empty installation."
             )
         target.database.quarantine(aside)
-        (target.data_dir / RESTORE_MARK).touch()
+        mark.touch()
         _replace_database(chosen, target)
     return chosen
 

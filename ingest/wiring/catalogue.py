@@ -18,7 +18,7 @@ from ingest.adapters.catalogue.rollup_rebuild import rebuild_rollups
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.db.database import release_connection, renew
 from ingest.storage.files.bucket import LocalBucket
-from ingest.storage.files.errors import StorageError
+from ingest.storage.files.errors import BucketError, StorageError
 from ingest.wiring import installation, processes
 from ingest.wiring.once import once
 
@@ -45,7 +45,7 @@ class StorageMaintenance:
         """
         try:
             renew()
-            pairing = installation.synchronize()
+            pairing = installation.synchronize_if_writable()
             self.is_consistent = pairing.is_consistent
             if self.is_consistent and not self._has_recorded_variables:
                 update_database_identity(worker_variables=installation.shared_variables())
@@ -68,7 +68,10 @@ class StorageMaintenance:
             try:
                 renew()
                 if read_pairing(bucket).is_consistent:
-                    advance_sequence(bucket)
+                    try:
+                        advance_sequence(bucket)
+                    except BucketError as error:  # the bucket may be full, and only retention frees space
+                        log.warning("bucket_metadata_not_written", error=str(error))
                     return True
             except _UNAVAILABLE as error:
                 problem = str(error)

@@ -26,6 +26,7 @@ from ingest.adapters.db.orm_audit import record_access
 from ingest.administration.identity import Incident, IncidentError, Pairing
 from ingest.administration.types import Actor
 from ingest.storage.files.bucket import Bucket
+from ingest.storage.files.errors import BucketError
 
 log = structlog.get_logger(__name__)
 
@@ -62,10 +63,25 @@ def require_own_bucket(bucket: Bucket) -> None:
 
 def require_consistency() -> Pairing:
     """Synchronize the database and the bucket and return their pairing. Raises IncidentError during an incident."""
-    pairing = synchronize()
+    pairing = synchronize_if_writable()
     if pairing.incident is not None:
         raise IncidentError(pairing.incident)
     return pairing
+
+
+def synchronize_if_writable() -> Pairing:
+    """Like :func:`synchronize`, but tolerate failed writes if the database and the bucket are consistent.
+
+    Retention must be able to free space in a full bucket, and a backup needs only read access.
+    """
+    try:
+        return synchronize()
+    except BucketError as error:
+        pairing = read_pairing(blocks_bucket())
+        if not pairing.is_consistent:
+            raise
+        log.warning("bucket_metadata_not_written", error=str(error))
+        return pairing
 
 
 def synchronize() -> Pairing:
@@ -122,7 +138,8 @@ def accept(actor: Actor) -> RebuildResult:
     if before.bucket is not None and before.bucket.database_id != before.database.database_id:
         update_database_identity(is_replacement=True)
     # A bucket that lost its identity and blocks gets a new id, so that its backups cannot overwrite the old bucket's.
-    _pair(new_id() if before.bucket is None and rebuilt.removed else "")
+    # ``removed`` lacks blocks of metrics, and is empty if a failed attempt has already rebuilt the catalogue.
+    _pair(new_id() if before.bucket is None and (rebuilt.removed or not rebuilt.blocks) else "")
     record_access(actor, AccessAction.CHANGE_SETTING, "", f"accepted the incident {before.incident}")
     return rebuilt
 

@@ -342,6 +342,18 @@ def test_a_restore_replaces_no_data_and_can_be_repeated_after_an_interruption(sc
         restore(scene.folder, target, quietly)
 
 
+def test_the_database_alone_does_not_finish_an_interrupted_full_restore(scene: Scene) -> None:
+    def fail() -> None:
+        raise OSError("killed")
+
+    scene.back_up()
+    target = RestoreTarget(WordDatabase(), MemoryBucket(), scene.root, fail)
+    with pytest.raises(OSError, match="killed"):
+        restore(scene.folder, target, quietly)
+    with pytest.raises(BackupError, match="full restore has not finished"):
+        restore_database(scene.folder, target, BucketIdentity("bucket", "new", 1), scene.root / "aside")
+
+
 def test_the_database_alone_is_restored_only_beside_its_bucket(scene: Scene) -> None:
     scene.back_up()
     scene.database.word = "two"
