@@ -25,7 +25,7 @@ def scenario(receiver: ProfileReceiver, name: str, *options: str, **variables: s
     return receiver.profile([sys.executable, "resources.py", name], *options, **variables).stdout
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("kind", [*KINDS, "system_calls"])
 def test_cpu_time_is_on_the_function_that_used_it(receiver: ProfileReceiver, kind: str) -> None:
     idle = "0.1" if kind == "bursts" else "0.4"
     true = true_costs(receiver.profile([sys.executable, "known_costs.py", kind, "1", idle]).stdout)

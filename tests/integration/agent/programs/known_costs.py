@@ -129,6 +129,16 @@ def native_threads():
     in_threads(work)
 
 
+def read_random(file):
+    file.read(16 << 20)
+
+
+def system_calls():
+    """System calls that last many timer ticks."""
+    with open("/dev/urandom", "rb", buffering=0) as file:
+        repeat((read_random, file), (validate, 20), (wait, 20))
+
+
 def fork_per_job():
     """A queue worker that forks for each job."""
     global used
