@@ -39,7 +39,7 @@ WITHOUT_SERVERS := tests/unit tests/django tests/fuzz $(wildcard tests/test_*.py
 
 test: kernels  ## Run the unit and Django tests, and one real cluster from end to end; needs no other programs
 ifeq ($(ARGS),)
-	$(PYTEST) $(PER_CORE) -m "smoke or not external" tests/integration/test_smoke.py $(WITHOUT_SERVERS)
+	$(PYTEST) $(PER_CORE) -m "smoke or not (external or slow)" tests/integration/test_smoke.py $(WITHOUT_SERVERS)
 else
 	$(PYTEST) $(SIDE_BY_SIDE) -m "not (bench or alone or collector or browser)" $(ARGS)
 endif
@@ -48,8 +48,8 @@ endif
 test-all: kernels  ## Run the tests that make test leaves out; CONTRIBUTING.md lists the programs they need
 	@$(MAKE) --keep-going --jobs=1 test-external integration browser test-alone
 
-test-external: kernels  ## Run the unit and Django tests that need other programs, or the corpus
-	$(PYTEST) $(PER_CORE) -m external $(or $(ARGS),$(WITHOUT_SERVERS))
+test-external: kernels  ## Run the unit and Django tests that are slow, or need other programs or the corpus
+	$(PYTEST) $(PER_CORE) -m "external or slow" $(or $(ARGS),$(WITHOUT_SERVERS))
 
 # The files with tests that need an idle machine. Collecting all other files would take longer than some of these tests.
 ALONE = $$(grep --recursive --files-with-matches --include='test_*.py' 'mark\.alone' $(1))
