@@ -26,8 +26,8 @@ from ingest.querier.ports import (
     CanDoWithout,
     Catalogue,
     DeletionsOf,
-    Membership,
     MinimizedReads,
+    ReadRing,
     Sources,
 )
 from ingest.querier.read_sources import ReadSources
@@ -67,7 +67,7 @@ class QueryFanout:
 
     def __init__(
         self,
-        membership: Membership,
+        membership: ReadRing,
         sources: Sources,
         catalogue: Catalogue,
         timeout_seconds: float,

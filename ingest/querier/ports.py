@@ -69,7 +69,7 @@ class ReadSet:
         return sorted(groups[turn:] + groups[:turn], key=lambda group: not (own_zone and group.name == own_zone))
 
 
-class Membership(Protocol):
+class ReadRing(Protocol):
     """The querier's view of the ring."""
 
     def read_set(self, tenant: str) -> ReadSet:
