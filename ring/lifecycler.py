@@ -268,7 +268,7 @@ class Lifecycler:
         before = self._membership.state if self._membership is not None else "absent"
         if before != step.membership.state:
             reasons = [one.reason for one in step.instructions if isinstance(one, Publish)]
-            why = ", ".join(reasons) or "found so in the ring"
+            why = ", ".join(reasons) or "this state was found in the ring"
             logger.info(
                 "ring state instance=%s before=%s after=%s reason=%s", self._plan.id, before, step.membership.state, why
             )

@@ -264,7 +264,7 @@ class RedisRingStore:
                 return True
             if heartbeat_ms is not None:
                 return False
-        raise RingStoreError(f"the entry of {instance_id} changed faster than it could be deleted")
+        raise RingStoreError(f"the entry of {instance_id} could not be deleted because of repeated concurrent changes")
 
     def set_read_only(self, instance_id: str, read_only: bool, reason: str) -> bool:
         """Set the read-only flag; False if there is no such instance. Setting it again changes nothing."""
@@ -291,7 +291,7 @@ class RedisRingStore:
                 continue
             if self._swap(instance_id, text, present, wanted, reason, stamp=False):
                 return True
-        raise RingStoreError(f"the entry of {instance_id} changed faster than it could be updated")
+        raise RingStoreError(f"the entry of {instance_id} could not be updated because of repeated concurrent changes")
 
     def _entry_text(self, instance_id: str) -> bytes | str | None:
         return self.client.hget(self.key, f"instance:{instance_id}")

@@ -94,4 +94,6 @@ def _rejection_chart(reason: str, hours: Sequence[HourCount], now_ms: int) -> Sp
     }
     last_ms = now_ms // MS_PER_HOUR * MS_PER_HOUR
     times = range(last_ms - (_CHART_HOURS - 1) * MS_PER_HOUR, last_ms + 1, MS_PER_HOUR)
-    return Sparkline(f"rejected per hour, {_CHART_HOURS} hours", tuple(counts.get(at, 0.0) for at in times))
+    return Sparkline(
+        f"profiles rejected per hour, last {_CHART_HOURS} hours", tuple(counts.get(at, 0.0) for at in times)
+    )

@@ -104,9 +104,16 @@ def _finding(profiles: HourlyProfiles, one: ProfileType, service: str, weeks: Ho
     return Finding(
         kind=FindingKind.LOAD,
         subject=service,
-        text=f"{service} takes {found.cores:.2g} cores, usually {found.usually:.2g} at these hours of the week.{cause}",
+        text=(
+            f"{service} uses {found.cores:.2g} cores; it usually uses {found.usually:.2g} at this time of the "
+            f"week.{cause}"
+        ),
         path=path,
         since_ms=profiles.until_ms - found.hours * MS_PER_HOUR,
         size=found.cores - found.usually,
-        chart=Sparkline("cores, 24 hours and a week before", drawn(weeks[-_HOURS_OF_DAY:]), usual=drawn(last_week)),
+        chart=Sparkline(
+            "cores in the last 24 hours, compared with a week earlier",
+            drawn(weeks[-_HOURS_OF_DAY:]),
+            usual=drawn(last_week),
+        ),
     )

@@ -104,8 +104,10 @@ def _finding(
     instance = next((value for name, value in labels if name != LABEL_SERVICE_NAME and value), "")
     name = f"{instance} ({service})" if instance else service
     sizes = " to ".join(quantity(round(size), one.sample_unit) for size in (grown.before, grown.now))
-    others = f", as in {len(processes) - 1} more of its processes" if len(processes) > 1 else ""
-    cause = f" {function} allocates most of that." if function else ""
+    others = (
+        f", as does the memory of {len(processes) - 1} more of the service's processes" if len(processes) > 1 else ""
+    )
+    cause = f" {function} allocates most of the added memory." if function else ""
     return Finding(
         kind=FindingKind.MEMORY,
         subject=service,

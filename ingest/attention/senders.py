@@ -58,7 +58,7 @@ def _finding(services: list[str], since_ms: int, sent: Mapping[str, Hours]) -> F
     return Finding(
         kind=FindingKind.SILENT,
         subject="\0".join(services),
-        text=f"{names} stopped sending profiles, after sending them every hour.",
+        text=f"{names} stopped sending profiles. Until then, profiles arrived every hour.",
         path="/inbox" if more else f"/inbox?{urlencode({'service_name': first})}",
         since_ms=since_ms,
         size=float(len(services)),

@@ -42,7 +42,9 @@ def read_manifest(folder: Path) -> Manifest | None:
     try:
         fields = json.loads((folder / MANIFEST_FILE).read_bytes())
         if isinstance(fields, dict) and fields.get("format") != _FORMAT:
-            raise BackupError(f"{folder / MANIFEST_FILE} was written by a later version: use that one.")
+            raise BackupError(
+                f"{folder / MANIFEST_FILE} was written by a later version of phlareweb. Use that version."
+            )
         return msgspec.convert(fields, Manifest)
     except FileNotFoundError:
         if folder.is_dir() and any(path.name not in _IGNORED for path in folder.iterdir()):

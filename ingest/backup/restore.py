@@ -153,10 +153,13 @@ def _choose(
         generation = by_number[max(by_number) if number is None else number]
         chosen = RestoreResult(generation.manifest, generation.path(folder))
     else:
-        raise BackupError(f"The backup in {folder} was never finished. Run `manage.py backup` again where it was made.")
+        raise BackupError(
+            f"The backup in {folder} was never finished. Run `manage.py backup` again on the original installation."
+        )
     if chosen.manifest.database != database.kind:
         raise BackupError(
-            f"The backup has a {chosen.manifest.database} database, PHLARE_DATABASE_URL names a {database.kind} one."
+            f"The backup has a {chosen.manifest.database} database, but PHLARE_DATABASE_URL points to a "
+            f"{database.kind} database."
         )
     for name in (DATABASE_FILES[database.kind], *KEY_FILES):
         path = chosen.files / name

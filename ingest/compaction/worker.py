@@ -230,7 +230,10 @@ def check_outputs(
     for block in outputs:
         written = (block.tenant, block.owner, block.level)
         if written != (claim.tenant, COMPACTED, claim.level) or not set(block.sources) <= level_1:
-            raise InvalidOutputError(f"block {block.ulid} is {written} of {block.sources}")
+            raise InvalidOutputError(
+                f"block {block.ulid} does not match its job: (tenant, owner, level) is {written}, and its "
+                f"sources are {block.sources}"
+            )
         if block.min_time_ns // window_ns != block.max_time_ns // window_ns:
             raise InvalidOutputError(f"block {block.ulid} spans several compaction windows")
     rows = [_rows(block) for block in sources]
@@ -240,7 +243,8 @@ def check_outputs(
         raise InvalidOutputError(f"the output has {found} rows, but its sources have {rows}")
     if _span(sources) != _span(outputs) and not (claim.deletions or duplicates):
         raise InvalidOutputError(
-            f"the profiles of the sources are from {_span(sources)}, those of the outputs {_span(outputs)}"
+            f"the profiles of the sources cover {_span(sources)}, but the profiles of the outputs cover "
+            f"{_span(outputs)}"
         )
 
 

@@ -49,13 +49,13 @@ class DebugUploads:
             case DebugState.READY if known.problem:
                 return Offer(False, known.problem, DebugState.UNUSABLE)  # older symbols remain in use
             case DebugState.READY:
-                return Offer(False, "its symbols are here", known.state)
+                return Offer(False, "the server already has symbols for this build ID", known.state)
             case DebugState.UPLOADING | DebugState.UPLOADED if age_ms < STALE_MS:
-                return Offer(False, "it is being uploaded", known.state)
+                return Offer(False, "the file is already being uploaded", known.state)
             case DebugState.UNUSABLE if age_ms < UNUSABLE_MS:
                 return Offer(False, known.problem, known.state)
         self._put(tenant, replace(known, name=name or known.name), DebugState.UPLOADING)
-        return Offer(True, "its symbols are missing")
+        return Offer(True, "the server has no symbols for this build ID")
 
     def receive(self, tenant: str, build_id: str, file: IO[bytes], path: Path) -> Rejection | None:
         """Store an uploaded file. Reject the file unless it is an ELF binary with this build ID.
@@ -140,4 +140,4 @@ class DebugUploads:
 
 
 def _no_build_id(text: str) -> Rejection:
-    return Rejection(Reason.BAD_REQUEST, f"{text[:80]!r} is not a GNU build ID: 4 to 64 hexadecimal digits.")
+    return Rejection(Reason.BAD_REQUEST, f"{text[:80]!r} is not a GNU build ID: expected 4 to 64 hexadecimal digits.")

@@ -274,7 +274,7 @@ class Distributor:
             for job in sent:
                 self._submit([job])
             return
-        message = "Too much data is waiting for ingesters; nothing of this profile was stored."
+        message = "Too much data is waiting for ingesters; no part of this profile was stored."
         for item in sent[0].items:
             if item.parts:
                 item.result = _failed(item.result, Reason.INGESTER_UNAVAILABLE, message)
@@ -494,7 +494,7 @@ def _unsent(series: Sequence[RawSeries]) -> tuple[ItemResult, ...]:
 
 def _what_failed(code: AckCode | None) -> str:
     cause = code.name.lower().replace("_", " ") if code is not None else "unknown"
-    return f"A quorum of ingesters could not store it: {cause}."
+    return f"A quorum of ingesters could not store the profile: {cause}."
 
 
 def _rejected(result: ItemResult, rejection: Rejection) -> ItemResult:

@@ -59,7 +59,8 @@ _NO_TIME_OF_SAMPLES: Final = Rejection(
 )
 _TOO_OLD: Final = Rejection(
     Reason.OUT_OF_ORDER,
-    "Some samples are older than the newest of the tenant by more than out_of_order_window; the others are stored.",
+    "Some samples are older than the tenant's newest sample by more than out_of_order_window; the other "
+    "samples are stored.",
 )
 _LATE_DELTA: Final = Rejection(
     Reason.OUT_OF_ORDER,

@@ -51,12 +51,13 @@ class DiscoveredSources:
             self.add(block)
         if (folder / "wal").is_dir():
             self.notes.append(
-                f"{folder / 'wal'}: not imported. It has the last two or three hours; a snapshot has them as a block"
+                f"{folder / 'wal'}: not imported. The WAL holds the last two or three hours of samples; to "
+                "include them, import a Prometheus snapshot"
             )
         if not blocks:
             below = [one for one in sorted([*folder.glob("*/"), *folder.glob("snapshots/*/")]) if _blocks_in(one)]
             # Do not recurse: that could import several tenants of a bucket into one.
-            hint = f"; name one of the folders that have some, such as {below[0]}" if below else ""
+            hint = f"; specify one of the subfolders that have blocks, such as {below[0]}" if below else ""
             raise UnreadableSourceError(f"{folder} has no TSDB blocks{hint}")
 
 

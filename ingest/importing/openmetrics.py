@@ -83,7 +83,11 @@ class OpenMetricsFile:
 
         def fault(sample: int) -> UnreadableSourceError:
             line = lines[int(rows[sample])].as_py()
-            why = "has no timestamp" if _WITHOUT_TIME.fullmatch(line) else 'is not like: name{label="a"} 1.5 1700000000'
+            why = (
+                "has no timestamp"
+                if _WITHOUT_TIME.fullmatch(line)
+                else 'does not have the form name{label="a"} 1.5 1700000000'
+            )
             return UnreadableSourceError(f"{self._path}, line {before + rows[sample] + 1}: {line[:200]!r} {why}")
 
         if found.null_count:

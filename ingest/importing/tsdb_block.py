@@ -51,7 +51,7 @@ class TsdbBlock:
         try:
             self._meta = msgspec.json.decode((folder / META).read_bytes(), type=_Meta)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
-            raise UnreadableSourceError(f"{folder / META} is not that of a TSDB block: {error}") from error
+            raise UnreadableSourceError(f"{folder / META} is not valid TSDB block metadata: {error}") from error
         if self._meta.version != 1:
             raise UnreadableSourceError(
                 f"{folder / META} has version {self._meta.version}, which this program cannot read"

@@ -49,7 +49,7 @@ _MAX_CHUNK_BUCKETS: Final = 1 << 22
 _SERIES_AT_ONCE: Final = 10_000
 _ENTRY_BYTES_AT_ONCE: Final = 64 << 10
 _CAUSES: Final = {
-    kernels.CUT_OFF: "lies beyond the end of the file, which is cut off",
+    kernels.CUT_OFF: "extends past the end of the file, which is cut off",
     kernels.CHECKSUM: "has a wrong checksum",
     kernels.MALFORMED: "is malformed",
 }
@@ -104,7 +104,7 @@ class Index:
         _check(found, self._path, "series", references * _ALIGNMENT)
         symbols = symbols[: symbol_offsets[-1]]
         if ((symbols < 0) | (symbols >= len(self._starts))).any():
-            raise UnreadableSourceError(f"{self._path}: a series has a label that the symbol table lacks")
+            raise UnreadableSourceError(f"{self._path}: a series has a label that is missing from the symbol table")
 
         @lru_cache(None)
         def text(symbol: int) -> str:
@@ -280,7 +280,7 @@ def _mapped(path: Path, magic: int, versions: Sequence[int]) -> Bytes:
     data = np.asarray(np.memmap(path, np.uint8, "r"))
     found, version = _HEADER.unpack(data[: _HEADER.size].tobytes())
     if found != magic:
-        raise UnreadableSourceError(f"{path}: the file does not begin as those of Prometheus do")
+        raise UnreadableSourceError(f"{path}: the file does not begin with the expected Prometheus magic number")
     if version not in versions:
         raise UnreadableSourceError(f"{path}: the file has version {version}, which this program cannot read")
     return data

@@ -11,8 +11,8 @@ SEES_NO_FORKS: Final = frozenset({"com.grafana.pyroscope/python", "pyspy"})
 
 #: Advice for profiling forked children with those agents.
 IN_EACH_FORK: Final = (
-    "Call pyroscope.configure in each of them: in post_fork for gunicorn, in the initializer of a process pool, at "
-    "worker_process_init for Celery."
+    "Call pyroscope.configure in each forked process: in post_fork for gunicorn, in the initializer of a "
+    "process pool, at worker_process_init for Celery."
 )
 
 #: Example code that sets a label, per agent.

@@ -162,25 +162,28 @@ def _quiet(work: Work, span_ms: int) -> str:
     during = f"In the last {_shown(span_ms)}"
     if work.waiting_ns is None:
         share = work.time_ns / (span_ms * 1e6)
-        return f"{during} it used {work.time_ns / 1e9:.1f} s of CPU time." if share < _QUIET_SHARE else ""
-    return f"{during} it only waited." if work.waiting_ns >= _ONLY_WAITING * work.time_ns > 0 else ""
+        return f"{during} the program used {work.time_ns / 1e9:.1f} s of CPU time." if share < _QUIET_SHARE else ""
+    return f"{during} the program only waited." if work.waiting_ns >= _ONLY_WAITING * work.time_ns > 0 else ""
 
 
 def _without_releases(sender: Sender, label: str) -> Note:
     line = LABEL_LINES.get(sender.client, "").format(label=label)
-    text = f"Its profiles have no label {label}, so releases are not compared."
-    return Note(Topic.LABELS, text, f"Set it in the agent: `{line}`." if line else "Set it in the agent.")
+    text = f"The sender's profiles have no label {label}, so releases are not compared."
+    return Note(Topic.LABELS, text, f"Set the label in the agent: `{line}`." if line else "Set the label in the agent.")
 
 
 def _if_busy(sender: Sender) -> str:
     """Return the advice for a program that appears idle but may be busy."""
     if sender.client in SEES_NO_FORKS:
         return (
-            f"{_EXPECTED} If it is busy, processes that it forked do the work, such as workers of gunicorn --preload, "
-            f"Celery or a process pool, and this agent does not see them. {IN_EACH_FORK} "
-            "`phlare attach PID --children` shows all of them now."
+            f"{_EXPECTED} If the program is busy, the work is done by forked processes, which this agent "
+            f"does not see (such as workers of gunicorn --preload, Celery or a process pool). {IN_EACH_FORK} "
+            "`phlare attach PID --children` shows all of the processes now."
         )
-    return f"{_EXPECTED} If it is busy, another process does the work, or the agent's log says what is wrong."
+    return (
+        f"{_EXPECTED} If the program is busy, check whether another process does the work, and look for errors "
+        "in the agent's log."
+    )
 
 
 def _shown(duration_ms: float) -> str:

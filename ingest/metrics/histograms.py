@@ -90,12 +90,12 @@ class Histograms:
         """Deserialize the output of :meth:`to_bytes` into new arrays. Raises ValueError."""
         count = int(np.frombuffer(data, "<u8", 1)[0])
         if 8 * count > len(data):
-            raise ValueError("there are fewer histograms than it says")
+            raise ValueError("there are fewer histograms than the header declares")
         offsets = offsets_of(np.frombuffer(data, "<u8", count, 8).astype(np.int64))
         numbers = np.frombuffer(data, "<f8", offset=8 + 8 * count).astype(np.float64)
         heads, buckets = np.split(numbers, [HEAD_NUMBERS * count])
         if len(buckets) != 2 * offsets[-1] or (np.diff(offsets) < 0).any():
-            raise ValueError("the histograms do not add up to their buckets")
+            raise ValueError("the bucket counts of the histograms do not match the bucket data")
         keys, counts = np.split(buckets, 2)
         return cls(heads.reshape(count, HEAD_NUMBERS), offsets, keys, counts)
 

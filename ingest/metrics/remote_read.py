@@ -31,7 +31,7 @@ MAX_MATCHERS: Final = 100
 _SNAPPY: Final = pa.Codec("snappy")
 #: Indexed by the protocol's matcher type.
 _OPERATORS: Final = ("=", "!=", "=~", "!~")
-_NO_REQUEST: Final = Rejection(Reason.BAD_REQUEST, "The body is not a ReadRequest of Prometheus' remote read.")
+_NO_REQUEST: Final = Rejection(Reason.BAD_REQUEST, "The body is not a Prometheus remote read request (ReadRequest).")
 #: An encoded ``Sample`` with its tag and length. Varints may be padded, so every timestamp takes 7 bytes, which covers
 #: 17,000 years.
 _SAMPLE: Final = np.dtype(

@@ -66,12 +66,12 @@ def _decode_snappy(body: bytes, bound: int) -> tuple[int, bytes | Rejection]:
 
 def read_version_1(message: bytes) -> SentSamples | Rejection:
     """Return the series of a ``prometheus.WriteRequest``."""
-    return _read(_version_1, message, "a WriteRequest of Prometheus' remote write 1.0")
+    return _read(_version_1, message, "a Prometheus remote write 1.0 request (WriteRequest)")
 
 
 def read_version_2(message: bytes) -> SentSamples | Rejection:
     """Return the series of an ``io.prometheus.write.v2.Request``."""
-    return _read(_version_2, message, "a Request of Prometheus' remote write 2.0")
+    return _read(_version_2, message, "a Prometheus remote write 2.0 request")
 
 
 def _read(reader: Callable[[bytes], SentSamples], message: bytes, expected: str) -> SentSamples | Rejection:

@@ -97,21 +97,24 @@ def _faults(draft: UncheckedHistograms) -> Iterator[tuple[str, Flags]]:
     yield f"a schema below {COARSEST} or above {_FINEST_SENT}", ~(is_custom | is_exponential)
     yield "spans that do not fit its buckets", draft.is_malformed
     yield "a negative count", (heads[:, [ZERO, COUNT]] < 0).any(axis=1) | (number(rows[counts < 0]) > 0)
-    yield "a zero threshold that is negative or no number", ~(heads[:, THRESHOLD] >= 0)
+    yield "a zero threshold that is negative or NaN", ~(heads[:, THRESHOLD] >= 0)
     bounds = number(draft.bound_rows)
     yield f"more than {MAX_BUCKETS} buckets", np.maximum(number(rows[counts != 0]), bounds + 1) > MAX_BUCKETS
     is_unordered = ~(draft.bounds < np.inf)
     is_unordered[1:] |= (np.diff(draft.bound_rows) == 0) & ~(draft.bounds[1:] > draft.bounds[:-1])
-    yield "custom bounds that do not ascend to below infinity", number(draft.bound_rows[is_unordered]) > 0
+    yield "custom bounds that are not finite and ascending", number(draft.bound_rows[is_unordered]) > 0
     has_exponential = (heads[:, [THRESHOLD, ZERO]] != 0).any(axis=1) | (number(draft.negative.rows) > 0)
     yield "both custom and exponential buckets", np.where(is_custom, has_exponential, bounds > 0)
     is_outside = np.where(
         is_custom[rows], (indices < 0) | (indices > bounds[rows]), np.abs(_coarser(indices, schemas[rows])) >= KEY_BASE
     )
-    yield "a bucket beyond its bounds", number(rows[is_outside]) > 0
+    yield "a bucket index that is out of range", number(rows[is_outside]) > 0
     missing = heads[:, COUNT] - heads[:, ZERO] - np.bincount(rows, counts, len(heads))
     missing = np.where(np.isnan(heads[:, SUM]), -missing, np.abs(missing))  # NaN observations are in no bucket
-    yield "a count other than that of its buckets", draft.is_counted & (missing > _TOLERANCE * heads[:, COUNT])
+    yield (
+        "a count that differs from the sum of its buckets",
+        draft.is_counted & (missing > _TOLERANCE * heads[:, COUNT]),
+    )
 
 
 def _coarser(indices: I64, schemas: F64) -> I64:

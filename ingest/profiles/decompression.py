@@ -35,7 +35,10 @@ def decompress(data: bytes, decoder: Decoder, max_bytes: int, max_ratio: int) ->
     if budget is not None and bound < stream_bound:
         return budget.exceeded(max_ratio)
     if bound < max_bytes:
-        message = f"{len(data)} bytes decompressed to more than {max_ratio} times as many (max_decompression_ratio)"
+        message = (
+            f"{len(data)} bytes decompressed to more than {max_ratio} times their compressed size "
+            "(max_decompression_ratio)"
+        )
         return Rejection(Reason.DECOMPRESSED_TOO_LARGE, message)
     return too_large(f"more than {bound} bytes from {len(data)}", max_bytes)
 

@@ -72,13 +72,13 @@ def _parse_rule(line: str) -> RepositoryRule | str:
     """Return the parsed rule, or an error message."""
     written = _RULE.fullmatch(line)
     if written is None:
-        return 'write a selector and an address, such as {service_name="shop"} https://github.com/acme/shop'
+        return 'write a selector and a URL, such as {service_name="shop"} https://github.com/acme/shop'
     matchers = parse_selector(written[1])
     if isinstance(matchers, Rejection):
         return matchers.message.rstrip(".")
     if page_pattern(written[2]) is None:
         return (
-            f"the pages of {written[2]} are not known; write where path, revision and line go, such as "
-            "https://git.example.org/shop/{revision}/{path}#{line}"
+            f"the URL layout of {written[2]} is not known; write a URL with placeholders for revision, path "
+            f"and line, such as https://git.example.org/shop/{{revision}}/{{path}}#{{line}}"
         )
     return RepositoryRule(matchers, written[2], written[3] or "")

@@ -66,7 +66,7 @@ def check_profile(decoded: DecodedProfile, limits: Limits, now_ns: int) -> Valid
     """Validate a decoded profile. Truncates long strings and repairs function ids in place."""
     time_ns = int(decoded.header[wire.TIME_NANOS])
     if not 0 < decoded.type_count <= MAX_SAMPLE_TYPES:
-        return _malformed(f"it has {decoded.type_count} sample types, 1 to {MAX_SAMPLE_TYPES} are allowed")
+        return _malformed(f"the profile has {decoded.type_count} sample types, 1 to {MAX_SAMPLE_TYPES} are allowed")
     rejection = (
         check_window(time_ns, limits, now_ns)
         or check_size(len(decoded.raw), limits)
@@ -156,11 +156,11 @@ def _broken_rule(status: int, index: int, number: int, decoded: DecodedProfile, 
         check.ZERO_LOCATION_ID: f"location {index} has id 0",
         check.ZERO_FUNCTION_ID: f"function {index} has id 0",
         check.VALUE_COUNT: f"sample {index} has {number} values for {decoded.type_count} sample types",
-        check.FIRST_STRING: "the first string is not empty",
-        check.TYPE_STRING: f"sample type {index} names string {number} of {strings}",
-        check.LABEL_STRING: f"label {index} names string {number} of {strings}",
-        check.MAPPING_STRING: f"mapping {index} names string {number} of {strings}",
-        check.FUNCTION_STRING: f"function {index} names string {number} of {strings}",
+        check.FIRST_STRING: "the first string of the string table is not empty",
+        check.TYPE_STRING: f"sample type {index} refers to string {number}, but there are only {strings} strings",
+        check.LABEL_STRING: f"label {index} refers to string {number}, but there are only {strings} strings",
+        check.MAPPING_STRING: f"mapping {index} refers to string {number}, but there are only {strings} strings",
+        check.FUNCTION_STRING: f"function {index} refers to string {number}, but there are only {strings} strings",
     }
     return _malformed(messages[status])
 

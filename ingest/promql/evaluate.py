@@ -324,7 +324,10 @@ class Evaluator:
 
     def _check_size(self, series: int, steps: int) -> None:
         if series * steps > self._settings.max_values:
-            message = f"{series} series at {steps} steps are too many values; choose fewer series or a longer step"
+            message = (
+                f"the query has too many values ({series} series at {steps} steps); choose fewer series or a "
+                "longer step"
+            )
             raise QueryError(message)
 
     def _subquery(self, node: ast.SubqueryExpr, steps: I64) -> Windows:

@@ -32,7 +32,7 @@ def over_time(
     start_ms, end_ms = bounds
     is_gauge = sel.is_gauge and op is ReadOp.POINTS
     if is_gauge and end_ms - start_ms > _MOST_STEPS * step_ms:
-        message = f"The range has more than {_MOST_STEPS} steps. Choose longer ones."
+        message = f"The range has more than {_MOST_STEPS} steps. Choose a longer step."
         raise QueryRejectedError(Rejection(Reason.QUERY_LIMIT, message))
     return ReadRequest(
         op,

@@ -39,7 +39,10 @@ _OF_FUNCTIONS: Final[Mapping[str, Callable[[HistoryPoint, float], float]]] = {
     "profile_function_share": lambda point, _: point.total_value / max(1, point.whole),
 }
 METRICS: Final[Mapping[str, str]] = {
-    VALUE: "Rate per second of a profile type, such as CPU cores. For a gauge, such as memory in use, its value.",
+    VALUE: (
+        "Rate per second of a profile type, such as CPU cores. For a gauge, such as memory in use, this is the "
+        "gauge's value."
+    ),
     "profile_function_self": "Like profile_value, for the self value of the function that the selector names.",
     "profile_function_total": "Like profile_value, for one function including its callees.",
     "profile_function_share": "Share of the total, from 0 to 1, of one function including its callees.",

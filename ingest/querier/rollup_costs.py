@@ -96,7 +96,11 @@ def _sum(bucket: Bucket, files: Sequence[CostsFile], matchers: Sequence[Matcher]
             return str(error)
         if stored.profiles and stored.first_ns is None and of_services and one.rows is not None:
             return "does not say when the service's profiles begin"  # fall back to the block
-        return stored if one.rows in (None, stored.profiles) else f"has {stored.profiles} rows of {one.rows}"
+        return (
+            stored
+            if one.rows in (None, stored.profiles)
+            else f"covers {stored.profiles} rows, but the query needs {one.rows}"
+        )
 
     def tables(pool: ThreadPoolExecutor) -> Iterator[Costs]:
         for one, stored in zip(files, pool.map(read, files), strict=True):

@@ -188,9 +188,9 @@ class RollupQuerier:
             if one.block not in rows and (one.has_block or one.block in blocks):
                 continue
             if not request.start_ns <= one.times_ns[0] <= one.times_ns[1] < request.end_ns:
-                left_out[one.block] = "has its costs as one sum, which reaches beyond the range"
+                left_out[one.block] = "stores its costs as a single sum that extends beyond the query range"
             elif one.block not in rows and one.deletions:
-                left_out[one.block] = "has costs of profiles that were deleted since"
+                left_out[one.block] = "includes costs of profiles that have since been deleted"
             else:
                 files.append(CostsFile(one.block, one.costs_key, one.times_ns[0], rows.get(one.block)))
         for week in weekly_costs(self._bucket, self._cache, files, matchers, choice):
@@ -290,11 +290,11 @@ class RollupQuerier:
             cells = _chosen(file, query, span, one.deletions)
             count = sum(cell.profiles for cell in cells)
             if rows is not None and count != rows:
-                return f"has {count} rows of {rows}"
+                return f"covers {count} rows, but the query needs {rows}"
             if query.request.weighting is None:
                 return _Sums(count, merge_profiles(file.trees(cells)))
             if rows is not None and file.gauge_version < GAUGE_VERSION:
-                return "has the gauge weights of an earlier version"
+                return "has gauge weights that an earlier version computed"
             known = [_with_times(cell, query.interval_ns) for cell in cells]
             there = Coverage.union(cell.present for cell in known if cell.present is not None)
             return _Sums(count, *merge_weighted(file.gauge_trees(known)), there.to_bytes())

@@ -254,7 +254,9 @@ class Querier:
         found = self._rows(sel, request, from_rollups=True)
         costs = tuple(one for reply in found.replies for one in reply.costs)
         if sum(one.rows for one in costs) < found.rows:
-            raise UnavailableError("An ingester or a worker runs an earlier version, which does not know libraries.")
+            raise UnavailableError(
+                "An ingester or a worker runs an earlier version, which cannot report the costs of libraries."
+            )
         return QueryResult(costs, found.sources, found.rows)
 
     def select_series(
@@ -432,8 +434,8 @@ class Querier:
         oldest_ms = now_ms - limits.max_query_lookback_ns // NS_PER_MS if limits.max_query_lookback_ns else -MAX_MS
         if end_ms < oldest_ms:
             message = (
-                f"Nothing of the range can be read: it ends at {_utc(end_ms)}, and the limit max_query_lookback lets "
-                f"queries look back to {_utc(oldest_ms)}."
+                f"The whole range is too old to query: it ends at {_utc(end_ms)}, and the limit "
+                f"max_query_lookback lets queries look back only to {_utc(oldest_ms)}."
             )
             raise QueryRejectedError(Rejection(Reason.QUERY_LIMIT, message))
         start_ms = max(start_ms, oldest_ms)

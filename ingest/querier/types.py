@@ -200,6 +200,6 @@ def whole(result: QueryResult[T]) -> T:
     if not result.sources.complete:
         if (gaps := _gaps.get()) is None:
             missing = ", ".join(one.name for one in result.sources.missing)
-            raise UnavailableError(f"These did not respond: {missing}.")
+            raise UnavailableError(f"These sources did not respond: {missing}.")
         gaps.append(result.sources)
     return result.value

@@ -59,7 +59,7 @@ def report_document(report: Report, style: Style) -> Document:
     sections = [*(_change(one, report, style) for one in caused), _others(report, style)]
     sections.append(_functions(report, report.graph, style) if report.graph is not None else None)
     sections.append(None if report.service else _services(report, style))
-    price = f"Costs are CPU time at {style.price:g} per core and hour." if style.price else ""
+    price = f"Costs are calculated from CPU time at {style.price:g} per core hour." if style.price else ""
     return replace(
         document,
         summary=list(_summary(report, caused, style)),
@@ -73,7 +73,7 @@ def report_document(report: Report, style: Style) -> Document:
         ),
         sections=[one for one in sections if one is not None],
         footnotes=list(
-            filter(None, ("Cores are the CPU time in profiles, on average over the period.", price, SHARES))
+            filter(None, ("Cores are the CPU time in the profiles divided by the length of the period.", price, SHARES))
         ),
     )
 
@@ -89,7 +89,7 @@ def _summary(report: Report, caused: Sequence[Event], style: Style) -> Iterator[
         )
         yield f"{_title(one, style)}: {comparison_summary(one.explanation, style)} {_cost(one, style)}{where}"
     if len(caused) > _MAX_LISTED:
-        yield f"{counted(len(caused) - _MAX_LISTED, 'more change')} with a cause."
+        yield f"Not listed: {counted(len(caused) - _MAX_LISTED, 'more change')} with a known cause."
     rose = [one for one in report.events if one.added_cores is None and one.of.release is None]
     for one in rose[: max(0, _MAX_LISTED - len(caused))]:
         yield f"{_title(one, style)}. {comparison_summary(one.explanation, style)}"
@@ -119,7 +119,7 @@ def _figures(report: Report, style: Style) -> Iterator[Figure]:
     yield Figure(
         "Cores",
         number(cores),
-        "" if before is None else f"{change(cores, before)} against the {length(length_ms)} before",
+        "" if before is None else f"{change(cores, before)} compared with the previous {length(length_ms)}",
     )
     yield Figure("Core hours", number(cores * length_ms / MS_PER_HOUR), f"in {length(length_ms)}")
     if style.price:
@@ -134,7 +134,7 @@ def _title(event: Event, style: Style) -> str:
     usage, release = event.of.usage, event.of.release
     if release is not None:
         return f"{style.service(usage.name)} {style.escape(release.value)}"
-    return f"{style.service(usage.name)} uses {number(usage.cores)} cores, {number(usage.cores_before or 0.0)} before"
+    return f"{style.service(usage.name)} uses {number(usage.cores)} cores, up from {number(usage.cores_before or 0.0)}"
 
 
 def _cost(event: Event, style: Style) -> str:
@@ -153,9 +153,9 @@ def _since(event: Event, period: Period, style: Style) -> str:
         began = "No new release was seen"
         if last is not None:
             began = f"Its last release, {style.escape(last.value)}, began {format_time(last.first_seen_ms)} UTC"
-        return f"{began}. Compared: {when}, and {length(period.length_ms)} earlier."
+        return f"{began}. The comparison is between {when} and the same interval {length(period.length_ms)} earlier."
     about = "about " if period.step_ms > 60_000 else ""
-    return f"Follows {style.escape(release.before)} since {about}{format_time(release.first_seen_ms)} UTC."
+    return f"This release replaced {style.escape(release.before)} at {about}{format_time(release.first_seen_ms)} UTC."
 
 
 def _change(event: Event, report: Report, style: Style) -> Section:
@@ -181,7 +181,7 @@ def _others(report: Report, style: Style) -> Section | None:
         if one.added_cores is None
     ]
     found = table((Column("What", "name"), Column("When"), Column("Result")), rows)
-    return None if found is None else Section("Compared, without a cause", table=found)
+    return None if found is None else Section("Comparisons that found no cause", table=found)
 
 
 def _services(report: Report, style: Style) -> Section:
@@ -214,7 +214,9 @@ def _services(report: Report, style: Style) -> Section:
     listed = ", ".join(names[:_MAX_LISTED]) + (f" and {len(names) - _MAX_LISTED} more" if names[_MAX_LISTED:] else "")
     return Section(
         "What services take",
-        sentences=[f"Not counted, since they send no profiles of CPU time: {listed}."] if names else [],
+        sentences=[f"These services are not counted, because they send no profiles of CPU time: {listed}."]
+        if names
+        else [],
         table=table((Column("Service", "name"), Column("Over time", "chart"), *_COST, *more), rows),
     )
 
@@ -235,10 +237,13 @@ def _functions(report: Report, graph: FlameGraph, style: Style) -> Section:
         ]
         for name, value in (+own).most_common(_MOST_FUNCTIONS)
     ]
-    cut = [f"Frames too small to keep have {share(graph.hidden, graph.total)} and count for no function."]
+    cut = [
+        f"Frames too small for the flame graph make up {share(graph.hidden, graph.total)} and are not attributed "
+        "to any function."
+    ]
     return Section(
         "What functions take",
-        sentences=["Without what they call.", *(cut if graph.hidden else ())],
+        sentences=["Self time only, excluding callees.", *(cut if graph.hidden else ())],
         table=table((Column("Function", "name"), *_COST), rows),
         flames=[flames(graph, "The whole period", {}, style.escape)] if graph.total > 0 else [],
     )
@@ -251,7 +256,7 @@ def _selection(report: Report, usage: Usage) -> Selection:
 
 def _chart(line: Steps, before: Steps | None, period: Period, marks: Sequence[Tick]) -> Chart:
     chart = Chart(line, before, marks=marks)
-    dashed = "" if chart.before is None else f"; dashed: the {length(period.length_ms)} before"
+    dashed = "" if chart.before is None else f"; the dashed line shows the previous {length(period.length_ms)}"
     every_ms = next((one for one in _TICK_MS if period.length_ms <= _MOST_TICKS * one), _TICK_MS[-1])
     form = "%H:%M" if every_ms < MS_PER_DAY else "%a %d" if every_ms == MS_PER_DAY else "%b %d"
     times = range(-(-period.from_ms // every_ms) * every_ms, period.until_ms - every_ms // 2, every_ms)

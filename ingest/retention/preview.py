@@ -55,10 +55,10 @@ class RuleShare:
     def sentence(self, selector: str, period: str, all_rows: int) -> str:
         """Return a message for the user that describes how much data the rule applies to."""
         if not self.rows:
-            return f"{selector} {period}: no {self.content} match first."
+            return f"{selector} {period}: this rule applies to no stored {self.content}."
         return (
-            f"{selector} {period}: {self.rows / all_rows:.1%} of the stored {self.content} match first, "
-            f"{self.old_rows / self.rows:.1%} of them are older."
+            f"{selector} {period}: this rule applies to {self.rows / all_rows:.1%} of the stored "
+            f"{self.content}; {self.old_rows / self.rows:.1%} of those are older than its period."
         )
 
 
@@ -72,8 +72,8 @@ def _sentences(found: Preview) -> Iterator[str]:
     shown = partial(_shown, content=found.content)
     if found.to_mark.blocks:
         yield (
-            f"The next run hides {shown(found.to_mark)}. They are deleted after {shown_ns(found.files_go_ns)} UTC; "
-            "until then, a longer period restores them."
+            f"The next run hides {shown(found.to_mark)}. The hidden blocks are deleted after "
+            f"{shown_ns(found.files_go_ns)} UTC; until then, a longer retention period restores them."
         )
     if found.marked.blocks:
         yield f"Already hidden, to be deleted from {shown_ns(found.marked_go_ns)} UTC: {shown(found.marked)}."

@@ -197,7 +197,7 @@ class Retention:
 
     def _moved(self, blocks: Sequence[CatalogueBlock], action: RetentionAction, now_ns: int) -> int:
         to = step(blocks[0].state, action)
-        assert to is not None, "a row is removed by forget alone"
+        assert to is not None, "only the forget action removes a catalogue row"
         return self._records.move(blocks, to, now_ns)
 
     def _remove(

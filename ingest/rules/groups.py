@@ -149,7 +149,7 @@ def _group(node: yaml.Node) -> Group:
     if (chars := _template_chars(node)) > MAX_TEMPLATE_CHARS:
         raise _fault(node, f"the group has {chars} characters of templates, at most {MAX_TEMPLATE_CHARS} are allowed")
     if _items(fields.get("source_tenants"), "source_tenants"):
-        raise _fault(fields["source_tenants"], "source_tenants is not supported: a rule reads its own tenant")
+        raise _fault(fields["source_tenants"], "source_tenants is not supported: a rule can query only its own tenant")
     limit = _count(fields.get("limit"))
     interval_ms = _duration(fields.get("interval")) or 0
     if 0 < interval_ms < _LEAST_INTERVAL_MS:

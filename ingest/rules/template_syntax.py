@@ -127,11 +127,11 @@ def _tokens(text: str) -> Iterator[_Token]:
         yield _Token("written", text[at:start].rstrip() if is_trimmed else text[at:start])
         at, kind = start + 2 + is_trimmed, ""
         if "}}" not in text[at:]:
-            raise TemplateSyntaxError("a {{ has no }}")
+            raise TemplateSyntaxError("an opening {{ has no closing }}")
         while kind != "end":
             found = _TOKEN.match(text, at)
             if found is None:
-                raise TemplateSyntaxError(f"{text[at : at + 40].strip()!r} is not understood")
+                raise TemplateSyntaxError(f"cannot parse {text[at : at + 40].strip()!r}")
             at, kind = found.end(), str(found.lastgroup)
             yield _Token(kind, found[kind].strip())
     yield _Token("written", text[at:])
@@ -154,7 +154,7 @@ class _Parser:
 
     def out_of_place(self) -> TemplateSyntaxError:
         """Return the error for an unexpected next token."""
-        return TemplateSyntaxError(f"{self.next.text!r} is out of place")
+        return TemplateSyntaxError(f"{self.next.text!r} is not expected here")
 
     def nodes(self) -> Sequence[Node]:
         """Parse nodes up to ``else``, ``end`` or the end of the input."""
@@ -177,7 +177,7 @@ class _Parser:
 
     def _end(self, word: str) -> None:
         if not self._takes("word", "end"):
-            raise TemplateSyntaxError(f"{word!r} has no end")
+            raise TemplateSyntaxError(f"{word!r} has no matching 'end'")
         self._close()
 
     def _descend(self) -> None:
@@ -295,7 +295,8 @@ class _Parser:
     def _known(self, variable: str) -> str:
         if variable not in self._variables:
             raise TemplateSyntaxError(
-                f"{variable!r} is not known; there are {', '.join(dict.fromkeys(self._variables))}"
+                f"{variable!r} is not defined; there are only these variables: "
+                f"{', '.join(dict.fromkeys(self._variables))}"
             )
         return variable
 

@@ -26,7 +26,7 @@ def check_block(block: Block) -> None:
         with reading(block.part_id, entry.path):
             path = block.directory / entry.path
             if footer_checksum(path) != entry.footer_xxh64:
-                raise ValueError("footer differs from the one meta.json knows")
+                raise ValueError("the footer does not match meta.json")
             file = pq.ParquetFile(path, page_checksum_verification=True)
             if entry.path == schema.PROFILES:
                 continue  # its pages are read and checksummed below
@@ -36,7 +36,7 @@ def check_block(block: Block) -> None:
                     _add_expected(expected, table)
     counted, totals = _counted(block)
     if not np.array_equal(expected, counted):
-        raise BlockDamagedError(block.part_id, schema.PROFILES, "its rows are not those that series.parquet tells")
+        raise BlockDamagedError(block.part_id, schema.PROFILES, "the rows do not match series.parquet")
     _check_totals(block, totals)
 
 
@@ -47,7 +47,7 @@ def _check_totals(block: Block, totals: I64) -> None:
         node_self = np.zeros(block.node_count, np.int64)
         rows = np.arange(*block.series.first_rows()[[first, end]])
         if len(rows) and not len(block.known_sums(rows, node_self)) and node_self.sum() != totals[first:end].sum():
-            raise BlockDamagedError(block.part_id, schema.STACKS, "its totals are not those of profiles.parquet")
+            raise BlockDamagedError(block.part_id, schema.STACKS, "the stack totals do not match profiles.parquet")
 
 
 def _add_expected(expected: U64, table: Any) -> None:
@@ -76,8 +76,8 @@ def _counted(block: Block) -> tuple[U64, I64]:
         if len(rows.time_ns) and not (
             meta.min_time_ns <= int(rows.time_ns.min()) and int(rows.time_ns.max()) <= meta.max_time_ns
         ):
-            raise BlockDamagedError(block.part_id, schema.PROFILES, "it has rows of other times than meta.json says")
+            raise BlockDamagedError(block.part_id, schema.PROFILES, "some rows are outside the time range in meta.json")
     if (rows_read, samples_read) != (meta.stats.rows, meta.stats.samples):
         counts = f"{rows_read} rows with {samples_read} samples"
-        raise BlockDamagedError(block.part_id, schema.PROFILES, f"{counts}, meta.json says {meta.stats}")
+        raise BlockDamagedError(block.part_id, schema.PROFILES, f"has {counts}, but meta.json says {meta.stats}")
     return found, totals

@@ -19,17 +19,26 @@ class BlockProblemKind(StrEnum):
 
 
 ADVICE: Mapping[BlockProblemKind, str] = {
-    BlockProblemKind.LOST: "Put its folder back from a backup. Without one, run `catalogue set-aside` to forget it.",
-    BlockProblemKind.DAMAGED: (
-        "Put its folder back from a backup. Without one, `catalogue set-aside` leaves it out of queries."
+    BlockProblemKind.LOST: (
+        "Restore the block's folder from a backup. If there is no backup, run `catalogue set-aside` to remove "
+        "the block from the catalogue."
     ),
-    BlockProblemKind.DIFFERENT: "Run `catalogue rebuild`: the bucket is right.",
-    BlockProblemKind.UNLISTED: "No query sees it yet. A worker adds it within an hour, `catalogue rebuild` at once.",
+    BlockProblemKind.DAMAGED: (
+        "Restore the block's folder from a backup. If there is no backup, run `catalogue set-aside` to "
+        "exclude the block from queries."
+    ),
+    BlockProblemKind.DIFFERENT: "Run `catalogue rebuild`: the bucket is correct, and the catalogue is updated from it.",
+    BlockProblemKind.UNLISTED: (
+        "Queries do not see this block yet. A worker adds it to the catalogue within an hour; run `catalogue "
+        "rebuild` to add it now."
+    ),
     BlockProblemKind.UNFINISHED: (
-        "Delete its folder if the ingester that began the upload is gone; else it goes on by itself."
+        "If the ingester that began the upload is gone, delete the block's folder. Otherwise the upload "
+        "resumes automatically."
     ),
     BlockProblemKind.OVERDUE: (
-        "See that beat and a general worker run, and look for `retention_left_something` in their logs."
+        "Check that Celery beat and a general worker are running, and look for `retention_left_something` "
+        "in their logs."
     ),
 }
 

@@ -123,18 +123,20 @@ class Verifier:
         now_ns = self._catalogue.now_ns()
         if row is None:
             if META_FILE in names:
-                return BlockProblem(BlockProblemKind.UNLISTED, folder, "it is whole, but not in the catalogue")
+                return BlockProblem(
+                    BlockProblemKind.UNLISTED, folder, "the block is complete, but not in the catalogue"
+                )
             if QUARANTINE_FILE in names:
                 return None
             is_old = now_ns - ULID.from_str(_ulid(folder)).milliseconds * 10**6 >= PATIENCE_NS
             return (
-                BlockProblem(BlockProblemKind.UNFINISHED, folder, "its upload has not ended")
+                BlockProblem(BlockProblemKind.UNFINISHED, folder, "the block's upload has not finished")
                 if names and is_old
                 else None
             )
         if row.state not in (BlockState.KEPT, BlockState.MARKED):
             is_due = now_ns - row.since_ns >= self._waits.of(row.state) + PATIENCE_NS
-            detail = f"it is {row.state} and should have been deleted"
+            detail = f"the block is {row.state} and should have been deleted"
             return BlockProblem(BlockProblemKind.OVERDUE, folder, detail) if names and is_due else None
         return self._check(folder, names, row)
 
@@ -148,7 +150,9 @@ class Verifier:
             wrong = [name for name, value in expected.items() if row.described[name] != value]
             if wrong or row.folder != folder or folder != f"{meta.folder}/{meta.ulid}":
                 return BlockProblem(
-                    BlockProblemKind.DIFFERENT, folder, f"the catalogue differs in {', '.join(wrong) or 'its folder'}"
+                    BlockProblemKind.DIFFERENT,
+                    folder,
+                    f"the catalogue differs from the bucket in {', '.join(wrong) or 'the folder name'}",
                 )
             self._check_content(folder, meta)
         except ObjectNotFoundError as error:
@@ -161,7 +165,9 @@ class Verifier:
         for file in meta.files:
             size_bytes = self._bucket.size(f"{folder}/{file.path}")
             if size_bytes != file.size_bytes:
-                raise BlockDamagedError(meta.ulid, file.path, f"{size_bytes} bytes, meta.json says {file.size_bytes}")
+                raise BlockDamagedError(
+                    meta.ulid, file.path, f"has {size_bytes} bytes, but meta.json says {file.size_bytes}"
+                )
         if self._is_thorough:
             with tempfile.TemporaryDirectory(prefix="phlare-verify-") as scratch:
                 copy = Path(scratch) / meta.ulid

@@ -38,8 +38,8 @@ def zones_given_up(replication_factor: int, zones: int) -> ConfigFinding:
     """Return a finding which says that zone awareness is ignored, because there are fewer zones than replicas."""
     return ConfigFinding(
         Severity.PROBLEM,
-        f"There {are(zones, 'zone')} for {replication_factor} copies, so copies are placed without regard to zones: "
-        "losing a zone may take a quorum of a series with it.",
+        f"There {are(zones, 'zone')} for {replication_factor} copies, so copies are placed without regard to "
+        "zones: if one zone fails, a series may lose its quorum.",
     )
 
 
@@ -60,7 +60,9 @@ def _consequence(what: str, factor: int, copies: int) -> ConfigFinding:
         text = f"{what}{needed} copies are needed for a quorum, so every push is rejected."
         return ConfigFinding(Severity.IMPOSSIBLE, text)
     stored = f"only {count(copies, 'copy', 'copies')} of each series {'is' if copies == 1 else 'are'} kept."
-    spare = "" if copies > needed else " A push fails as soon as one of the instances that store them does not respond."
+    spare = (
+        "" if copies > needed else " A push fails as soon as one of the instances that store a copy does not respond."
+    )
     return ConfigFinding(Severity.PROBLEM, f"{what}{stored}{spare}")
 
 
@@ -80,8 +82,8 @@ def _even(factor: int) -> list[ConfigFinding]:
     return [
         ConfigFinding(
             Severity.NOTICE,
-            f"The replication factor {factor} is even: a push needs {needed} of {factor} copies, so it tolerates "
-            f"{tolerated}, as {factor - 1} would.",
+            f"The replication factor {factor} is even: a push needs {needed} of {factor} copies, so it "
+            f"tolerates {tolerated}, as a replication factor of {factor - 1} would.",
         )
     ]
 

@@ -218,7 +218,7 @@ def beat(membership: Membership, found: Instance | None, ring_ms: int, clock_ms:
     after = replace(membership, entry=wanted)
     instructions: list[Instruction] = []
     if wanted != found:
-        instructions.append(Publish(wanted, found, "entry differed from the instance"))
+        instructions.append(Publish(wanted, found, "the ring entry differed from the instance's own state"))
     if tokens != mine.tokens:
         instructions.append(SaveTokens(tokens))
     return Step(after, tuple(instructions))

@@ -39,7 +39,10 @@ def _reasons(snapshot: Snapshot, configured_size: int, size: int, members: int) 
         return ["The shard size is 0: the tenant's series are spread over the whole ring."]
     reasons = []
     if configured_size < size:
-        reasons.append(f"The shard size {configured_size} is raised to {size}, because a shard has to hold every copy.")
+        reasons.append(
+            f"The shard size {configured_size} is raised to {size}, because a shard needs one instance for each "
+            "replica."
+        )
     zones = len(snapshot.topology.zones)
     if snapshot.rules.zone_awareness_enabled:
         each = instances_a_zone(size, zones)
@@ -48,7 +51,7 @@ def _reasons(snapshot: Snapshot, configured_size: int, size: int, members: int) 
         reasons.append(f"There {are(len(snapshot), 'instance')}, so the shard is the whole ring.")
     else:
         reasons.append(
-            f"{count(members, 'instance')} of {len(snapshot)} {'is' if members == 1 else 'are'} selected by the "
-            "tenant's id: every process selects the same ones until the ring changes."
+            f"{count(members, 'instance')} of {len(snapshot)} {'is' if members == 1 else 'are'} selected by "
+            "the tenant's id: every process selects the same instances until the ring changes."
         )
     return reasons

@@ -41,7 +41,7 @@ def zone_index(zone: str, zones: Sequence[str]) -> int:
     is invalid.
     """
     if not 1 <= len(zones) <= MAX_ZONES:
-        raise ValueError(f"{len(zones)} zones are not between 1 and {MAX_ZONES}")
+        raise ValueError(f"the number of zones must be between 1 and {MAX_ZONES}, not {len(zones)}")
     ordered = sorted(zones)
     if zone not in ordered:
         raise ValueError(f"the zone {zone!r} is not one of {', '.join(ordered)}")

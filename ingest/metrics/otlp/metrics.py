@@ -53,7 +53,7 @@ _MAX_KEYS_BYTES: Final = 128 << 20
 _KEY_BYTES: Final = 64
 _NOT_SUMMED: Final = Rejection(
     Reason.BAD_REQUEST,
-    "Values have to be cumulative, or deltas of what only grows: set "
+    "Values have to be cumulative, or deltas of a monotonic metric: set "
     "OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE=cumulative for the SDK.",
 )
 
@@ -65,7 +65,7 @@ def read_metrics(message: bytes) -> SentSamples | Rejection:
     except TooManyFieldsError as error:
         return too_many_items("series, metrics or attributes", error.limit)
     except MalformedMessageError:
-        return Rejection(Reason.BAD_REQUEST, "The body is not an ExportMetricsServiceRequest of OpenTelemetry.")
+        return Rejection(Reason.BAD_REQUEST, "The body is not an OpenTelemetry ExportMetricsServiceRequest.")
 
 
 class _Metric(NamedTuple):

@@ -23,7 +23,7 @@ def sentence(comparison: Comparison, profile_type: ProfileType, smallest_change:
     """Return a sentence that describes the largest cause, or says that nothing changed."""
     resource = _RESOURCES.get(profile_type.sample_type, profile_type.sample_type)
     if comparison.verdict is ComparisonVerdict.UNSURE:
-        return "There is too little to compare."
+        return "There is too little data to compare."
     if comparison.verdict is ComparisonVerdict.EQUAL:
         return f"No function certainly changed by {_percent(smallest_change)} of {resource} or more."
     causes = [one for one in comparison.findings if one.is_cause]

@@ -54,7 +54,7 @@ def parse_app_name(text: str) -> AppName | Rejection:
             Reason.BAD_REQUEST,
             f"The application name {app[:_MESSAGE_CHARS]!r} needs one or more letters, digits or any of _ . - /"
             if app
-            else "The parameter name is missing: it names the application.",
+            else "The parameter name is missing: set it to the name of the application.",
         )
     labels: dict[str, str] = {}
     position = 0

@@ -63,7 +63,7 @@ def convert_austin(data: bytes, hints: ImportHints, limits: Limits) -> list[Conv
 def _values(numbers: list[int], mode: str) -> Iterator[tuple[str, int]]:
     """Yield the (mode, value) pairs of one line. Freed memory is negative, and the caller skips it."""
     if len(numbers) != (3 if mode == _FULL else 1):
-        raise malformed(f"a stack ends in {len(numbers)} numbers, which the mode {mode} does not write")
+        raise malformed(f"a stack ends in {len(numbers)} numbers, which does not match austin's mode {mode}")
     if mode != _FULL:
         yield mode, numbers[0] * (1 if mode == _MEMORY else NS_PER_US)
         return

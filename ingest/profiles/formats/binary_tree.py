@@ -123,7 +123,7 @@ def read_trie(data: bytes, tree: StackTree, factor: int, limits: Limits) -> None
         node = reader.node()
         budget -= len(prefix)
         if budget < 0 or len(prefix) > limits.max_profile_symbol_value_length:
-            raise too_large("the trie joins parts to names that are longer than a profile may be")
+            raise too_large("the names in the trie, once expanded, are longer than a profile may be")
         open_nodes.append(_join(tree, parent, prefix, node, factor))
     reader.finish()
 
@@ -131,7 +131,7 @@ def read_trie(data: bytes, tree: StackTree, factor: int, limits: Limits) -> None
 def _open(open_nodes: list[Open], entry: Open) -> None:
     """Push a node that still has unread children."""
     if len(open_nodes) >= _MAX_OPEN:
-        raise malformed(f"more than {_MAX_OPEN} nodes are inside each other")
+        raise malformed(f"nodes are nested more than {_MAX_OPEN} levels deep")
     open_nodes.append(entry)
 
 

@@ -224,7 +224,7 @@ class _TreeBuilder:
         index = self._children.setdefault((parent, function), len(self._nodes))
         if index == len(self._nodes):
             if index == MAX_NODES:
-                raise too_large(f"the estimated stacks have more than {MAX_NODES} different callers")
+                raise too_large(f"the estimated call tree has more than {MAX_NODES} nodes")
             self._nodes.append(CallNode(function, parent))
         return index
 

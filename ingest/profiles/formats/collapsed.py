@@ -37,7 +37,8 @@ def convert_collapsed(data: bytes, hints: ImportHints, limits: Limits) -> list[C
         tree.add(stacks.node(stack), count * meaning.factor)
     if stacks and all(_COUNTED.fullmatch(stack) for stack in stacks):
         raise malformed(
-            "every stack ends in two counts, as difffolded.pl writes them; bring the files that it compared, one by one"
+            "every stack ends in two counts, as in the output of difffolded.pl; upload the two original "
+            "files separately"
         )
     # The frame layout (where file and line are) can only be detected from all names together.
     tree.read_names(layout_of)

@@ -70,7 +70,10 @@ def _convert(
 
 def _convert_form(parts: Parts, parameters: IngestParameters, limits: Limits) -> list[ConvertedProfile]:
     if _PREV_PROFILE in parts:
-        raise malformed("the form has a prev_profile: update the agent, which leaves the difference to the server")
+        raise malformed(
+            "the form has a prev_profile part, which is not supported: update the agent to a version that "
+            "computes deltas itself"
+        )
     if _PROFILE not in parts:
         raise malformed("the form has no part named profile")
     return convert_pprof(parts[_PROFILE], parts.get(_TYPE_CONFIG, b""), parameters.spy_name, parameters.from_ns, limits)

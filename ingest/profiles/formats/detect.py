@@ -161,15 +161,17 @@ def _detect_json(data: bytes) -> FileFormat:
     if keys.threads and keys.meta:
         return _detect_gecko(bytes(keys.meta))
     if keys.total_num_allocations:
-        raise malformed("the file is a summary of memray without stacks; export them with memray transform csv")
+        raise malformed(
+            "the file is a memray summary, which has no stacks; export the recording with memray transform csv"
+        )
     if keys.elapsed_time_sec:
         raise malformed(
-            f"the file is a report of Scalene, with shares per line and not samples; {RECORD_PYTHON_STACKS}"
+            f"the file is a Scalene report, which has percentages per line and not samples; {RECORD_PYTHON_STACKS}"
         )
     if keys.root_frame:
-        raise malformed("the file is a report of pyinstrument; save a session with pyinstrument -r pyisession")
+        raise malformed("the file is a pyinstrument report; save a session with pyinstrument -r pyisession")
     if keys.snapshot:
-        raise malformed("the file is a heap snapshot of V8, which has no stacks; save a profile of sampled allocations")
+        raise malformed("the file is a V8 heap snapshot, which has no stacks; save a profile of sampled allocations")
     raise _unknown()
 
 
@@ -179,8 +181,8 @@ def _detect_gecko(meta: bytes) -> FileFormat:
     if versions.preprocessed_profile_version:
         return FileFormat.GECKO
     raise malformed(
-        f"the file is what Firefox itself records (version {versions.version}); open it in profiler.firefox.com and "
-        "save it there"
+        f"the file is an unprocessed Firefox profile (version {versions.version}); open it in "
+        "profiler.firefox.com and save it there"
     )
 
 
@@ -190,7 +192,7 @@ def _decoded(data: bytes, shape: type[Shape]) -> Shape:
     except (msgspec.ValidationError, RecursionError):
         raise _unknown() from None
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise _unknown(f"the file begins as JSON does, but {fault_of(data, error)}, so ") from None
+        raise _unknown(f"the file looks like JSON, but {fault_of(data, error)}, so ") from None
 
 
 def _unknown(why: str = "") -> Exception:

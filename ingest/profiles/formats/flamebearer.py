@@ -49,7 +49,10 @@ def read_flamebearer(data: bytes, limits: Limits) -> tuple[ProfileType, StackPro
     """
     document = decode_json(data, _Document)
     if document.metadata.format not in ("", "single"):
-        raise malformed(f"a flame graph of the format {document.metadata.format[:40]!r} is not one profile")
+        raise malformed(
+            f"the flame graph has the format {document.metadata.format[:40]!r}; only a flame graph of a single "
+            "profile can be imported"
+        )
     nodes = sum(len(level) for level in document.flamebearer.levels) // _NUMBERS
     if nodes > limits.max_profile_stacktrace_samples:
         raise malformed(
@@ -65,7 +68,9 @@ def _profile(names: list[str], levels: list[list[int]]) -> StackProfile:
     above: list[tuple[int, int, int]] = []  # node, start and end of each node of the level above
     for depth, level in enumerate(levels):
         if len(level) % _NUMBERS:
-            raise malformed(f"level {depth} has {len(level)} numbers, not four a node")
+            raise malformed(
+                f"level {depth} has {len(level)} numbers, not a multiple of four (each node needs four numbers)"
+            )
         if depth == 0 and len(level) > _NUMBERS:
             raise malformed("level 0 has more than one node")
         row = []
@@ -73,7 +78,10 @@ def _profile(names: list[str], levels: list[list[int]]) -> StackProfile:
         for offset, total, own, name in zip(*(level[part::_NUMBERS] for part in range(_NUMBERS)), strict=True):
             start, end = end + offset, end + offset + total
             if offset < 0 or not 0 <= own <= total or end > _LARGEST or not 0 <= name < len(names):
-                raise malformed(f"level {depth} has a node that cannot be: {[offset, total, own, name]}")
+                raise malformed(
+                    f"level {depth} has a node with an invalid offset, total, self value or name index: "
+                    f"{[offset, total, own, name]}"
+                )
             if depth == 0:
                 row.append((0, start, end))
                 values[0] = own
@@ -83,7 +91,7 @@ def _profile(names: list[str], levels: list[list[int]]) -> StackProfile:
             while parent < len(above) and above[parent][2] < end:
                 parent += 1
             if parent == len(above) or above[parent][1] > start:
-                raise malformed(f"level {depth} has a node that lies in none of the level above")
+                raise malformed(f"level {depth} has a node that is outside all nodes of the level above")
             row.append((len(parents), start, end))
             parents.append(above[parent][0])
             node_names.append(name)

@@ -87,7 +87,7 @@ def _counted(number: int, line: bytes) -> tuple[bytes, int]:
     whole = _WHOLE.fullmatch(count)
     if not whole:
         shown = count[:_SHOWN_BYTES].decode("utf-8", "replace")
-        hint = ": stacks are counted in whole numbers; round it, or choose a smaller unit"
+        hint = ": counts must be whole numbers; round the value, or choose a smaller unit"
         raise malformed(
             f"line {number} ends in {shown!r}, which is not a count{hint if _FRACTION.fullmatch(count) else ''}"
         )

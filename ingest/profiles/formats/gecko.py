@@ -134,7 +134,7 @@ def convert_gecko(
         version = decode_json(data, _Versioned).meta.preprocessed_profile_version
         if version <= NEWEST_VERSION:
             raise
-        why = f"the profile has version {version} of its format, of which those up to {NEWEST_VERSION} are known"
+        why = f"the profile has format version {version}; versions up to {NEWEST_VERSION} are supported"
         raise malformed(f"{why}: {error.rejection.message}") from None
 
 
@@ -171,7 +171,7 @@ def _meaning(weighed: str, hints: ImportHints, interval_ns: int) -> Meaning:
     if weighed == _BYTES:
         return ImportHints(hints.kind).counted("bytes")
     if weighed not in (_SAMPLES, _TRACING):
-        raise malformed(f"the samples are weighed in {weighed[:50]!r}, which is not known")
+        raise malformed(f"the samples have the weight type {weighed[:50]!r}, which is not known")
     return hints.timed("wall", interval_ns if weighed == _SAMPLES else 0)
 
 
@@ -179,7 +179,7 @@ def _weighed(samples: _Samples, names: _Names, tree: StackTree, root: int, unit:
     """Return the index, node and value of each sample. Samples without a stack are idle and are skipped."""
     weights: Sequence[int | float] = samples.weight if samples.weight is not None else [1] * len(samples.stack)
     if len(weights) != len(samples.stack):
-        raise malformed(f"{len(samples.stack)} samples have {len(weights)} weights")
+        raise malformed(f"there are {len(samples.stack)} samples but {len(weights)} weights")
     nodes = _nodes(names, root, tree) if samples.stack else []
     return [
         (at, _at(nodes, stack, "stack"), round(weights[at] * unit))
@@ -193,7 +193,7 @@ def _times_ns(samples: _Samples) -> list[int]:
     times, deltas = (decode_json(bytes(column), list[float]) for column in (samples.time, samples.time_deltas))
     times = times or list(accumulate(deltas))
     if times and len(times) != len(samples.stack):
-        raise malformed(f"{len(samples.stack)} samples have {len(times)} times")
+        raise malformed(f"there are {len(samples.stack)} samples but {len(times)} timestamps")
     if not all(abs(one) < _MAX_TIME_MS for one in times):
         raise malformed("the time of a sample is out of range")
     return [round(one * NS_PER_MS) for one in times]
@@ -250,7 +250,7 @@ def _nodes(names: _Names, root: int, tree: StackTree) -> list[int]:
     nodes: list[int] = []
     for index, (frame, prefix) in enumerate(_pairs(stacks.frame, _prefixes(stacks), "stacks")):
         if prefix is not None and not 0 <= prefix < index:
-            raise malformed(f"the stack before it {prefix} is not among the {index} there are")
+            raise malformed(f"a stack refers to the parent stack {prefix}, but there are only {index} earlier stacks")
         nodes.append(tree.child(root if prefix is None else nodes[prefix], _at(frames, frame, "frame")))
     return nodes
 
@@ -280,5 +280,5 @@ def _pairs(first: list[Item], second: list[int | None], what: str) -> list[tuple
 
 def _at(table: Sequence[Item], index: int, what: str) -> Item:
     if not 0 <= index < len(table):
-        raise malformed(f"the {what} {index} is not among the {len(table)} there are")
+        raise malformed(f"{what} {index} is out of range: there are {len(table)} entries")
     return table[index]

@@ -41,4 +41,4 @@ def fault_of(data: bytes, error: Exception) -> str:
     half = next((found for found in _ESCAPES.finditer(data) if found[1]), None)
     if half is None or isinstance(error, msgspec.ValidationError):
         return str(error)[:_SHOWN_CHARS]
-    return f"{half[1].decode()} at byte {half.start()} is half of a surrogate pair, which is no character"
+    return f"{half[1].decode()} at byte {half.start()} is half of a surrogate pair, which is not a valid character"

@@ -79,8 +79,7 @@ def kind_of(app: str) -> tuple[str, ValueKind]:
     if kind is None:
         known = ", ".join(sorted(KIND_OF_SUFFIX))
         message = (
-            f"The application name ends in .{suffix[:100]}, which says nothing about the values of the profile; "
-            f"known are {known}."
+            f"The application name ends in .{suffix[:100]}, which is not a known profile type. Known suffixes: {known}."
         )
         raise ConversionError(Rejection(Reason.BAD_REQUEST, message))
     return service, kind

@@ -67,7 +67,7 @@ class MarshalReader:
     def _reference(self) -> Any:
         index = self._number("<I")
         if index >= len(self._known) or self._known[index] is _END:
-            raise self._damaged("a value is referred to that was not read")
+            raise self._damaged("a reference points to a value that was not read earlier")
         return self._known[index]
 
     def _simple(self, kind: str) -> Any:
@@ -99,7 +99,7 @@ class MarshalReader:
                 return self._tuple(self._number("<B"), depth)
             case "{":
                 return self._dict(depth)
-        raise self._damaged(f"a value has the type {kind!r}, which statistics do not have")
+        raise self._damaged(f"a value has the marshal type {kind!r}, which does not occur in pstats files")
 
     def _tuple(self, count: int, depth: int) -> tuple[Any, ...]:
         if not 0 <= count <= len(self._data) - self._position:

@@ -64,7 +64,7 @@ def convert_memray_csv(data: bytes, hints: ImportHints, limits: Limits) -> list[
     lines = text.split("\n", TITLE_LINES)
     number, separator = next(((at, one) for at, line in enumerate(lines) if (one := _separator(line))), (0, ""))
     if not separator:
-        raise malformed(f"none of the first {TITLE_LINES} lines names the columns of memray")
+        raise malformed(f"none of the first {TITLE_LINES} lines is a header with memray's column names")
     tree = StackTree((_OBJECTS, _SPACE), limits)
     table = "\n" * number + "\n".join(lines[number:])  # preserves line numbers for error messages
     rows = csv.reader(io.StringIO(table, newline=""), delimiter=separator, skipinitialspace=True)
@@ -78,7 +78,9 @@ def convert_memray_csv(data: bytes, hints: ImportHints, limits: Limits) -> list[
                 raise malformed(f"line {rows.line_num} has {len(row)} columns, not {len(names)}")
             _, objects, size, _, thread, stack = (row[index].strip() for index in column_indexes)
             if not thread:
-                raise malformed(f"line {rows.line_num} has no thread, so it is no allocation; take out sums")
+                raise malformed(
+                    f"line {rows.line_num} has no thread, so it is not an allocation; remove rows with totals"
+                )
             node = ROOT
             for frame in reversed(stack.split("|")) if stack else ():
                 node = tree.child(node, _frame(tree, frame))
@@ -106,10 +108,10 @@ def convert_memray_json(data: bytes, hints: ImportHints, limits: Limits) -> list
         node = ROOT
         for index in reversed(event.callchain):
             if not 0 <= index < len(frames):
-                raise malformed(f"the function {index} is not among the {len(frames)} of the file")
+                raise malformed(f"function {index} is outside the {len(frames)} functions of the file")
             node = tree.child(node, frames[index])
         if len(event.cost) != 1:
-            raise malformed("an event has more or fewer than one cost")
+            raise malformed("an event must have exactly one cost")
         tree.add(node, event.cost[0])
     return _converted(tree, hints)
 
@@ -127,5 +129,5 @@ def _frame(tree: StackTree, text: str) -> int:
 
 def _number(text: str, line: int) -> int:
     if not (text.isascii() and text.isdigit() and len(text) <= _MAX_DIGITS):
-        raise malformed(f"line {line} has {text[:50]!r} where a number belongs")
+        raise malformed(f"line {line} has {text[:50]!r} where a number is expected")
     return int(text)

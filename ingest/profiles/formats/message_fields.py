@@ -28,8 +28,8 @@ _MAX_VARINT_BYTES: Final = 10
 #: Error messages by kernel status.
 _DAMAGES: Final = {
     BAD_VARINT: "a number is cut off or longer than 64 bits",
-    BAD_LENGTH: "a length runs past the end",
-    BAD_WIRE_TYPE: "a field has a wire type it cannot have",
+    BAD_LENGTH: "a field's length runs past the end of the message",
+    BAD_WIRE_TYPE: "a field has an invalid wire type",
     BAD_FIELD: "a field number is not valid",
 }
 
@@ -42,7 +42,7 @@ class TooManyFieldsError(MalformedMessageError):
     """The messages contain more than ``limit`` fields or list elements at one nesting level."""
 
     def __init__(self, limit: int) -> None:
-        super().__init__(f"it has more than {limit} fields or numbers")
+        super().__init__(f"the message has more than {limit} fields or numbers")
         self.limit = limit
 
 

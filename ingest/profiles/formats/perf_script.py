@@ -124,8 +124,8 @@ def _measures(counter: str, hints: ImportHints | None, periods_differ: bool) -> 
 
 def _periods_note(weighted: SampleType) -> str:
     return (
-        f"The samples have different periods. The type {weighted.name} is weighted by them, as in perf report; a count "
-        "of samples can rank functions differently."
+        f"The samples have different periods. The type {weighted.name} weights each sample by its period, as "
+        "perf report does. A plain count of samples can rank functions differently."
     )
 
 

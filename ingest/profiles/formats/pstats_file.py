@@ -47,7 +47,7 @@ def convert_pstats(data: bytes, hints: ImportHints, limits: Limits) -> list[Conv
     """
     rows = MarshalReader(data).read()
     if not isinstance(rows, dict):
-        raise malformed("not the statistics of a Python profiler: it is not a dict")
+        raise malformed("not the statistics of a Python profiler: the top-level value is not a dict")
     is_sampled = bool(rows.pop(_SAMPLED, False))
     meaning = hints.timed("wall")
     if meaning.sample_type.name not in ("wall", "cpu"):
@@ -67,7 +67,10 @@ def convert_pstats(data: bytes, hints: ImportHints, limits: Limits) -> list[Conv
 
 
 def _notes(functions: Sequence[FunctionStats], nodes: Sequence[CallNode], hints: ImportHints) -> tuple[str, ...]:
-    notes = ["Stacks are estimated: pstats records only callers. Each function's self and total time are the file's."]
+    notes = [
+        "Stacks are estimated, because pstats records only direct callers. Each function's self time and total "
+        "time are taken from the file."
+    ]
     if not hints.kind:
         notes.append(
             "pstats does not record its clock, so this is shown as wall time. For CPU time (yappi's default, "
@@ -117,7 +120,7 @@ def _frame(tree: StackTree, function: Any) -> int:
     match function:
         case (str() as filename, int() as line, str() as name):
             return tree.frame(name, "" if filename == _NO_FILE else filename, line, line)
-    raise malformed("the statistics have a function that is not (file, line, name)")
+    raise malformed("the pstats file has a function key that is not (file, line, name)")
 
 
 def _row(row: Any) -> tuple[int, int, int, dict[Any, Any]]:
@@ -125,7 +128,9 @@ def _row(row: Any) -> tuple[int, int, int, dict[Any, Any]]:
     match row:
         case (int(), int() as calls, int() | float() as own, int() | float() as total, dict() as callers):
             return max(calls, 0), _ns(own), max(_ns(own), _ns(total)), callers
-    raise malformed("the statistics have a function without its five numbers")
+    raise malformed(
+        "the pstats file has a function entry that is not (primitive calls, calls, self time, total time, callers)"
+    )
 
 
 def _edge(numbers: Any, callee: FunctionStats) -> CallEdge:
@@ -137,11 +142,11 @@ def _edge(numbers: Any, callee: FunctionStats) -> CallEdge:
             return CallEdge(max(calls, 0), _ns(total))
         case int() as count:
             return CallEdge(max(count, 0), callee.total_ns * max(count, 0) // max(callee.calls, 1))
-    raise malformed("the statistics have a caller without its four numbers")
+    raise malformed("the pstats file has a caller entry that is not (calls, primitive calls, self time, total time)")
 
 
 def _ns(seconds: float) -> int:
     """Convert seconds to nanoseconds. A negative time, caused by a clock that went backwards, becomes 0."""
     if not math.isfinite(seconds) or seconds > _MAX_SECONDS:
-        raise malformed("the statistics have a time that is out of range")
+        raise malformed("the pstats file has a time that is out of range")
     return max(round(seconds * NS_PER_SECOND), 0)

@@ -83,7 +83,7 @@ def convert_python_binary(data: bytes, hints: ImportHints, limits: Limits) -> li
     """Return the profile of all threads together, as the profiler's own reports show them."""
     order = BYTE_ORDERS.get(data[:4])
     if order is None or len(data) < _HEADER_BYTES + _FOOTER_BYTES:
-        raise malformed("the file has no complete header of profiling.sampling --binary")
+        raise malformed("the header that profiling.sampling --binary writes is missing or incomplete")
     version, interval_us, strings_at, frames_at, compression, configuration = struct.unpack_from(order + _HEADER, data)
     string_count, frame_count, size = struct.unpack(order + _FOOTER, data[-_FOOTER_BYTES:])
     if version != _BINARY_VERSION or compression > _ZSTD:

@@ -120,7 +120,7 @@ def convert_speedscope_file(
 def _read(data: bytes) -> _File:
     file = decode_json(data, _File)
     if file.schema != SCHEMA:
-        raise malformed(f"the file has the schema {file.schema[:100]!r}, not that of speedscope")
+        raise malformed(f"the file has the schema {file.schema[:100]!r}, not the speedscope schema")
     return file
 
 
@@ -195,7 +195,7 @@ def _notes(parts: dict[tuple[str, str], _Part]) -> tuple[str, ...]:
 
 def _known(unit: str) -> str:
     if unit not in _UNIT_NS and unit not in _OTHER_UNITS:
-        raise malformed(f"the unit {unit[:100]!r} is not one of speedscope's")
+        raise malformed(f"the unit {unit[:100]!r} is not a speedscope unit")
     return unit
 
 
@@ -227,7 +227,7 @@ def _converted(name: str, part: _Part, from_ns: int) -> ConvertedProfile:
 def _read_samples(profile: _Profile, part: _Part, track: Track | None) -> None:
     """Add each sample's weight to its stack. The file lists frames root first."""
     if len(profile.samples) != len(profile.weights):
-        raise malformed(f"{len(profile.samples)} samples have {len(profile.weights)} weights")
+        raise malformed(f"there are {len(profile.samples)} samples but {len(profile.weights)} weights")
     unit_ns = _scale(profile.unit, part.meaning)
     # Most samples repeat a stack.
     nodes: dict[tuple[int, ...], int] = {}
@@ -267,7 +267,7 @@ def _read_events(profile: _Profile, part: _Part, track: Track | None) -> None:
         else:
             stack.pop()
         if following < at:
-            raise malformed("the events are not in the order of time")
+            raise malformed("the events are not in chronological order")
         if stack and following > at:
             part.tree.add(stack[-1][0], (following - at) * part.meaning.factor)
             if track is not None:
@@ -281,7 +281,7 @@ def _scale(unit: str, meaning: Meaning) -> int:
 
 def _frame(part: _Part, index: int) -> int:
     if not 0 <= index < len(part.frames):
-        raise malformed(f"the frame {index} is not among the {len(part.frames)} of the file")
+        raise malformed(f"frame {index} is outside the {len(part.frames)} frames of the file")
     return part.frames[index]
 
 

@@ -76,7 +76,7 @@ class StackTree:
                 return node
             found = len(self._parents)
             if found > MAX_NODES:
-                raise too_large(f"the stacks in the file have more than {MAX_NODES} different callers")
+                raise too_large(f"the call tree of the file has more than {MAX_NODES} nodes")
             self._children[key] = found
             self._parents.append(node)
             self._frame_of.append(frame)
@@ -108,7 +108,7 @@ class StackTree:
             if len(self._values) >= self._limits.max_profile_stacktrace_samples:
                 limit = self._limits.max_profile_stacktrace_samples
                 message = (
-                    f"the file has more than {limit} different stacks; at most that many are allowed "
+                    f"the file has more than {limit} different stacks, which is the limit "
                     "(max_profile_stacktrace_samples)"
                 )
                 raise ConversionError(Rejection(Reason.SAMPLES_LIMIT, message))
@@ -118,7 +118,7 @@ class StackTree:
                 raise malformed(f"the file has the negative value {value}")
             sums[index] += value
             if sums[index] > MAX_VALUE:
-                raise malformed("the values of the file are above the range of 64 bits")
+                raise malformed("the values in the file do not fit in 64 bits")
 
     def column(self, index: int, sample_type: SampleType, factor: int) -> StackTree:
         """Return a tree that has only one value column, multiplied by ``factor``. Both trees share their frames and

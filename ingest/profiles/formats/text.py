@@ -74,7 +74,7 @@ def settings_text(data: bytes) -> str | Rejection:
     except UnicodeError as error:
         at = error.start if isinstance(error, UnicodeDecodeError) else 0
         if encoding:
-            return Rejection(Reason.BAD_REQUEST, f"The text begins as {encoding} and is damaged at byte {at}.")
+            return Rejection(Reason.BAD_REQUEST, f"The text looks like {encoding} but is damaged at byte {at}.")
         return Rejection(Reason.BAD_REQUEST, f"The text {_not_utf8(text.count(10, 0, at) + 1, text[at])}.")
 
 
@@ -116,7 +116,7 @@ def _decoded(text: bytes, encoding: str) -> bytes:
         return text.decode(encoding).encode()
     except UnicodeError as error:
         position = f" at byte {error.start}" if isinstance(error, UnicodeDecodeError) else ""
-        raise malformed(f"the file begins as {encoding[:6].upper()} does and is damaged{position}") from None
+        raise malformed(f"the file looks like {encoding[:6].upper()} but is damaged{position}") from None
 
 
 def _is_utf8(text: bytes) -> bool:
@@ -143,8 +143,8 @@ def _escape_invalid(text: bytes, *, reject_others: bool) -> bytes:
 
 def _not_utf8(line: int, byte: int) -> str:
     return (
-        f"is not UTF-8 (line {line} has the byte {byte:02X}), and nothing in it says what it is; save it as UTF-8, for "
-        "a file from Windows by iconv -f CP1252 -t UTF-8"
+        f"is not UTF-8 (line {line} has the byte {byte:02X}) and does not declare its encoding; save it as "
+        "UTF-8. To convert a file from Windows, use iconv -f CP1252 -t UTF-8"
     )
 
 

@@ -170,7 +170,7 @@ class _SpanStack:
         """Recompute the tree nodes of the open spans, starting at stack position `first`."""
         self._moves_left -= len(self._open) - first
         if self._moves_left < 0:
-            raise malformed("the spans of a thread overlap too often to be calls")
+            raise malformed("too many spans of a thread overlap without nesting, so the spans cannot be read as calls")
         del self._nodes[first + 1 :]
         for *_, frame in self._open[first:]:
             self._nodes.append(self._tree.child(self._nodes[-1], frame))
@@ -190,7 +190,7 @@ def add_samples_of_frames(
         path: dict[str, None] = {}
         while key and (root, key) not in nodes:
             if key not in frames or key in path:
-                raise malformed(f"the frame {key[:50]!r} is missing, or calls itself")
+                raise malformed(f"the frame {key[:50]!r} is missing, or is its own ancestor")
             path[key] = None
             parent = frames[key].parent
             key = "" if parent is None else str(parent)
@@ -280,9 +280,9 @@ def _number(time: _Time) -> int | float:
     try:
         number = time if not isinstance(time, str) else float(time) if "." in time else int(time)
     except ValueError:
-        raise malformed(f"the time {str(time)[:50]!r} is no number") from None
+        raise malformed(f"the time {str(time)[:50]!r} is not a number") from None
     if not abs(number) < _MAX_US:
-        raise malformed("a time is out of range: it makes more than 64 bits of nanoseconds")
+        raise malformed("a time is out of range: in nanoseconds it needs more than 64 bits")
     return number
 
 

@@ -105,7 +105,9 @@ def parse_sample_type_rules(text: str) -> Rules | Rejection:
         return rules
     for number, rule in enumerate(rules, 1):
         if rule.action not in _SAMPLE_TYPE_ACTIONS:
-            return _bad_request(f"Rule {number}: a rule for sample types can keep or drop, not {rule.action}.")
+            return _bad_request(
+                f"Rule {number}: the action of a rule for sample types must be keep or drop, not {rule.action}."
+            )
     return rules
 
 
@@ -174,7 +176,7 @@ def _values(entry: dict[str, Any]) -> dict[str, Any] | str:
     if not isinstance(names, list) or not all(isinstance(name, str) and _is_label(name) for name in names):
         return "source_labels must be a list of label names."
     if len(names) > MAX_SOURCE_LABELS:
-        return f"it has {len(names)} source labels, at most {MAX_SOURCE_LABELS} are allowed."
+        return f"the rule has {len(names)} source labels, at most {MAX_SOURCE_LABELS} are allowed."
     values["source_labels"] = tuple(names)
     written = str(entry.get("modulus", 0))
     modulus = parse_count(written)

@@ -131,7 +131,7 @@ def matchers_from_json(text: str) -> tuple[Matcher, ...]:
     """Decode the result of :func:`matchers_to_json`. Raises ``ValueError`` for invalid input."""
     rows = json.loads(text)
     if not isinstance(rows, list) or len(rows) > MAX_MATCHERS + 1:
-        raise ValueError(f"matchers must be a list of at most {MAX_MATCHERS + 1}")
+        raise ValueError(f"matchers must be a list of at most {MAX_MATCHERS + 1} entries")
     found: list[Matcher] = []
     for row in rows:
         if not (isinstance(row, list) and len(row) == 3 and all(isinstance(part, str) for part in row)):

@@ -35,8 +35,8 @@ _MAX_RAW_BYTES = (1 << 31) - 1
 
 _MESSAGES = {
     varint.BAD_VARINT: "a number is cut off or longer than 64 bits",
-    varint.BAD_LENGTH: "a length runs past the end",
-    varint.BAD_WIRE_TYPE: "a field has a wire type it cannot have",
+    varint.BAD_LENGTH: "a field's length runs past the end of the message",
+    varint.BAD_WIRE_TYPE: "a field has an invalid wire type",
     varint.BAD_FIELD: "a field number is not valid",
 }
 
@@ -89,7 +89,7 @@ def decode_pprof(data: bytes) -> DecodedProfile | Rejection:
     ``MAX_BYTES_PER_RAW_BYTE`` times as large as the message.
     """
     if len(data) > _MAX_RAW_BYTES:
-        return Rejection(Reason.PROFILE_SIZE_LIMIT, f"a profile of {len(data)} bytes is above what can be read")
+        return Rejection(Reason.PROFILE_SIZE_LIMIT, f"a profile of {len(data)} bytes is too large to decode")
     raw = np.frombuffer(data, np.uint8)
     header = np.zeros(wire.HEADER_SIZE, np.int64)
     status = wire.count_records(raw, header)

@@ -49,7 +49,9 @@ def _inflate(data: bytes, bound: int, buffer_bytes: int) -> tuple[int, bytes | R
     rest = data
     while rest:
         if members == _MAX_MEMBERS or len(rest) < _MIN_MEMBER_BYTES or rest[:2] != _MAGIC:
-            return size, Rejection(Reason.BAD_GZIP, f"{len(rest)} bytes after the end of the gzip data")
+            return size, Rejection(
+                Reason.BAD_GZIP, f"there are {len(rest)} unexpected bytes after the end of the gzip data"
+            )
         members += 1
         inflater = isal_zlib.decompressobj(wbits=_GZIP_WINDOW)
         while not inflater.eof:

@@ -200,4 +200,4 @@ def _check_offsets(offsets: I64, rows: int, items: int, what: str) -> None:
         and bool((offsets[1:] >= offsets[:-1]).all())
     )
     if not fits:
-        raise ValueError(f"the offsets of the {what} do not divide {items} among {rows}")
+        raise ValueError(f"the offsets of the {what} do not partition {items} entries into {rows} rows")

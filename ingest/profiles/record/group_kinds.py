@@ -38,14 +38,14 @@ def _read(
 ) -> tuple[str, tuple[Kind, ...]]:
     lengths = np.frombuffer(text_lengths, np.uint32).tolist()
     if not lengths or sum(lengths) != len(text_bytes):
-        raise RecordError("text lengths do not add up")
+        raise RecordError("the text lengths do not add up to the size of the text column")
     try:
         texts = [piece.decode() for piece in cut(text_bytes, lengths)]
     except UnicodeDecodeError as error:
         raise RecordError("a text is not UTF-8") from error
     indexes = np.frombuffer(refs, np.uint32).tolist()
     if indexes and max(indexes) >= len(texts):
-        raise RecordError(f"text {max(indexes)} is not below {len(texts)}")
+        raise RecordError(f"text {max(indexes)} is out of range: the record has {len(texts)} texts")
     pairs = [(texts[name], texts[value]) for name, value in zip(indexes[::2], indexes[1::2], strict=True)]
     kinds = []
     end = 0

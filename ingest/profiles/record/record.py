@@ -202,9 +202,9 @@ def decode_stack_profile(data: Buffer) -> StackProfile:
     """Decode a stack profile record into new writable arrays. Raises :class:`RecordError` for invalid data."""
     _, counts, content = _decode(STACK_PROFILE_MAGIC, data)
     if counts.values != counts.nodes:
-        raise RecordError(f"{counts.values} values for {counts.nodes} nodes")
+        raise RecordError(f"the record has {counts.values} values for {counts.nodes} nodes")
     if counts.samples or counts.spans or counts.groups or counts.texts or counts.text_bytes or counts.refs:
-        raise RecordError("a stack profile holds columns of a push record")
+        raise RecordError("a stack profile has columns that only a push record may have")
     return StackProfile(content.symbols, content.values)
 
 
@@ -261,7 +261,7 @@ def frame_body(magic: bytes, received_ns: int, counts: Counts, body: Any) -> byt
 def _record_bytes(data: memoryview) -> int:
     """Return the size of the record at the start of ``data``. Raises :class:`RecordError` if invalid or truncated."""
     if len(data) < HEADER_BYTES:
-        raise RecordError(f"{len(data)} bytes are fewer than a header")
+        raise RecordError(f"the data has {len(data)} bytes, which is too short for a record header")
     magic, version, flags, stored_bytes = _START.unpack_from(data)
     if magic not in (PUSH_MAGIC, STACK_PROFILE_MAGIC, SAMPLES_MAGIC):
         raise RecordError(f"magic is {magic!r}")
@@ -273,7 +273,7 @@ def _record_bytes(data: memoryview) -> int:
         raise RecordError(f"version {version} with flags {flags} is not known")
     size = HEADER_BYTES + int(stored_bytes) + -int(stored_bytes) % 8
     if size > len(data):
-        raise RecordError(f"{len(data)} bytes of a record of {size}")
+        raise RecordError(f"the data is cut off: only {len(data)} bytes of a record of {size} bytes are present")
     return size
 
 
@@ -309,7 +309,9 @@ def _read_body(expected_magic: bytes, data: Buffer) -> tuple[int, Counts, U8]:
     else:
         body = np.frombuffer(stored, np.uint8)
     if len(body) != body_bytes:
-        raise RecordError(f"a body of {len(body)} bytes, the counts make {body_bytes}")
+        raise RecordError(
+            f"the record has a body of {len(body)} bytes, but the counts in the header require {body_bytes}"
+        )
     return received_ns, counts, body
 
 

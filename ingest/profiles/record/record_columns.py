@@ -244,7 +244,7 @@ def first_text(body: U8, counts: Counts) -> bytes:
         raise RecordError("there is no text")
     length = int.from_bytes(body[8 * n8 : singles].reshape(4, n4)[:, lengths.start].tobytes(), "little")
     if length > counts.text_bytes:
-        raise RecordError("text lengths do not add up")
+        raise RecordError("the text lengths do not add up to the size of the text column")
     return body[singles + texts.start : singles + texts.start + length].tobytes()
 
 
@@ -253,7 +253,9 @@ def check_counts(counts: Counts) -> int:
     if not (counts.strings and counts.mappings and counts.nodes):
         raise RecordError("a sentinel is missing: string 0, mapping 0 or the root")
     if counts.groups > MAX_GROUPS or counts.texts > MAX_TEXTS or counts.refs > MAX_REFS:
-        raise RecordError(f"{counts.groups} groups, {counts.texts} texts or {counts.refs} references are too many")
+        raise RecordError(
+            f"the record has too many groups ({counts.groups}), texts ({counts.texts}) or references ({counts.refs})"
+        )
     body_bytes = counts.body_bytes
     if body_bytes > MAX_BODY_BYTES:
         raise RecordError(f"a body of {body_bytes} bytes is over {MAX_BODY_BYTES}")

@@ -45,7 +45,7 @@ class InternTable:
         Raises ``SymbolStoreFullError`` if there is no id left for another row.
         """
         if count >= self.max_rows:
-            raise SymbolStoreFullError(f"a symbol table has reached its {self.max_rows} rows")
+            raise SymbolStoreFullError(f"a symbol table has reached its limit of {self.max_rows} rows")
         capacity = len(self.rows[0]) if self.rows else len(self.offsets) - 1
         if count >= capacity:
             capacity = min(2 * (capacity + 1), self.max_rows)

@@ -26,9 +26,9 @@ def contradictions(limits: Limits) -> list[str]:
     largest_bytes = largest_profile_bytes(limits)
     if limits.ingestion_rate_bytes_per_second and limits.ingestion_burst_bytes < largest_bytes:
         found.append(
-            "The largest profile could never be accepted: ingestion_burst_bytes "
-            f"({format_bytes(limits.ingestion_burst_bytes)}) is below max_profile_size_bytes "
-            f"({format_bytes(limits.max_profile_size_bytes)}) with the largest labels, "
+            "The largest profile could never be accepted: "
+            f"ingestion_burst_bytes ({format_bytes(limits.ingestion_burst_bytes)}) is below "
+            f"max_profile_size_bytes ({format_bytes(limits.max_profile_size_bytes)}) plus the maximum size of labels, "
             f"{largest_bytes} bytes together."
         )
     if limits.ingestion_body_limit_bytes < limits.max_profile_size_bytes:
@@ -67,6 +67,6 @@ def retention_contradiction(limits: Limits, held_ns: int) -> str | None:
     return (
         f"Profiles would be deleted before they are uploaded to the bucket: {name} "
         f"({format_duration(period_ns / 1e9)}) is below {format_duration(shortest_minutes * 60)}, which is "
-        f"reject_older_than ({format_duration(limits.reject_older_than_ns / 1e9)}) and the time that profiles may be "
-        "on ingesters. 0 retains everything indefinitely."
+        f"reject_older_than ({format_duration(limits.reject_older_than_ns / 1e9)}) plus the time that "
+        "profiles may stay on ingesters. A period of 0 retains everything indefinitely."
     )

@@ -129,8 +129,8 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
     LimitInfo(
         "ingestion_burst_bytes",
         _RATES,
-        "Maximum burst in bytes. Larger requests are always rejected, so it must fit the largest profile with its "
-        "labels.",
+        "Maximum burst in bytes. Larger requests are always rejected, so the burst must be at least the "
+        "size of the largest profile with its labels.",
         minimum=1,
     ),
     LimitInfo(
@@ -164,8 +164,8 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
     LimitInfo(
         "max_global_series_per_tenant",
         _LABELS,
-        "Maximum number of active series: label sets with a profile in the last 10 to 20 minutes, times their "
-        "sample types. Beyond it, new series are rejected. 0 disables the limit.",
+        "Maximum number of active series: each label set with a profile in the last 10 to 20 minutes counts "
+        "once per sample type. Above the limit, new series are rejected. 0 disables the limit.",
     ),
     LimitInfo(
         "max_label_names_per_series",
@@ -181,8 +181,8 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
     LimitInfo(
         "max_sessions_per_series",
         _LABELS,
-        "Maximum number of distinct session ids per series. With 0, gauges retain the whole id and other profiles "
-        "drop it.",
+        "Maximum number of distinct session ids per series. If this is 0, gauge profiles retain the whole "
+        "session id and other profiles drop it.",
     ),
     LimitInfo(
         "ingestion_relabeling_rules",
@@ -216,8 +216,8 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
     LimitInfo(
         "ingestion_tenant_shard_size",
         _SHARDING,
-        "Number of ingesters that store the profiles of this tenant, across all zones. 0 uses all ingesters. "
-        "Writes use a new value after 30 s; queries also read from the previous ingesters.",
+        "Number of ingesters that store the profiles of this tenant, across all zones. 0 uses all "
+        "ingesters. A change applies to writes after 30 s; queries also read from the previous ingesters.",
         short_option="shard-size",
     ),
     LimitInfo(
@@ -255,13 +255,14 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
     LimitInfo(
         "release_label",
         _QUERIES,
-        "Label whose values are releases. Explore marks where a new value begins and compares it with the one before.",
+        "Label whose values identify releases. The Explore page marks where a new release begins and "
+        "compares that release with the previous release.",
     ),
     LimitInfo(
         "source_repositories",
         _SOURCE,
-        'Repositories that source lines link to: a selector and an address per line, such as {service_name="shop"} '
-        "https://github.com/acme/shop, then optionally the folder of the repository on the profiled machines.",
+        'Repositories that source lines link to. Each line has a selector and a URL, such as {service_name="shop"} '
+        "https://github.com/acme/shop. An optional third field is the repository's folder on the profiled machines.",
         check=lambda text: _error_message(parse_repositories(text)),
     ),
 )

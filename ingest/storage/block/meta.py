@@ -132,7 +132,9 @@ class BlockMeta(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_de
         body = _parse(data, block)
         version = body.get("version")
         if version not in _VERSIONS:
-            raise BlockDamagedError(block, META_FILE, f"version {version!r}, this program reads {_VERSIONS}")
+            raise BlockDamagedError(
+                block, META_FILE, f"version {version!r} is not supported; supported versions: {_VERSIONS}"
+            )
         checksum = body.pop("xxh64", None)
         if checksum != _checksum(body):
             raise BlockDamagedError(block, META_FILE, "checksum differs")
@@ -166,17 +168,23 @@ def _parse(data: bytes, block: str) -> dict[str, Any]:
 
 def _check(meta: BlockMeta, block: str) -> None:
     if meta.ulid != block:
-        raise BlockDamagedError(block, META_FILE, f"is of block {meta.ulid!r}")
+        raise BlockDamagedError(block, META_FILE, f"belongs to block {meta.ulid!r}")
     if meta.out_of_order != (meta.version == OUT_OF_ORDER_VERSION):
-        raise BlockDamagedError(block, META_FILE, f"version {meta.version} with out_of_order {meta.out_of_order}")
+        raise BlockDamagedError(
+            block, META_FILE, f"version {meta.version} does not allow out_of_order {meta.out_of_order}"
+        )
     is_ruled = meta.version in (RULE_VERSION, RULED_SAMPLES_VERSION)
     if bool(meta.retention_rule) != is_ruled and meta.version != HISTOGRAMS_VERSION:
-        raise BlockDamagedError(block, META_FILE, f"version {meta.version} with retention_rule {meta.retention_rule!r}")
+        raise BlockDamagedError(
+            block, META_FILE, f"version {meta.version} does not allow retention_rule {meta.retention_rule!r}"
+        )
     known = [SAMPLES_FORMATS, _SAMPLES_FORMATS_1] if meta.is_of_samples else [TRACES_FORMATS, FORMATS]
     if meta.version == HISTOGRAMS_VERSION:
         known = [HISTOGRAMS_FORMATS]
     if meta.formats not in known:
-        raise BlockDamagedError(block, META_FILE, f"formats {meta.formats}, this program reads {known[0]} and before")
+        raise BlockDamagedError(
+            block, META_FILE, f"the formats {meta.formats} are not supported; this program reads {known[0]} and earlier"
+        )
     if sorted(entry.path for entry in meta.files) != sorted(meta.formats):
         found = [entry.path for entry in meta.files]
         raise BlockDamagedError(block, META_FILE, f"files {found}, wanted {list(meta.formats)}")

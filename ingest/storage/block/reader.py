@@ -345,7 +345,7 @@ class Block:
         with self._reading(schema.SERIES):
             series = BlockSeries(file.read(columns=COLUMNS, use_threads=False))
             if len(series) != self.meta.stats.series:
-                raise ValueError(f"{len(series)} series, meta.json says {self.meta.stats.series}")
+                raise ValueError(f"has {len(series)} series, but meta.json says {self.meta.stats.series}")
             return series
 
     def _samples(self, file: Any, group: int, with_spans: bool, with_traces: bool) -> RowGroupSamples:
@@ -357,12 +357,12 @@ class Block:
         with self._reading(path):
             full = self.directory / path
             if footer_checksum(full) != entry.footer_xxh64:
-                raise ValueError("footer differs from the one meta.json knows")
+                raise ValueError("the footer does not match meta.json")
             file = pq.ParquetFile(
                 full, memory_map=memory_map, page_checksum_verification=True, read_dictionary=TEXTS.get(path)
             )
             if file.metadata.num_rows != entry.rows:
-                raise ValueError(f"{file.metadata.num_rows} rows, meta.json says {entry.rows}")
+                raise ValueError(f"has {file.metadata.num_rows} rows, but meta.json says {entry.rows}")
             return file
 
     def _reading(self, path: str) -> AbstractContextManager[None]:
@@ -383,5 +383,5 @@ def read_meta(directory: Path) -> BlockMeta:
         except OSError as error:
             raise BlockDamagedError(block, entry.path, error.strerror or str(error)) from error
         if size != entry.size_bytes:
-            raise BlockDamagedError(block, entry.path, f"{size} bytes, meta.json says {entry.size_bytes}")
+            raise BlockDamagedError(block, entry.path, f"has {size} bytes, but meta.json says {entry.size_bytes}")
     return meta

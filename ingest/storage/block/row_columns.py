@@ -68,7 +68,7 @@ def group_bounds(metadata: Any, rows: int) -> GroupBounds:
     times = np.array([_range_of(group.column(time_at), _ANY_TIME) for group in groups], np.int64).reshape(-1, 2)
     starts = np.cumsum([0, *(group.num_rows for group in groups)]).astype(np.int64)
     if int(starts[-1]) != rows:
-        raise ValueError(f"{int(starts[-1])} rows, meta.json says {rows}")
+        raise ValueError(f"has {int(starts[-1])} rows, but meta.json says {rows}")
     return GroupBounds(starts, series[:, 0], series[:, 1], times[:, 0], times[:, 1])
 
 
@@ -95,7 +95,7 @@ def read_rows(file: Any, group: int, series: int) -> RowColumns:
     if not len(ids) == len(rows.series) == file.metadata.row_group(group).num_rows:
         raise ValueError(f"row group {group}: columns of unequal length")
     if len(ids) and int(rows.series.max()) >= series:
-        raise ValueError(f"series_index {int(rows.series.max())} of {series}")
+        raise ValueError(f"series_index {int(rows.series.max())} is out of range: the block has {series} series")
     if np.any(rows.series[1:] < rows.series[:-1]):
         raise ValueError("rows are not ordered by series_index")
     return rows

@@ -81,7 +81,9 @@ class RowGroups:
             ids = id_halves(table["profile_id"])
             series = column(table, "series_index", np.int64)
             if len(series) and int(series.max()) >= self._meta.stats.series:
-                raise ValueError(f"series_index {int(series.max())} of {self._meta.stats.series}")
+                raise ValueError(
+                    f"series_index {int(series.max())} is out of range: the block has {self._meta.stats.series} series"
+                )
             times, durations, periods, totals = (
                 column(table, name, np.int64) for name in ("time_ns", "duration_ns", "period", "total_value")
             )
@@ -112,7 +114,7 @@ def read_samples(
             raise ValueError(f"row group {group}: lists of unequal length")
         nodes = meta.file(schema.STACKS).rows + 1  # the root has no row
         if len(node) and int(node.max()) >= nodes:
-            raise ValueError(f"stack_id {int(node.max())} of {nodes}")
+            raise ValueError(f"stack_id {int(node.max())} is out of range: the block has {nodes} stacks")
         every, sums = np.zeros(0, np.bool_), np.zeros(len(totals), np.int64)
         row_totals(node, value, every, every, offsets[:-1], np.diff(offsets), np.arange(len(totals)), sums)
         if not np.array_equal(sums, totals):

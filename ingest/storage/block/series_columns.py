@@ -32,7 +32,7 @@ class BlockSeries:
         """Build from the :data:`COLUMNS` of ``series.parquet``. Raises ValueError if the table is invalid."""
         self._fingerprints: U64 = column(table, "fingerprint", np.uint64)
         if not np.array_equal(column(table, "series_index", np.int64), np.arange(len(self._fingerprints))):
-            raise ValueError("series_index does not count up")
+            raise ValueError("the values of series_index are not consecutive from 0")
         labels = table["labels"].combine_chunks()
         if labels.null_count:
             raise ValueError("a series without labels")
@@ -60,7 +60,7 @@ class BlockSeries:
     def labels(self, series: int) -> Labels:
         """Return the labels of one series."""
         if not 0 <= series < len(self):
-            raise IndexError(f"series {series} of {len(self)}")
+            raise IndexError(f"series index {series} is out of range: there are {len(self)} series")
         pairs = slice(*self._offsets[series : series + 2].tolist())
         names, values = self._name[pairs].tolist(), self._value[pairs].tolist()
         return tuple((self._names[name], self._values[value]) for name, value in zip(names, values, strict=True))

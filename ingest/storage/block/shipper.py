@@ -125,7 +125,7 @@ def _listed_files(meta: Meta, block_id: str) -> list[_BlockFile]:
     try:
         files = [_BlockFile(check_key(row["path"]), int(row["size_bytes"])) for row in meta["files"]]
     except (KeyError, TypeError, ValueError, AttributeError, InvalidKeyError) as error:
-        raise BlockIncompleteError(f"block {block_id}: the meta does not list its files: {error!r}") from error
+        raise BlockIncompleteError(f"block {block_id}: meta.json does not list its files: {error!r}") from error
     return [file for file in files if file.path != META_NAME]
 
 
@@ -135,4 +135,4 @@ def _check_local(path: Path, size_bytes: int) -> None:
     except OSError as error:
         raise BlockIncompleteError(f"{path}: {error.strerror or error}") from error
     if found != size_bytes:
-        raise BlockIncompleteError(f"{path}: {found} bytes, the meta says {size_bytes}")
+        raise BlockIncompleteError(f"{path} has {found} bytes, but meta.json says {size_bytes}")

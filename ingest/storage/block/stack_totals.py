@@ -105,7 +105,9 @@ def add_totals(file: Any, kinds: I64, node_self: I64) -> I64:
             totals = _flat(lists.combine_chunks(), first_stack)
             wanted = np.isin(totals.series, kinds, kind="table")
             if int(totals.stack.max()) >= len(node_self):
-                raise ValueError(f"a total of stack {int(totals.stack.max())} of {len(node_self)}")
+                raise ValueError(
+                    f"a total refers to stack {int(totals.stack.max())}, but the block has only {len(node_self)} stacks"
+                )
             np.add.at(node_self, totals.stack[wanted], totals.value[wanted])
             found.append(np.unique(totals.series[wanted]))
         first_stack += group.num_rows

@@ -129,7 +129,7 @@ def symbols_of(tables: dict[str, Any], first_rows: Mapping[str, int]) -> Symbols
         table, first = tables[path], first_rows[path] + (path == schema.STACKS)
         numbers = column(table, name, np.int64)
         if not np.array_equal(numbers, np.arange(first, first + len(numbers))):
-            raise ValueError(f"{name} does not count up")
+            raise ValueError(f"the values of {name} are not consecutive")
     _check(symbols)
     return symbols
 
@@ -218,9 +218,9 @@ def _check(symbols: Symbols) -> None:
     _bounded(symbols.line_function, functions, "function_id")
     _bounded(symbols.node_location[1:], locations, "location_id")
     if np.any(symbols.node_parent[1:] >= np.arange(1, symbols.node_count)):
-        raise ValueError("a parent_id that is not before its stack_id")
+        raise ValueError("a stack's parent_id is not less than its stack_id")
 
 
 def _bounded(index: U32, count: int, name: str) -> None:
     if len(index) and int(index.max()) >= count:
-        raise ValueError(f"{name} {int(index.max())} of {count}")
+        raise ValueError(f"{name} {int(index.max())} is out of range: the table has {count} entries")

@@ -67,7 +67,7 @@ class InvalidKeyError(BucketError):
     """The key is empty, absolute, or has a component that is empty or begins with a dot."""
 
     def __init__(self, key: str) -> None:
-        super().__init__(f"not a key of an object: {key!r}", transient=False)
+        super().__init__(f"invalid object key: {key!r}", transient=False)
         self.key = key
 
 

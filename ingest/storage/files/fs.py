@@ -124,7 +124,7 @@ def write_all(files: Files, fd: int, buffers: Sequence[Buffer]) -> None:
     while start < len(pending):
         taken = files.writev(fd, pending[start : start + _MAX_WRITEV_BUFFERS])
         if taken <= 0:
-            raise OSError(errno.EIO, "the file took no bytes")
+            raise OSError(errno.EIO, "the write to the file stored 0 bytes")
         while start < len(pending) and taken >= len(pending[start]):
             taken -= len(pending[start])
             start += 1

@@ -45,7 +45,7 @@ class HeadTransitionError(Exception):
 
     def __init__(self, state: HeadState, to: HeadState, story: Sequence[HeadTransition]) -> None:
         history = ", then ".join(f"{move.to} at {move.at_ns} ns ({move.why})" for move in story) or "nothing"
-        super().__init__(f"a head that is {state} cannot become {to}; what happened before: {history}")
+        super().__init__(f"a head that is {state} cannot become {to}; earlier transitions: {history}")
         self.state = state
         self.to = to
         self.story = tuple(story)

@@ -53,7 +53,9 @@ def check_size(block: Block, groups: RowGroups, bounds: Bounds) -> None:
 
     def check(size: int, most: int, what: str) -> None:
         if size > most:
-            raise CompactionTooLargeError(block.part_id, f"{size} {what}, at most {most} fit into memory")
+            raise CompactionTooLargeError(
+                block.part_id, f"the block has {size} {what}, but at most {most} fit into memory"
+            )
 
     check(block.meta.stats.series, bounds.series, "series")
     sample_bytes = _SAMPLE_BYTES + _SPAN_BYTES * groups.has_spans + _TRACE_BYTES * block.meta.has_traces

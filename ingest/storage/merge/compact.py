@@ -54,7 +54,7 @@ def compact(
     outputs are removed.
     """
     if len({block.tenant for block in blocks}) > 1:
-        raise ValueError("blocks of several tenants")
+        raise ValueError("the source blocks belong to several tenants")
     ordered = sorted(blocks, key=lambda block: block.part_id)  # makes the output deterministic
     sources, series = open_sources(ordered, rule_for, deletions, bounds, duplicates)
     job = _Job(sources, series, LEVELS[window_ns], folder, new_ulid, files, bounds)
@@ -119,7 +119,8 @@ class _Job:
         for source, read in zip(self._sources, self._read.tolist(), strict=True):
             if read != source.block.meta.stats.rows:
                 raise CompactionMismatchError(
-                    f"{read} of {source.block.meta.stats.rows} rows of {source.block.part_id} read"
+                    f"{read} rows were read from block {source.block.part_id}, which has "
+                    f"{source.block.meta.stats.rows} rows"
                 )
         found = SeriesChecksums(self._series.labels)
         try:
@@ -129,7 +130,8 @@ class _Job:
             raise CompactionMismatchError(str(error)) from error
         if found != self._expected:
             raise CompactionMismatchError(
-                f"blocks {[meta.ulid for meta in self.written]} do not hold what their sources do"
+                f"the contents of the output blocks {[meta.ulid for meta in self.written]} differ from the "
+                "source blocks"
             )
 
     def _identity(self, piece: Piece) -> BlockIdentity:

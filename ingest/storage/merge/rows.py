@@ -96,7 +96,7 @@ def rows_of(sources: Sequence[Source], series: AllSeries, piece: Piece, bounds: 
         _check_rows(len(rows), largest, bounds)
         size = _output_bytes(rows, sources)
         if size > bounds.output_bytes:
-            raise CompactionTooLargeError(largest.block.part_id, f"{size} bytes at one timestamp of one service")
+            raise CompactionTooLargeError(largest.block.part_id, f"one service has {size} bytes at a single timestamp")
     return rows, read
 
 
@@ -160,7 +160,7 @@ def _distinct(held: list[Rows]) -> Rows:
 def _check_rows(count: int, source: Source, bounds: Bounds) -> None:
     if count > bounds.rows:
         raise CompactionTooLargeError(
-            source.block.part_id, f"more than {bounds.rows} rows at one timestamp of one service"
+            source.block.part_id, f"one service has more than {bounds.rows} rows at a single timestamp"
         )
 
 

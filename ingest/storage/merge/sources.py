@@ -67,7 +67,9 @@ def open_sources(
     for block in blocks:
         found.append(_add_series(block, fingerprints))
         if len(fingerprints) > bounds.series:
-            raise CompactionTooLargeError(block.part_id, f"with the others it has more than {bounds.series} series")
+            raise CompactionTooLargeError(
+                block.part_id, f"the source blocks together have more than {bounds.series} series"
+            )
     rules = {labels: rule_for(labels) for labels in fingerprints}
     ordered = sorted(fingerprints, key=lambda labels: (rules[labels], *service_first(labels)))
     numbers = {labels: number for number, labels in enumerate(ordered)}
@@ -98,7 +100,9 @@ def _add_series(block: Block, fingerprints: dict[Labels, int]) -> list[Labels]:
     for one, fingerprint in zip(labels, block.series.fingerprints().tolist(), strict=True):
         if fingerprints.setdefault(one, fingerprint) != fingerprint:
             raise BlockDamagedError(
-                block.part_id, schema.SERIES, f"fingerprint {fingerprint} is not that of other blocks"
+                block.part_id,
+                schema.SERIES,
+                f"a series has the fingerprint {fingerprint} here, but a different fingerprint in other blocks",
             )
     block.forget()
     return labels

@@ -138,4 +138,6 @@ def _any_marked(marked: NDArray[np.bool_], offsets: I64, place: I64) -> bool:
 
 def _check(source: Source, size: int, most: int, what: str) -> None:
     if size > most:
-        raise CompactionTooLargeError(source.block.part_id, f"more than {most} {what} at one timestamp of one service")
+        raise CompactionTooLargeError(
+            source.block.part_id, f"one service has more than {most} {what} at a single timestamp"
+        )

@@ -232,10 +232,10 @@ class SampleBlock:
                 with reading(self.part_id, name):
                     is_inside = meta.min_time_ns <= times_ns.min() and times_ns.max() <= meta.max_time_ns
                     if not (is_inside and is_ascending.all()):
-                        raise ValueError("it has samples at other times than it should")
+                        raise ValueError("the block has samples that are out of order or outside its time range")
         if (series, samples) != (meta.stats.series, meta.stats.samples):
             found = f"{samples} samples of {series} series"
-            raise BlockDamagedError(self.part_id, SAMPLES, f"{found}, meta.json says {meta.stats}")
+            raise BlockDamagedError(self.part_id, SAMPLES, f"has {found}, but meta.json says {meta.stats}")
 
     def _read(
         self, name: str, matchers: Sequence[Matcher], range_ms: tuple[int, int], stretch: SeriesRange = ALL_SERIES
@@ -279,7 +279,7 @@ class SampleBlock:
         if name not in cached.files:
             path = self.block.directory / name
             if footer_checksum(path) != self.block.meta.file(name).footer_xxh64:
-                raise ValueError("footer differs from the one meta.json knows")
+                raise ValueError("the footer does not match meta.json")
             cached.files[name] = MetricBlockSeries(path, use_cache=self.caches_series)
             if self.caches_series:
                 self.block.attached = cached

@@ -86,7 +86,7 @@ def decode_samples(data: Buffer) -> SampleRecord:
     """Decode a record of samples into arrays that do not refer to ``data``. Raises RecordError if it is invalid."""
     view = memoryview(data).cast("B")
     if len(view) < _HEADER.size:
-        raise RecordError(f"{len(view)} bytes are fewer than a header")
+        raise RecordError(f"the data has {len(view)} bytes, which is too short for a record header")
     magic, version, flags, stored_bytes, crc, owner, series, samples, identities, values = _HEADER.unpack_from(view)
     if magic != SAMPLES_MAGIC or version not in (_VERSION, HISTOGRAMS_VERSION) or flags not in (0, _ZSTD_FLAG):
         raise RecordError(f"no record of samples: {magic!r}, version {version}, flags {flags}")
@@ -96,7 +96,9 @@ def decode_samples(data: Buffer) -> SampleRecord:
     size_bytes = 8 * samples + values + 8 * series + owner + identities
     stored = view[_HEADER.size : _HEADER.size + stored_bytes]
     if size_bytes > _MAX_BODY_BYTES or (not flags and len(stored) != size_bytes):
-        raise RecordError(f"a body of {len(stored)} bytes, the counts make {size_bytes}")
+        raise RecordError(
+            f"the record has a body of {len(stored)} bytes, but the counts in the header require {size_bytes}"
+        )
     try:
         body: bytes = _ZSTD.decompress(stored, size_bytes, asbytes=True) if flags else bytes(stored)
         return SampleRecord(*_content(body, version, owner, series, samples, values))
@@ -122,12 +124,12 @@ def _content(
     offsets = np.concatenate(([0], np.cumsum(counts, dtype=np.int64)))
     ends = np.concatenate(([0], np.cumsum(lengths, dtype=np.int64)))
     if not offsets[-1] == len(values) == samples or ends[-1] != len(identities):
-        raise ValueError("the series do not add up to their columns")
+        raise ValueError("the sizes of the series do not add up to the column lengths")
     # Validate the UTF-8 now, so that any identity can later be decoded into labels without error.
     if identities.view(np.int8).min(initial=0) < -1:  # a byte that is neither ASCII nor 0xff
         identities.tobytes().replace(b"\xff", b"").decode()
     if not lengths.all() or (identities[ends[1:] - 1] != 0xFF).any():
-        raise ValueError("an identity does not end with a label")
+        raise ValueError("the encoded labels of a series are empty or not terminated")
     owner = body[owner_end - owner_bytes : owner_end].decode()
     return owner, Samples(ByteStrings(identities, ends), offsets, times_ms, values)
 

@@ -130,7 +130,7 @@ class SeriesTable:
     def labels(self, series: int) -> Labels:
         """Return the labels of one series."""
         if not 0 <= series < self._count:
-            raise IndexError(f"series {series} of {self._count}")
+            raise IndexError(f"series index {series} is out of range: there are {self._count} series")
         return self._index._labels[series]
 
     def all_labels(self) -> list[Labels]:

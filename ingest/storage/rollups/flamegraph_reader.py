@@ -94,7 +94,7 @@ class FlameGraphFile:
             first, end = int(offsets[row]), int(offsets[row + 1])
             own = parent[first + 1 : end].astype(np.int64)
             if np.any(own > np.arange(len(own))):
-                raise ValueError("a node before its parent")
+                raise ValueError("a node comes before its parent")
             nodes.append(np.arange(first + 1, end))
             above.append(np.where(own > 0, own + (count - 1), 0))
             count += len(own)

@@ -51,11 +51,11 @@ class Damage(StrEnum):
     """Kind of damage in a range of a segment."""
 
     SEGMENT_HEADER = "segment header damaged"
-    UNKNOWN_VERSION = "segment of an unknown version"
+    UNKNOWN_VERSION = "the segment has an unknown version"
     RECORD_HEADER = "record header damaged"
     PAYLOAD = "payload damaged"
     REPEATED = "record repeated"
-    TORN = "record ends beyond the file"
+    TORN = "a record extends past the end of the file"
     ZEROS = "zeros"
 
 

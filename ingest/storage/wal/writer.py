@@ -128,7 +128,7 @@ class WalWriter:
         batch_bytes = sum(RECORD_HEADER_BYTES + len(payload) for _, payload in payloads)
         for kind, payload in payloads:
             if not 0 <= kind <= 255 or len(payload) > MAX_PAYLOAD_BYTES:
-                raise ValueError(f"record of kind {kind} with {len(payload)} bytes does not fit the log")
+                raise ValueError(f"a record of kind {kind} with {len(payload)} bytes cannot be written to the WAL")
         segment = self._segment_for(batch_bytes)
         start, sequence = segment.end, segment.sequence
         buffers: list[Buffer] = []

@@ -248,7 +248,7 @@ def test_what_is_refused_for_good_is_a_partial_success(site: Site) -> None:
     assert partial.rejected_profiles == 2
     assert partial.error_message == (
         "2 of 3 profiles were not stored: profile 0: malformed_profile: malformed profile: the stack of a sample "
-        "leads to something that is not in the dictionary; profile 2: series_limit: too many series"
+        "refers to an entry that is not in the dictionary; profile 2: series_limit: too many series"
     )
 
 

@@ -133,7 +133,7 @@ def test_a_row_without_a_block_is_removed_and_named() -> None:
         pytest.param(b"", "not JSON", id="empty"),
         pytest.param(meta(2).to_json()[:-40], "not JSON", id="cut off"),
         pytest.param(meta(2).to_json().replace(b"Team A", b"Team B"), "checksum differs", id="changed"),
-        pytest.param(meta(3).to_json(), "is of block", id="of another block"),
+        pytest.param(meta(3).to_json(), "belongs to block", id="of another block"),
         pytest.param(meta(2, "Team B").to_json(), "another tenant", id="in the folder of another tenant"),
         pytest.param(b"\xff\xfe", "not JSON", id="not even text"),
         pytest.param(b"[" * 100_000, "not JSON", id="nested too deep"),

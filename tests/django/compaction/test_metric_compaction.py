@@ -197,9 +197,10 @@ def test_metrics_of_a_rule_go_by_themselves(scene: Metrics, settings) -> None:  
     rules = '{__name__=~"go_.*"} 2d\n{pod=""} 1d'
     settings.LIMITS = replace(settings.LIMITS, compactor_retention_rules=rules)
     assert list(rule_shares("team-a", settings.LIMITS, scene.bucket)) == [
-        '{__name__=~"go_.*"} 2d: no profiles match first.',
-        '{pod=""} 1d: no profiles match first.',
-        '{__name__=~"go_.*"} 2d: 50.0% of the stored samples of metrics match first, 100.0% of them are older.',
+        '{__name__=~"go_.*"} 2d: this rule applies to no stored profiles.',
+        '{pod=""} 1d: this rule applies to no stored profiles.',
+        '{__name__=~"go_.*"} 2d: this rule applies to 50.0% of the stored samples of metrics; '
+        "100.0% of those are older than its period.",
     ]
     scene.compact()
     assert sorted(row.retention_rule for row in MetricBlockRecord.objects.filter(state="kept")) == [

@@ -70,7 +70,7 @@ def test_on_monday_morning_each_tenant_is_told_once(settings: Any) -> None:
     assert told(script) == [("a", before), ("b", before), ("a", END_MS), ("b", END_MS)]
     assert json.loads(script.requests[2][2])["text"].splitlines() == [
         "All services: a week, Mon 2024-01-01 00:00 to Mon 2024-01-08 00:00 UTC · tenant a",
-        "Cores: 3.31 (+65 % against the 7 days before)",
+        "Cores: 3.31 (+65 % compared with the previous 7 days)",
         "• shop 1.5: load_tax_rate is new: 50 % of CPU, called from serve. At equal load that adds 2.00 cores. "
         "See `load_tax_rate.py:78`.",
         f"https://profiles.example/report?from={before}&until={END_MS}&tenant=a",

@@ -80,8 +80,10 @@ def test_the_preview_tells_how_much_a_rule_is_about(scene: Scene, monkeypatch: p
     rules = f'{STAGING} 3d\n{{env=~".+"}} 0\n{{env="production"}} 5d'
     call_command("retention", "preview", "--tenant", "team-a", "--rules", rules, stdout=out)
     assert out.getvalue().splitlines()[-3:] == [
-        f"  {STAGING} 3d: 25.0% of the stored profiles match first, 100.0% of them are older.",
-        '  {env=~".+"} 0 (indefinitely): 75.0% of the stored profiles match first, 0.0% of them are older.',
-        '  {env="production"} 5d: no profiles match first.',
+        f"  {STAGING} 3d: this rule applies to 25.0% of the stored profiles; "
+        "100.0% of those are older than its period.",
+        '  {env=~".+"} 0 (indefinitely): this rule applies to 75.0% of the stored profiles; '
+        "0.0% of those are older than its period.",
+        '  {env="production"} 5d: this rule applies to no stored profiles.',
     ]
     assert kept() == {"": 8}

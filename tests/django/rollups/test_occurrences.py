@@ -83,4 +83,4 @@ def test_a_name_that_says_too_little_is_refused(merged: Scene, monkeypatch: pyte
     monkeypatch.setattr(occurrences, "MOST", 1)
     found = ask(merged, function="m", prefix="true")
     assert (found["status"], found["reason"]) == (400, "bad_request")
-    assert "more of the name" in found["message"]
+    assert "more of the function name" in found["message"]

@@ -44,7 +44,7 @@ def test_saved_rules_are_those_of_the_tenant_alone() -> None:
     [
         ("ingestion-relabeling-rules", "[{action: explode}]", "Rule 1: 'explode' is not an action"),
         ("ingestion-relabeling-default-rules-position", "middle", "choose from first, last, disabled"),
-        ("sample-type-relabeling-rules", "[{target_label: a}]", "a rule for sample types can keep or drop"),
+        ("sample-type-relabeling-rules", "[{target_label: a}]", "sample types must be keep or drop"),
     ],
 )
 def test_a_fault_is_refused_with_a_sentence_and_the_former_rules_stay(option: str, text: str, message: str) -> None:

@@ -145,7 +145,7 @@ def be_replaced_long_ago(block: Path) -> None:
         (change_the_meta, "damaged", "checksum differs", False),
         (forget_the_row, "unlisted", "not in the catalogue", False),
         (miscount_the_row, "different", "profiles", False),
-        (leave_an_upload, "unfinished", "upload has not ended", False),
+        (leave_an_upload, "unfinished", "upload has not finished", False),
         (be_replaced_long_ago, "overdue", "superseded and should have been deleted", False),
     ],
 )

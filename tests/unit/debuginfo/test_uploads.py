@@ -80,7 +80,7 @@ def test_only_the_binary_with_the_build_id_is_taken(tmp_path: Path) -> None:
     assert [one.message.split(",")[0] if one else None for one in refusals] == [
         f"The build ID of the file is {made.build_id}",
         "The file is not an ELF binary.",
-        "'../../x' is not a GNU build ID: 4 to 64 hexadecimal digits.",
+        "'../../x' is not a GNU build ID: expected 4 to 64 hexadecimal digits.",
     ]
     assert scene.bucket.objects == {}
 

@@ -140,14 +140,14 @@ def halve(path: Path) -> None:
 @pytest.mark.parametrize(
     ("name", "harm", "said"),
     [
-        ("index", flip(0), "does not begin as those of Prometheus do"),
+        ("index", flip(0), "does not begin with the expected Prometheus magic number"),
         ("index", flip(4), "has version 6"),
         ("index", flip(20), "the symbol table has a wrong checksum"),
         ("index", flip(84), "the series at byte 80 has a wrong checksum"),
         ("index", halve, "may be cut off"),
         ("index", Path.unlink, "is missing"),
         ("chunks/000001", flip(-9), r"the chunk at byte \d+ has a wrong checksum"),
-        ("chunks/000001", halve, "beyond the end of the file"),
+        ("chunks/000001", halve, "past the end of the file"),
         ("chunks/000001", lambda path: path.write_bytes(b""), "cut off"),
         ("chunks/000001", Path.unlink, "is missing"),
         ("tombstones", flip(-1), "the checksum is wrong"),
@@ -203,10 +203,10 @@ def test_a_folder_says_what_it_has_besides_blocks(block: Path) -> None:
     (block.parent / str(ULID())).mkdir()
     result = found(block.parent)
     assert [source.name for source in result.sources] == [str(block)]
-    assert ["a snapshot has them" in note for note in result.notes] == [True]
+    assert ["import a Prometheus snapshot" in note for note in result.notes] == [True]
     assert ["meta.json is missing" in fault for fault in result.faults] == [True]
     [of_bucket] = found(block.parents[1]).faults
-    assert of_bucket.endswith(f"name one of the folders that have some, such as {block.parent}")
+    assert of_bucket.endswith(f"specify one of the subfolders that have blocks, such as {block.parent}")
 
 
 def test_text_has_escapes_exemplars_quoted_names_and_any_order(target: Target) -> None:

@@ -75,7 +75,7 @@ def test_of_a_program_without_work_it_is_told_what_it_did() -> None:
     quiet = Work(1.5e9)
     (note,) = notes_on(sender, quiet, True, NOW_MS)
 
-    assert note.text == "In the last 10 minutes it used 1.5 s of CPU time."
+    assert note.text == "In the last 10 minutes the program used 1.5 s of CPU time."
     assert note.advice.startswith("This is expected if the program is idle or has exited.")
     assert "phlare attach PID --children" in note.advice
     assert topics(sender, quiet, is_latest=False) == []
@@ -91,9 +91,9 @@ def test_a_service_without_releases_is_told_the_line_that_names_them() -> None:
     (note,) = notes_on(sender, Work(1e12, missing_label="release"), True, NOW_MS)
 
     assert (note.topic, note.text) == (
-        Topic.LABELS, "Its profiles have no label release, so releases are not compared."
+        Topic.LABELS, "The sender's profiles have no label release, so releases are not compared."
     )  # fmt: skip
-    assert note.advice == 'Set it in the agent: `pyroscope.configure(..., tags={"release": "1.4.2"})`.'
+    assert note.advice == 'Set the label in the agent: `pyroscope.configure(..., tags={"release": "1.4.2"})`.'
 
 
 def test_findings_are_sorted_by_weight_and_name_all_senders_of_the_same_advice() -> None:

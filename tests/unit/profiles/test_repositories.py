@@ -40,10 +40,10 @@ def test_without_labels_and_rules_nobody_knows() -> None:
 @pytest.mark.parametrize(
     ("text", "words"),
     [
-        ("{} https://github.com/a/b\nhttps://github.com/a/b", "Repository 2: write a selector and an address"),
-        ("{} javascript:alert(1)", "Repository 1: write a selector and an address"),
+        ("{} https://github.com/a/b\nhttps://github.com/a/b", "Repository 2: write a selector and a URL"),
+        ("{} javascript:alert(1)", "Repository 1: write a selector and a URL"),
         ("{nothing} https://github.com/a/b", "Repository 1: "),
-        ("{} https://git.acme.org/a/b", "Repository 1: the pages of https://git.acme.org/a/b are not known"),
+        ("{} https://git.acme.org/a/b", "Repository 1: the URL layout of https://git.acme.org/a/b is not known"),
         ("{} https://github.com/a/b\n" * 501, "501 repositories"),
     ],
 )

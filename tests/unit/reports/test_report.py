@@ -35,13 +35,16 @@ def test_a_slower_release_has_its_time_cause_line_and_cost() -> None:
         "At equal load that adds 2.00 cores, which cost 16.80 a week. See load_tax_rate.py:78."
     ]
     change = document.sections[0]
-    assert (change.verdict, change.sentences[0]) == ("slower", "Follows 1.4 since about Wed 2024-01-03 10:00 UTC.")
+    assert (change.verdict, change.sentences[0]) == (
+        "slower",
+        "This release replaced 1.4 at about Wed 2024-01-03 10:00 UTC.",
+    )
     assert [[box.name for box in one.boxes if box.mark] for one in change.flames] == [[], ["load_tax_rate"]]
     # 4 cores for 168 hours and 2 more for 110.
     assert [(one.title, one.value) for one in document.figures[:3]] == [
         ("Cores", "5.31"), ("Core hours", "892"), ("Cost", "44.60"),
     ]  # fmt: skip
-    assert document.figures[0].note == "+33 % against the 7 days before"
+    assert document.figures[0].note == "+33 % compared with the previous 7 days"
     assert document.warnings == []
 
 
@@ -66,8 +69,8 @@ def test_the_cost_of_a_change_is_that_at_equal_load(after: dict[str, float], add
     ("hour", "told"),
     [
         (-1, "Its last release, 1.5, began Sun 2023-12-31 23:00 UTC."),
-        (0, "Follows 1.4 since about Mon 2024-01-01 00:00 UTC."),
-        (160, "Follows 1.4 since about Sun 2024-01-07 16:00 UTC."),
+        (0, "This release replaced 1.4 at about Mon 2024-01-01 00:00 UTC."),
+        (160, "This release replaced 1.4 at about Sun 2024-01-07 16:00 UTC."),
     ],
 )
 def test_a_release_is_of_the_week_in_which_it_began(hour: int, told: str) -> None:
@@ -100,13 +103,13 @@ def test_more_load_is_no_slower_code_and_growth_without_a_release_has_its_cause(
     fortnight = Fortnight().run("busy", range(-168, 0)).run("busy", LAST, {"parse": 2.0, "render": 2.0})
     fortnight.run("flag", range(-168, 100)).run("flag", range(100, 168), {**USUAL, "trace": 2.0})
     first, second = written(fortnight.report()).summary
-    assert first.startswith("flag uses 2.81 cores, 2.00 before: trace is new: 50 % of CPU")
-    assert second.startswith("busy uses 4.00 cores, 2.00 before. No function")
+    assert first.startswith("flag uses 2.81 cores, up from 2.00: trace is new: 50 % of CPU")
+    assert second.startswith("busy uses 4.00 cores, up from 2.00. No function")
 
 
 def test_a_release_without_a_cause_does_not_hide_that_its_service_uses_more() -> None:
     document = written(Fortnight().release("shop", 0, {"parse": 2.0, "render": 2.0}).report())
-    assert document.summary[0].startswith("shop uses 4.00 cores, 2.00 before. No function certainly changed")
+    assert document.summary[0].startswith("shop uses 4.00 cores, up from 2.00. No function certainly changed")
 
 
 def test_a_renamed_service_is_new_and_no_growth() -> None:

@@ -38,7 +38,7 @@ def test_silence_is_three_missed_heartbeats_within_reason(
         ({"tokens_per_instance": 5000}, "tokens per instance"),
         ({"heartbeat_period_seconds": 0.0}, "period must be above 0"),
         ({"heartbeat_timeout_seconds": 0.0}, "timeout must be above 0"),
-        ({"heartbeat_timeout_seconds": 5.0}, "longer than its period"),
+        ({"heartbeat_timeout_seconds": 5.0}, "longer than the heartbeat period"),
         ({"join_after_seconds": -1.0}, "join_after_seconds must not be negative"),
         ({"final_sleep_seconds": -1.0}, "final_sleep_seconds must not be negative"),
         ({"can_join_timeout_seconds": -1.0}, "can_join_timeout_seconds must not be negative"),

@@ -30,7 +30,7 @@ def convert_upload(
     try:
         upload = read_upload(parts, now_ns)
         if not upload.files:
-            return Rejection(Reason.NO_PROFILES, "The form has no profile: a pprof file or a recording of JFR.")
+            return Rejection(Reason.NO_PROFILES, "The form has no profile. Attach a pprof file or a JFR recording.")
         # Decompress all files first, so that a form over its size budget is rejected before any conversion.
         files = [(name, unpack(content, limits)) for name, content in upload.files]
         return [one for name, plain in files for one in _convert(name, plain, upload, limits)]

@@ -217,7 +217,7 @@ def _summed(decoded: DecodedProfile, upload: DatadogUpload, labels: I64, counts:
     if (np.diff(decoded.samples[:, 1]) != types).any():
         raise malformed("malformed profile: a sample does not have a value for each sample type")
     if len(decoded.refs) and not (decoded.refs.min() > 0 and decoded.refs.max() <= _MAX_LOCATION):
-        raise malformed("malformed profile: the id of a location is 0 or above 32 bits")
+        raise malformed("malformed profile: a location id is 0 or does not fit in 32 bits")
     values = decoded.values.reshape(count, types)
     if float(np.abs(values.astype(np.float64)).sum(axis=0, initial=0).max(initial=0)) >= float(1 << 63):
         raise malformed("malformed profile: the values are too large to be summed")

@@ -8,9 +8,9 @@ from ingest.profiles.formats.jfr import number_kernels as number
 _MESSAGES = {
     number.CUT_OFF: "a number or a string is cut off",
     number.BAD_STRING: "a string has an unknown encoding or runs past the end",
-    number.BAD_EVENT_SIZE: "an event is shorter than what it holds, or runs past the end of its chunk",
-    number.UNKNOWN_POOL: "the metadata does not say what the constants of a class look like",
-    number.BAD_ARRAY: "an array has more elements than there are bytes",
+    number.BAD_EVENT_SIZE: "an event is shorter than its fields, or runs past the end of its chunk",
+    number.UNKNOWN_POOL: "the metadata does not describe the class of a constant pool",
+    number.BAD_ARRAY: "an array declares more elements than there are bytes left",
 }
 
 

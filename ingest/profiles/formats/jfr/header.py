@@ -77,14 +77,16 @@ def _chunk_at(data: bytes, start: int) -> ChunkExtent:
     _, major, minor, size, _, metadata, *clock, _, _, features = _HEADER.unpack_from(data, start)
     start_ns, duration_ns, start_ticks, ticks_per_second = clock
     if major not in _VERSIONS:
-        raise malformed(f"the chunk at byte {start} has version {major}.{minor}, those read are 1 and 2")
+        raise malformed(f"the chunk at byte {start} has version {major}.{minor}; only versions 1 and 2 are supported")
     if not _HEADER.size <= size <= len(data) - start:
         raise malformed(
-            f"the chunk at byte {start} says it has {size} bytes, of {len(data) - start} that are there: "
-            "the recording is cut off, or was still being written"
+            f"the chunk at byte {start} says it has {size} bytes, but {len(data) - start} bytes remain: the "
+            "recording is cut off, or was still being written"
         )
     if not _HEADER.size <= metadata < size:
-        raise malformed(f"the chunk at byte {start} of {size} bytes has its metadata at {metadata}")
+        raise malformed(
+            f"the chunk at byte {start} has {size} bytes, so its metadata offset {metadata} is out of range"
+        )
     is_plain = not features & _IS_COMPRESSED
     return ChunkExtent(
         start=start,

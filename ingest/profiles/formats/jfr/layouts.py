@@ -94,7 +94,7 @@ class FieldBudget:
         """Count one compiled field against the budget. Raises LayoutError if the budget is exhausted."""
         self._left -= 1
         if self._left < 0:
-            raise LayoutError(f"there is no room for the fields of class {kind.name!r}")
+            raise LayoutError(f"the classes have too many fields; the limit was reached at class {kind.name!r}")
 
 
 def compile_class(

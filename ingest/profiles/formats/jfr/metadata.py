@@ -28,7 +28,7 @@ _MAX_ID_DIGITS = 18
 
 _MESSAGES = {
     kernels.CUT_OFF: "is cut off",
-    kernels.UNKNOWN_STRING: "names a string that is not there",
+    kernels.UNKNOWN_STRING: "refers to a string that does not exist",
     kernels.TOO_DEEP: f"is nested more than {kernels.MAX_DEPTH} deep",
 }
 

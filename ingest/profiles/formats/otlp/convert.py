@@ -124,17 +124,18 @@ class _Converter:
             return labels
         naming = self._naming(profile)
         if not naming.name:
-            return _malformed("it has neither a sample type nor a period type")
+            return _malformed("the profile has neither a sample type nor a period type")
         if location_count(self._stacks, samples.stack) > self._max_profile_bytes:
             return Rejection(
                 Reason.PROFILE_SIZE_LIMIT,
-                f"the stacks of the profile have more than {self._max_profile_bytes} locations together, "
-                "each of which takes a byte at least (max_profile_size_bytes)",
+                f"the stacks of the profile have more than {self._max_profile_bytes} locations in total; "
+                "each location takes a byte or more, so the profile exceeds the size limit "
+                "(max_profile_size_bytes)",
             )
         if naming.is_counted_in_periods:
             largest = max(int(samples.value.max()), -int(samples.value.min()))
             if largest > _MAX_VALUE // naming.period:
-                return _malformed("a value times the period does not fit 64 bits")
+                return _malformed("a sample value multiplied by the period does not fit in 64 bits")
             samples.value[:] *= naming.period
         return [
             self._message(profile, naming, labels, service, part) for service, part in self._by_service(samples, labels)
@@ -155,7 +156,7 @@ class _Converter:
         attributes = sent.attributes[offsets[0] : offsets[-1]]
         is_inside = (stack >= 0) & (stack < len(self._stacks.is_sound))
         if not is_inside.all() or not self._stacks.is_sound[stack].all():
-            return _malformed("the stack of a sample leads to something that is not in the dictionary")
+            return _malformed("the stack of a sample refers to an entry that is not in the dictionary")
         if ((link < 0) | (link >= max(1, self._dictionary.link_count))).any():
             return _malformed("the link of a sample is not in the dictionary")
         if ((attributes < 0) | (attributes >= max(1, self._dictionary.attribute_count))).any():
@@ -262,6 +263,7 @@ def _malformed(why: str) -> Rejection:
 def _too_much_growth(request_bytes: int) -> Rejection:
     return Rejection(
         Reason.BODY_SIZE_LIMIT_EXCEEDED,
-        f"The profiles of the request take more than {MAX_GROWTH} times its {request_bytes} bytes once each has "
-        "symbols of its own; nothing was stored. Send fewer profiles at once.",
+        f"The profiles of the request would grow to more than {MAX_GROWTH} times the request's "
+        f"{request_bytes} bytes when the shared symbols are copied into each profile; nothing was stored. "
+        "Send fewer profiles at once.",
     )

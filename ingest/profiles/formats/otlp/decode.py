@@ -33,7 +33,7 @@ MAX_ROWS = 1 << 20
 MAX_ATTRIBUTES = 1 << 17
 
 #: Descriptions of invalid samples, by problem code.
-PROBLEMS: Final = ("", "has neither values nor timestamps", "has values beyond 64 bits")
+PROBLEMS: Final = ("", "has neither values nor timestamps", "has values that do not fit in 64 bits")
 _NO_VALUE, _OVERFLOW = 1, 2
 
 _MAX: Final = (1 << 63) - 1
@@ -272,7 +272,7 @@ def _samples(samples: Fields, dictionary: Dictionary) -> tuple[OtlpSamples, I64]
     times = fields.repeated(5, FIXED64)
     time_bytes = np.diff(times.spans, axis=0)[0]
     if (time_bytes % 8).any():
-        raise MalformedMessageError("a length runs past the end")
+        raise MalformedMessageError("a field's length runs past the end of the message")
     time_count = np.bincount(times.message, time_bytes // 8, count).astype(np.int64)
     sent = RevisionSamples(
         fields, time_count, dictionary.attribute_count, dictionary.link_count, len(dictionary.stack_offsets) - 1

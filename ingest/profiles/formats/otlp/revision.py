@@ -52,7 +52,7 @@ TOO_OLD: Final = Rejection(
 )
 _NEITHER: Final = Rejection(
     Reason.MALFORMED_PROFILE,
-    "The samples of the request are neither those of OTLP 1.10 and later nor those of 1.8 and 1.9.",
+    "The samples of the request match no supported OTLP release (1.8, 1.9, 1.10 and later).",
 )
 
 

@@ -104,7 +104,7 @@ def convert_chrome_trace(
     if dropped is None:
         dropped = Counter()
         if any(_OF_CHROME in event.cat for event in trace.trace_events) or not _add_calls(trace, tree, tracks, dropped):
-            raise malformed("the recording of Chrome has no CPU profile; record one with JavaScript samples enabled")
+            raise malformed("the Chrome recording has no CPU profile; record again with JavaScript samples enabled")
     pprof = tree.pprof(meaning.period_type, meaning.period, hints.timestamp_ns())
     return [ConvertedProfile(((LABEL_NAME, meaning.metric_name),), pprof, dict(dropped), _notes(trace, dropped))]
 
@@ -117,7 +117,10 @@ def _notes(trace: _Trace, dropped: Counter[str]) -> tuple[str, ...]:
             "time of their callers. Record with a larger --tracer_entries."
         )
     if dropped["missing_ends"]:
-        notes.append("Calls that had not ended when the recording stopped last until the last event of their thread.")
+        notes.append(
+            "Some calls had not ended when the recording stopped. These calls are shown as running until the "
+            "last event of their thread."
+        )
     return tuple(notes)
 
 

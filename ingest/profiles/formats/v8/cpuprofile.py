@@ -79,7 +79,7 @@ def _add_hits(tree: StackTree, nodes: list[Node], duration_us: float) -> None:
     if not hits:
         return
     if not duration_us:
-        raise malformed("the profile has neither samples nor the time it took")
+        raise malformed("the profile has neither samples nor a duration")
     for node in nodes:
         if node.id in tree_nodes:
             tree.add(tree_nodes[node.id], round(duration_us * NS_PER_US * node.hit_count / hits))

@@ -54,9 +54,9 @@ def add_samples(
     ``start_ns``.
     """
     if len(samples) != len(deltas_us):
-        raise malformed(f"{len(samples)} samples have {len(deltas_us)} times")
+        raise malformed(f"there are {len(samples)} samples but {len(deltas_us)} time deltas")
     if any(abs(one) > _MAX_US for one in deltas_us):
-        raise malformed("a time between samples is out of range: it makes more than 64 bits of nanoseconds")
+        raise malformed("a time between samples is out of range: in nanoseconds it needs more than 64 bits")
     tree_nodes = tree_nodes_of(nodes, tree, root)
     seen = [tree_node_of(tree_nodes, ident) for ident in samples]
     timestamps_ns = [round(one * NS_PER_US) for one in accumulate(deltas_us)]
@@ -83,7 +83,7 @@ def tree_nodes_of(nodes: Sequence[Node], tree: StackTree, root: int) -> dict[int
     while waiting:
         ident, parent = waiting.pop()
         if ident not in by_id or ident in tree_nodes:
-            raise malformed(f"the node {ident} is missing, or is below two others")
+            raise malformed(f"the node {ident} is missing, or has two parents")
         frame = by_id[ident].call_frame
         if frame.function_name != _ROOT_NAME:
             parent = tree.child(parent, frame_of(frame, tree))

@@ -201,7 +201,7 @@ def test_a_trie_of_many_parts_is_read_without_recursion():
 
 
 def test_a_body_that_opens_nodes_without_end_is_refused():
-    assert "inside each other" in refusal(BodyFormat.TREE, b"\x00\x00\x02" + b"\x01a\x00\x02" * 70_000).message
+    assert "levels deep" in refusal(BodyFormat.TREE, b"\x00\x00\x02" + b"\x01a\x00\x02" * 70_000).message
 
 
 def test_gzip_is_unpacked_whatever_the_headers_say():

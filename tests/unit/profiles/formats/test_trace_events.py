@@ -85,8 +85,8 @@ def test_a_sample_of_hermes_lasts_until_the_next() -> None:
     ("data", "says"),
     [
         (sampled(stackFrames={}), "frame '2' is missing"),
-        (sampled(stackFrames={"1": {"parent": 2}, "2": {"parent": 1}}), "calls itself"),
-        (json.dumps([event("X", "f", "soon")]).encode(), "no number"),
+        (sampled(stackFrames={"1": {"parent": 2}, "2": {"parent": 1}}), "its own ancestor"),
+        (json.dumps([event("X", "f", "soon")]).encode(), "not a number"),
         (json.dumps([event("X", "f", 1 << 62)]).encode(), "64 bits"),
         (json.dumps([MAIN | {"cat": "disabled-by-default-devtools.timeline"}]).encode(), "JavaScript samples"),
         (json.dumps([event("C", "memory", 1)]).encode(), "JavaScript samples"),
@@ -140,7 +140,7 @@ def test_every_span_keeps_its_duration_however_spans_overlap(spans: list[tuple[i
 
 def test_spans_that_all_overlap_are_rejected() -> None:
     events = [event("X", "f", 10 * at, dur=100_000) for at in range(1000)]
-    assert "overlap too often" in refused(json.dumps(events).encode()).message
+    assert "overlap without nesting" in refused(json.dumps(events).encode()).message
 
 
 @pytest.mark.parametrize(

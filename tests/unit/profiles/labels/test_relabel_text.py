@@ -115,7 +115,7 @@ def test_rules_for_sample_types_only_keep_and_drop() -> None:
     )
     found = parse_sample_type_rules("[{action: keep, regex: a}, {target_label: a}]")
     assert isinstance(found, Rejection)
-    assert found.message == "Rule 2: a rule for sample types can keep or drop, not replace."
+    assert found.message == "Rule 2: the action of a rule for sample types must be keep or drop, not replace."
 
 
 def test_a_position_has_one_of_three_names() -> None:

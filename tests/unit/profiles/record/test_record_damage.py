@@ -164,7 +164,7 @@ def test_a_record_that_is_taken_apart_and_put_together_is_the_same() -> None:
         pytest.param("mapping_build_id", 1, 99, "string index", id="a build id"),
         pytest.param("location_mapping", 0, 2, "mapping index", id="the mapping of a location"),
         pytest.param("line_function", 0, 4, "function index", id="the function of a line"),
-        pytest.param("location_folded", 0, 2, "folded mark", id="a folded mark"),
+        pytest.param("location_folded", 0, 2, "is_folded flag", id="a folded mark"),
         pytest.param("node_location", 1, 3, "location index", id="the location of a node"),
         pytest.param("node_location", 0, 1, "root", id="the root has a location"),
         pytest.param("node_parent", 0, 1, "root", id="the root has a parent"),
@@ -173,7 +173,7 @@ def test_a_record_that_is_taken_apart_and_put_together_is_the_same() -> None:
         pytest.param("mapping_start", 0, 1, "mapping 0", id="mapping 0 has an address"),
         pytest.param("mapping_filename", 0, 1, "mapping 0", id="mapping 0 has a file"),
         pytest.param("mapping_flags", 0, 1, "mapping 0", id="mapping 0 has a flag"),
-        pytest.param("sample_node", 1, 4, "sample node", id="a sample of no node"),
+        pytest.param("sample_node", 1, 4, "node index", id="a sample of no node"),
         pytest.param("sample_node", 1, 0, "order of their nodes", id="samples out of order"),
         pytest.param("group_counts", 0, 4, "add up", id="a label too many"),
         pytest.param("group_counts", 1, 1, "add up", id="a sample type too few"),
@@ -253,7 +253,7 @@ def test_what_this_version_does_not_know_is_refused_by_name(at: int, value: int,
 def test_a_compressed_body_that_claims_to_be_plain_is_refused() -> None:
     forged = bytearray(large_record())
     struct.pack_into("<H", forged, 6, 0)
-    with pytest.raises(RecordError, match="the counts make"):
+    with pytest.raises(RecordError, match="the counts in the header require"):
         decode_record(sealed(forged))
 
 

@@ -31,7 +31,7 @@ def test_the_defaults_break_no_rule() -> None:
         ),
         pytest.param(
             {"ingestion_burst_bytes": 16 * MIB},
-            "is below max_profile_size_bytes (16MiB) with the largest labels, 16869376 bytes together",
+            "is below max_profile_size_bytes (16MiB) plus the maximum size of labels, 16869376 bytes together",
             id="a burst without room for labels",
         ),
     ],

@@ -115,7 +115,7 @@ DAMAGES = [
     pytest.param(edited(lambda b: b.update(more=1)), META, "more", id="an unknown field"),
     pytest.param(edited(lambda b: b.update(level="1")), META, "level", id="text for a number"),
     pytest.param(edited(lambda b: b.update(level=-1)), META, "level", id="a negative count"),
-    pytest.param(edited(lambda b: b.update(ulid="01X")), META, "is of block '01X'", id="the meta of another block"),
+    pytest.param(edited(lambda b: b.update(ulid="01X")), META, "to block '01X'", id="the meta of another block"),
     pytest.param(edited(lambda b: b["files"].pop()), META, "files", id="a file is not listed"),
     pytest.param(edited(lambda b: b["files"][0].update(path="../x")), META, "files", id="a path that leaves the block"),
     pytest.param(edited(lambda b: b["formats"].update({PROFILES: 3})), META, "formats", id="a later file format"),

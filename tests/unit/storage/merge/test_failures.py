@@ -65,7 +65,7 @@ def test_more_than_fits_at_one_moment_of_one_service_is_refused(
     monkeypatch.setattr(writer, "ROW_GROUP_ROWS", 10)
     crowd = [Group(samples(main__work=1), number, 7) for number in range(9)]
     block = block_of(crowd, tmp_path / "sources", LARGE)
-    with pytest.raises(CompactionTooLargeError, match="more than 17 rows at one timestamp of one service") as refused:
+    with pytest.raises(CompactionTooLargeError, match="more than 17 rows at a single timestamp") as refused:
         compact([block], NS_PER_HOUR, tmp_path, ulids(), bounds=replace(BOUNDS, rows=17, rows_read=17))
     assert refused.value.block == LARGE
 
@@ -142,11 +142,11 @@ def test_an_output_that_differs_from_the_sources_is_noticed_and_removed(
         compact(blocks, NS_PER_HOUR, tmp_path / "out", ulids())
     monkeypatch.undo()
     spoil("id_lo", np.uint64(1))
-    with pytest.raises(CompactionMismatchError, match="do not hold what their sources do"):
+    with pytest.raises(CompactionMismatchError, match="differ from the source blocks"):
         compact(blocks, NS_PER_HOUR, tmp_path / "out", ulids())
     monkeypatch.undo()
     monkeypatch.setattr("ingest.storage.merge.compact.windows_of", lambda *_: [0, 1])
-    with pytest.raises(CompactionMismatchError, match=f"of 40 rows of {LARGE} read"):
+    with pytest.raises(CompactionMismatchError, match=f"read from block {LARGE}, which has 40 rows"):
         compact(blocks, NS_PER_HOUR, tmp_path / "out", ulids())
     assert left(tmp_path) == []
 

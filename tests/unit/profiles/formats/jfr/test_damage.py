@@ -104,13 +104,13 @@ DAMAGES: dict[str, tuple[bytes, str]] = {
     "another format": (b"PAR1" + WHOLE, "does not start with a chunk (at byte 0)"),
     "a header that is cut off": (WHOLE[:60], "the header of the chunk at byte 0 is cut off"),
     "a version to come": (with_header("version", 3), "version 3.0"),
-    "a chunk that is cut off": (WHOLE[:-1], f"says it has {len(WHOLE)} bytes, of {len(WHOLE) - 1} that are there"),
+    "a chunk that is cut off": (WHOLE[:-1], f"says it has {len(WHOLE)} bytes, but {len(WHOLE) - 1} bytes remain"),
     "a chunk that is being written": (with_header("size", 0), "was still being written"),
     "a chunk of the largest size": (with_header("size", (1 << 64) - 1), "is cut off"),
     "bytes after the last chunk": (WHOLE + b"more", f"there is no chunk (at byte {len(WHOLE)})"),
     "a second chunk that is cut off": (WHOLE + WHOLE[:-9], f"the chunk at byte {len(WHOLE)} says"),
-    "metadata in the header": (with_header("metadata", 8), "has its metadata at 8"),
-    "metadata past the end": (with_header("metadata", len(WHOLE)), f"has its metadata at {len(WHOLE)}"),
+    "metadata in the header": (with_header("metadata", 8), "metadata offset 8"),
+    "metadata past the end": (with_header("metadata", len(WHOLE)), f"metadata offset {len(WHOLE)}"),
     "metadata where an event is": (with_header("metadata", FIRST_EVENT), "there is no metadata event at byte 68"),
     "metadata that says it is longer": (
         with_bytes(METADATA_AT, b"\xff\xff\xff\x7f"),
@@ -124,7 +124,7 @@ DAMAGES: dict[str, tuple[bytes, str]] = {
     ),
     "metadata with a string of unknown encoding": (with_metadata(strings=1, rest=b"\x09"), "unknown encoding"),
     "metadata without elements": (with_metadata(strings=1, rest=TEXT_ROOT), "is cut off"),
-    "metadata that names no string": (with_metadata(strings=1, rest=TEXT_ROOT + b"\x07\0\0"), "names a string"),
+    "metadata that names no string": (with_metadata(strings=1, rest=TEXT_ROOT + b"\x07\0\0"), "refers to a string"),
     "metadata whose elements are cut off": (with_metadata(strings=1, rest=TEXT_ROOT + b"\0\0\x05"), "is cut off"),
     "metadata with a negative number": (
         with_metadata(strings=1, rest=TEXT_ROOT + b"\0\0" + b"\xff" * 4 + b"\x0f"),
@@ -157,7 +157,7 @@ DAMAGES: dict[str, tuple[bytes, str]] = {
     ),
     "an event of size 0": (
         with_bytes(FIRST_EVENT, b"\x80\x80\x80\x00"),
-        f"an event is shorter than what it holds, or runs past the end of its chunk (at byte {FIRST_EVENT}",
+        f"an event is shorter than its fields, or runs past the end of its chunk (at byte {FIRST_EVENT}",
     ),
     "an event that runs past the chunk": (with_bytes(FIRST_EVENT, b"\xff\xff\xff\x7f"), "at byte 68 of an event"),
     "an event of a negative size": (with_bytes(FIRST_EVENT, b"\xff" * 8 + b"\x7f"), "at byte 68 of an event"),
@@ -169,12 +169,12 @@ DAMAGES: dict[str, tuple[bytes, str]] = {
     "a checkpoint that is cut off": (with_event("checkpoint", b"\1"), "cut off"),
     "constants of a class that is not there": (
         with_checkpoint(1, 9999, 1, 1),
-        "does not say what the constants of a class look like",
+        "does not describe the class of a constant pool",
     ),
     "constants that are cut off": (with_checkpoint(1, IDS["jdk.types.Method"], 5, 1, 1), "of the constants of class"),
     "an array with more elements than bytes": (
         with_checkpoint(1, IDS["jdk.types.StackTrace"], 1, 1, 0, 1 << 20),
-        "an array has more elements than there are bytes",
+        "an array declares more elements than there are bytes left",
     ),
 }  # fmt: skip
 
@@ -246,7 +246,7 @@ def classes_in_classes() -> bytes:
 BOUNDS: dict[str, tuple[Callable[[], bytes], Reason, str]] = {
     "chunks": (many_chunks, Reason.MALFORMED_PROFILE, "more than 1000 chunks"),
     "bytes of metadata": (large_metadata, Reason.MALFORMED_PROFILE, f"at most {MAX_METADATA_BYTES} are read"),
-    "fields": (classes_in_classes, Reason.MALFORMED_PROFILE, "does not say what the constants of a class look like"),
+    "fields": (classes_in_classes, Reason.MALFORMED_PROFILE, "does not describe the class of a constant pool"),
     "sums": (values_without_a_sum, Reason.MALFORMED_PROFILE, "too large to be summed"),
     "settings": (many_settings, Reason.MALFORMED_PROFILE, "more than 10000 settings"),
 }
@@ -277,7 +277,7 @@ def test_one_long_name_given_to_many_methods_is_refused() -> None:
 
     assert isinstance(result, Rejection)
     assert result.reason is Reason.PROFILE_SIZE_LIMIT
-    assert "names of the methods" in result.message
+    assert "method names" in result.message
 
 
 def test_one_deep_stack_used_by_many_events_is_refused() -> None:

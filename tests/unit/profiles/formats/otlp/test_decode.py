@@ -120,4 +120,4 @@ def test_samples_of_both_revisions_are_refused() -> None:
     request_of_both = made.encoded() + request("current", [([5], 1, [], 0)])
     told = convert_otlp(request_of_both, 1000)
     assert isinstance(told, Rejection)
-    assert "neither" in told.message
+    assert "match no supported OTLP release" in told.message

@@ -150,7 +150,7 @@ def test_threads_of_a_recording_are_frames_when_there_are_several() -> None:
     ("data", "says"),
     [
         (v8(TREE, [9], [1]), "node 9"),
-        (v8(TREE, [2], []), "1 samples have 0 times"),
+        (v8(TREE, [2], []), "1 samples but 0 time deltas"),
         (v8([], [1], [1]), "node 1"),
         (v8([(1, "(root)", [1])], [], []), "node 1"),
         (v8([(1, "(root)", [2, 2]), (2, "f", [])], [], []), "node 2"),
