@@ -64,8 +64,8 @@ class IngesterStep(bootsteps.StartStopStep):
             raise ImproperlyConfigured("An ingester needs an instance id: set PHLARE_INSTANCE_ID.")
         if instance_of_queue(write_queue(settings.INGEST.instance_id)) != settings.INGEST.instance_id:
             raise ImproperlyConfigured(
-                "PHLARE_INSTANCE_ID names a queue: at most 200 letters, digits or ._- that neither begin with a dot "
-                "nor end with .read."
+                "PHLARE_INSTANCE_ID is used as a queue name, so it must consist of at most 200 letters, "
+                "digits or ._- characters. It must not begin with a dot or end with .read."
             )
         self._process: IngesterProcess | None = None
         self._pushes: list[PushQueue] = []

@@ -167,7 +167,10 @@ def _create_environment(prefix: Path) -> None:
 def _install(needs: Needs, python: str, prefix: str, installed: Mapping[str, str]) -> None:
     """Run pip, and print progress to stderr. Exits if pip fails."""
     lines = [pin.line for pin in needs.pins if installed.get(pin.name) != pin.version]
-    print(f"phlareweb: installing {len(lines)} packages into {prefix}; only the first start does.", file=sys.stderr)
+    print(
+        f"phlareweb: installing {len(lines)} packages into {prefix}; this happens only on the first start.",
+        file=sys.stderr,
+    )
     options = ["--no-input", "--disable-pip-version-check", "--root-user-action=ignore", "--progress-bar=off"]
     options.append("--no-warn-conflicts")  # conflicts with the application's packages do not matter
     if not sys.dont_write_bytecode:

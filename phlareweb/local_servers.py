@@ -61,7 +61,9 @@ def meant(servers: Sequence[LocalServer], home: str) -> LocalServer | None:
     if (usual := at(DEFAULT_URL, ours)) is not None:
         return usual
     listed = "\n".join(f"  PHLARE_URL={server.url}  # data in {server.data_dir}" for server in ours)
-    raise AmbiguousServerError(f"Several servers run here. Say which one is meant by setting one of:\n{listed}")
+    raise AmbiguousServerError(
+        f"Several servers run here. Select a server by setting one of these variables:\n{listed}"
+    )
 
 
 @contextmanager

@@ -72,7 +72,7 @@ def _share_settings(server: LocalServer) -> None:
     """Adopt the data directory and settings of ``server``. Variables that are already set take precedence."""
     if not os.environ.get("PHLARE_DATA_DIR") and server.data_dir != str(default_data_dir()):
         os.environ["PHLARE_DATA_DIR"] = server.data_dir
-        print(f"On the data of {server.url}, in {server.data_dir}", file=sys.stderr)
+        print(f"Using the data of {server.url}, in {server.data_dir}", file=sys.stderr)
     for name, value in server.variables.items():
         os.environ.setdefault(name, value)
 
@@ -84,8 +84,8 @@ def _load_recorded_settings() -> None:
         os.environ.update(server_settings.unset_in(os.environ, data_dir))
     except (OSError, ValueError) as error:
         sys.exit(
-            f"The server's settings in {data_dir / server_settings.FILE_NAME} cannot be read: {error}. Run the command "
-            "as the server's user, or start the server to write them again."
+            f"The server's settings in {data_dir / server_settings.FILE_NAME} cannot be read: {error}. Run "
+            "the command as the server's user, or start the server, which rewrites the file."
         )
 
 
@@ -101,7 +101,7 @@ def choose(servers: Sequence[LocalServer], default: Path, variables: Mapping[str
     if (usual := _on(default, servers)) is not None or len(servers) <= 1:
         return usual or next(iter(servers), None)
     listed = "\n".join(f"  PHLARE_DATA_DIR={server.data_dir}  # {server.url}" for server in servers)
-    return f"Several servers run here. Say which one is meant by setting one of:\n{listed}"
+    return f"Several servers run here. Select a server by setting one of these variables:\n{listed}"
 
 
 def _on(data_dir: Path, servers: Sequence[LocalServer]) -> LocalServer | None:

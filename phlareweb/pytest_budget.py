@@ -50,7 +50,7 @@ class Took:
 
 def pytest_configure(config: pytest.Config) -> None:
     """Register the marker."""
-    explained = "CPU time that the test may take, or a function in it with all that it calls"
+    explained = "CPU time budget of the test, or of one function in the test including its callees"
     config.addinivalue_line("markers", f'{_MARKER}(milliseconds, function=""): {explained}')
 
 
@@ -94,5 +94,6 @@ def _of_function(name: str, watch: Stopwatch, cost_seconds: float) -> Took:
 def _never_ran(function: str) -> str:
     return (
         f"{function} never ran in this test, so its budget cannot be checked. Only Python functions in the "
-        "test's own process are measured, by their own name; asynchronous generators are not."
+        "test's own process are measured, under the name they were defined with. Asynchronous generators "
+        "are not measured."
     )

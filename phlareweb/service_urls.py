@@ -107,7 +107,7 @@ def redis(url: str, variable: str) -> Problem | None:
     located = parts.path if parts.scheme == "unix" else parts.hostname
     if parts.scheme not in _REDIS_SCHEMES or not located:
         hint = "Write redis://host:6379/0, rediss://user:password@host:6380/0 or unix:///path/redis.sock?db=0."
-        return Problem(ProblemId.NOT_A_URL, variable, f"{variable} is not the URL of a Redis.", hint)
+        return Problem(ProblemId.NOT_A_URL, variable, f"{variable} is not a Redis URL.", hint)
     return None
 
 
@@ -133,8 +133,8 @@ def base_path(path: str, variable: str) -> Problem | None:
     """Return the problem with the site's URL prefix, or None if it is valid or empty."""
     if not path or _BASE_PATH.fullmatch(path):
         return None
-    hint = "Write /profiles, with a slash at its front, or leave it empty."
-    return Problem(ProblemId.NOT_A_URL, variable, f"{variable}: {path!r} is not a path of plain names.", hint)
+    hint = "Write a path with a leading slash, such as /profiles, or leave the variable empty."
+    return Problem(ProblemId.NOT_A_URL, variable, f"{variable}: {path!r} is not a valid URL path prefix.", hint)
 
 
 def server(env: Environment, variable: str, *, is_secret: bool = False) -> str:

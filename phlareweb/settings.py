@@ -191,7 +191,7 @@ if 0 < LIMITS.ingestion_tenant_shard_size < RING.replication_factor:
             ProblemId.CONFLICT,
             "PHLARE_LIMIT_INGESTION_TENANT_SHARD_SIZE",
             f"A shard of {LIMITS.ingestion_tenant_shard_size} ingesters cannot hold {RING.replication_factor} copies.",
-            f"Take at least {RING.replication_factor}, or 0 for all ingesters.",
+            f"Use a shard size of at least {RING.replication_factor}, or 0 for all ingesters.",
         )
     )
 

@@ -57,7 +57,7 @@ def _grants(env: Environment, multitenancy_enabled: bool) -> Iterator[tuple[str,
         if group and target in _FLAGS:
             yield group, _FLAGS[target]
         elif not group or role not in set(Role) or validate_tenant(tenant) != tenant:
-            hint = f"Write GROUP=TENANT:ROLE with one of {', '.join(Role)}; GROUP=staff; or GROUP=superuser."
+            hint = f"Write GROUP=TENANT:ROLE, GROUP=staff or GROUP=superuser. ROLE is one of {', '.join(Role)}."
             _reject(env, _ROLES, f"{text!r} is not a valid entry.", hint)
         elif tenant != DEFAULT_TENANT and not multitenancy_enabled:
             hint = f"Use the tenant {DEFAULT_TENANT}, or set PHLARE_MULTITENANCY_ENABLED=1."

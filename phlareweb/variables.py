@@ -118,7 +118,7 @@ class Variables:
             if text.lower() in choices:
                 return text.lower()
             hint = "Choose one of: " + ", ".join(sorted(choice for choice in choices if choice)) + "."
-            return Problem(ProblemId.NOT_A_CHOICE, name, f"{text!r} is not a choice.", hint)
+            return Problem(ProblemId.NOT_A_CHOICE, name, f"{text!r} is not a valid choice.", hint)
 
         return self._read(name, default, parse)
 
@@ -149,7 +149,7 @@ class Variables:
         value, file = self._get(name), self._get(file_name)
         if value and file:
             message = f"{name} and {file_name} are both set."
-            self.problems.append(Problem(ProblemId.CONFLICT, name, message, "Keep one of the two."))
+            self.problems.append(Problem(ProblemId.CONFLICT, name, message, "Set only one of the two variables."))
             return ""
         if not file:
             return value

@@ -55,8 +55,8 @@ def main() -> None:
     )
     if connections < MAX_CONNECTIONS:
         logging.getLogger("_granian").warning(
-            "A web process holds %d connections, idle ones included, because of the limit of open files; "
-            "raise it to %d for %d (ulimit -n, LimitNOFILE=)",
+            "A web process holds at most %d connections, including idle connections, because of the limit "
+            "of open files. Raise that limit (ulimit -n, LimitNOFILE=) to %d to allow %d connections.",
             connections,
             MAX_CONNECTIONS + OTHER_FILES,
             MAX_CONNECTIONS,

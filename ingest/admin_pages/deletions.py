@@ -51,8 +51,9 @@ class ProfileDeletionAdmin(EditableAdmin):
     """The admin for deletions, which cannot be changed or undone."""
 
     effect_note = (
-        "Queries ignore deleted profiles at once, also copies that arrive later. Workers remove them from the bucket "
-        "within hours. This cannot be undone; manage.py deletions create --dry-run counts them first."
+        "Queries ignore deleted profiles at once, including replicas that arrive later. Workers remove the "
+        "profiles from the bucket within hours. This cannot be undone. To count the profiles first, run "
+        "manage.py deletions create --dry-run."
     )
     form = DeletionForm
     list_display = ("tenant", "selector", "first", "last", "created_by", "removed")

@@ -49,8 +49,8 @@ class TenantAdmin(EditableAdmin):
     """Settings of tenants. Tenants without a row use the defaults."""
 
     effect_note = (
-        "Changes take effect within seconds, a new shard size after 30 s. Tenants that are not listed here use the "
-        "default limits."
+        "Changes take effect within seconds. A new shard size takes effect after 30 s. Tenants that are not "
+        "listed here use the default limits."
     )
     list_display = ("name", "overrides", "active_series", "active_tokens", "stored", "newest")
     list_filter = (OverrideFilter,)

@@ -59,9 +59,9 @@ _OF_INGESTERS = {
         "Check PHLARE_QUEUE_REDIS_URLS of {first}, and its network.",
     ),
     Condition.BEHIND: (
-        "is too slow for its pushes",
-        "are too slow for their pushes",
-        "See `manage.py queues`, and the disk and load of {first}.",
+        "cannot keep up with its pushes",
+        "cannot keep up with their pushes",
+        "Run `manage.py queues`, and check the disk and CPU load of {first}.",
     ),
 }
 _PASSING = frozenset({Condition.STARTING, Condition.JOINING})
@@ -73,15 +73,15 @@ _OF_SERVICES = {
     Service.DATABASE: ("The database does not respond.", "Start it, or correct PHLARE_DATABASE_URL."),
     Service.BUCKET: (
         "The bucket cannot be used, so queries find only what ingesters still hold.",
-        "See /status for the error, and the settings PHLARE_S3_* or PHLARE_BUCKET_DIR.",
+        "See /status for the error, and check the settings PHLARE_S3_* or PHLARE_BUCKET_DIR.",
     ),
     Service.WORKER: (
         "No worker does the periodic work or reads blocks of the bucket.",
-        "Start one, or more if /status shows that it is busy.",
+        "Start a worker. If /status shows that the existing workers are busy, add more.",
     ),
     Service.BEAT: (
         "Nothing triggers the periodic work, such as retention and alerts.",
-        "Start beat; see docs/operations.md.",
+        "Start beat, Celery's scheduler; see docs/operations.md.",
     ),
 }
 
@@ -89,7 +89,7 @@ _OF_SERVICES = {
 _OF_REDISES = {
     RedisFaultKind.AWAY: (
         "Redis {name} does not respond, so no pushes reach {ingesters}.",
-        "Start it; it may be empty. Or correct {variable}.",
+        "Start that Redis server (it needs no previous data), or correct {variable}.",
     ),
     RedisFaultKind.FULL: (
         "Redis {name} is nearly full, so no pushes reach {ingesters}.",
@@ -97,7 +97,7 @@ _OF_REDISES = {
     ),
     RedisFaultKind.UNKNOWN: (
         "This process does not know Redis {name}, so its pushes for {ingesters} go through the main one.",
-        "Restart it with {name} in {variable}.",
+        "Restart this process with {name} listed in {variable}.",
     ),
 }
 
@@ -145,7 +145,12 @@ def _of_storage(facts: HealthFacts) -> Iterator[HealthCause]:
             return
     if storage.is_recovering:
         text = "The catalogue is older than the bucket, so queries may fail or lack data."
-        yield HealthCause("recovering", text, "A worker rebuilds it; see its log if this lasts.", passes=facts.is_young)
+        yield HealthCause(
+            "recovering",
+            text,
+            "A worker rebuilds the catalogue. If the problem persists, see the worker's log.",
+            passes=facts.is_young,
+        )
     if storage.damaged:
         yield damaged_blocks_cause(storage.damaged)
     if failing := tuple(sorted(name for name, report in facts.words.items() if report.upload_problem)):
@@ -162,7 +167,7 @@ def damaged_blocks_cause(damaged: Sequence[DamagedBlock]) -> HealthCause:
     return HealthCause(
         "damaged-blocks",
         f"{counted(len(damaged), 'block')} cannot be read: {_named([block.ulid for block in damaged])}.",
-        "Copy their folders back from a backup, or leave one out with `manage.py catalogue set-aside BLOCK`.",
+        "Restore the blocks' folders from a backup, or exclude a block with `manage.py catalogue set-aside BLOCK`.",
     )
 
 

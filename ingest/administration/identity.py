@@ -80,13 +80,14 @@ _MESSAGES: Final = {
     Incident.STALE_RETENTION: (
         "The database is an older copy that lacks changes of tenants' retention settings. Retention, compaction and "
         "backups are paused.",
-        "Apply the settings that `manage.py installation status` lists, or keep the database's with "
-        "`manage.py installation accept --force`.",
+        "Apply the settings that `manage.py installation status` lists, or keep the database's current "
+        "settings with `manage.py installation accept --force`.",
     ),
     Incident.BUCKET_MISSING: (
         f"The bucket is missing, or is not this installation's: it has no readable {IDENTITY_KEY}.",
-        "Mount its volume, or correct PHLARE_BUCKET_DIR or PHLARE_S3_*. If it is lost, restore a backup, or continue "
-        "with what it contains: `manage.py installation accept`.",
+        "Mount the bucket's volume, or correct PHLARE_BUCKET_DIR or PHLARE_S3_*. If the bucket is lost, "
+        "restore a backup. To continue with the bucket's current contents, run `manage.py installation "
+        "accept`.",
     ),
     Incident.WRONG_BUCKET: (
         "The bucket belongs to another installation than the database.",

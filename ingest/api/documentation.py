@@ -20,7 +20,7 @@ from ring.core.availability import Coverage
 
 _SETTINGS = {
     "TITLE": "phlareweb",
-    "DESCRIPTION": "A continuous-profiling database: push pprof profiles, read them back merged.",
+    "DESCRIPTION": "A continuous-profiling database: push pprof profiles, and query them as merged profiles.",
     "VERSION": "v1",
     "COMPONENT_SPLIT_REQUEST": False,
     "APPEND_COMPONENTS": {"securitySchemes": SECURITY_SCHEMES},
@@ -33,7 +33,7 @@ _SETTINGS = {
 
 #: Responses without a body that the web server itself sends when the URL or the headers are too long.
 _SERVER_RESPONSES = {
-    "414": {"description": "The address is too long."},
+    "414": {"description": "The URL is too long."},
     "431": {"description": "The request is too long."},
 }
 

@@ -29,7 +29,7 @@ _SAMPLES = Counter("phlare_pushed_samples", "Samples of metrics pushed, by statu
 _DISCARDED = Counter("pyroscope_discarded_samples", "Profiles rejected or empty.", ["reason", "tenant"])
 _DISCARDED_BYTES = Counter(
     "pyroscope_discarded_bytes",
-    "Bytes of rejected or empty profiles: decompressed, or as received when they were not read.",
+    "Bytes of rejected or empty profiles: the decompressed size, or the received size if the profile was not read.",
     ["reason", "tenant"],
 )
 _SUSPECT = Counter("phlare_suspect_profiles", "Accepted profiles that look unusable, by reason.", ["reason", "tenant"])
@@ -126,7 +126,9 @@ def _limits() -> list[Metric]:
     """Return the numeric limits as gauges: defaults and per-tenant overrides. Durations are in seconds."""
     defaults = GaugeMetricFamily("pyroscope_limits_defaults", "Default limits.", labels=["limit_name"])
     overrides = GaugeMetricFamily(
-        "pyroscope_limits_overrides", "Limits overridden for single tenants.", labels=["limit_name", "tenant"]
+        "pyroscope_limits_overrides",
+        "Limits that are overridden for individual tenants.",
+        labels=["limit_name", "tenant"],
     )
     numbers = [info for info in LIMIT_TABLE if info.kind is not LimitKind.TEXT]
     for info in numbers:

@@ -53,7 +53,7 @@ def _without_exit_1(command: Callable[..., Any]) -> Callable[..., Any]:
 
 @click.command()
 @click.option("--base", required=True, help="The release to compare with: labels, a selector, or a time.")
-@click.option("--head", required=True, help="The release to check, in the same form.")
+@click.option("--head", required=True, help="The release to check, given as labels, a selector or a time.")
 @click.option("--service", default="", help="Only this service.")
 @click.option("--type", "profile_type", default="", help="Profile type; `phlare types` lists them.")
 @click.option(

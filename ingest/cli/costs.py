@@ -28,11 +28,11 @@ _NUMBERS: Final = {
 @click.argument("library", required=False)
 @click.argument("function", required=False)
 @click.option("--functions", is_flag=True, help="List all functions in place of all libraries.")
-@click.option("--total", is_flag=True, help="Order by the time with all that is called, not by own time.")
+@click.option("--total", is_flag=True, help="Sort by total time (including callees), not by self time.")
 @click.option("--service", default="", help="Only this service.")
 @click.option("--from", "start", default="now-24h", show_default=True, help="Start of the time range.")
 @click.option("--until", default="now", show_default=True, help="End of the time range.")
-@click.option("-n", "--limit", default="20", show_default=True, help="Rows of each list.")
+@click.option("-n", "--limit", default="20", show_default=True, help="Maximum number of rows in each list.")
 @server_options
 def costs(
     context: Context,

@@ -31,7 +31,7 @@ CLOCK_FAIL_SECONDS = 600.0
 
 _ADVICE_BY_REASON = {
     "unauthenticated": "Set an API token with --token or PHLARE_TOKEN; `phlare tokens create` creates one.",
-    "forbidden": "The token lacks the scope or belongs to another tenant: use one with the right scope.",
+    "forbidden": "The token lacks the required scope or belongs to another tenant. Use another token.",
     "missing_tenant": "Multi-tenancy is on: set the tenant with --tenant or PHLARE_TENANT.",
     "bad_tenant": "A tenant id consists of letters, digits and !-_.*'().",
     "deadline": "Ingesters did not confirm in time: see /ring and `manage.py queues` for slow or unavailable ones.",
@@ -75,7 +75,7 @@ class CheckResult:
     envvar="PHLARE_ADMIN_TOKEN",
     default="",
     type=TokenType(),
-    help="Admin token, for --flush. Found by itself for a server that you started on this machine with `up`.",
+    help="Admin token, needed for --flush. Found automatically if you started the server on this machine with `up`.",
 )
 @server_options
 def doctor(context: Context, flush: bool, admin_token: str) -> None:
@@ -166,16 +166,19 @@ def judge_clock(who: str, offset_seconds: float | None) -> CheckResult:
     """Check the offset between the server's clock and the local clock."""
     if offset_seconds is None or abs(offset_seconds) < CLOCK_WARN_SECONDS:
         return CheckResult("server", CheckStatus.OK, who)
-    message = f"{who}; its clock and the one here differ by {abs(offset_seconds):.0f} s"
+    message = f"{who}; the server's clock and the local clock differ by {abs(offset_seconds):.0f} s"
     if abs(offset_seconds) < CLOCK_FAIL_SECONDS:
         return CheckResult(
-            "server", CheckStatus.WARNING, message, "Synchronise both with NTP: profiles carry the sender's time."
+            "server",
+            CheckStatus.WARNING,
+            message,
+            "Synchronise both clocks with NTP, because profiles carry the sender's time.",
         )
     return CheckResult(
         "server",
         CheckStatus.FAILED,
         message,
-        "Profiles from this machine are rejected as too new or too old: set its clock.",
+        "Profiles from this machine are rejected as too new or too old. Correct this machine's clock.",
     )
 
 

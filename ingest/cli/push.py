@@ -18,7 +18,7 @@ from ingest.cli.server import RejectedError, Server, ServerResponse, repeated
 from ingest.cli.typed_options import COUNT
 
 _OUT_OF_WINDOW = "not_in_ingestion_window"
-_FILED_TODAY = "`--time now` files it today."
+_FILED_TODAY = "Use `--time now` to store the profile with the current time."
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,12 +38,22 @@ class FileResult:
 
 @click.command()
 @click.argument("files", nargs=-1, required=True, type=click.Path(path_type=Path))
-@click.option("--service", "service_name", default="", help="Service name: the label service_name.")
+@click.option("--service", "service_name", default="", help="Service name, stored as the label service_name.")
 @click.option("-l", "--label", "labels", multiple=True, metavar="NAME=VALUE", help="Label as name=value; repeatable.")
-@click.option("--format", "format_name", default="", help="Format of the files; detected from their content if empty.")
-@click.option("--type", "kind", default="", help="Type of the values if a file does not have it: cpu, wall.")
+@click.option("--format", "format_name", default="", help="Format of the files. Default: detected from their content.")
+@click.option(
+    "--type",
+    "kind",
+    default="",
+    help="Type of the values, such as cpu or wall. Used if a file does not specify the type.",
+)
 @click.option("--sample-rate", type=COUNT, default=0, help="Sampling rate in Hz of files that count samples.")
-@click.option("--time", "moment", default="", help="Time: 2h ago, a date (UTC) or Unix time; default the file's.")
+@click.option(
+    "--time",
+    "moment",
+    default="",
+    help="Time of the profiles: 2h ago, a date (UTC) or Unix time. Default: the time in the file.",
+)
 @server_options
 def push(
     context: Context,

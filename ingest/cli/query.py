@@ -128,8 +128,8 @@ def top(context: Context, chosen: QueryOptions, limit: int) -> None:
 
 @click.command()
 @click.option("--limit", type=COUNT, default=20, show_default=True, help="Number of functions to list.")
-@click.option("--against", default="", help="Selector of the baseline; default: the same.")
-@click.option("--before", default="", help="Use a baseline that lies this much earlier, such as 1h or 1d.")
+@click.option("--against", default="", help="Selector of the baseline. Default: the main selector.")
+@click.option("--before", default="", help="Shift the baseline's time range back by this duration, such as 1h or 1d.")
 @click.option("--against-from", default="", help="Start of the baseline's time range.")
 @click.option("--against-until", default="", help="End of the baseline's time range.")
 @selection_options
@@ -169,7 +169,7 @@ def diff(
     "-o",
     "--output",
     type=click.Path(dir_okay=False, path_type=Path),
-    help="Output file; default: the name suggested by the server, - for standard output.",
+    help="Output file, or - for standard output. Default: the name suggested by the server.",
 )
 @selection_options
 @server_options
@@ -272,7 +272,7 @@ def _warn_if_empty(server: Server, chosen: QueryOptions, profiles: object) -> No
     known = _types_of(server, chosen)
     if known and chosen.profile_type not in known:
         listed = ", ".join(printable(one) for one in known)
-        click.echo(f"Nothing is of the type {printable(chosen.profile_type)}. There are: {listed}", err=True)
+        click.echo(f"No profile has the type {printable(chosen.profile_type)}. Available types: {listed}", err=True)
 
 
 def _show_diff(result: dict[str, Any]) -> None:

@@ -85,7 +85,14 @@ def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser("phlare run", usage, SUMMARY, _DETAILS, allow_abbrev=False)
     add = parser.add_argument
     add("--service", help="Service name. Default: OTEL_SERVICE_NAME, or the name of the program.")
-    add("-l", "--label", action="append", default=[], metavar="NAME=VALUE", help="Label of all profiles; repeatable.")
+    add(
+        "-l",
+        "--label",
+        action="append",
+        default=[],
+        metavar="NAME=VALUE",
+        help="Label to add to all profiles; repeatable.",
+    )
     add("--memory", action="store_true", help="Also profile allocations and memory in use.")
     add("-o", "--output", metavar="FILE", help="Also save the profile of the whole run, as pprof.")
     add("--url", help="URL of the server (PHLARE_URL). Default: the one that runs on this machine.")

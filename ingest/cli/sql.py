@@ -33,7 +33,9 @@ def _parse_time(context: click.Context, parameter: click.Parameter, text: str | 
 
 @click.command()
 @click.argument("query")
-@click.option("--data", "address", help="Data directory, or s3://bucket/prefix; default: where the server stores.")
+@click.option(
+    "--data", "address", help="Data directory, or s3://bucket/prefix. Default: the server's storage location."
+)
 @click.option("--tenant", envvar="PHLARE_TENANT", help="Read this tenant only.")
 @click.option("--service", help="Read this service only.")
 @click.option("--type", "profile_type", help="Read this profile type only, such as cpu.")
@@ -41,14 +43,16 @@ def _parse_time(context: click.Context, parameter: click.Parameter, text: str | 
 @click.option("--until", "until_ns", callback=_parse_time, help="End of the time range.")
 @click.option("--format", "format_name", type=click.Choice(_FORMATS), default="table", show_default=True)
 @click.option("--json", "format_name", flag_value="json", help="The same as --format json.")
-@click.option("-o", "--output", type=click.Path(dir_okay=False, path_type=Path), help="Output file, for parquet.")
+@click.option(
+    "-o", "--output", type=click.Path(dir_okay=False, path_type=Path), help="Output file for --format parquet."
+)
 def sql(query: str, address: str | None, format_name: str, output: Path | None, **wanted: Any) -> None:
     """Run QUERY over the profiles in the bucket, by DuckDB and without a server.
 
     The views are profiles, samples, stacks, functions, series, blocks, metrics and histograms.
     """
     if (format_name == "parquet") != (output is not None):
-        raise click.UsageError("--format parquet and --output FILE go together.")
+        raise click.UsageError("--format parquet and --output FILE must be used together.")
     # Imported lazily: these modules are not part of the client, and no other command needs DuckDB.
     opening = import_module("phlareweb.archive.reader")
     errors = import_module("phlareweb.archive.errors")

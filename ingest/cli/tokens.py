@@ -27,7 +27,9 @@ def tokens() -> None:
     show_default=True,
     help="Any of push, query and admin, separated by commas; repeatable.",
 )
-@click.option("--expires-in", default="", help="Time until it expires, such as 90d; default: never.")
+@click.option(
+    "--expires-in", default="", help="Lifetime of the token, such as 90d. By default the token never expires."
+)
 @click.option("--yes", is_flag=True, help="Create a new tenant without confirmation.")
 @server_options
 def create(context: Context, name: str, scopes: tuple[str, ...], expires_in: str, yes: bool) -> None:
@@ -47,7 +49,7 @@ def create(context: Context, name: str, scopes: tuple[str, ...], expires_in: str
         print_json(made)
     else:
         click.echo(printable(made["token"]))
-        click.echo("Save it now: it is not shown again. It is valid within seconds.", err=True)
+        click.echo("Save the token now: it is not shown again. The token becomes valid within seconds.", err=True)
 
 
 @tokens.command("list")

@@ -28,7 +28,7 @@ class ApiToken(models.Model):
     tenant = models.CharField(
         max_length=MAX_TENANT_BYTES,
         validators=[is_tenant_id],
-        help_text="Cannot be changed later. Use anonymous if multi-tenancy is disabled.",
+        help_text="Tenant of the token, which cannot be changed later. Use anonymous if multi-tenancy is disabled.",
     )
     can_push = models.BooleanField("push", default=False, help_text="Push profiles.")
     can_query = models.BooleanField("query", default=False, help_text="Query profiles.")
@@ -43,7 +43,9 @@ class ApiToken(models.Model):
     created_at = models.DateTimeField("created at", auto_now_add=True)
     created_by = models.CharField("created by", max_length=150, editable=False)
     revoked_at = models.DateTimeField(null=True, editable=False)
-    last_used_at = models.DateTimeField("last used", null=True, editable=False, help_text="Accurate to the hour.")
+    last_used_at = models.DateTimeField(
+        "last used", null=True, editable=False, help_text="When the token was last used, accurate to the hour."
+    )
     changes = models.PositiveIntegerField(default=0, editable=False, help_text="Number of changes to this row.")
 
     class Meta:
@@ -91,7 +93,7 @@ class Membership(models.Model):
         max_length=16,
         choices=[(role.value, role.value) for role in Role],
         default=Role.MEMBER.value,
-        help_text="Members can query, pushers can query and push, admins can also manage the tenant.",
+        help_text="Members can query. Pushers can query and push. Admins can also manage the tenant.",
     )
 
     class Meta:
@@ -120,10 +122,15 @@ class AuditEntry(models.Model):
     outcome = models.CharField(
         "result",
         max_length=32,
-        help_text="begun: the action is in progress, or its process stopped before it finished.",
+        help_text=(
+            "Outcome of the action. The outcome begun means that the action is in progress, or that its process "
+            "stopped before finishing."
+        ),
     )
     detail = models.TextField("details", blank=True)
-    source = models.CharField("source", max_length=64, help_text="IP address, or the command that was run.")
+    source = models.CharField(
+        "source", max_length=64, help_text="IP address of the client, or the command that was run."
+    )
 
     class Meta:
         ordering = ["-id"]

@@ -12,11 +12,15 @@ class AlertmanagerRecord(models.Model):
 
     tenant = models.CharField(max_length=MAX_TENANT_BYTES, unique=True)
     config = models.TextField(help_text="Configuration and templates as JSON, with the passwords of receivers.")
-    digest = models.CharField(max_length=32, help_text="Of the configuration.")
+    digest = models.CharField(max_length=32, help_text="Digest of the stored configuration.")
     running = models.CharField(
         max_length=32, default="", help_text="Digest of the configuration that Alertmanager has loaded."
     )
-    address = models.CharField(max_length=400, default="", help_text="Where it listens; empty while it does not.")
+    address = models.CharField(
+        max_length=400,
+        default="",
+        help_text="Address on which the Alertmanager listens. Empty while the Alertmanager is not running.",
+    )
 
     def __str__(self) -> str:
         return f"Alertmanager of {self.tenant}"

@@ -21,12 +21,14 @@ class PutAsideRecord(models.Model):
     """A finding that was dismissed, either for one user or for all users."""
 
     tenant = models.CharField(max_length=MAX_TENANT_BYTES)
-    finding = models.CharField(max_length=16, help_text="Its id.")
+    finding = models.CharField(max_length=16, help_text="Id of the dismissed finding.")
     person = models.CharField(
-        max_length=150, blank=True, help_text="The user who dismissed it; empty if it is dismissed for all users."
+        max_length=150,
+        blank=True,
+        help_text="The user who dismissed the finding. Empty if the finding is dismissed for all users.",
     )
-    size = models.FloatField(help_text="Its severity when it was dismissed.")
-    at_ms = models.BigIntegerField(help_text="Unix milliseconds.")
+    size = models.FloatField(help_text="Severity of the finding when it was dismissed.")
+    at_ms = models.BigIntegerField(help_text="When the finding was dismissed, in Unix milliseconds.")
 
     class Meta:
         constraints = [

@@ -42,16 +42,25 @@ class BlockRecord(models.Model):
     )
     # The next fields have database defaults, because ingesters of older versions do not set them.
     level = models.PositiveSmallIntegerField(
-        default=1, db_default=1, help_text="1 for a block of an ingester, 2 for merged hours, 3 for merged days."
+        default=1,
+        db_default=1,
+        help_text="Compaction level: 1 for a block written by an ingester, 2 for an hourly block, 3 for a daily block.",
     )
     is_superseded = models.BooleanField(
-        default=False, db_default=False, help_text="Whether other blocks hold its profiles, also while it is deleted."
+        default=False,
+        db_default=False,
+        help_text="Whether other blocks contain this block's profiles. Remains true while this block is being deleted.",
     )
     retention_rule = models.TextField(
-        blank=True, default="", db_default="", help_text="Selector of the retention rule of all its profiles, if any."
+        blank=True,
+        default="",
+        db_default="",
+        help_text="Selector of the retention rule that applies to all profiles in the block, if there is one.",
     )
     deletions_ms = models.BigIntegerField(
-        default=0, db_default=0, help_text="Deletions up to this time were applied, in Unix milliseconds."
+        default=0,
+        db_default=0,
+        help_text="Time up to which deletion requests have been applied to the block, in Unix milliseconds.",
     )
 
     class Meta:
@@ -89,12 +98,24 @@ class RollupRecord(models.Model):
     state_since_ms = models.BigIntegerField()
     is_superseded = models.BooleanField()
     # The next three fields have database defaults, because workers of older versions do not set them.
-    flamegraphs_bytes = models.BigIntegerField(default=0, db_default=0, help_text="0 without flame graphs.")
+    flamegraphs_bytes = models.BigIntegerField(
+        default=0,
+        db_default=0,
+        help_text="Size of the roll-up's flame graphs in bytes. 0 if the roll-up has no flame graphs.",
+    )
     deletions_ms = models.BigIntegerField(
-        default=0, db_default=0, help_text="Deletions up to this time were applied, in Unix milliseconds."
+        default=0,
+        db_default=0,
+        help_text="Time up to which deletion requests have been applied to the roll-up, in Unix milliseconds.",
     )
     gauge_version = models.SmallIntegerField(
-        null=True, default=0, db_default=0, help_text="Version of the weights of its gauges; NULL if it has none."
+        null=True,
+        default=0,
+        db_default=0,
+        help_text=(
+            "Version of the method that weighted the roll-up's gauge profiles. NULL if the roll-up has no gauge "
+            "profiles."
+        ),
     )
 
     class Meta:
@@ -116,10 +137,10 @@ class CompactionJob(models.Model):
 
     tenant = models.CharField(max_length=MAX_TENANT_BYTES)
     level = models.PositiveSmallIntegerField(help_text="Level of the blocks that replace the sources.")
-    window_start_ns = models.BigIntegerField(help_text="Start of the hour or day that the sources touch.")
+    window_start_ns = models.BigIntegerField(help_text="Start of the hour or day that the source blocks overlap.")
     sources = models.JSONField(help_text="ULIDs of the blocks to be replaced.")
     size_bytes = models.BigIntegerField(help_text="Size of the sources.")
-    turn_ms = models.BigIntegerField(help_text="Jobs with a smaller number go first.")
+    turn_ms = models.BigIntegerField(help_text="Scheduling order. Jobs with a smaller value run first.")
     state = models.CharField(
         max_length=16, choices=[(state.value, state.value) for state in JobState], default=JobState.WAITING.value
     )
@@ -128,14 +149,16 @@ class CompactionJob(models.Model):
     )
     until_ms = models.BigIntegerField(
         default=0,
-        help_text="Unix milliseconds of the database clock: end of the lease, or of a pause after a failure.",
+        help_text="When the job's lease or its retry delay ends, in Unix milliseconds of the database clock.",
     )
     failures = models.PositiveSmallIntegerField(default=0)
-    reason = models.TextField(blank=True, help_text="Why it failed last.")
+    reason = models.TextField(blank=True, help_text="Reason for the job's last failure.")
     is_rewrite = models.BooleanField(
-        default=False, db_default=False, help_text="Whether it only removes deleted profiles."
+        default=False, db_default=False, help_text="Whether the job only removes deleted profiles."
     )
-    of_metrics = models.BooleanField(default=False, db_default=False, help_text="Whether the blocks are of metrics.")
+    of_metrics = models.BooleanField(
+        default=False, db_default=False, help_text="Whether the source blocks contain metrics rather than profiles."
+    )
 
     class Meta:
         constraints = [
@@ -159,13 +182,19 @@ class ProfileDeletion(models.Model):
         validators=[is_tenant_id],
         help_text="Use anonymous if multi-tenancy is disabled.",
     )
-    selector = models.TextField(help_text='Such as {service_name="web"}.')
+    selector = models.TextField(help_text='Selector of the profiles to delete, such as {service_name="web"}.')
     start_ns = models.BigIntegerField(help_text="Time of the first profile in Unix nanoseconds.")
     end_ns = models.BigIntegerField(help_text="End of the range in Unix nanoseconds, exclusive.")
-    created_ms = models.BigIntegerField(help_text="Unix milliseconds of the database clock.")
+    created_ms = models.BigIntegerField(
+        help_text="When the deletion was requested, in Unix milliseconds of the database clock."
+    )
     created_by = models.CharField(max_length=150)
     removed_ms = models.BigIntegerField(
-        default=0, help_text="When no stored block had them any more, in Unix milliseconds. 0 if some may have."
+        default=0,
+        help_text=(
+            "When the profiles were gone from all stored blocks, in Unix milliseconds. 0 while a block may "
+            "still contain them."
+        ),
     )
 
     class Meta:

@@ -15,10 +15,10 @@ class DebugFileRecord(models.Model):
     build_id = models.CharField(max_length=64, help_text="GNU build ID, hexadecimal.")
     name = models.CharField(max_length=255, blank=True, default="", help_text="Name of the file.")
     state = models.CharField(max_length=16, choices=[(state.value, state.value) for state in DebugState])
-    has_names = models.BooleanField(default=False, help_text="Whether its symbols are in the bucket.")
-    problem = models.TextField(blank=True, default="", help_text="Why the newest file cannot be used.")
+    has_names = models.BooleanField(default=False, help_text="Whether the binary's symbols are stored in the bucket.")
+    problem = models.TextField(blank=True, default="", help_text="Why the last uploaded file cannot be used.")
     size_bytes = models.BigIntegerField("bytes", default=0, help_text="Size of the uploaded file.")
-    changed_at_ms = models.BigIntegerField(help_text="Unix milliseconds.")
+    changed_at_ms = models.BigIntegerField(help_text="When the record last changed, in Unix milliseconds.")
 
     class Meta:
         constraints = [models.UniqueConstraint(fields=["tenant", "build_id"], name="debug_file_by_build_id")]

@@ -24,10 +24,30 @@ class MetricBlockRecord(models.Model):
     is_superseded = models.BooleanField(default=False)
     # The remaining fields have database defaults, because ingesters of older versions do not set them.
     level = models.PositiveSmallIntegerField(
-        default=1, db_default=1, help_text="The same levels as for blocks of profiles."
+        default=1,
+        db_default=1,
+        help_text=(
+            "Compaction level, numbered like the levels of the blocks of profiles: 1 for a block written by an "
+            "ingester."
+        ),
     )
-    retention_rule = models.TextField(blank=True, default="", db_default="", help_text="As for blocks of profiles.")
-    deletions_ms = models.BigIntegerField(default=0, db_default=0, help_text="As for blocks of profiles.")
+    retention_rule = models.TextField(
+        blank=True,
+        default="",
+        db_default="",
+        help_text=(
+            "Selector of the retention rule that applies to the whole block, if any. Blocks of profiles have the "
+            "same field."
+        ),
+    )
+    deletions_ms = models.BigIntegerField(
+        default=0,
+        db_default=0,
+        help_text=(
+            "Time up to which deletion requests have been applied, in Unix milliseconds. Blocks of profiles have "
+            "the same field."
+        ),
+    )
 
     class Meta:
         indexes = [

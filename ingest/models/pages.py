@@ -13,7 +13,7 @@ class PageSetting(models.Model):
     tenant = models.CharField(max_length=MAX_TENANT_BYTES)
     name = models.CharField(max_length=255)
     value = models.TextField()
-    modified_at_ms = models.BigIntegerField(help_text="Unix milliseconds, as sent by the page.")
+    modified_at_ms = models.BigIntegerField(help_text="Modification time in Unix milliseconds, as sent by the browser.")
 
     class Meta:
         constraints = [models.UniqueConstraint(fields=["tenant", "name"], name="page_setting_by_name")]
@@ -27,9 +27,11 @@ class AdHocProfile(models.Model):
     """One uploaded profile that can be viewed, but is not part of queries."""
 
     tenant = models.CharField(max_length=MAX_TENANT_BYTES)
-    key = models.CharField(max_length=300, unique=True, help_text="ULID and name, joined by a dash.")
+    key = models.CharField(
+        max_length=300, unique=True, help_text="Key of the upload: its ULID and its name, joined by a dash."
+    )
     name = models.CharField(max_length=255)
-    uploaded_at_ms = models.BigIntegerField(help_text="Unix milliseconds.")
+    uploaded_at_ms = models.BigIntegerField(help_text="Time of the upload, in Unix milliseconds.")
     plain_bytes = models.BigIntegerField()
     stored_bytes = models.BigIntegerField(help_text="Size of the stored content, compressed with zstd.")
     content = models.BinaryField()

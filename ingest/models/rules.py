@@ -19,7 +19,10 @@ class RuleGroup(models.Model):
     namespace = models.CharField(max_length=255, help_text="Corresponds to the name of a rule file in Prometheus.")
     name = models.CharField("group", max_length=255)
     definition = models.TextField(
-        help_text="The rules as JSON. Empty once they were deleted, until receivers know that their alerts have ended."
+        help_text=(
+            "The rules as JSON. After a group is deleted, its row remains with this field empty until the "
+            "receivers have been notified that its alerts ended."
+        )
     )
     state = models.BinaryField(default=b"", help_text="State of each rule and its alerts, as MessagePack.")
     due_ms = models.BigIntegerField(

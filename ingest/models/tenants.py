@@ -112,14 +112,23 @@ class TenantChange(models.Model):
     """
 
     tenant = models.CharField(
-        max_length=MAX_TENANT_BYTES, blank=True, help_text="Empty for the default of all tenants."
+        max_length=MAX_TENANT_BYTES,
+        blank=True,
+        help_text="Tenant whose setting was changed. Empty if the default for all tenants was changed.",
     )
     setting = models.CharField(max_length=64, help_text="Column name in the tenant table.")
-    value = models.BigIntegerField(null=True, help_text="New value; durations in nanoseconds. Empty for the default.")
+    value = models.BigIntegerField(
+        null=True,
+        help_text=(
+            "New value of the setting, with durations in nanoseconds. Empty if the setting was reset to the "
+            "default for all tenants."
+        ),
+    )
     text = models.TextField(null=True, help_text="New value of a text setting.")
     changed_at = models.DateTimeField("changed at")
     effective_at = models.DateTimeField(
-        "effective at", help_text="When writes use the new value. Everything else uses it immediately."
+        "effective at",
+        help_text="When the new value takes effect for writes. For all other operations it takes effect immediately.",
     )
     changed_by = models.CharField("changed by", max_length=255)
 

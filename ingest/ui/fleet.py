@@ -56,9 +56,11 @@ class FleetPage:
         check_complete(result.sources, accepts_partial=bool(result.profiles))
         missing = [one.name for one in result.sources.missing]
         if not result.sources.complete:
-            self.notices.append(f"The numbers may be too low. These did not respond: {', '.join(missing)}.")
+            self.notices.append(f"The numbers may be too low. These sources did not respond: {', '.join(missing)}.")
         elif any(name.startswith(f"{ROLLUPS}/") for name in missing):
-            self.notices.append("Some profiles of this range are deleted, and their sums cannot be used here.")
+            self.notices.append(
+                "Some profiles of this range are deleted, and their roll-ups cannot be used for this page."
+            )
         if result.sources.approximate:
             self.notices.append(APPROXIMATE_NOTICE)
         return result.value

@@ -112,5 +112,5 @@ def _weeks(request: HttpRequest) -> list[tuple[str, str]]:
     monday_ms = last_monday_ms(time.time_ns() // 1_000_000)
     ends = range(monday_ms, monday_ms - _WEEKS * MS_PER_WEEK, -MS_PER_WEEK)
     weeks = {"": "Last 7 days"} | {str(end): f"Week from {format_time(end - MS_PER_WEEK, '%Y-%m-%d')}" for end in ends}
-    weeks.setdefault(request.GET.get("until", ""), "Week to the end shown")
+    weeks.setdefault(request.GET.get("until", ""), "Week ending at the selected time")
     return list(weeks.items())

@@ -33,7 +33,7 @@ def load_config(tenant: str, config: AlertmanagerConfig, actor: Actor) -> None:
     until = time.monotonic() + _TAKEN_SECONDS
     while (state := alertmanager_records.state_of(tenant)) is not None and state.running != state.digest:
         if time.monotonic() > until:
-            raise UnavailableError(f"The configuration is stored, but no Alertmanager runs with it yet. {_IS_IT_RUN}")
+            raise UnavailableError(f"The configuration is stored, but no Alertmanager has loaded it yet. {_IS_IT_RUN}")
         time.sleep(_LOOK_SECONDS)
 
 

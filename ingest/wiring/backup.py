@@ -155,8 +155,8 @@ def _server_settings(folder: Path) -> bytes:
         expected = installation.shared_names(_ASSIGNMENT.findall((folder / SETTINGS_FILE).read_text(errors="replace")))
     if missing := sorted(set(expected).difference(installation.shared_variables())):
         raise BackupError(
-            f"The server runs with {', '.join(missing)}, which this shell does not set. Run the command with the "
-            "variables of a worker."
+            f"The server runs with {', '.join(missing)}, which this shell does not set. Run the command with "
+            "the same environment variables as a worker."
         )
     variables: Mapping[str, str] = {name: value for name, value in os.environ.items() if name.startswith("PHLARE_")}
     return os.fsencode("".join(f"{name}={shlex.quote(variables[name])}\n" for name in sorted(variables)))

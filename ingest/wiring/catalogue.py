@@ -92,7 +92,11 @@ class StorageMaintenance:
             recover_deletions(bucket)
             added = add_unlisted(bucket, OrmCatalogue())
             if added.blocks:
-                log.warning("catalogue_mended", blocks=added.blocks, reason="the bucket had blocks that it lacked")
+                log.warning(
+                    "catalogue_mended",
+                    blocks=added.blocks,
+                    reason="the bucket had blocks that were missing from the catalogue",
+                )
                 rebuild_rollups(bucket)
             for one in added.left_out:
                 log.warning("block_not_listed", block=one)

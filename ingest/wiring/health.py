@@ -74,7 +74,7 @@ def _look_at_bucket() -> str:
 def _look_at_blocks(client: redis.Redis) -> str:
     incident = get_health_watch().facts.storage.incident
     if incident is not None and incident.is_about_bucket:  # no block is readable, so do not suggest quarantining
-        return "unknown without the bucket"
+        return "unknown while the bucket is unusable"
     return service_checks.check_damaged_blocks(client)
 
 

@@ -43,7 +43,7 @@ START_SECONDS = 60.0
 #: Periodic runs that may be missed before the scheduler or worker counts as down, and the time that one run may take.
 _ROUNDS, _ROUND_SECONDS = 3, 15.0
 _LOADING = "The numeric kernels are being loaded."
-_COMPILING = "The numeric kernels are being compiled, which takes a minute or two, once for each version."
+_COMPILING = "The numeric kernels are being compiled. This takes a minute or two and happens once per version."
 
 
 def uptime_seconds() -> float:

@@ -23,7 +23,7 @@ _LIMITS = ReaderLimits(
     file_seconds=300,
     wait_seconds=60.0,
     memory_bytes=4 << 30,
-    advice="upload a binary with less debug information, such as that of -g1",
+    advice="upload a binary with less debug information, for example one compiled with -g1",
 )
 
 

@@ -50,7 +50,7 @@ def agent_config(env: Variables, application: str, folder: str = "") -> AgentCon
     """
     url = env.env_text("PHLARE_AGENT_URL", unit="URL")
     if url and not is_server_url(url):
-        message = "PHLARE_AGENT_URL: not an address of a server."
+        message = "PHLARE_AGENT_URL: the value is not a valid server URL."
         env.problems.append(Problem(ProblemId.NOT_A_URL, "PHLARE_AGENT_URL", message, "Write http://host:4040."))
         url = ""
     release = env.env_text("PHLARE_AGENT_RELEASE")
@@ -97,7 +97,14 @@ def _token(env: Variables) -> str:
     token = env.env_secret(name).strip("\ufeff\"' \r\n")
     if token.isprintable():
         return token
-    env.problems.append(Problem(ProblemId.NOT_A_TOKEN, name, f"{name}: not a token.", "Write it on one line."))
+    env.problems.append(
+        Problem(
+            ProblemId.NOT_A_TOKEN,
+            name,
+            f"{name}: the token contains unprintable characters.",
+            "Write the token on one line.",
+        )
+    )
     return ""
 
 
@@ -105,7 +112,7 @@ def _source_labels(env: Variables, folder: str) -> dict[str, str]:
     """Return the labels that link source lines to their repository. The first three labels are defined by Pyroscope."""
     repository = env.env_text("PHLARE_AGENT_REPOSITORY")
     if repository.startswith("http") and "@" in repository.partition("://")[2].partition("/")[0]:
-        message = "PHLARE_AGENT_REPOSITORY: has credentials, which every reader of the profiles could see."
+        message = "PHLARE_AGENT_REPOSITORY: the URL contains credentials, which every reader of the profiles could see."
         hint = "Write https://github.com/acme/shop."
         env.problems.append(Problem(ProblemId.NOT_A_URL, "PHLARE_AGENT_REPOSITORY", message, hint))
         repository = ""

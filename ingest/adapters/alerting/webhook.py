@@ -25,20 +25,20 @@ _TTL_SECONDS: Final = 30 * 86_400
 
 _CREDENTIALS: Final = (
     "The receiver rejects the credentials",
-    "Set user and password in its URL: https://user:password@host.",
+    "Set the user name and password in the receiver's URL: https://user:password@host.",
 )
 #: Problem and advice by HTTP status. Statuses that are not listed use the entry of their class (300, 400 or 500).
 _PROBLEMS_BY_STATUS: Final[Mapping[int, tuple[str, str]]] = {
     300: ("The receiver redirects to another URL", "Redirects are not followed: configure the final URL."),
     400: (
         "The receiver rejects the message",
-        "Its response gives the reason. Check that the URL belongs to the right server.",
+        "The receiver's response gives the reason. Check that the URL belongs to the right server.",
     ),
     401: _CREDENTIALS,
     403: _CREDENTIALS,
     404: (
         "The receiver has no endpoint at this path",
-        "Check the path in its URL. Deleting a chat channel also deletes its webhook.",
+        "Check the path in the receiver's URL. Deleting a chat channel also deletes its webhook.",
     ),
     429: ("The receiver is rate-limiting messages", "The message will be retried."),
     500: ("The receiver failed", "Check the receiver's log. The message will be retried."),
@@ -46,7 +46,7 @@ _PROBLEMS_BY_STATUS: Final[Mapping[int, tuple[str, str]]] = {
 #: Statuses that reject only this message; the receiver may accept the next one.
 _ABOUT_MESSAGE: Final = frozenset({400, 413, 422})
 _NO_HTTP: Final = ("The receiver's response is not valid HTTP", "Check its address.")
-_AWAY: Final = "Check that it runs and that workers can reach it."
+_AWAY: Final = "Check that the receiver is running and that workers can reach it."
 
 
 @dataclass(frozen=True, slots=True)

@@ -168,5 +168,5 @@ def deletion_document(row: ProfileDeletion) -> dict[str, Any]:
 @lru_cache(maxsize=MAX_DELETIONS)
 def _matchers(selector: str) -> str:
     found = parse_selector(selector)
-    assert not isinstance(found, Rejection), "it was written by selector_text"
+    assert not isinstance(found, Rejection), "the selector is valid, because selector_text produced it"
     return matchers_to_json(found)

@@ -222,7 +222,7 @@ class OrmCompaction:
         with database(CompactionDatabaseError):
             prefixes = list(self._sources(claim).values_list("prefix", flat=True))
         if len(prefixes) != len(claim.sources) or len(set(prefixes)) != 1:
-            raise StaleJobError("A source was deleted or replaced before the job began.")
+            raise StaleJobError("A source block was deleted or replaced before the job began.")
         return str(prefixes[0])
 
     def register(self, claim: Claim, outputs: Sequence[BlockMeta], prefix: str) -> None:
@@ -247,7 +247,7 @@ class OrmCompaction:
             replaced = step(BlockState.KEPT, RetentionAction.REPLACE)
             sources = self._sources(claim)
             if sources.update(state=replaced, state_since_ms=since_ms, is_superseded=True) != len(claim.sources):
-                raise StaleJobError("A source was deleted or replaced while the job ran.")
+                raise StaleJobError("A source block was deleted or replaced while the job ran.")
             published = step(BlockState.PENDING, RetentionAction.PUBLISH)
             pending = self._pending(outputs)
             if pending.update(state=published, state_since_ms=since_ms, is_superseded=False) != len(outputs):

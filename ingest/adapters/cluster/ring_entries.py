@@ -56,11 +56,11 @@ class SettledQueues:
         """Apply the action ``fate`` to the instance's queue and return a summary. Raises ServiceUnreachableError."""
         handler = self._handlers.get(fate)
         if handler is None:
-            return "Messages in its queue stay there until they expire."
+            return "The instance's messages stay in its queue until they expire."
         with _redis_is_needed():
             outcome = handler(instance)
         done = f"{outcome.messages} messages taken out of its queue, {outcome.records} profiles stored elsewhere."
-        return f"{done} {outcome.left} are left: {outcome.why_left}" if outcome.left else done
+        return f"{done} {outcome.left} messages are left: {outcome.why_left}" if outcome.left else done
 
 
 @contextmanager

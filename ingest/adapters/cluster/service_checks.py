@@ -79,7 +79,7 @@ def check_damaged_blocks(client: redis.Redis) -> str:
         cause = damaged_blocks_cause(damaged)
         reasons = "; ".join(block.reason for block in damaged)
         raise LookupError(f"{cause.text} {cause.advice} {reasons}"[:_MOST_DETAIL])
-    return "none is known to be damaged"
+    return "no block is known to be damaged"
 
 
 def check_compaction() -> str:

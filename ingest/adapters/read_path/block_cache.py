@@ -38,7 +38,7 @@ def claim_folder(parent: Path) -> tuple[DirectoryLock, Path]:
         except DirectoryInUseError:
             continue
         return lock, parent / str(number) / "blocks"
-    raise AssertionError("counting has no end")
+    raise AssertionError("unreachable: the counter is infinite")
 
 
 class BlockCache:
@@ -93,7 +93,7 @@ class BlockCache:
         path = self._local_root / ref.prefix / ref.part_id if self._local_root is not None else self._copy(ref)
         block = Block.open(path)
         if block.tenant != ref.tenant:
-            raise StorageError(f"block {ref.part_id} belongs to another tenant than its catalogue row says")
+            raise StorageError(f"block {ref.part_id} and its catalogue row name different tenants")
         return block
 
     def evict(self, part_id: str) -> None:

@@ -26,7 +26,7 @@ PERIOD_SECONDS = 3.0
 #: Token usage is written to the database once per this many polls.
 _LOOKS_A_NOTE = 20
 
-_FAILURES = Counter("phlare_token_failures", "Attempts to read the API tokens that failed.")
+_FAILURES = Counter("phlare_token_failures", "Number of reads that failed when loading the API tokens.")
 
 #: Unrevoked tokens by digest.
 Tokens = Mapping[str, KnownToken]

@@ -30,7 +30,9 @@ _REROUTED = Counter("phlare_rerouted", "Messages in queues of ingesters that lef
 _HINTS_SENT = Counter(
     "phlare_hints_sent", "Messages queued for an ingester that is unavailable or behind.", ["ingester"]
 )
-_HINTS_SKIPPED = Counter("phlare_hints_skipped", "Messages an ingester missed, by cause.", ["ingester", "cause"])
+_HINTS_SKIPPED = Counter(
+    "phlare_hints_skipped", "Messages that were not delivered to an ingester, by cause.", ["ingester", "cause"]
+)
 _RETENTION = Counter(
     "phlare_retention_blocks",
     "Blocks past their tenant's retention period, by result.",
@@ -55,7 +57,7 @@ _MESSAGES = Counter(
 )
 _RULE_DELAY = Gauge(
     "phlare_rules_delay_seconds",
-    "Delay between the latest rule group's evaluation time and the end of its evaluation.",
+    "Delay from a rule group's scheduled evaluation time to the end of that evaluation, for the latest evaluation.",
     multiprocess_mode="mostrecent",
 )
 _REDIS_SHARE = Gauge(
@@ -71,8 +73,8 @@ _GAUGES = {
     field: Gauge(f"phlare_ingester_{field}", text, ["ingester"], multiprocess_mode="mostrecent")
     for field, text in {
         "heads": "Open heads.",
-        "sealed_heads": "Heads waiting for their block to be written.",
-        "late_heads": "Heads of out-of-order profiles, open and sealed.",
+        "sealed_heads": "Heads that are waiting to be written as blocks.",
+        "late_heads": "Open and sealed heads that hold out-of-order profiles.",
         "head_bytes": "Memory used by all heads.",
         "head_profiles": "Profiles in all heads.",
         "head_series": "Series in all heads.",
@@ -80,8 +82,8 @@ _GAUGES = {
         "wal_segments": "Segments of the write-ahead log.",
         "wbl_bytes": "Bytes of the write-behind log of out-of-order profiles on disk.",
         "wbl_segments": "Segments of the write-behind log.",
-        "replayed_bytes": "Log bytes replayed since the last start.",
-        "replay_total_bytes": "Log bytes to replay at the last start.",
+        "replayed_bytes": "Bytes of the write-ahead log replayed since the ingester started.",
+        "replay_total_bytes": "Bytes of the write-ahead log that had to be replayed when the ingester started.",
         "local_blocks": "Blocks on the ingester's disk.",
         "damaged_blocks": "Unreadable blocks that are quarantined on the ingester's disk.",
         "quarantine_bytes": "Bytes of quarantined blocks and WAL ranges.",

@@ -63,7 +63,7 @@ class SsoMiddleware(RemoteUserMiddleware):
         name = parse_username(header)
         if name is None:
             limits = f"at most {MAX_USERNAME_CHARS} printable characters in UTF-8, without a comma"
-            return Rejection(Reason.FORBIDDEN, f"The proxy sent an invalid user name. A name has {limits}.")
+            return Rejection(Reason.FORBIDDEN, f"The proxy sent an invalid user name. A user name must have {limits}.")
         request.META[self.header] = name
         self.process_request(request)
         user: Any = request.user

@@ -40,7 +40,7 @@ def upload(call: RpcCall, request: messages.AdHocProfilesUploadRequest) -> RpcRe
     try:
         content = base64.b64decode(request.profile, validate=True)
     except (binascii.Error, ValueError):
-        raise invalid("profile is not base64.") from None
+        raise invalid("The field `profile` is not base64.") from None
     profiles = _read(tenant, content)
     name = _OTHER.sub("_", request.name)[:MAX_UPLOAD_NAME_CHARS] or "profile"
     entry = pages.get_adhoc_profiles().add(tenant, name, content)
@@ -76,7 +76,9 @@ def diff(call: RpcCall, request: messages.AdHocProfilesDiffRequest) -> RpcRespon
         raise invalid("The two files have no sample type in common.")
     chosen = request.profile_type or names[0]
     if chosen not in names:
-        raise invalid(f"The type {chosen[:80]} is not in both files; these are: {', '.join(names)[:500]}.")
+        raise invalid(
+            f"The sample type {chosen[:80]} is not in both files. Their common types are: {', '.join(names)[:500]}."
+        )
     sides = [_of_type(profiles, chosen) for profiles in (left, right)]
     graph = build_diff(sides[0].profile, sides[1].profile, nodes)
     document = flamebearer_diff(graph, sides[0].profile_type)
@@ -108,7 +110,9 @@ def _read(tenant: str, content: bytes) -> tuple[UploadedProfile, ...]:
 def _found(entry: AdHocUpload, profiles: tuple[UploadedProfile, ...], chosen: str, nodes: int) -> RpcResponse:
     names = _types(profiles)
     if chosen and chosen not in names:
-        raise invalid(f"The type {chosen[:80]} is not in the file; these are: {', '.join(names)[:500]}.")
+        raise invalid(
+            f"The sample type {chosen[:80]} is not in the file. The file's types are: {', '.join(names)[:500]}."
+        )
     one = _of_type(profiles, chosen or names[0])
     document = flamebearer(build_flamegraph(one.profile, nodes), one.profile_type)
     return RpcResponse(

@@ -62,14 +62,20 @@ def set_setting(call: RpcCall, request: settings_pb2.SetSettingsRequest) -> RpcR
     if not request.HasField("setting") or not sent.name:
         raise invalid("setting is missing, or has no name.")
     if len(sent.name) > MAX_SETTING_NAME_CHARS or len(sent.value) > MAX_SETTING_VALUE_CHARS:
-        raise invalid(f"A name has at most {MAX_SETTING_NAME_CHARS} characters, a value {MAX_SETTING_VALUE_CHARS}.")
+        raise invalid(
+            f"A setting's name may have at most {MAX_SETTING_NAME_CHARS} characters, and its value at most "
+            f"{MAX_SETTING_VALUE_CHARS}."
+        )
     if "\0" in sent.name + sent.value:
         raise invalid("Names and values must not contain the character NUL.")
     modified_at_ms = sent.modifiedAt if sent.modifiedAt > 0 else time.time_ns() // 1_000_000
     setting = Setting(sent.name, sent.value, modified_at_ms)
     stored = pages.get_page_settings().put(call.tenant, setting)
     if stored is SaveResult.OLDER:
-        raise ConnectError(ConnectCode.ALREADY_EXISTS, f"The setting {sent.name[:80]} was changed more recently.")
+        raise ConnectError(
+            ConnectCode.ALREADY_EXISTS,
+            f"The setting {sent.name[:80]} was changed more recently than the value in this request.",
+        )
     if stored is SaveResult.FULL:
         raise invalid(f"The tenant has {MAX_SETTINGS} settings, which is the maximum.")
     response = settings_pb2.SetSettingsResponse()

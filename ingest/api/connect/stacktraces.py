@@ -44,7 +44,9 @@ def select_merge_span_profile(call: RpcCall, request: querier_pb2.SelectMergeSpa
     if request.format in _FLAME_GRAPH:
         return _flamegraph(sel, nodes)
     if request.format != querier_pb2.PROFILE_FORMAT_TREE:
-        raise ConnectError(ConnectCode.UNIMPLEMENTED, "SelectMergeStacktraces has the other formats.")
+        raise ConnectError(
+            ConnectCode.UNIMPLEMENTED, "This method does not support the requested format. Use SelectMergeStacktraces."
+        )
     tree = processes.get_querier().merge_tree(sel, nodes or 0)
     body = MessageBody(querier_pb2.SelectMergeSpanProfileResponse(tree=tree.value))
     return RpcResponse(body, tree.sources, profiles_header(tree))

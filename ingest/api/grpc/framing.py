@@ -44,7 +44,7 @@ def only_message(framed: bytes, encoding: str, max_bytes: int, max_ratio: int) -
         return message
     if encoding not in ("gzip", ""):
         return Rejection(
-            Reason.UNSUPPORTED_ENCODING, f"grpc-encoding {encoding[:40]!r} is not supported; gzip and identity are."
+            Reason.UNSUPPORTED_ENCODING, f"grpc-encoding {encoding[:40]!r} is not supported. Use gzip or identity."
         )
     if not encoding or not message.startswith(_GZIP_MAGIC):
         return Rejection(Reason.BAD_GZIP, "The message is marked as compressed but is not gzip data.")

@@ -85,7 +85,9 @@ def timeout_seconds(text: str) -> float | None:
         return None
     match = _TIMEOUT.fullmatch(text)
     if match is None:
-        raise invalid(f"grpc-timeout must be 1 to 8 digits and one of H, M, S, m, u, n; it is {text[:20]!r}.")
+        raise invalid(
+            f"grpc-timeout must be 1 to 8 digits followed by a unit (H, M, S, m, u or n), but is {text[:20]!r}."
+        )
     return int(match[1]) * _UNIT_SECONDS[match[2]]
 
 

@@ -85,7 +85,7 @@ def read_decoded_body(environ: Mapping[str, Any], max_bytes: int, max_ratio: int
     encoding = (environ.get("HTTP_CONTENT_ENCODING") or "identity").strip().lower()
     if encoding not in ("identity", "gzip"):
         return Rejection(
-            Reason.UNSUPPORTED_ENCODING, f"Content-Encoding {encoding[:40]!r} is not supported; gzip and identity are."
+            Reason.UNSUPPORTED_ENCODING, f"Content-Encoding {encoding[:40]!r} is not supported. Use gzip or identity."
         )
     body = read_body(environ, max_bytes)
     if isinstance(body, Rejection) or encoding == "identity" or not body:

@@ -51,7 +51,7 @@ class RangeArguments(ToolArguments):
         str,
         Meta(description="Start of the range: `now-1h`, `2h ago`, `2026-01-31T08:00` (UTC) or Unix time."),
     ] = msgspec.field(default="now-1h", name="from")
-    until: Annotated[str, Meta(description="End of the range, written like `from`.")] = "now"
+    until: Annotated[str, Meta(description="End of the range, in the same formats as `from`.")] = "now"
 
 
 class ProfileArguments(RangeArguments, kw_only=True):
@@ -65,7 +65,10 @@ class ProfileArguments(RangeArguments, kw_only=True):
         ),
     ]
     profile_type: Annotated[
-        str, Meta(description="What is measured, as list_services names it. Default: CPU time if there is any.")
+        str,
+        Meta(
+            description="Profile type (what is measured), as list_services names it. Default: CPU time if there is any."
+        ),
     ] = ""
 
 
@@ -154,7 +157,9 @@ def typed(selection: Selection, wanted: str) -> Selection:
         raise ToolError(_nothing_there(selection))
     fitting = [one for one in types if wanted.strip().lower() in one.id.lower()]
     if not fitting:
-        raise ToolError(f"It has no profile type {wanted[:100]!r}. It has: {', '.join(map(short_type, types))}.")
+        raise ToolError(
+            f"The service has no profile type {wanted[:100]!r}. Available types: {', '.join(map(short_type, types))}."
+        )
     chosen = min(fitting, key=_type_priority)
     return Selection(selection.tenants, selection.matchers, chosen, selection.start_ms, selection.end_ms)
 
@@ -232,7 +237,7 @@ def _nothing_there(selection: Selection) -> str:
     if not services:
         return f"{message} Nothing at all is stored of this range. Call why_no_data."
     return (
-        f"{message} Services with data there: {_listed(services)}. For a service that should be there call why_no_data."
+        f"{message} Services with data in this range: {_listed(services)}. If a service is missing, call why_no_data."
     )
 
 

@@ -37,15 +37,22 @@ class Compare(ProfileArguments):
     base: Annotated[
         str,
         Meta(
-            description='What `service` is compared with, such as the release before: `version="1.4.0"`. '
-            "Default: the same service and labels, earlier."
+            description=(
+                "Labels of the baseline that `service` is compared with, such as the previous release: "
+                '`version="1.4.0"`. Default: the same service and labels at an earlier time.'
+            )
         ),
     ] = ""
     base_from: Annotated[
         str,
-        Meta(description="Start of the base's range. Default: the same range if `base` is given, else the one before."),
+        Meta(
+            description=(
+                "Start of the baseline's time range. Default: the main range if `base` is given, otherwise the "
+                "preceding range."
+            )
+        ),
     ] = ""
-    base_until: Annotated[str, Meta(description="End of the base's range.")] = ""
+    base_until: Annotated[str, Meta(description="End of the baseline's time range.")] = ""
 
 
 def compare(caller: Caller, args: Compare) -> TextBuilder:

@@ -90,8 +90,8 @@ def function_lines(caller: Caller, args: FunctionArguments) -> TextBuilder:
     report = TextBuilder(explore_link(caller, selection, view="sandwich", fn=function))
     report.add(
         _headline(selection, found.whole, merged.profiles),
-        f"{shown(function)}: total {part(total, found.whole).strip()} of all. Its lines, in shares of that total: "
-        "at the line itself, with what is called from there, place",
+        f"{shown(function)}: total {part(total, found.whole).strip()} of all. Columns: self share of that "
+        "total, share including callees, file and line",
     )
     report.add(
         *(f"{part(row.self_value, total)} {part(row.total_value, total)}  {shown(row.file)}:{row.line}" for row in rows)

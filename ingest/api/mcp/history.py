@@ -144,7 +144,7 @@ def _from_rollups(selection: Selection, function: str) -> tuple[list[Point], lis
         for one in line.points
     ]
     notes = (
-        ("Roll-ups may lack profiles for: {}. Query a day or less there.", found.missing),
+        ("Roll-ups may lack profiles for: {}. Query that period with a range of a day or less.", found.missing),
         ("Totals may be too high for: {}. Percentages are still valid.", found.repeated),
     )
     return points, [

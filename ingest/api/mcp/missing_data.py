@@ -64,7 +64,8 @@ def _stored(selection: Selection) -> list[str]:
     extent = complete(querier.extent(selection.tenants[0]))
     if extent is None:
         return [
-            "Nothing was ever stored, or it was deleted. The page /start of this server shows how to send profiles."
+            "No profiles were ever stored, or all were deleted. The page /start of this server shows how to "
+            "send profiles."
         ]
     everything = Selection(selection.tenants, (), None, extent.oldest_ms, extent.newest_ms)
     services = complete(querier.label_values(everything, LABEL_SERVICE_NAME))

@@ -54,17 +54,18 @@ TOOLS: Final = (
     Tool(
         "compare",
         "What got slower and why",
-        "Compares two releases, label values or times of a service: which functions changed, which of them are the "
-        "cause, and whether chance explains it. Answers: what got slower since the last release? For releases give "
-        "service='checkout{version=\"1.5.0\"}' and base='version=\"1.4.0\"'.",
+        "Compares two releases, label values or time ranges of a service. Shows which functions changed, "
+        "which functions caused the change, and whether the change is statistically significant. Answers: "
+        "what got slower since the last release? For releases give service='checkout{version=\"1.5.0\"}' "
+        "and base='version=\"1.4.0\"'.",
         Compare,
         compare,
     ),
     Tool(
         "top_functions",
         "Most expensive functions",
-        "Lists the functions of a service by the share of CPU time (or of another profile type) that they take, "
-        "themselves and with all they call. Answers: what is this service busy with?",
+        "Lists the functions of a service by their share of CPU time (or of another profile type), both "
+        "excluding and including callees. Answers: what is this service busy with?",
         TopFunctions,
         top_functions,
     ),

@@ -98,7 +98,9 @@ def _message(request: HttpRequest, version: str, max_bytes: int) -> bytes | Reje
     """Return the uncompressed body."""
     environ = request.META
     if version not in _READERS:
-        return Rejection(Reason.UNSUPPORTED_ENCODING, f"The message in Content-Type must be {' or '.join(_READERS)}.")
+        return Rejection(
+            Reason.UNSUPPORTED_ENCODING, f"The protobuf message type in Content-Type must be {' or '.join(_READERS)}."
+        )
     if environ.get("HTTP_CONTENT_ENCODING", "snappy").strip().lower() != "snappy":
         return Rejection(Reason.UNSUPPORTED_ENCODING, "Content-Encoding must be snappy.")
     body = read_body(environ, max_bytes)

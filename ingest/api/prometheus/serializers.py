@@ -49,7 +49,7 @@ class FailureResponse(serializers.Serializer):
     """An error in the format of the Prometheus API."""
 
     status = serializers.CharField(help_text="`error`.")
-    errorType = serializers.CharField(help_text="Such as `bad_data`.")
+    errorType = serializers.CharField(help_text="Kind of error, such as `bad_data`.")
     error = serializers.CharField()
 
 

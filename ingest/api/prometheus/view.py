@@ -31,7 +31,7 @@ from ingest.wiring.metrics import get_metrics
 #: Very small timestamps, which other routes reject as likely mistakes. Grafana's data source test sends `4`.
 _FEW_SECONDS = re.compile(r"[0-9]{1,3}")
 
-TIME = "Unix seconds, or written as the times of `/api/v1`."
+TIME = "A time in Unix seconds, or in any time format that `/api/v1` accepts."
 RANGE = [OpenApiParameter("start", description=TIME), OpenApiParameter("end", description=TIME)]
 LIMIT = OpenApiParameter(
     "limit", int, description="Maximum number of entries. The response has a warning if there are more."

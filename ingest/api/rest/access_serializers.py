@@ -43,7 +43,7 @@ class LifetimeField(PeriodField):
         """Parse a duration into milliseconds. It must be positive and less than a thousand years."""
         lifetime_ms: int = super().to_internal_value(data)
         if not 0 < lifetime_ms < 1000 * 366 * 86_400_000:
-            raise serializers.ValidationError("Must be more than zero and less than a thousand years.")
+            raise serializers.ValidationError("The duration must be more than zero and less than a thousand years.")
         return lifetime_ms
 
 
@@ -56,10 +56,14 @@ class ChooseTenantQuery(serializers.Serializer):
 class CreateTokenQuery(serializers.Serializer):
     """Parameters of a new token."""
 
-    name = serializers.CharField(max_length=150, help_text="What it is used for, such as the agent that has it.")
-    scopes = ScopesField(help_text="Any of push, query and admin, separated by commas.")
+    name = serializers.CharField(
+        max_length=150, help_text="Purpose of the token, such as the name of the agent that uses it."
+    )
+    scopes = ScopesField(help_text="Scopes of the token. Any of push, query and admin, separated by commas.")
     expires_in = LifetimeField(
-        default=None, allow_null=True, help_text="Time until it expires, such as 90d; default: never."
+        default=None,
+        allow_null=True,
+        help_text="Lifetime of the token, such as 90d. By default the token never expires.",
     )
 
 
@@ -67,17 +71,25 @@ class GrantResponse(serializers.Serializer):
     """Rights in one tenant."""
 
     tenant = serializers.CharField()
-    scopes = serializers.ListField(child=serializers.CharField(), help_text="Any of push, query and admin.")
+    scopes = serializers.ListField(
+        child=serializers.CharField(), help_text="Granted scopes. Any of push, query and admin."
+    )
 
 
 class WhoResponse(serializers.Serializer):
     """Sender of the request, and its rights."""
 
-    access_enabled = serializers.BooleanField(help_text="Off: every request may do everything.")
-    multitenancy_enabled = serializers.BooleanField(help_text="Off: the only tenant is `anonymous`.")
+    access_enabled = serializers.BooleanField(
+        help_text="Whether access control is on. If it is off, every request may do everything."
+    )
+    multitenancy_enabled = serializers.BooleanField(
+        help_text="Whether multi-tenancy is on. If it is off, the only tenant is `anonymous`."
+    )
     name = serializers.CharField(allow_blank=True)
-    is_operator = serializers.BooleanField(help_text="Full access to every tenant.")
-    is_staff = serializers.BooleanField(help_text="May see the installation's status and change the ring.")
+    is_operator = serializers.BooleanField(help_text="Whether the caller has full access to every tenant.")
+    is_staff = serializers.BooleanField(
+        help_text="Whether the caller may see the installation's status and change the ring."
+    )
     tenant = serializers.CharField(allow_blank=True, help_text="The tenant selected in the session.")
     grants = GrantResponse(many=True)
 
@@ -85,7 +97,7 @@ class WhoResponse(serializers.Serializer):
 class TokenResponse(serializers.Serializer):
     """A token, without its secret."""
 
-    prefix = serializers.CharField(help_text="Its first characters, which are not secret.")
+    prefix = serializers.CharField(help_text="First characters of the token, which are not secret.")
     name = serializers.CharField()
     tenant = serializers.CharField()
     scopes = serializers.ListField(child=serializers.CharField())
@@ -93,7 +105,9 @@ class TokenResponse(serializers.Serializer):
     created_by = serializers.CharField()
     expires_at = serializers.DateTimeField(allow_null=True)
     revoked_at = serializers.DateTimeField(allow_null=True)
-    last_used_at = serializers.DateTimeField(allow_null=True, help_text="Accurate to the hour.")
+    last_used_at = serializers.DateTimeField(
+        allow_null=True, help_text="When the token was last used, accurate to the hour."
+    )
 
 
 class NoveltyResponse(serializers.Serializer):

@@ -22,8 +22,8 @@ class FindingShownResponse(serializers.Serializer):
     id = serializers.CharField(help_text="Stable identifier of the finding.")
     kind = serializers.ChoiceField(choices=[kind.value for kind in FindingKind])
     text = serializers.CharField()
-    advice = serializers.CharField(help_text="What to do, where that is known.")
-    path = serializers.CharField(help_text="Page of this site with the explanation.")
+    advice = serializers.CharField(help_text="Recommended action, if one is known.")
+    path = serializers.CharField(help_text="Path of the page of this site that explains the finding.")
     since_ms = serializers.IntegerField(allow_null=True)
     is_aside = serializers.BooleanField(help_text="Whether the finding was dismissed and has not changed since.")
 

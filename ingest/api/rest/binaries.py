@@ -23,10 +23,15 @@ class BinaryResponse(serializers.Serializer):
     name = serializers.CharField(allow_blank=True, help_text="Name of the file.")
     state = serializers.ChoiceField(
         choices=[state.value for state in DebugState],
-        help_text="`wanted`: flame graphs show its addresses, and its debug information has not been uploaded.",
+        help_text=(
+            "State of the binary. `wanted` means that flame graphs show the binary's raw addresses, and its "
+            "debug information has not been uploaded."
+        ),
     )
-    has_names = serializers.BooleanField(help_text="Whether its functions have names.")
-    problem = serializers.CharField(allow_blank=True, help_text="Why the last file could not be used.")
+    has_names = serializers.BooleanField(
+        help_text="Whether the binary is symbolized, so that its functions have names."
+    )
+    problem = serializers.CharField(allow_blank=True, help_text="Why the last uploaded file could not be used.")
     size_bytes = serializers.IntegerField(help_text="Size of the uploaded file.")
     changed_at_ms = serializers.IntegerField()
 

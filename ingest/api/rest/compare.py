@@ -48,10 +48,12 @@ class FindingResponse(serializers.Serializer):
     left_share = serializers.FloatField()
     right_share = serializers.FloatField()
     points = serializers.FloatField(help_text="Difference in percentage points.")
-    callers = serializers.ListField(child=serializers.CharField(), help_text="The most expensive ones.")
+    callers = serializers.ListField(
+        child=serializers.CharField(), help_text="The most expensive callers of the function."
+    )
     is_certain = serializers.BooleanField(help_text="Whether the change is statistically significant.")
     is_cause = serializers.BooleanField(
-        help_text="Whether this function caused the change, rather than a function that it calls or is called by."
+        help_text="Whether this function itself caused the change, rather than a caller or a callee."
     )
 
 
@@ -59,12 +61,22 @@ class CompareResponse(ValuesResponse):
     """Changes between two selections, and their causes."""
 
     sentence = serializers.CharField()
-    named = serializers.ListField(child=serializers.CharField(), help_text="The functions in the sentence, in order.")
+    named = serializers.ListField(
+        child=serializers.CharField(), help_text="The functions that the summary sentence mentions, in order."
+    )
     verdict = serializers.ChoiceField(choices=[one.value for one in ComparisonVerdict])
-    why_unsure = serializers.CharField(help_text="Empty unless the verdict is `unsure`.")
+    why_unsure = serializers.CharField(
+        help_text="Why the result is inconclusive. Empty unless the verdict is `unsure`."
+    )
     left = SizeResponse()
     right = SizeResponse()
-    findings = FindingResponse(many=True, help_text="Causes first, then the largest changes; at most 50.")
+    findings = FindingResponse(
+        many=True,
+        help_text=(
+            "Up to 50 changed functions. Functions that caused a change come first, followed by the other "
+            "functions with the largest changes."
+        ),
+    )
     smallest_change_points = serializers.FloatField()
 
 

@@ -31,20 +31,29 @@ class CostsQuery(shapes.RangeQuery):
     """
 
     default_seconds = 86_400
-    service = serializers.CharField(required=False, trim_whitespace=False, help_text="Only this service.")
+    service = serializers.CharField(required=False, trim_whitespace=False, help_text="Include only this service.")
     by = serializers.ChoiceField(
-        ["library", "function"], default="library", help_text="What to list, without `library`."
+        ["library", "function"],
+        default="library",
+        help_text="Whether to list libraries or functions. Ignored if `library` is given.",
     )
     library = serializers.CharField(
         required=False,
         trim_whitespace=False,
-        help_text="A library of the list, such as `python:json`: list its services, functions and callers.",
+        help_text=(
+            "Name of one of the listed libraries, such as `python:json`. The response then lists the library's "
+            "services, functions and callers."
+        ),
     )
     function = serializers.CharField(
-        required=False, trim_whitespace=False, help_text="A function of `library`: list its services and callers."
+        required=False,
+        trim_whitespace=False,
+        help_text="Name of a function in `library`. The response then lists the function's services and callers.",
     )
     order = serializers.ChoiceField(["self", "total"], default="self", help_text="The value to sort by, descending.")
-    limit = serializers.IntegerField(default=100, min_value=1, max_value=MOST_ROWS, help_text="Rows of each list.")
+    limit = serializers.IntegerField(
+        default=100, min_value=1, max_value=MOST_ROWS, help_text="Maximum number of rows in each list."
+    )
 
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
         attrs = super().validate(attrs)
@@ -52,7 +61,7 @@ class CostsQuery(shapes.RangeQuery):
             raise serializers.ValidationError({"function": "requires `library`, as listed with by=function."})
         if "library" not in attrs and (attrs["by"], attrs["order"]) == ("function", "total"):
             raise serializers.ValidationError(
-                {"order": "the list of all functions is sorted by self; choose a library."}
+                {"order": "the list of all functions can only be sorted by self; choose a library to sort by total."}
             )
         return attrs
 
@@ -73,16 +82,24 @@ class CostResponse(serializers.Serializer):
     """The cost of a library, function, service or caller. Numbers of CPU cores are averages over the time range."""
 
     library = serializers.CharField(help_text="`language:name`, or `unknown`.")
-    function = serializers.CharField(help_text="Of a service: the function with the most self time there.")
-    self_cores = serializers.FloatField(help_text="Cores used in its own code.")
-    total_cores = serializers.FloatField(help_text="Cores used including callees; a stack counts once.")
-    self_per_month = serializers.FloatField(allow_null=True, help_text="Null without `PHLARE_CORE_HOUR_PRICE`.")
+    function = serializers.CharField(
+        help_text="In the row of a service: the function with the most self time in that service."
+    )
+    self_cores = serializers.FloatField(
+        help_text="CPU cores that the library or function used in its own code, excluding callees."
+    )
+    total_cores = serializers.FloatField(help_text="CPU cores used, including callees. Each stack counts once.")
+    self_per_month = serializers.FloatField(
+        allow_null=True, help_text="Monthly cost of `self_cores`. Null if `PHLARE_CORE_HOUR_PRICE` is not set."
+    )
     total_per_month = serializers.FloatField(allow_null=True)
     services = serializers.IntegerField(
-        allow_null=True, help_text="Number of services that run it; null with `by=function`."
+        allow_null=True, help_text="Number of services that run this code. Null with `by=function`."
     )
-    service = serializers.CharField(help_text="The service that spends most on it; empty with `by=function`.")
-    profile_type = serializers.CharField(help_text="Of that service.")
+    service = serializers.CharField(
+        help_text="The service that spends the most CPU time on this code. Empty with `by=function`."
+    )
+    profile_type = serializers.CharField(help_text="Profile type of the CPU time of `service`.")
 
 
 class CallerResponse(serializers.Serializer):
@@ -90,11 +107,13 @@ class CallerResponse(serializers.Serializer):
     selected item.
     """
 
-    function = serializers.CharField(help_text="Empty for stacks whose root is the selected library or function.")
-    total_cores = serializers.FloatField(help_text="Of these calls.")
+    function = serializers.CharField(
+        help_text="Name of the calling function. Empty for stacks whose root is the selected library or function."
+    )
+    total_cores = serializers.FloatField(help_text="CPU cores used by calls from this caller.")
     total_per_month = serializers.FloatField(allow_null=True)
     services = serializers.IntegerField()
-    service = serializers.CharField(help_text="The service that spends most on it.")
+    service = serializers.CharField(help_text="The service that spends the most CPU time on calls from this caller.")
     profile_type = serializers.CharField()
 
 
@@ -105,13 +124,15 @@ class CostsResponse(shapes.QueryResponse):
         help_text="Start of the averaged range; later than `from` if the profiles begin later."
     )
     until_ms = serializers.IntegerField()
-    cores = serializers.FloatField(help_text="Of all services together.")
-    service_count = serializers.IntegerField(help_text="Services with CPU time.")
+    cores = serializers.FloatField(help_text="CPU cores used by all services together.")
+    service_count = serializers.IntegerField(help_text="Services with CPU time in the range, as a count.")
     chosen = CostResponse(
         allow_null=True,
         help_text="Totals of the selected library or function; null if none was selected or it did not run.",
     )
-    counts = serializers.DictField(child=serializers.IntegerField(), help_text="Rows of each list before `limit`.")
+    counts = serializers.DictField(
+        child=serializers.IntegerField(), help_text="Number of rows in each list before `limit` was applied."
+    )
     libraries = CostResponse(many=True, required=False)
     functions = CostResponse(many=True, required=False)
     services = CostResponse(many=True, required=False)

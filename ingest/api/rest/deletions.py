@@ -28,13 +28,13 @@ _ERRORS = {400: ErrorResponse, 401: ErrorResponse, 403: ErrorResponse}
 class DeleteQuery(SelectorQuery):
     """Profiles to delete."""
 
-    dry_run = serializers.BooleanField(default=False, help_text="Only count them.")
+    dry_run = serializers.BooleanField(default=False, help_text="Count the matching profiles without deleting them.")
 
     def get_fields(self) -> dict[str, serializers.Field]:
         """Make ``query`` and ``from`` required, unlike in other queries."""
         fields: dict[str, serializers.Field] = super().get_fields()
         fields["query"] = serializers.CharField(help_text='Selector such as `{service_name="web"}`.')
-        fields["from"] = TimeField(help_text="Time of the first profile, as in queries.")
+        fields["from"] = TimeField(help_text="Time of the first profile to delete, as in queries.")
         return fields
 
 
@@ -48,7 +48,7 @@ class DeletionResponse(serializers.Serializer):
     created_at = serializers.IntegerField()
     created_by = serializers.CharField()
     removed_at = serializers.IntegerField(
-        allow_null=True, help_text="When the profiles were found removed from all blocks."
+        allow_null=True, help_text="When a check confirmed that no block contains the deleted profiles any more."
     )
 
     def get_fields(self) -> dict[str, serializers.Field]:
@@ -67,8 +67,12 @@ class DeletionsResponse(serializers.Serializer):
 class CountResponse(serializers.Serializer):
     """Profiles and samples that a deletion would hide."""
 
-    profiles = serializers.IntegerField(help_text="Profiles, each counted once per sample type.")
-    samples = serializers.IntegerField(help_text="Metric samples. Above 3 million, this is a lower bound.")
+    profiles = serializers.IntegerField(
+        help_text="Number of matching profiles. Each profile is counted once per sample type."
+    )
+    samples = serializers.IntegerField(
+        help_text="Number of matching metric samples. Counts above 3 million are lower bounds."
+    )
 
 
 class DeletionsView(TenantAdminView):

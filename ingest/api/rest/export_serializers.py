@@ -72,7 +72,7 @@ class GraphDiffQuery(FramesQuery, DiffQuery):
         default=0,
         min_value=0,
         max_value=1 << 31,
-        help_text="Maximum number of nodes to return; 0 is the default.",
+        help_text="Maximum number of nodes to return. 0 selects the default limit.",
     )
 
 
@@ -89,13 +89,15 @@ class TopFunctionResponse(serializers.Serializer):
 
     name = serializers.CharField()
     self = serializers.IntegerField(help_text="Value of the function itself.")
-    total = serializers.IntegerField(help_text="Value of the function and everything it called; a stack counts once.")
+    total = serializers.IntegerField(
+        help_text="Value of the function and everything it called. Each stack counts once."
+    )
 
 
 class TopResponse(ValuesResponse):
     """Functions, the largest self value first."""
 
-    total = serializers.IntegerField(help_text="Of the whole profile.")
+    total = serializers.IntegerField(help_text="Total value of the whole profile.")
     count = serializers.IntegerField(help_text="Number of functions with a value, including those not returned.")
     functions = TopFunctionResponse(many=True)
 
@@ -107,8 +109,9 @@ class DiffResponse(ValuesResponse):
     levels = serializers.ListField(
         child=serializers.ListField(child=serializers.IntegerField()),
         help_text=(
-            "Seven numbers per node: distance to the end of the node before, total and self on the left, the same on "
-            "the right, index into names."
+            "Rows of the flame graph, with seven numbers per node. The first three describe the left "
+            "profile: offset from the end of the previous node, total value and self value. The next three "
+            "describe the right profile. The last is an index into `names`."
         ),
     )
     left_total = serializers.IntegerField()

@@ -40,21 +40,31 @@ class FunctionQuery(shapes.SampleQuery):
 class SourceLineResponse(serializers.Serializer):
     """One line of a function."""
 
-    file = serializers.CharField(help_text="Path as the profiles have it; empty if unknown.")
-    line = serializers.IntegerField(help_text="0 if unknown.")
+    file = serializers.CharField(help_text="Path of the source file as recorded in the profiles. Empty if unknown.")
+    line = serializers.IntegerField(help_text="Line number, or 0 if unknown.")
     self_value = serializers.IntegerField()
-    total_value = serializers.IntegerField(help_text="With what is called from this line; recursion counts once.")
-    url = serializers.CharField(allow_null=True, help_text="Page of the line in its repository; null if unknown.")
+    total_value = serializers.IntegerField(
+        help_text="Value of this line including its callees. A stack with recursion counts once."
+    )
+    url = serializers.CharField(allow_null=True, help_text="URL of the line in its source repository. Null if unknown.")
 
 
 class FunctionResponse(shapes.ValuesResponse):
     """A function and its lines."""
 
     self_value = serializers.IntegerField()
-    total_value = serializers.IntegerField(help_text="With all that the function calls; recursion counts once.")
-    whole = serializers.IntegerField(help_text="Total of the matching profiles, to compute shares with.")
-    revision = serializers.CharField(help_text="Newest revision that was profiled, which links open; empty if unknown.")
-    lines = SourceLineResponse(many=True, help_text="The largest, by file and line.")
+    total_value = serializers.IntegerField(
+        help_text="Value of the function including its callees. A stack with recursion counts once."
+    )
+    whole = serializers.IntegerField(
+        help_text="Total value of the matching profiles. Divide by this value to compute shares."
+    )
+    revision = serializers.CharField(
+        help_text="Newest profiled source revision. Source links point to this revision. Empty if unknown."
+    )
+    lines = SourceLineResponse(
+        many=True, help_text="The source lines with the largest values, sorted by file and line number."
+    )
 
 
 class FunctionView(ApiView):
@@ -87,10 +97,15 @@ class FunctionView(ApiView):
 class FunctionsResponse(shapes.QueryResponse):
     """Functions with their source locations."""
 
-    files = serializers.ListField(child=serializers.CharField(), help_text="Paths as the profiles have them.")
+    files = serializers.ListField(
+        child=serializers.CharField(), help_text="Paths of the source files as recorded in the profiles."
+    )
     functions = serializers.ListField(
         child=serializers.ListField(),
-        help_text="Name, index in `files`, and line (0 if unknown) of each function whose file is known.",
+        help_text=(
+            "One entry per function whose source file is known: the name, an index into `files`, and the line "
+            "number (0 if unknown)."
+        ),
     )
 
 

@@ -13,10 +13,12 @@ class CauseResponse(serializers.Serializer):
     """One problem."""
 
     kind = serializers.CharField()
-    text = serializers.CharField(help_text="What it is.")
-    advice = serializers.CharField(help_text="What to do, with a command or a page.")
+    text = serializers.CharField(help_text="Description of the problem: what it is and what it affects.")
+    advice = serializers.CharField(help_text="Recommended action, including a command to run or a page to open.")
     ingesters = serializers.ListField(child=serializers.CharField(), help_text="The affected ingesters.")
-    passes = serializers.BooleanField(help_text="Whether it is expected to end by itself, as a start does.")
+    passes = serializers.BooleanField(
+        help_text="Whether the condition is expected to clear without intervention, as during start-up."
+    )
 
 
 class VerdictResponse(serializers.Serializer):
@@ -31,7 +33,7 @@ class VerdictResponse(serializers.Serializer):
     )
     pushes = serializers.ChoiceField(choices=_EXTENTS, help_text="Which pushes are accepted.")
     queries = serializers.ChoiceField(choices=_EXTENTS, help_text="Which queries succeed.")
-    title = serializers.CharField(help_text="The state in a word or two.")
+    title = serializers.CharField(help_text="Short title of the health state.")
     summary = serializers.CharField()
     causes = CauseResponse(many=True)
     since_ms = serializers.IntegerField(

@@ -28,13 +28,20 @@ class HistoryQueryShape(shapes.ProfileQuery):
     partial: Any = None  # missing hours are always reported in the response
     function = serializers.CharField(max_length=4096, trim_whitespace=False, help_text="Name of the function.")
     step = PeriodField(
-        required=False, help_text="Interval between points, rounded up to hours. Default: `1h` up to 3 days, else `1d`."
+        required=False,
+        help_text=(
+            "Interval between points, rounded up to whole hours. Default: `1h` for ranges of up to 3 days, "
+            "otherwise `1d`."
+        ),
     )
     group_by = WordsField(
         required=False,
         default="",
         allow_blank=True,
-        help_text="Labels to split by, separated by commas: `service_name` and those of `PHLARE_ROLLUP_LABELS`.",
+        help_text=(
+            "Labels to group by, separated by commas. Allowed are `service_name` and the labels in "
+            "`PHLARE_ROLLUP_LABELS`."
+        ),
     )
 
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
@@ -49,9 +56,13 @@ class HistoryPointResponse(serializers.Serializer):
 
     timestamp_ms = serializers.IntegerField(help_text="Start of the step.")
     self_value = serializers.IntegerField()
-    total_value = serializers.IntegerField(help_text="With all that the function calls; recursion counts once.")
-    whole = serializers.IntegerField(help_text="Total of all matching profiles, to compute shares with.")
-    profiles = serializers.IntegerField(help_text="Profiles that contain the function.")
+    total_value = serializers.IntegerField(
+        help_text="Value of the function including its callees. A stack with recursion counts once."
+    )
+    whole = serializers.IntegerField(
+        help_text="Total value of all matching profiles. Divide by this value to compute shares."
+    )
+    profiles = serializers.IntegerField(help_text="Number of profiles that contain the function.")
 
 
 class HistoryLineResponse(serializers.Serializer):
@@ -72,15 +83,20 @@ class HistoryResponse(SpanResponse, shapes.ShownResponse):
     """The history of a function in whole hours; steps without profiles are left out."""
 
     unit = serializers.CharField()
-    in_use = serializers.BooleanField(help_text="Whether values are averages over the step, as of memory in use.")
+    in_use = serializers.BooleanField(
+        help_text="Whether the values are averages over each step, as they are for gauges such as memory in use."
+    )
     step_ms = serializers.IntegerField()
     missing = SpanResponse(
         many=True,
-        help_text="Hours whose sums may be incomplete: not compacted yet, or before the oldest sums that are stored.",
+        help_text=(
+            "Hours whose roll-ups may be incomplete. These hours are not compacted yet, or precede the oldest "
+            "roll-ups that are stored."
+        ),
     )
     repeated = SpanResponse(
         many=True,
-        help_text="Hours whose profiles may count twice: an ingester may have uploaded its copies late.",
+        help_text="Hours whose profiles may be counted twice, because an ingester may have uploaded its replicas late.",
     )
     series = HistoryLineResponse(many=True)
 

@@ -20,13 +20,20 @@ class InboxQuery(serializers.Serializer):
         required=False,
         default="",
         allow_blank=True,
-        help_text=f"Only these, separated by commas: {', '.join(PushStatus)}.",
+        help_text=f"Return only pushes with these statuses, separated by commas: {', '.join(PushStatus)}.",
     )
     trouble = serializers.BooleanField(required=False, default=False, help_text="Only rows with problems.")
-    service_name = serializers.CharField(required=False, default="", allow_blank=True, help_text="Only this service.")
-    client = serializers.CharField(required=False, default="", allow_blank=True, help_text="Only this client.")
+    service_name = serializers.CharField(
+        required=False, default="", allow_blank=True, help_text="Return only pushes of this service."
+    )
+    client = serializers.CharField(
+        required=False, default="", allow_blank=True, help_text="Return only pushes from this client."
+    )
     reason = serializers.CharField(
-        required=False, default="", allow_blank=True, help_text="Only this reason or warning."
+        required=False,
+        default="",
+        allow_blank=True,
+        help_text="Return only rows with this rejection reason or warning.",
     )
     after = CountField(
         required=False, default=0, min_value=0, max_value=1 << 53, help_text="The cursor from a previous response."
@@ -45,18 +52,22 @@ class InboxQuery(serializers.Serializer):
 class InboxRow(serializers.Serializer):
     """Profiles with the same source and outcome. Except for `count`, sizes and counts describe the latest profile."""
 
-    sequence = serializers.IntegerField(help_text="Increases with every change to any row.")
-    count = serializers.IntegerField(help_text="Profiles in this row; a push that was rejected unread counts as one.")
+    sequence = serializers.IntegerField(help_text="Sequence number that increases whenever any row changes.")
+    count = serializers.IntegerField(
+        help_text="Number of profiles in this row. If a push was rejected unread, it counts as one profile."
+    )
     first_ms = serializers.IntegerField()
     last_ms = serializers.IntegerField()
     verdict = serializers.ChoiceField(choices=[verdict.value for verdict in PushStatus])
     reason = serializers.CharField(allow_blank=True)
     message = serializers.CharField(allow_blank=True, help_text="The message that the sender received.")
     words = serializers.ListField(child=serializers.CharField(), help_text="Explanation.")
-    suspects = serializers.ListField(child=serializers.CharField(), help_text="What looks suspicious.")
-    dropped = serializers.DictField(child=serializers.IntegerField(), help_text="How much was dropped, by reason.")
+    suspects = serializers.ListField(
+        child=serializers.CharField(), help_text="Warnings about data that looks suspicious."
+    )
+    dropped = serializers.DictField(child=serializers.IntegerField(), help_text="Counts of dropped data, by reason.")
     limit = serializers.CharField(allow_blank=True, help_text="The limit that was exceeded.")
-    door = serializers.CharField(help_text="Endpoint that received it.")
+    door = serializers.CharField(help_text="Endpoint that received the push.")
     client = serializers.CharField(allow_blank=True)
     version = serializers.CharField(allow_blank=True)
     user_agent = serializers.CharField(allow_blank=True)
@@ -71,7 +82,11 @@ class InboxRow(serializers.Serializer):
     samples = serializers.IntegerField(help_text="Stored.")
     series = serializers.IntegerField(help_text="Stored.")
     skew_ms = serializers.IntegerField(
-        allow_null=True, help_text="How far its time was behind the server's clock; negative is ahead."
+        allow_null=True,
+        help_text=(
+            "Milliseconds by which the profile's timestamp was behind the server's clock. Negative if the "
+            "timestamp was ahead."
+        ),
     )
 
 
@@ -79,7 +94,7 @@ class InboxResponse(ShownResponse):
     """Rows of the push inbox, most recently changed first."""
 
     rows = InboxRow(many=True)
-    cursor = serializers.IntegerField(help_text="Pass it as `after` to get only later changes.")
+    cursor = serializers.IntegerField(help_text="Pass this cursor as `after` to get only later changes.")
     enabled = serializers.BooleanField(help_text="Whether the inbox is enabled.")
 
 
@@ -98,7 +113,7 @@ class HoursResponse(serializers.Serializer):
 
     now_ms = serializers.IntegerField()
     counts = HourCountResponse(many=True)
-    enabled = serializers.BooleanField(help_text="Whether the inbox, and with it these counts, is enabled.")
+    enabled = serializers.BooleanField(help_text="Whether the push inbox is enabled. These counts require the inbox.")
 
 
 class InboxServiceResponse(serializers.Serializer):
@@ -107,7 +122,7 @@ class InboxServiceResponse(serializers.Serializer):
     service_name = serializers.CharField()
     client = serializers.CharField(allow_blank=True)
     version = serializers.CharField(allow_blank=True)
-    last_ms = serializers.IntegerField(help_text="Time of its last push.")
+    last_ms = serializers.IntegerField(help_text="Time of the service's last push.")
     text = serializers.CharField(help_text="What was observed.")
 
 
@@ -116,7 +131,7 @@ class InboxFindingResponse(serializers.Serializer):
 
     topic = serializers.ChoiceField(choices=[topic.value for topic in Topic])
     title = serializers.CharField()
-    advice = serializers.CharField(help_text="How to fix it, if it is unintended.")
+    advice = serializers.CharField(help_text="How to fix the problem, if the behaviour is unintended.")
     services = InboxServiceResponse(many=True)
 
 
@@ -124,4 +139,4 @@ class InboxFindingsResponse(serializers.Serializer):
     """Findings, the most severe first."""
 
     findings = InboxFindingResponse(many=True)
-    enabled = serializers.BooleanField(help_text="Whether the inbox, and with it this list, is enabled.")
+    enabled = serializers.BooleanField(help_text="Whether the push inbox is enabled. This list requires the inbox.")

@@ -35,7 +35,12 @@ class OccurrenceResponse(SpanResponse):
         child=serializers.CharField(), help_text="`service_name` and the labels of `PHLARE_ROLLUP_LABELS`."
     )
     profile_types = serializers.ListField(child=serializers.CharField())
-    profiles = serializers.IntegerField(help_text="Profiles that contain the function, of the type that has most.")
+    profiles = serializers.IntegerField(
+        help_text=(
+            "Number of profiles that contain the function. With several profile types, this is the largest count of "
+            "any type."
+        )
+    )
 
 
 class OccurrencesResponse(SpanResponse, shapes.ShownResponse):

@@ -18,10 +18,12 @@ from ingest.wiring import processes
 class AmountResponse(serializers.Serializer):
     """An average over the range, and the average over the preceding period."""
 
-    now = serializers.FloatField(allow_null=True, help_text="Null where there are no profiles.")
+    now = serializers.FloatField(
+        allow_null=True, help_text="Average over the requested range. Null if there are no profiles."
+    )
     before = serializers.FloatField(
         allow_null=True,
-        help_text="The average of an equally long period before the range; null if it has too few profiles.",
+        help_text="Average over an equally long period before the range. Null if that period has too few profiles.",
     )
 
 
@@ -30,16 +32,18 @@ class ServiceResponse(serializers.Serializer):
 
     name = serializers.CharField()
     cores = AmountResponse()
-    cpu_type = serializers.CharField(help_text="Profile type that the cores are from.")
+    cpu_type = serializers.CharField(help_text="Profile type from which the CPU cores are computed.")
     memory = AmountResponse(help_text="Bytes in use by all processes together.")
     memory_type = serializers.CharField()
     cores_by_step = serializers.ListField(
         child=serializers.FloatField(allow_null=True),
-        help_text="In 24 equal steps of the range; null without profiles.",
+        help_text="CPU cores used in each of 24 equal steps of the range. A step without profiles is null.",
     )
     memory_by_step = serializers.ListField(child=serializers.FloatField(allow_null=True))
     release = serializers.CharField()
-    previous_release = serializers.CharField(help_text="Empty unless the release began in the range.")
+    previous_release = serializers.CharField(
+        help_text="The release before the current release. Empty unless the current release began within the range."
+    )
     reasons = serializers.ListField(child=serializers.CharField(), help_text="Why the service needs attention.")
 
 
@@ -48,8 +52,10 @@ class OverviewResponse(shapes.QueryResponse):
 
     from_ms = serializers.IntegerField()
     until_ms = serializers.IntegerField()
-    release_label = serializers.CharField(help_text="The tenant's setting of this name.")
-    cores = serializers.FloatField(help_text="Of all services together.")
+    release_label = serializers.CharField(
+        help_text="The label that identifies releases. The value of this field is the tenant's setting `release_label`."
+    )
+    cores = serializers.FloatField(help_text="CPU cores used by all services together.")
     services = ServiceResponse(many=True)
 
 

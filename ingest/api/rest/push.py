@@ -35,16 +35,21 @@ class PushView(ApiView):
     @extend_schema(
         operation_id="push",
         parameters=[
-            OpenApiParameter(_NAME, description="Name of the profile; the default follows from its sample types."),
+            OpenApiParameter(
+                _NAME,
+                description="Name of the profile. By default the name is derived from the profile's sample types.",
+            ),
             OpenApiParameter(
                 "service_name",
-                description="Where the profile comes from; default `unknown_service`. "
-                "`name=shop{region=eu}` works too.",
+                description=(
+                    "Name of the profiled service. Default: `unknown_service`. The form `name=shop{region=eu}` "
+                    "is also accepted."
+                ),
             ),
             OpenApiParameter(
                 "labels",
                 {"type": "object", "additionalProperties": {"type": "string"}},
-                description="Every other parameter is a label. Names in double underscores are reserved.",
+                description="All other parameters become labels. Names of the form `__name__` are reserved.",
             ),
         ],
         request={"application/octet-stream": OpenApiTypes.BINARY},

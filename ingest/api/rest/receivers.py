@@ -30,19 +30,22 @@ class ReceiverResponse(serializers.Serializer):
     name = serializers.CharField()
     kind = serializers.ChoiceField(
         choices=["alertmanager", "webhook", "release-webhook"],
-        help_text="The last kind receives release notifications, the others alerts.",
+        help_text="Kind of receiver. A `release-webhook` gets release notifications; other kinds get alerts.",
     )
     state = serializers.ChoiceField(choices=["working", "failing", "untested"])
-    address = serializers.CharField(help_text="Scheme, host and port.")
-    told_at = serializers.IntegerField(allow_null=True, help_text="When it last accepted a message.")
+    address = serializers.CharField(help_text="Scheme, host and port of the receiver's URL.")
+    told_at = serializers.IntegerField(allow_null=True, help_text="When the receiver last accepted a message.")
     failing_since = serializers.IntegerField(
         allow_null=True, help_text="When deliveries began to fail; null while they succeed."
     )
-    failures = serializers.IntegerField(help_text="Failed deliveries since then.")
+    failures = serializers.IntegerField(help_text="Number of failed deliveries since `failing_since`.")
     problem = serializers.CharField(help_text="Why deliveries fail; empty while they succeed.")
-    hint = serializers.CharField(help_text="What to do.")
+    hint = serializers.CharField(help_text="Recommended action.")
     message = serializers.CharField(
-        help_text="A summary, with the messages of the caller's tenant that were rejected in the last day."
+        help_text=(
+            "Summary of the receiver's state. Mentions notifications for the caller's tenant that were rejected "
+            "in the last day."
+        )
     )
 
 
@@ -51,18 +54,21 @@ class ReceiversResponse(serializers.Serializer):
 
     receivers = ReceiverResponse(many=True)
     is_known = serializers.BooleanField(
-        help_text="false until a worker has reported its receivers after the first start."
+        help_text=(
+            "Whether the list of receivers is known. False after the first start, until a worker has reported "
+            "its receivers."
+        )
     )
-    may_test = serializers.BooleanField(help_text="Whether the caller may test them.")
+    may_test = serializers.BooleanField(help_text="Whether the caller may test the receivers.")
 
 
 class TestResponse(serializers.Serializer):
     """Result of a test message."""
 
     status = serializers.IntegerField(help_text="HTTP status of the response; 0 if there was none.")
-    answer = serializers.CharField(help_text="Its beginning.")
+    answer = serializers.CharField(help_text="Beginning of the receiver's response body.")
     problem = serializers.CharField(help_text="Why the test failed; empty if it succeeded.")
-    hint = serializers.CharField(help_text="What to do.")
+    hint = serializers.CharField(help_text="Recommended action.")
     message = serializers.CharField(help_text="A human-readable summary.")
 
 

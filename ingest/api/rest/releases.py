@@ -21,8 +21,10 @@ class ReleaseResponse(serializers.Serializer):
 
     service_name = serializers.CharField()
     value = serializers.CharField()
-    first_seen_ms = serializers.IntegerField(help_text="Time of its first profiles, accurate to 1/120 of the range.")
-    before = serializers.CharField(help_text="The release it follows.")
+    first_seen_ms = serializers.IntegerField(
+        help_text="Time of the release's first profiles, accurate to 1/120 of the requested range."
+    )
+    before = serializers.CharField(help_text="Name of the preceding release.")
 
 
 class ReleasesResponse(shapes.QueryResponse):

@@ -42,11 +42,13 @@ _DOT_SOURCE_NODES = 512
 _MAX_DIGITS = 18
 
 _ERRORS = {400: shapes.ErrorResponse, 503: shapes.ErrorResponse}
-_TIME = "Written as the times of `/api/v1`: `now-1h`, a date or Unix time. Default `now`."
+_TIME = "A time in any format that `/api/v1` accepts, such as `now-1h`, a date or Unix time. Default: `now`."
 _QUERY = 'Selector with the profile type in front: `process_cpu:cpu:nanoseconds:cpu:nanoseconds{service_name="web"}`.'
 _NODES = [
     OpenApiParameter(
-        name, OpenApiTypes.INT, description="Maximum number of nodes; 0 or a missing number is the default."
+        name,
+        OpenApiTypes.INT,
+        description="Maximum number of nodes. If this is 0 or omitted, the default limit applies.",
     )
     for name in ("maxNodes", "max-nodes")
 ]
@@ -73,9 +75,14 @@ class RenderView(ApiView):
             OpenApiParameter("until", description=_TIME),
             *_NODES,
             OpenApiParameter(
-                "groupBy", many=True, description="Label to group the timeline by; only the first is used."
+                "groupBy",
+                many=True,
+                description="Label to group the timeline by. If several labels are given, only the first is used.",
             ),
-            OpenApiParameter("aggregation", description="`sum` (default) or `avg`: what a point of a timeline is."),
+            OpenApiParameter(
+                "aggregation",
+                description="How values are aggregated into each point of the timeline: `sum` (default) or `avg`.",
+            ),
             OpenApiParameter("format", description="`json` (default), or `dot` for Graphviz."),
         ],
         responses={
@@ -177,8 +184,10 @@ class PyroscopeLabelValuesView(RenderView):
     @extend_schema(
         operation_id="renderLabelValues",
         parameters=[
-            OpenApiParameter("label", required=True, description="`__name__` lists the profile type ids."),
-            OpenApiParameter("query", description="Selector of the series; default all."),
+            OpenApiParameter(
+                "label", required=True, description="Name of the label. Use `__name__` to list the profile type ids."
+            ),
+            OpenApiParameter("query", description="Selector of the series. Default: all series."),
             OpenApiParameter("from", description=_TIME.replace("`now`.", "an hour ago.")),
             OpenApiParameter("until", description=_TIME),
         ],

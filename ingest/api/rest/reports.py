@@ -47,10 +47,16 @@ class ReportQuery(RangeQuery):
     default_seconds = MS_PER_WEEK // 1000
     partial = None  # reports are never partial
     service = serializers.CharField(
-        required=False, default="", allow_blank=True, trim_whitespace=False, help_text="Default: all services."
+        required=False,
+        default="",
+        allow_blank=True,
+        trim_whitespace=False,
+        help_text="Service to report on. Default: all services.",
     )
     format = ChoiceField(
-        choices=[*FORMATS, "json"], default="html", help_text="`json` is the message that the webhook gets."
+        choices=[*FORMATS, "json"],
+        default="html",
+        help_text="Format of the report. `json` returns the message that is sent to the webhook.",
     )
 
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
@@ -60,7 +66,8 @@ class ReportQuery(RangeQuery):
         length_ms = round(length_ms, -3)
         if not 0 < length_ms <= min(_MOST_DAYS * MS_PER_DAY, until_ms - MS_PER_DAY):
             message = (
-                f"A report must start in the past, after 1970 and before its end, and cover at most {_MOST_DAYS} days."
+                f"A report must cover at most {_MOST_DAYS} days. Its start must be after 1970, in the past, "
+                "and before its end."
             )
             raise serializers.ValidationError(message, code=Reason.INVALID_TIME_RANGE.value)
         return {**attrs, "period": Period.of(until_ms - length_ms, until_ms)}

@@ -38,7 +38,7 @@ class OwnersQuery(ShardQuery):
 
     labels = serializers.CharField(
         max_length=MAX_SELECTOR_CHARS,
-        help_text='All labels of one series as it is stored: `process_cpu{service_name="web"}`.',
+        help_text='All labels of one series in their stored form, such as `process_cpu{service_name="web"}`.',
     )
 
 
@@ -51,11 +51,11 @@ class FlushQuery(serializers.Serializer):
 class ForgetQuery(serializers.Serializer):
     """Options for removing an instance."""
 
-    force = serializers.BooleanField(default=False, help_text="Also if the instance still sends heartbeats.")
+    force = serializers.BooleanField(default=False, help_text="Forget the instance even if it still sends heartbeats.")
     queue = serializers.ChoiceField(
         choices=[queue_action.value for queue_action in QueueAction],
         default=QueueAction.REROUTE.value,
-        help_text="What to do with the pushes in its queue.",
+        help_text="What to do with the pushes that the instance still has in its queue.",
     )
 
 
@@ -75,28 +75,42 @@ class InstanceResponse(serializers.Serializer):
     """One instance of the ring."""
 
     id = serializers.CharField()
-    addr = serializers.CharField(help_text="Address it registered with.")
+    addr = serializers.CharField(help_text="Address with which the instance registered.")
     queue_redis = serializers.CharField(help_text="Name of the Redis with its queue of pushes; `main` has the ring.")
     zone = serializers.CharField()
-    state = serializers.CharField(help_text="PENDING, JOINING, ACTIVE or LEAVING, as registered.")
-    shown_state = serializers.CharField(help_text="The same, or UNHEALTHY without a recent heartbeat.")
-    healthy = serializers.BooleanField(help_text="Whether its heartbeat is recent.")
-    writable = serializers.BooleanField(help_text="Whether it takes pushes now.")
-    readable = serializers.BooleanField(help_text="Whether it serves queries now.")
-    registered_at = serializers.FloatField(allow_null=True, help_text="Seconds since the epoch; null = unknown.")
+    state = serializers.CharField(
+        help_text="State of the instance, as registered in the ring: PENDING, JOINING, ACTIVE or LEAVING."
+    )
+    shown_state = serializers.CharField(
+        help_text="The registered state, or UNHEALTHY if the instance has no recent heartbeat."
+    )
+    healthy = serializers.BooleanField(help_text="Whether the instance has sent a recent heartbeat.")
+    writable = serializers.BooleanField(help_text="Whether the instance currently accepts pushes.")
+    readable = serializers.BooleanField(help_text="Whether the instance currently serves queries.")
+    registered_at = serializers.FloatField(
+        allow_null=True, help_text="When the instance registered, in Unix seconds. Null if unknown."
+    )
     versions = serializers.ListField(
-        child=serializers.ListField(), help_text="Pairs of a protocol's name and its version."
+        child=serializers.ListField(),
+        help_text="Protocols that the instance supports. Each entry is a pair of a protocol's name and its version.",
     )
     read_only = serializers.BooleanField()
-    read_only_updated_at = serializers.FloatField(allow_null=True, help_text="Seconds since the epoch; null = never.")
-    tokens = serializers.IntegerField(help_text="How many.")
+    read_only_updated_at = serializers.FloatField(
+        allow_null=True, help_text="When the read-only flag last changed, in Unix seconds. Null if it never changed."
+    )
+    tokens = serializers.IntegerField(help_text="Number of ring tokens that the instance owns.")
     token_list = serializers.ListField(child=serializers.IntegerField(), required=False)
-    ownership = serializers.FloatField(help_text="Share of its zone's ring, 0 to 1.")
+    ownership = serializers.FloatField(help_text="Fraction of its zone's ring that the instance owns, from 0 to 1.")
     heartbeat_age_seconds = serializers.FloatField()
-    queue_depth = serializers.IntegerField(allow_null=True, help_text="Push messages in its queue; null = unknown.")
-    read_queue_depth = serializers.IntegerField(allow_null=True, help_text="Queries in its queue; null = unknown.")
+    queue_depth = serializers.IntegerField(
+        allow_null=True, help_text="Number of push messages that the instance has in its queue. Null if unknown."
+    )
+    read_queue_depth = serializers.IntegerField(
+        allow_null=True, help_text="Number of queries that the instance has in its queue. Null if unknown."
+    )
     oldest_message_seconds = serializers.FloatField(
-        allow_null=True, help_text="Age of the oldest push in its queue; null if it is empty."
+        allow_null=True,
+        help_text="Age of the oldest push that the instance has in its queue. Null if the queue is empty.",
     )
     status = serializers.DictField(help_text="Latest status reported by the ingester, e.g. `why_not_ready`.")
 
@@ -108,17 +122,23 @@ class RingResponse(serializers.Serializer):
     replication_factor = serializers.IntegerField()
     zone_awareness_enabled = serializers.BooleanField()
     heartbeat_timeout_seconds = serializers.FloatField()
-    now = serializers.FloatField(help_text="Seconds since the epoch, by the clock of the store.")
-    revision = serializers.IntegerField(help_text="Grows with each change of the ring.")
-    stale_seconds = serializers.FloatField(help_text="Above 0: for how long the store could not be read.")
+    now = serializers.FloatField(help_text="Current time in Unix seconds, by the clock of the ring store.")
+    revision = serializers.IntegerField(help_text="Revision number that increases with each change of the ring.")
+    stale_seconds = serializers.FloatField(
+        help_text="Seconds for which the ring store could not be read. 0 if the data is current."
+    )
     zones = serializers.ListField(child=serializers.CharField())
-    tokens = serializers.IntegerField(help_text="Of all instances.")
-    by_state = serializers.DictField(child=serializers.IntegerField(), help_text="Instances by `shown_state`.")
+    tokens = serializers.IntegerField(help_text="Total number of tokens of all instances.")
+    by_state = serializers.DictField(
+        child=serializers.IntegerField(), help_text="Number of instances in each `shown_state`."
+    )
     healthy_count = serializers.IntegerField()
     ownership_spread = serializers.FloatField(
-        help_text="Largest difference of a share from the mean of its zone, as a part of that mean."
+        help_text="Largest deviation of an instance's ownership from the mean of its zone, as a fraction of that mean."
     )
-    writable_share = serializers.FloatField(help_text="Part of the series that can be pushed now, 0 to 1.")
+    writable_share = serializers.FloatField(
+        help_text="Fraction of the series that can currently be pushed, from 0 to 1."
+    )
     readable = serializers.BooleanField(help_text="Whether a query finds every acknowledged profile.")
     instances = InstanceResponse(many=True)
     shut_down = serializers.ListField(
@@ -135,10 +155,22 @@ class RingResponse(serializers.Serializer):
 class ChangeResponse(serializers.Serializer):
     """One change of the ring."""
 
-    at_ms = serializers.IntegerField(help_text="By the clock of the store.")
+    at_ms = serializers.IntegerField(help_text="Time of the change, by the clock of the ring store.")
     instance_id = serializers.CharField()
-    before = serializers.CharField(allow_blank=True, help_text="State, UNHEALTHY, or empty if there was no entry.")
-    after = serializers.CharField(allow_blank=True, help_text="State, UNHEALTHY, or empty if the entry was deleted.")
+    before = serializers.CharField(
+        allow_blank=True,
+        help_text=(
+            "State of the instance before the change, which may be UNHEALTHY. Empty if the instance had no ring "
+            "entry before the change."
+        ),
+    )
+    after = serializers.CharField(
+        allow_blank=True,
+        help_text=(
+            "State of the instance after the change, which may be UNHEALTHY. Empty if the ring entry was "
+            "deleted by this change."
+        ),
+    )
     reason = serializers.CharField()
 
 
@@ -170,24 +202,31 @@ class ShardResponse(serializers.Serializer):
     """Ingesters that store a tenant's profiles."""
 
     tenant = serializers.CharField()
-    configured_size = serializers.IntegerField(help_text="0 is the whole ring.")
-    size = serializers.IntegerField(help_text="Effective size: at least the replication factor; 0 is the whole ring.")
+    configured_size = serializers.IntegerField(help_text="Configured shard size. 0 means the whole ring.")
+    size = serializers.IntegerField(
+        help_text="Effective shard size, which is at least the replication factor. 0 means the whole ring."
+    )
     members = serializers.ListField(child=serializers.CharField())
     read_only = serializers.ListField(
-        child=serializers.CharField(), help_text="Not part of any shard because they are read-only."
+        child=serializers.CharField(),
+        help_text="Ingesters that are excluded from all shards because they are read-only.",
     )
-    reasons = serializers.ListField(child=serializers.CharField(), help_text="Explanation of the choice.")
+    reasons = serializers.ListField(
+        child=serializers.CharField(), help_text="Explanation of how the shard's members were chosen."
+    )
 
 
 class OwnersResponse(serializers.Serializer):
     """The ingesters that currently receive the pushes of a series."""
 
-    series = serializers.CharField(help_text="The labels as they are hashed.")
+    series = serializers.CharField(help_text="The series labels, in the form that is hashed.")
     token = serializers.IntegerField(help_text="0 to 2**32 - 1.")
-    instances = serializers.ListField(child=serializers.CharField(), help_text="In the order of the ring.")
-    max_errors = serializers.IntegerField(help_text="How many of them can fail.")
+    instances = serializers.ListField(
+        child=serializers.CharField(), help_text="Ingesters that own the series, in the order of the ring."
+    )
+    max_errors = serializers.IntegerField(help_text="Number of owners that can fail without failing the push.")
     absent = serializers.ListField(
-        child=serializers.CharField(), help_text="Owners that are unavailable: the data waits in their queues."
+        child=serializers.CharField(), help_text="Owners that are unavailable. Their data waits in their queues."
     )
     why_not = serializers.CharField(help_text="Why a push would be rejected now; empty if it would be accepted.")
     shard = ShardResponse()

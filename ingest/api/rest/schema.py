@@ -15,23 +15,23 @@ SECURITY_SCHEMES: Final[dict[str, Any]] = {
     "token": {
         "type": "http",
         "scheme": "bearer",
-        "description": "API token of a tenant. Its scopes say what it may do.",
+        "description": "API token of a tenant. The token's scopes determine which requests are allowed.",
     },
     "basic": {
         "type": "http",
         "scheme": "basic",
-        "description": "Name and password of a user, or any name with an API token as its password.",
+        "description": "Name and password of a user. Alternatively, any name with an API token as its password.",
     },
     "session": {
         "type": "apiKey",
         "in": "cookie",
         "name": settings.SESSION_COOKIE_NAME,
-        "description": "Session of a signed-in user. All but GET also take the header `X-CSRFToken`.",
+        "description": "Session of a signed-in user. Requests other than GET also require the header `X-CSRFToken`.",
     },
     "adminToken": {
         "type": "http",
         "scheme": "bearer",
-        "description": "The token in the file `admin_token` of the data directory, which may do everything.",
+        "description": "The admin token (the file `admin_token` in the data directory). It may do everything.",
     },
 }
 

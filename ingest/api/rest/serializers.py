@@ -47,7 +47,9 @@ def _counted_field(help_text: str) -> ChoiceField:
 def _origins_field(help_text: str) -> serializers.ListField:
     wrong = {"invalid": "is neither library:NAME nor file:PATH."}
     origin = serializers.RegexField(_ORIGIN, max_length=_MAX_NAME_LENGTH, trim_whitespace=False, error_messages=wrong)
-    return _many(origin, f"`library:NAME` or `file:PATH`, as `frames` names them: {help_text}")
+    return _many(
+        origin, f"Libraries (`library:NAME`) or files (`file:PATH`), as named by the `frames` option. {help_text}"
+    )
 
 
 def partial_field() -> serializers.BooleanField:
@@ -55,7 +57,10 @@ def partial_field() -> serializers.BooleanField:
     return serializers.BooleanField(
         required=False,
         default=False,
-        help_text="Return a partial result, not an error, if a source is unavailable; `sources` says which.",
+        help_text=(
+            "If a source is unavailable, return a partial result, not an error. `sources` lists the unavailable "
+            "sources."
+        ),
     )
 
 
@@ -68,10 +73,13 @@ class RangeQuery(serializers.Serializer):
     # ``from`` is a Python keyword, so these fields cannot be declared as attributes.
     def get_fields(self) -> dict[str, serializers.Field]:
         fields: dict[str, serializers.Field] = super().get_fields()
-        default = f"Default `now-{format_duration(self.default_seconds)}`, or as long before an earlier end."
-        fields["from"] = TimeField(required=False, help_text=f"{_RANGE_HELP} {default} `start` is the same.")
+        default = (
+            f"Default: `now-{format_duration(self.default_seconds)}`. If the range ends before that time, the "
+            "default range has the same length and ends at `until`."
+        )
+        fields["from"] = TimeField(required=False, help_text=f"{_RANGE_HELP} {default} `start` is an alias.")
         fields["until"] = TimeField(
-            required=False, help_text=f"{_RANGE_HELP} Default `now`. `to`, `end` and `time` are the same."
+            required=False, help_text=f"{_RANGE_HELP} Default: `now`. `to`, `end` and `time` are aliases."
         )
         return fields
 
@@ -105,7 +113,7 @@ class SelectorQuery(RangeQuery):
         in_query, attrs["matchers"] = _split_type(matchers)
         given = attrs.get("profile_type")
         if in_query is not None and given is not None and in_query != given:
-            raise serializers.ValidationError({"profile_type": "the query has another profile type."})
+            raise serializers.ValidationError({"profile_type": "the query specifies a different profile type."})
         type_id = in_query if in_query is not None else given
         attrs["profile_type"] = None if type_id is None else _profile_type(type_id)
         _check_name(attrs["profile_type"], attrs["matchers"])
@@ -127,7 +135,7 @@ class SampleQuery(ProfileQuery):
 
     call_site = _many(
         serializers.CharField(max_length=_MAX_NAME_LENGTH),
-        "Names of functions from the root: only stacks that begin with exactly these.",
+        "Function names, starting at the root. Only stacks that begin with exactly these functions are included.",
     )
     profile_id = _many(
         serializers.RegexField(_PROFILE_ID, error_messages={"invalid": "is not a UUID."}), "Only these profiles."
@@ -140,10 +148,15 @@ class SampleQuery(ProfileQuery):
         required=False,
         min_value=0,
         max_value=_MAX_VALUE,
-        help_text="Only profiles, or spans, with at least this total.",
+        help_text="Include only profiles or spans whose total is at least this value.",
     )
-    max_value = CountField(required=False, min_value=0, max_value=_MAX_VALUE, help_text="The same, with at most this.")
-    counted = _counted_field("What `min_value` and `max_value` are of: profiles (`individual`), or spans of them.")
+    max_value = CountField(
+        required=False,
+        min_value=0,
+        max_value=_MAX_VALUE,
+        help_text="Include only profiles or spans whose total is at most this value.",
+    )
+    counted = _counted_field("Whether `min_value` and `max_value` apply to whole profiles (`individual`) or to spans.")
 
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
         attrs = super().validate(attrs)
@@ -168,13 +181,16 @@ def _band(attrs: dict[str, Any]) -> Band | None:
 class FramesQuery(serializers.Serializer):
     """Options that hide frames, focus on frames, or group frames. Each option works by library or by file."""
 
-    hide = _origins_field("their frames are merged into their callers.")
-    focus = _origins_field("only stacks with a frame of one of them.")
+    hide = _origins_field("Their frames are merged into the calling frames.")
+    focus = _origins_field("Only stacks that pass through one of these libraries or files are included.")
     frames = ChoiceField(
         choices=["function", *(kind.value for kind in OriginKind)],
         required=False,
         default="function",
-        help_text="What a frame stands for. Calls within one library or file are one frame.",
+        help_text=(
+            "Whether a frame represents a function, a library or a file. Consecutive calls within one library "
+            "or file are merged into one frame."
+        ),
     )
 
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
@@ -196,7 +212,7 @@ class FlameGraphQuery(FramesQuery, SampleQuery):
         default=0,
         min_value=0,
         max_value=1 << 31,
-        help_text="Maximum number of nodes to return; 0 is the default.",
+        help_text="Maximum number of nodes to return. 0 selects the default limit.",
     )
 
 
@@ -207,7 +223,7 @@ class SeriesQuery(SelectorQuery):
         required=False,
         default="",
         allow_blank=True,
-        help_text="Label names to reduce the sets to, separated by commas; default all.",
+        help_text="Label names to include in each label set, separated by commas. Default: all labels.",
     )
 
 
@@ -241,8 +257,12 @@ class ErrorResponse(serializers.Serializer):
     code = serializers.CharField(help_text="Connect code, e.g. `invalid_argument`.")
     reason = serializers.CharField(help_text="Reason, e.g. `samples_limit`.")
     message = serializers.CharField(help_text="One sentence that says what to do.")
-    push_id = serializers.CharField(required=False, help_text="Of a push: its id in logs.")
-    retry_after_seconds = serializers.IntegerField(required=False, help_text="Of a push: when to try again.")
+    push_id = serializers.CharField(
+        required=False, help_text="For a push: the id under which the push appears in the logs."
+    )
+    retry_after_seconds = serializers.IntegerField(
+        required=False, help_text="For a push: seconds to wait before retrying."
+    )
 
 
 class MissingSourceResponse(serializers.Serializer):
@@ -261,10 +281,16 @@ class SourcesResponse(serializers.Serializer):
         help_text="Whether the result is guaranteed to contain every acknowledged profile."
     )
     resolution_ms = serializers.IntegerField(
-        help_text="If above 0: resolution of the roll-ups used, which count in full at the ends of the range."
+        help_text=(
+            "Resolution of the roll-ups that were used, or 0 if none were used. Roll-up intervals that overlap "
+            "the start or end of the range are counted in full."
+        )
     )
     approximate = serializers.BooleanField(
-        help_text="Whether roll-ups of expired profiles may count some twice, or lack the hour around deleted ones."
+        help_text=(
+            "Whether the result may be inexact. Roll-ups of expired profiles may count some profiles twice, or "
+            "may omit the hour around deleted profiles."
+        )
     )
 
 
@@ -280,7 +306,7 @@ class QueryResponse(ShownResponse):
     """Fields common to all query responses."""
 
     sources = SourcesResponse()
-    profiles = serializers.IntegerField(help_text="Profiles merged, each counted once.")
+    profiles = serializers.IntegerField(help_text="Number of merged profiles, after deduplication.")
     unread_parameters = serializers.ListField(
         child=serializers.CharField(), required=False, help_text="Unknown parameters in the query string."
     )
@@ -289,8 +315,12 @@ class QueryResponse(ShownResponse):
 class ProgressResponse(serializers.Serializer):
     """Progress of a query."""
 
-    blocks_read = serializers.IntegerField(help_text="Blocks of the bucket whose profiles were read.")
-    blocks = serializers.IntegerField(help_text="Blocks that it reads; 0 in its first second, or when it is unknown.")
+    blocks_read = serializers.IntegerField(
+        help_text="Number of blocks of the bucket whose profiles the query has read so far."
+    )
+    blocks = serializers.IntegerField(
+        help_text="Total number of blocks to read. 0 during the query's first second, or if unknown."
+    )
 
 
 class StoredResponse(serializers.Serializer):
@@ -317,7 +347,9 @@ class PushResponse(serializers.Serializer):
     push_id = serializers.CharField()
     stored = StoredResponse(many=True)
     rejected = RejectedResponse(many=True, help_text="Parts that were rejected while the rest was stored.")
-    empty = serializers.BooleanField(help_text="Accepted, but no sample had a value, so nothing was stored.")
+    empty = serializers.BooleanField(
+        help_text="Whether the push was accepted but nothing was stored, because no sample had a value."
+    )
     dropped = serializers.DictField(
         child=serializers.IntegerField(), help_text="Counts of what was skipped or truncated, by kind."
     )
@@ -327,7 +359,7 @@ class PushResponse(serializers.Serializer):
 class ProfileTypeResponse(serializers.Serializer):
     """A profile type: its id and the components of the id."""
 
-    id = serializers.CharField(help_text="What queries take as `profile_type`.")
+    id = serializers.CharField(help_text="Profile type id, to be passed as `profile_type` in queries.")
     name = serializers.CharField()
     sample_type = serializers.CharField()
     sample_unit = serializers.CharField()
@@ -368,12 +400,17 @@ class FlameGraphResponse(ValuesResponse):
     names = serializers.ListField(child=serializers.CharField())
     levels = serializers.ListField(
         child=serializers.ListField(child=serializers.IntegerField()),
-        help_text="Four numbers per node: distance to the end of the node before, total, self, index into names.",
+        help_text=(
+            "Rows of the flame graph, with four numbers per node: offset from the end of the previous node, "
+            "total value, self value, and an index into `names`."
+        ),
     )
     total = serializers.IntegerField()
     max_self = serializers.IntegerField()
-    hidden_nodes = serializers.IntegerField(help_text="Nodes too small to be returned.")
-    hidden = serializers.IntegerField(help_text='Sum of their values, included in the nodes named "other".')
+    hidden_nodes = serializers.IntegerField(help_text="Number of nodes that were too small to be returned.")
+    hidden = serializers.IntegerField(
+        help_text='Total value of the hidden nodes. This value is included in the nodes named "other".'
+    )
 
 
 class LineResponse(serializers.Serializer):
@@ -394,7 +431,7 @@ class TimelineResponse(ValuesResponse):
 class HeatmapQuery(StepQuery):
     """Parameters of a heatmap, which counts profiles or spans by time and value."""
 
-    counted = _counted_field("What is counted: profiles (`individual`), or spans of them.")
+    counted = _counted_field("Whether to count whole profiles (`individual`) or spans.")
 
 
 class ExemplarResponse(serializers.Serializer):
@@ -402,7 +439,7 @@ class ExemplarResponse(serializers.Serializer):
 
     time_ms = serializers.IntegerField()
     profile_id = serializers.CharField()
-    span_id = serializers.CharField(help_text="Empty when it is a whole profile.")
+    span_id = serializers.CharField(help_text="Id of the span. Empty if the exemplar is a whole profile.")
     value = serializers.IntegerField()
     labels = serializers.DictField(child=serializers.CharField())
 
@@ -410,9 +447,11 @@ class ExemplarResponse(serializers.Serializer):
 class SlotResponse(serializers.Serializer):
     """One step of a heatmap."""
 
-    timestamp_ms = serializers.IntegerField(help_text="Right edge, inclusive.")
-    counts = serializers.ListField(child=serializers.IntegerField(), help_text="By bucket.")
-    exemplars = ExemplarResponse(many=True, help_text="At most one per non-empty bucket, by bucket.")
+    timestamp_ms = serializers.IntegerField(help_text="End of the time slot, inclusive.")
+    counts = serializers.ListField(child=serializers.IntegerField(), help_text="Count for each bucket.")
+    exemplars = ExemplarResponse(
+        many=True, help_text="Exemplars in bucket order, at most one for each non-empty bucket."
+    )
 
 
 class HeatmapResponse(QueryResponse):
@@ -420,7 +459,7 @@ class HeatmapResponse(QueryResponse):
 
     unit = serializers.CharField()
     step_ms = serializers.IntegerField()
-    floors = serializers.ListField(child=serializers.IntegerField(), help_text="Least value of each bucket.")
+    floors = serializers.ListField(child=serializers.IntegerField(), help_text="Lower bound of each bucket.")
     slots = SlotResponse(many=True)
 
 
@@ -428,12 +467,12 @@ class LimitResponse(serializers.Serializer):
     """One limit."""
 
     name = serializers.CharField()
-    group = serializers.CharField(help_text="Group it is shown in.")
+    group = serializers.CharField(help_text="Group under which the limit is displayed.")
     meaning = serializers.CharField()
     unit = serializers.ChoiceField(["count", "bytes", "seconds", "text"])
-    default = serializers.JSONField(help_text="A number, or text if the unit is text.")
+    default = serializers.JSONField(help_text="Default value of the limit: a number, or a string if the unit is text.")
     own = serializers.JSONField(
-        allow_null=True, help_text="Value overridden for this tenant; null if it has the default."
+        allow_null=True, help_text="The tenant's override of the limit. Null if the tenant uses the default."
     )
     in_force = serializers.JSONField()
     shown = serializers.CharField(help_text="Effective value, formatted.")

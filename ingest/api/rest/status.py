@@ -21,7 +21,7 @@ class ComponentResponse(serializers.Serializer):
     """One component."""
 
     name = serializers.CharField()
-    kind = serializers.CharField(help_text="service, process or ingester.")
+    kind = serializers.CharField(help_text="Kind of component: service, process or ingester.")
     health = serializers.ChoiceField(choices=[one.value for one in Health])
     latency_ms = serializers.FloatField(allow_null=True, help_text="Response time; null if it is not measured.")
     detail = serializers.CharField()
@@ -44,11 +44,14 @@ class StatusResponse(serializers.Serializer):
     now_ms = serializers.IntegerField()
     uptime_seconds = serializers.FloatField(help_text="Uptime of the web process that responded.")
     health = serializers.ChoiceField(
-        choices=[one.value for one in Health], help_text="The worst health of all parts and of the whole."
+        choices=[one.value for one in Health],
+        help_text="The worse of the overall health and the health of each component.",
     )
     verdict = VerdictResponse()
     components = ComponentResponse(many=True)
-    own_metrics_tenant = serializers.CharField(help_text="Tenant that has the server's own metrics; empty without one.")
+    own_metrics_tenant = serializers.CharField(
+        help_text="Tenant that stores the server's own metrics. Empty if there is no such tenant."
+    )
     configuration = SettingResponse(many=True)
 
 

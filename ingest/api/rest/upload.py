@@ -60,20 +60,23 @@ class FileQuery(FormatQuery):
         sorted(KIND_OF_SUFFIX),
         required=False,
         allow_blank=True,
-        help_text="What the values count if the file does not say it, e.g. `cpu`, `wall` or `alloc_space`.",
+        help_text="Sample type to use if the file does not specify one, such as `cpu`, `wall` or `alloc_space`.",
     )
     sample_rate = CountField(
         required=False,
         default=0,
         min_value=0,
         max_value=1_000_000_000,
-        help_text="Sampling rate in Hz, to convert counted samples to nanoseconds. 0: no conversion.",
+        help_text="Sampling rate in Hz, used to convert counted samples to nanoseconds. 0 disables the conversion.",
     )
     time = serializers.CharField(
         required=False,
         default="",
         allow_blank=True,
-        help_text="Time of the profiles, written as those of a query; default the file's own, else now.",
+        help_text=(
+            "Timestamp of the profiles, in the same time formats as in queries. Default: the time recorded in "
+            "the file, or the current time if the file has none."
+        ),
     )
 
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
@@ -91,7 +94,7 @@ class InspectQuery(FileQuery):
         default=0,
         min_value=0,
         max_value=1 << 31,
-        help_text="Maximum number of nodes per graph; 0 is the default.",
+        help_text="Maximum number of nodes per graph. 0 selects the default limit.",
     )
 
 
@@ -107,7 +110,7 @@ class InspectedGraphResponse(serializers.Serializer):
     labels = serializers.DictField(child=serializers.CharField())
     profile_type = serializers.CharField()
     unit = serializers.CharField()
-    samples = serializers.IntegerField(help_text="Different stacks.")
+    samples = serializers.IntegerField(help_text="Number of distinct stacks.")
     names = serializers.ListField(child=serializers.CharField())
     levels = serializers.ListField(child=serializers.ListField(child=serializers.IntegerField()))
     total = serializers.IntegerField()
@@ -118,11 +121,13 @@ class InspectResponse(serializers.Serializer):
     """Content of a file."""
 
     format = serializers.CharField(help_text="The format the file was read as.")
-    may_have_times = serializers.BooleanField(help_text="Whether `inspect/time-order` may find times in it.")
+    may_have_times = serializers.BooleanField(
+        help_text="Whether the file may contain the timestamps that `inspect/time-order` needs."
+    )
     profiles = InspectedGraphResponse(many=True)
     left_out = serializers.IntegerField(help_text="Flame graphs not returned because the file has too many.")
     dropped = serializers.DictField(
-        child=serializers.IntegerField(), help_text="How much was dropped, by reason or what it is."
+        child=serializers.IntegerField(), help_text="Counts of dropped data, by reason or kind of data."
     )
     notes = serializers.ListField(child=serializers.CharField(), help_text=shapes.NOTES_HELP)
 
@@ -130,11 +135,14 @@ class InspectResponse(serializers.Serializer):
 class ThreadResponse(serializers.Serializer):
     """The calls of one thread."""
 
-    name = serializers.CharField(help_text="Empty if the file has one thread and does not name it.")
-    busy_ns = serializers.IntegerField(help_text="Time in which it has a stack.")
+    name = serializers.CharField(help_text="Name of the thread. Empty if the file has a single unnamed thread.")
+    busy_ns = serializers.IntegerField(help_text="Total time during which the thread has a stack, in nanoseconds.")
     levels = serializers.ListField(
         child=serializers.ListField(child=serializers.IntegerField()),
-        help_text="As those of a flame graph, in nanoseconds from the start of the file; the root is the whole file.",
+        help_text=(
+            "Rows of the flame chart, encoded like the `levels` of a flame graph. Positions are nanoseconds "
+            "from the start of the file. The root node spans the whole file."
+        ),
     )
 
 
@@ -142,11 +150,19 @@ class TimeOrderResponse(serializers.Serializer):
     """A flame chart: the calls of a file in chronological order."""
 
     names = serializers.ListField(child=serializers.CharField())
-    threads = ThreadResponse(many=True, help_text="The busiest first; none if the file has no times.")
+    threads = ThreadResponse(
+        many=True, help_text="Threads, busiest first. Empty if the file has no timing information."
+    )
     duration_ns = serializers.IntegerField()
-    has_pauses = serializers.BooleanField(help_text="False: the file has the order of samples, and not their times.")
-    left_out_threads = serializers.IntegerField(help_text="Threads not returned because the file has too many.")
-    left_out_ns = serializers.IntegerField(help_text="Calls of up to this length are not returned, for that reason.")
+    has_pauses = serializers.BooleanField(
+        help_text="False if the file records only the order of the samples, and not their timestamps."
+    )
+    left_out_threads = serializers.IntegerField(
+        help_text="Number of threads that were omitted because the file has too many."
+    )
+    left_out_ns = serializers.IntegerField(
+        help_text="Calls up to this duration were omitted because the file has too many calls."
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -231,12 +247,18 @@ class UploadView(_FileView):
             OpenApiParameter(
                 "labels",
                 {"type": "object", "additionalProperties": {"type": "string"}},
-                description="Every other parameter or form field is a label and comes before what the file says.",
+                description=(
+                    "Every other parameter or form field is a label. These labels override the labels in the "
+                    "file if their names are the same."
+                ),
             ),
             OpenApiParameter(
                 IDEMPOTENCY_KEY,
                 location=OpenApiParameter.HEADER,
-                description="Any text that is the same in all attempts of one upload and differs between uploads.",
+                description=(
+                    "Idempotency key: any text that is the same in all attempts of one upload and differs "
+                    "between uploads."
+                ),
             ),
         ],
         request={"application/octet-stream": OpenApiTypes.BINARY},
@@ -327,7 +349,7 @@ def _inspected(upload: _UploadedFile) -> HttpResponse:
     limits = upload.limits
     max_nodes = upload.query["max_nodes"] or limits.max_flamegraph_nodes_default
     if max_nodes > limits.max_flamegraph_nodes_max > 0:
-        message = f"max_nodes is {max_nodes}; max_flamegraph_nodes_max is {limits.max_flamegraph_nodes_max}."
+        message = f"max_nodes is {max_nodes}, but max_flamegraph_nodes_max is {limits.max_flamegraph_nodes_max}."
         raise RequestRejectedError(Rejection(Reason.FLAMEGRAPH_LIMIT, message))
     inspected = read_file(inspect_file, upload.data, upload.hints, limits, max_nodes, upload.query["format"])
     if isinstance(inspected, Rejection):
@@ -356,7 +378,7 @@ def _split_form(parts: list[FormPart] | Rejection) -> tuple[bytes | Rejection, d
     try:
         fields = {part.name: part.content.decode() for part in parts if part is not named[0] and not part.is_file}
     except UnicodeDecodeError:
-        return Rejection(Reason.BAD_REQUEST, "A field beside the file is not UTF-8."), {}
+        return Rejection(Reason.BAD_REQUEST, "A text field of the form is not UTF-8."), {}
     return named[0].content, fields
 
 

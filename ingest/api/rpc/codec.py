@@ -72,14 +72,14 @@ def decode(codec: Codec, body: bytes, message_type: type[MessageT], max_items: i
     except RecursionError:
         raise invalid("The JSON is nested too deeply.") from None
     if misfit is not None:
-        raise invalid(f"The JSON does not fit {message.DESCRIPTOR.full_name}: {misfit}")
+        raise invalid(f"The JSON is not a valid {message.DESCRIPTOR.full_name}: {misfit}")
     try:
         json_format.ParseDict(document, message, ignore_unknown_fields=True, max_recursion_depth=_MAX_JSON_DEPTH)
     # The protobuf JSON parser leaks conversion errors, such as for a number out of range.
     except (
         json_format.Error, ValueError, TypeError, AttributeError, OverflowError, KeyError, RecursionError
     ) as error:  # fmt: skip
-        raise invalid(f"The JSON does not fit {message.DESCRIPTOR.full_name}: {_first_line(error)}") from None
+        raise invalid(f"The JSON is not a valid {message.DESCRIPTOR.full_name}: {_first_line(error)}") from None
     return message
 
 

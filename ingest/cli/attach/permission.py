@@ -56,11 +56,16 @@ def what_it_needs(pid: int, found: Circumstances, command: Sequence[str]) -> str
         )
     if found.is_root and not found.has_capability:
         return (
-            f"Root may not look into process {pid}, because this container has no capability SYS_PTRACE. Run the "
-            "command on the container's host, or give the container the capability: docker run --cap-add=SYS_PTRACE, "
-            "in Kubernetes securityContext: {capabilities: {add: [SYS_PTRACE]}}."
+            f"Root cannot inspect process {pid}, because this container lacks the capability SYS_PTRACE. Run "
+            "the command on the container's host, or add the capability. With Docker, use docker run "
+            "--cap-add=SYS_PTRACE. In Kubernetes, set securityContext: "
+            f"{{capabilities: {{add: [SYS_PTRACE]}}}}."
         )
-    why = f"kernel.yama.ptrace_scope is {found.scope}" if found.is_own and found.scope else "it is not yours"
+    why = (
+        f"kernel.yama.ptrace_scope is {found.scope}"
+        if found.is_own and found.scope
+        else "the process belongs to another user"
+    )
     return (
         f"Only root may look into process {pid}: {why}. Type:\n  sudo {shlex.join(command)}\n"
         "In a container, open the shell as root: docker exec --user=root -it CONTAINER sh"

@@ -89,4 +89,4 @@ class Recording:
             except OSError:
                 said = self._errors.read_text(encoding="utf-8", errors="replace")
                 lines = [line.removeprefix("Error: ") for line in said.splitlines() if line.startswith("Error: ")]
-                raise SamplerError(" ".join(lines) or said.strip() or "it gave no reason") from None
+                raise SamplerError(" ".join(lines) or said.strip() or "no reason was given") from None

@@ -34,7 +34,11 @@ class Command(BaseCommand):
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         """Declare the options."""
-        parser.add_argument("folder", type=Path, help="empty, or an earlier backup of this installation")
+        parser.add_argument(
+            "folder",
+            type=Path,
+            help="target folder, which must be empty or contain an earlier backup of this installation",
+        )
 
     def handle(self, *args: Any, **options: Any) -> None:
         """Run the backup, and report damaged or missing blocks."""
@@ -47,7 +51,11 @@ class Command(BaseCommand):
         objects = result.objects
         report_damage(objects.problems | objects.only_in_backup)
         for path, reason in sorted(objects.only_in_backup.items()):
-            self.stderr.write(printable(f"only in the backup: {path}: {reason}. Copy its folder back."))
+            self.stderr.write(
+                printable(
+                    f"only in the backup: {path}: {reason}. Copy the block's folder from the backup to the bucket."
+                )
+            )
         for path, reason in sorted(objects.problems.items()):
             self.stderr.write(printable(f"damaged or missing: {path}: {reason}"))
         if result.generation is None:

@@ -27,7 +27,7 @@ class Command(BaseCommand):
     def add_arguments(self, parser: ArgumentParser) -> None:
         """Declare the actions."""
         parser.add_argument("action", choices=["list", "rebuild", "set-aside", "put-back"], help="what to do")
-        parser.add_argument("block", nargs="?", help="with set-aside and put-back: its name")
+        parser.add_argument("block", nargs="?", help="name of the block, for set-aside and put-back")
         parser.add_argument("--tenant", help="list only the blocks of this tenant")
 
     def handle(self, *args: Any, **options: Any) -> None:
@@ -56,7 +56,8 @@ class Command(BaseCommand):
             self.stdout.write(f"Queries read {block} again.")
         else:
             self.stdout.write(
-                f"Queries leave {block} out. Its files stay in the bucket; `catalogue put-back {block}` takes it back."
+                f"Queries now skip {block}. Its files stay in the bucket. To undo this, run `catalogue "
+                f"put-back {block}`."
             )
 
     def _list(self, tenant: str | None) -> None:

@@ -48,12 +48,14 @@ class Command(CommandWithExamples):
         actions = parser.add_subparsers(dest="action", required=True)
         create = actions.add_parser("create", help="delete profiles; this cannot be undone")
         create.add_argument("tenant", help="id of the tenant; anonymous while multi-tenancy is off")
-        create.add_argument("selector", help="which series, as in queries; {} for all")
-        create.add_argument("--from", dest="start", required=True, help="time of the first profile, as in queries")
+        create.add_argument("selector", help="selector of the series to delete, as in queries; {} selects all series")
+        create.add_argument(
+            "--from", dest="start", required=True, help="time of the first profile to delete, as in queries"
+        )
         create.add_argument("--until", default="now", help="time of the last profile (default: now)")
         create.add_argument("--dry-run", action="store_true", help="only count what would be deleted")
         listing = actions.add_parser("list", help="list deletions, newest first")
-        listing.add_argument("tenant", nargs="?", help="only those of this tenant")
+        listing.add_argument("tenant", nargs="?", help="list only the deletions of this tenant")
         listing.add_argument("--json", action="store_true", help="print JSON")
 
     def handle(self, *_args: Any, **options: Any) -> None:

@@ -44,13 +44,13 @@ class Command(BaseCommand):
         parser.add_argument("--url", default=os.environ.get("PHLARE_URL"), help=WHICH_SERVER)
         parser.add_argument("--tenant", default="", help="tenant to push for, sent as X-Scope-OrgID")
         parser.add_argument("--token", default="", help="API token with the scope push, if access control is on")
-        parser.add_argument("--hours", type=hours, default=1.0, help="how much history to fill")
+        parser.add_argument("--hours", type=hours, default=1.0, help="length of the history to generate")
         parser.add_argument(
             "--interval", type=whole_number, default=15, help="seconds between two profiles of a service"
         )
         parser.add_argument("--threads", type=whole_number, default=8, help="concurrent pushes")
         mode = parser.add_mutually_exclusive_group()
-        mode.add_argument("--once", action="store_true", help="exit when the history is filled (the default)")
+        mode.add_argument("--once", action="store_true", help="exit after the history has been pushed (the default)")
         mode.add_argument("--follow", action="store_true", help="keep pushing as time passes, until Ctrl-C")
 
     def handle(self, *_args: Any, **options: Any) -> None:
@@ -65,7 +65,7 @@ class Command(BaseCommand):
         with closing(client), stopped_by_ctrl_c(stop):
             end_ns = self._fill(client, options, stop, tally)
             if rejection := client.add_rules(NAMESPACE, GROUP):
-                self.stderr.write(f"the example of an alert was not added: {rejection}")
+                self.stderr.write(f"the example alerting rule was not added: {rejection}")
             while options["follow"] and not stop.is_set():
                 end_ns = self._follow(client, options, stop, tally, end_ns)
         self._report(tally, time.monotonic() - started, client.url, stop.is_set() and not options["follow"])

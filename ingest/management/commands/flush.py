@@ -17,8 +17,8 @@ class Command(BaseCommand):
     """Requests a flush and waits until everything is uploaded."""
 
     help = (
-        "Make every ingester upload all its data, and wait until it has. Fails if acknowledged data could "
-        "not be uploaded."
+        "Make every ingester upload all its data, and wait for the uploads to finish. Fails if acknowledged "
+        "data could not be uploaded."
     )
     requires_system_checks = ("phlare",)  # the other checks import the whole web application
 

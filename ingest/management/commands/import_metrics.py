@@ -81,7 +81,7 @@ class Command(CommandWithExamples):
         for note in found.notes:
             self.stdout.write(printable(note))
         if found.faults:
-            raise CommandError("\n".join(["Nothing was imported from these:", *map(printable, found.faults)]))
+            raise CommandError("\n".join(["Nothing was imported from these sources:", *map(printable, found.faults)]))
 
     def _import(self, importing: Importer, found: DiscoveredSources, again: bool) -> None:
         samples, left_out = 0, Counter[str]()

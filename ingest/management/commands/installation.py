@@ -26,8 +26,9 @@ class Command(BaseCommand):
     """Shows the installation ids of the database and the bucket, or accepts a replaced database or bucket."""
 
     help = (
-        "Show whether the database and the bucket belong together (exit code 1 if not), or continue with both as they "
-        "are after one was lost. Retention, compaction and backups wait until then."
+        "Show whether the database and the bucket belong together (exit code 1 if not), or accept their "
+        "current state after one of them was lost. Retention, compaction and backups are paused while they "
+        "do not match."
     )
     requires_system_checks = ("phlare",)  # the other checks import the whole web application
 
@@ -70,11 +71,14 @@ class Command(BaseCommand):
             self.stdout.write("There is no incident.")
             return
         if pairing.incident is Incident.WRONG_BUCKET and not force:
-            raise CommandError(f"{pairing.incident.message} {pairing.incident.advice} To take it over, add --force.")
+            raise CommandError(
+                f"{pairing.incident.message} {pairing.incident.advice} To take over the bucket, add --force."
+            )
         if differences and not force:
             raise CommandError(
-                "Retention would delete blocks by other periods than before. Apply these settings and repeat the "
-                f"command, or add --force to keep the database's.{_commands(differences)}"
+                "The database has different retention periods than before. Apply these settings and repeat "
+                "the command, or add --force to keep the database's current "
+                f"settings.{_commands(differences)}"
             )
         rebuilt = installation.accept(Actor(operator_name(), "manage.py"))
         self.stdout.write(

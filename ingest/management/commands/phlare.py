@@ -10,7 +10,7 @@ from ingest.cli.main import cli
 class Command(BaseCommand):
     """Forwards all arguments to the ``phlare`` CLI. Django's standard options do not apply."""
 
-    help = "The command phlare: push, query, diff, top, export, sql, tail, doctor, limits, tokens."
+    help = "Run a subcommand of phlare: push, query, diff, top, export, sql, tail, doctor, limits or tokens."
     requires_system_checks: list[str] = []
 
     def run_from_argv(self, argv: list[str]) -> None:

@@ -29,7 +29,7 @@ reroute and purge do not accept an ingester that is in the ring; "manage.py ring
 class Command(CommandWithExamples):
     """Lists, reroutes and purges the queues of ingesters."""
 
-    help = "List the queues of ingesters, or reroute or purge the queue of one that left the ring."
+    help = "List the queues of ingesters, or reroute or purge the queue of an ingester that left the ring."
     requires_system_checks = ("phlare",)  # the other checks import the whole web application
     examples = _HELP
 
@@ -37,8 +37,8 @@ class Command(CommandWithExamples):
         """Declare the actions."""
         actions = parser.add_subparsers(dest="action")
         actions.add_parser("list", help="show every queue (the default)")
-        for name, what in (("reroute", "store its pushes elsewhere"), ("purge", "delete its messages")):
-            action = actions.add_parser(name, help=f"of an ingester that is gone: {what}")
+        for name, what in (("reroute", "store its queued pushes elsewhere"), ("purge", "delete its messages")):
+            action = actions.add_parser(name, help=f"for an ingester that left the ring: {what}")
             action.add_argument("instance", help="id of the ingester")
 
     def handle(self, *_args: Any, **options: Any) -> None:

@@ -33,8 +33,9 @@ class Command(BaseCommand):
     """Restores a backup."""
 
     help = (
-        "Verify a backup and restore its bucket, database and keys into an empty installation, or only its database "
-        "beside an existing bucket. Start the server afterwards. If the command is interrupted, run it again."
+        "Verify a backup and restore its bucket, database and keys into an empty installation. If the "
+        "bucket still exists, the database can be restored alone. Start the server afterwards. If the "
+        "command is interrupted, run it again."
     )
     requires_system_checks = ("phlare",)  # the other checks import the whole web application
 
@@ -69,7 +70,9 @@ class Command(BaseCommand):
                 restored += f", without {counted(len(result.skipped), 'damaged folder')}." if result.skipped else "."
         except (BackupError, StorageError, OSError, DatabaseError) as error:
             raise CommandError(printable(str(error))) from error
-        self.stdout.write(f"{restored} Start the server; its variables were those in {result.files / SETTINGS_FILE}.")
+        self.stdout.write(
+            f"{restored} Start the server. Its previous environment variables are in {result.files / SETTINGS_FILE}."
+        )
 
     def _restore_database(self, folder: Path, target: RestoreTarget, generation: int | None) -> RestoreResult:
         aside = settings.DATA_DIR / datetime.now(UTC).strftime("replaced-database-%Y%m%dT%H%M%S.%fZ")

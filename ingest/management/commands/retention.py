@@ -35,7 +35,10 @@ examples:
 class Command(CommandWithExamples):
     """Previews retention."""
 
-    help = "Preview which blocks retention hides and deletes next, with the current or another period."
+    help = (
+        "Preview which blocks retention will hide and delete next, using the current retention period or a "
+        "different period."
+    )
     examples = _EXAMPLES
     requires_system_checks = ("phlare",)  # the other checks import the whole web application
 

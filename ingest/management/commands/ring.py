@@ -46,21 +46,28 @@ class Command(BaseCommand):
     def add_arguments(self, parser: ArgumentParser) -> None:
         """Declare the subcommands."""
         actions = parser.add_subparsers(dest="action", required=True)
-        status = actions.add_parser("status", help="show every instance and what is wrong")
+        status = actions.add_parser("status", help="show every instance and any problems")
         status.add_argument("--json", action="store_true", help="print JSON")
         history = actions.add_parser("history", help="list what changed, newest first")
         history.add_argument("--json", action="store_true", help="print JSON")
         history.add_argument("--limit", type=whole_number, default=50)
         ready = actions.add_parser(
-            "ready", help="exit with 0 if pushes are accepted, or one ingester is ready; else with 1 and the reason"
+            "ready",
+            help=(
+                "exit with 0 if pushes are accepted or the given ingester is ready; otherwise print the reason "
+                "and exit with 1"
+            ),
         )
         ready.add_argument("instance", nargs="?")
         forget = actions.add_parser("forget", help="remove an instance that will not come back")
         forget.add_argument("instance")
-        forget.add_argument("--force", action="store_true", help="even if status shows it as healthy")
+        forget.add_argument("--force", action="store_true", help="forget the instance even if it is healthy")
         queue_actions = [queue_action.value for queue_action in QueueAction]
         forget.add_argument(
-            "--queue", choices=queue_actions, default=queue_actions[0], help="what to do with the messages in its queue"
+            "--queue",
+            choices=queue_actions,
+            default=queue_actions[0],
+            help="what to do with the messages that the instance has in its queue",
         )
         read_only = actions.add_parser("read-only", help="stop pushes to an instance; it still answers queries")
         read_only.add_argument("instance")
@@ -71,8 +78,10 @@ class Command(BaseCommand):
         prepare = actions.add_parser("prepare-shutdown", help="upload everything and unregister at the next shutdown")
         prepare.add_argument("instance")
         choice = prepare.add_mutually_exclusive_group()
-        choice.add_argument("--off", action="store_true", help="use the settings again")
-        choice.add_argument("--show", action="store_true", help="only show the current choice")
+        choice.add_argument(
+            "--off", action="store_true", help="cancel the preparation, so that the settings apply to the next shutdown"
+        )
+        choice.add_argument("--show", action="store_true", help="only show what the next shutdown will do")
         shutdown = actions.add_parser("shutdown", help="have an ingester upload everything and leave the ring now")
         shutdown.add_argument("instance")
         restart = actions.add_parser("restart", help="bring back an ingester that was shut down")

@@ -50,15 +50,17 @@ class Command(CommandWithExamples):
     def add_arguments(self, parser: ArgumentParser) -> None:
         """Declare the actions."""
         actions = parser.add_subparsers(dest="action", required=True)
-        load = actions.add_parser("load", help="replace the rules of a namespace by those of a file")
+        load = actions.add_parser("load", help="replace the rules of a namespace with the rules in a file")
         load.add_argument("file", type=Path)
-        load.add_argument("--namespace", help="by default the name of the file")
+        load.add_argument("--namespace", help="namespace of the rules (default: the name of the file)")
         load.add_argument("--yes", action="store_true", help="delete the namespace's rules if the file has none")
         show = actions.add_parser("show", help="print rules as YAML")
         delete = actions.add_parser("delete", help="delete all rules of a namespace")
         delete.add_argument("namespace")
         receivers = actions.add_parser("receivers", help="list the receivers of alerts, or test one of them")
-        receivers.add_argument("--test", metavar="NAME", help="have a worker send a test to this receiver")
+        receivers.add_argument(
+            "--test", metavar="NAME", help="send a test notification to this receiver through a worker"
+        )
         for action in (load, show, delete, receivers):
             action.add_argument("--tenant", default=DEFAULT_TENANT, help="default: %(default)s")
 

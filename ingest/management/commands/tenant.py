@@ -54,7 +54,7 @@ examples:
 class Command(CommandWithExamples):
     """Lists, shows and changes tenant settings, and shows their history."""
 
-    help = "Show and change the settings of single tenants. Tenants without settings have the defaults."
+    help = "Show and change the settings of individual tenants. Tenants without overrides use the defaults."
     requires_system_checks = ("phlare",)  # the other checks import the whole web application
     examples = _EXAMPLES
 
@@ -65,9 +65,9 @@ class Command(CommandWithExamples):
         show = actions.add_parser(
             "show", help="show every setting of a tenant, which ones are overridden, and its shard"
         )
-        show.add_argument("tenant", help="id of the tenant as requests give it")
+        show.add_argument("tenant", help="id of the tenant, as sent in requests")
         change = actions.add_parser("set", help="change one setting of a tenant")
-        change.add_argument("tenant", help="id of the tenant as requests give it")
+        change.add_argument("tenant", help="id of the tenant, as sent in requests")
         change.add_argument(
             "setting", choices=list(BY_OPTION), metavar="setting", help="what to change: " + ", ".join(BY_OPTION)
         )
@@ -78,7 +78,7 @@ class Command(CommandWithExamples):
         )
         add_yes(change)
         history = actions.add_parser("history", help="list the changes, newest first")
-        history.add_argument("tenant", nargs="?", help="only those of this tenant")
+        history.add_argument("tenant", nargs="?", help="list only the changes of this tenant")
         history.add_argument("--limit", type=whole_number, default=50, help="maximum number of entries (default: 50)")
 
     def handle(self, *args: Any, **options: Any) -> None:

@@ -53,14 +53,16 @@ class Command(CommandWithExamples):
         actions = parser.add_subparsers(dest="action", required=True)
         create = actions.add_parser("create", help="create a token and print it")
         create.add_argument("tenant", help="id of the tenant; anonymous while multi-tenancy is off")
-        create.add_argument("--name", required=True, help="what it is used for, such as the agent that has it")
+        create.add_argument(
+            "--name", required=True, help="purpose of the token, such as the name of the agent that uses it"
+        )
         create.add_argument("--scope", action="append", required=True, choices=list(Scope), help="scope; repeatable")
-        create.add_argument("--expires-in", help="time until it expires, such as 12h or 90d (default: never)")
+        create.add_argument("--expires-in", help="lifetime of the token, such as 12h or 90d (default: unlimited)")
         add_yes(create)
         listing = actions.add_parser("list", help="list tokens, including expired and revoked ones")
-        listing.add_argument("tenant", nargs="?", help="only those of this tenant")
+        listing.add_argument("tenant", nargs="?", help="list only the tokens of this tenant")
         revoke = actions.add_parser("revoke", help="permanently revoke a token")
-        revoke.add_argument("prefix", help="its first characters, as listed")
+        revoke.add_argument("prefix", help="first characters of the token, as shown by `tokens list`")
         for action in (create, listing, revoke):
             action.add_argument("--json", action="store_true", help="print JSON")
 

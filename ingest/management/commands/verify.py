@@ -24,14 +24,17 @@ class Command(BaseCommand):
     """Verifies the bucket and the catalogue. Changes nothing."""
 
     help = (
-        "Compare the bucket with the catalogue and read every block: checksums, counts, leftovers. Changes nothing. "
-        "Exit codes: 0 everything is whole, 1 findings, 2 the bucket or the database cannot be read."
+        "Compare the bucket with the catalogue, check the checksums and counts of every block, and look for "
+        "leftover files. Changes nothing. The exit code is 0 if everything is intact, 1 if there are "
+        "findings, and 2 if the bucket or the database cannot be read."
     )
     requires_system_checks = ("phlare",)  # the other checks import the whole web application
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         """Declare the options."""
-        parser.add_argument("--quick", action="store_true", help="look at names, sizes and metas only, not at content")
+        parser.add_argument(
+            "--quick", action="store_true", help="check only names, sizes and metadata, not the content"
+        )
         parser.add_argument("--json", action="store_true", help="print JSON")
 
     def handle(self, *args: Any, **options: Any) -> None:
@@ -46,7 +49,9 @@ class Command(BaseCommand):
                         f"{finding.kind}  {printable(finding.folder)}: {printable(finding.detail)}. {finding.advice}"
                     )
         except (IncidentError, StorageError, RetentionDatabaseError, DatabaseError) as error:
-            raise CommandError(f"Not all could be verified: {printable(str(error))}", returncode=_NOT_DONE) from error
+            raise CommandError(
+                f"The verification could not be completed: {printable(str(error))}", returncode=_NOT_DONE
+            ) from error
         report_damage(
             {one.folder: one.detail for one in found if one.kind in (BlockProblemKind.LOST, BlockProblemKind.DAMAGED)}
         )

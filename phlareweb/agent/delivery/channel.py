@@ -98,7 +98,7 @@ class Channel:
             connection.connect(f"\0{self._address}")
         # The message contains the token.
         if (uid := protocol.peer_uid(connection)) not in self._trusted_uids and uid != os.geteuid():
-            raise PermissionError(f"its address is in use by user {uid}")
+            raise PermissionError(f"the uploader's socket address is in use by user {uid}")
         return True
 
     def _spawn(self) -> None:

@@ -145,7 +145,7 @@ class RunReporter(Reporter):
             return [f"phlare: {self.options.service} ended before the first sample."]
         lines = top_functions(self.options.service, profile)
         if self._url:
-            missing = "" if is_complete else " (the server lacks a part of it)"
+            missing = "" if is_complete else " (the server did not receive the whole profile)"
             lines.append(f"This run{missing}: {self._run_link(profile)}")
         lines += [f"Saved: {path}" for path in paths]
         if paths and not self._url:

@@ -33,7 +33,10 @@ _REPUBLISH_SECONDS = 10.0
 class Command(BaseCommand):
     """Runs the Alertmanagers that are configured in the database, until SIGINT or SIGTERM."""
 
-    help = "Run the Alertmanagers of tenants, on one host of an installation. `up` does this by itself."
+    help = (
+        "Run the tenants' Alertmanagers. Start this command on only one host of an installation. `up` starts it "
+        "automatically."
+    )
     requires_system_checks = ("phlare",)  # the other checks import the whole web application
 
     def add_arguments(self, parser: ArgumentParser) -> None:

@@ -25,15 +25,22 @@ _LOWEST_PRIORITY = 19
 class Command(BaseCommand):
     """Compile the numeric kernels."""
 
-    help = "Compile the numeric kernels that are not in their cache. All take over a minute on two cores."
+    help = (
+        "Compile the numeric kernels that are not in their cache. Compiling all kernels takes over a minute on "
+        "two cores."
+    )
     requires_system_checks: list[str] = []
 
     def add_arguments(self, parser: CommandParser) -> None:
         """Add the options."""
-        parser.add_argument("--core", action="store_true", help="only the kernels that every push and query needs")
+        parser.add_argument(
+            "--core", action="store_true", help="compile only the kernels that every push and query needs"
+        )
         parser.add_argument("--low-priority", action="store_true", help="run at the lowest priority")
         parser.add_argument(
-            "--background", action="store_true", help="go to the lowest priority once a profile can be pushed and shown"
+            "--background",
+            action="store_true",
+            help="switch to the lowest priority once the kernels for pushing and showing a profile are compiled",
         )
 
     def handle(self, *_args: Any, **options: Any) -> None:

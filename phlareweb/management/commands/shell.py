@@ -13,7 +13,7 @@ from ingest.wiring import processes
 class Command(shell.Command):
     """Opens a Python shell on the configured data directory."""
 
-    help = f"{shell.Command.help} It knows `querier`, `ring` and `settings` of the running database."
+    help = f"{shell.Command.help} The variables `querier`, `ring` and `settings` give access to the running database."
 
     def get_namespace(self, **options: Any) -> dict[str, Any]:
         """Add ``querier``, ``ring`` and ``settings`` to Django's shell namespace."""

@@ -73,7 +73,7 @@ class Command(BaseCommand):
             "--ingesters", type=whole_number, default=3, help="number of ingesters (default: %(default)s)"
         )
         parser.add_argument(
-            "--zones", type=whole_number, default=3, help="zones the ingesters are spread over (default: 3)"
+            "--zones", type=whole_number, default=3, help="number of zones to spread the ingesters over (default: 3)"
         )
         parser.add_argument(
             "--replication-factor",
@@ -84,7 +84,9 @@ class Command(BaseCommand):
             "--web-workers", type=whole_number, default=2, help="web server processes (default: %(default)s)"
         )
         parser.add_argument(
-            "--profile-self", action="store_true", help="profile these processes too, as services phlareweb-*"
+            "--profile-self",
+            action="store_true",
+            help="also profile the server's own processes, as services named phlareweb-*",
         )
 
         parser.add_argument(
@@ -130,7 +132,7 @@ class Command(BaseCommand):
             if is_first_start and settings.ADMIN_TOKEN_IS_KEPT:
                 self.stdout.write(f"The admin token is in {admin_token_path(options.data_dir)}")
             if kernel_cache.missing(compilation.first_kernel_modules()):
-                self.stdout.write(f"Compiling for this machine, once; {options.url} will show how far it is.")
+                self.stdout.write(f"Compiling for this machine, once; {options.url} will show the progress.")
             self.stdout.flush()
             forks = self.forks() if options.can_fork else None
             if forks is None:

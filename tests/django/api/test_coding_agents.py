@@ -113,7 +113,7 @@ def test_a_service_is_compared_with_the_time_before_when_nothing_else_is_said(sh
     assert [line.rpartition('checkout"}, process_cpu:cpu, ')[2][:16] for line in lines] in (
         [format_time(before_ms + ms), format_time(after_ms + ms)] for ms in (0, 60_000)
     )
-    assert "Services with data there" in refused("compare", service="checkout", base="version=1.3.0")
+    assert "Services with data in this range" in refused("compare", service="checkout", base="version=1.3.0")
 
 
 def test_a_history_says_when_a_function_became_slow(shop: Site) -> None:
@@ -145,7 +145,7 @@ def test_numbers_may_be_texts_and_null_is_nothing(shop: Site) -> None:
 @pytest.mark.parametrize(
     ("tool", "arguments", "said"),
     [
-        ("top_functions", {"service": "chekout"}, "Services with data there: checkout"),
+        ("top_functions", {"service": "chekout"}, "Services with data in this range: checkout"),
         ("top_functions", {"service": "checkout", "from": "yesterday"}, "write now-1h30m"),
         ("top_functions", {"service": "checkout", "from": "now", "until": "now-1h"}, "The range is empty"),
         ("top_functions", {"service": "checkout", "profile_type": "heap"}, "It has: process_cpu:cpu"),

@@ -110,7 +110,7 @@ def test_a_source_that_goes_another_way_makes_the_job_void(scene: Scene, replica
     scene.merger = Meddling(lambda _: rows.update(state=state))
     done = scene.run(scene.plan()[0])
     assert done is not None
-    assert (done.outcome, done.reason) == ("void", "A source was deleted or replaced while the job ran.")
+    assert (done.outcome, done.reason) == ("void", "A source block was deleted or replaced while the job ran.")
     assert scene.states() == dict.fromkeys(replicas, "kept") | {
         replicas[0]: state, f"02{1:024d}": "deleting", f"02{2:024d}": "deleting"
     }  # fmt: skip

@@ -147,7 +147,7 @@ def test_costs_outlast_the_profiles_and_those_that_cannot_be_used_are_named(days
     assert cores(ask(days)["libraries"], "library") == LIBRARIES
     days.bucket.delete(f"{TENANT}/rollups/{rolled_up[1]}/{COSTS}")
     assert ask(days)["sources"]["missing"] == [{"name": f"rollups/{rolled_up[1]}", "reason": "has no costs"}]
-    assert "their sums cannot be used here" in page(days)
+    assert "their roll-ups cannot be used for this page" in page(days)
 
 
 def test_money_is_shown_where_there_is_a_price(days: Scene, settings: Any) -> None:

@@ -209,7 +209,7 @@ def test_a_bucket_that_is_away_is_no_verdict(monkeypatch: pytest.MonkeyPatch) ->
         raise BucketError("no answer", transient=True)
 
     use(monkeypatch, MemoryBucket(before=refuse))
-    with pytest.raises(CommandError, match="Not all could be verified: no answer") as raised:
+    with pytest.raises(CommandError, match="The verification could not be completed: no answer") as raised:
         call_command("verify")
     assert raised.value.returncode == 2
 

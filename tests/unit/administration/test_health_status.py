@@ -98,7 +98,7 @@ FAULTS = {
     "one copy survives no loss anyway": (facts(on("x", "x", "y", copies=1)), HealthState.OK, ALL, ALL, []),
     "the Redis of one zone is away": (
         facts(on("x", "y", "z"), redis_faults={"x": AWAY}, words={"i0": CUT_OFF}), HealthState.DEGRADED, ALL, ALL,
-        ["Redis x does not respond, so no pushes reach i0. Start it", "PHLARE_QUEUE_REDIS_URLS"],
+        ["Redis x does not respond, so no pushes reach i0. Start that Redis", "PHLARE_QUEUE_REDIS_URLS"],
     ),
     "the Redis of two zones is away": (
         facts(on("x", "x", "y"), redis_faults={"x": AWAY}), HealthState.DOWN, NONE, ALL, ["no pushes reach i0, i1."]
@@ -116,7 +116,7 @@ FAULTS = {
     ),
     "this process knows the main Redis only": (
         facts(on("x", "y", "z"), redis_faults=dict.fromkeys("xyz", UNKNOWN)), HealthState.DEGRADED, ALL, ALL,
-        ["does not know Redis x, so its pushes for i0 go through the main one. Restart it with x in"],
+        ["does not know Redis x, so its pushes for i0 go through the main one.", "with x listed in"],
     ),
     "and that is away": (
         facts(on("x", "y", "z"), redis_faults=dict.fromkeys("xyz", UNKNOWN), away={Service.REDIS: 5}),
@@ -130,7 +130,7 @@ FAULTS = {
     "no beat": (facts(away={Service.BEAT: 5}), HealthState.DEGRADED, ALL, ALL, ["periodic work", "beat"]),
     "two are too slow": (
         facts(words=dict.fromkeys(("i0", "i2"), IngesterReport(is_behind=True))), HealthState.DOWN, NONE, ALL,
-        ["i0, i2 are too slow"]
+        ["i0, i2 cannot keep up"]
     ),
     "nobody joined": (
         facts(snapshot([])), HealthState.DOWN, NONE, NONE, ["No ingester has joined", "docs/deployment.md"],

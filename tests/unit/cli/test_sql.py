@@ -65,7 +65,7 @@ def test_parquet_goes_into_a_file(bucket: Path, tmp_path: Path) -> None:
     for wrong in (["--format=parquet"], ["-o", str(file)]):
         refused = run(bucket, *wrong, QUERY)
         assert refused.exit_code == 2
-        assert "go together" in refused.output
+        assert "must be used together" in refused.output
 
 
 def test_options_choose_what_is_read(bucket: Path) -> None:

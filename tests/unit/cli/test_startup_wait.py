@@ -14,7 +14,7 @@ from click.testing import CliRunner
 from ingest.cli.main import cli
 from phlareweb.local_servers import LocalServer, recorded
 
-SEVERAL = "Several servers run here. Say which one is meant"
+SEVERAL = "Several servers run here. Select a server"
 
 
 class Starting(BaseHTTPRequestHandler):

@@ -39,7 +39,7 @@ def test_an_ingester_finds_its_redis(urls: str, zone: str, own: str, others: dic
     [
         (A, "", "entry 1 is not NAME=URL"),
         ("a=redis://:hush,hush@a", "", "entry 2 is not NAME=URL"),
-        ("a=http://:hush@a", "", "not the URL of a Redis"),
+        ("a=http://:hush@a", "", "not a Redis URL"),
         (f"a={A},a={B}", "", "the name of entry 2 is taken"),
         (f"main={A}", "", "the name of entry 1 is taken"),
         (f"a={A}", "b", "Write one of main, a."),

@@ -22,7 +22,7 @@ from tests.support.cluster.cluster import free_port
         (200, "", ""),
         (204, "", ""),
         (302, "another URL", "not followed"),
-        (401, "credentials", "user and password"),
+        (401, "credentials", "user name and password"),
         (404, "no endpoint at this path", "path"),
         (422, "rejects the message", "gives the reason"),
         (503, "failed", "retried"),

@@ -10,7 +10,10 @@ from ingest.cli.attach.permission import Circumstances, what_it_needs
 @pytest.mark.parametrize(
     ("found", "words"),
     [
-        (Circumstances(False, False, False, 0), ["not yours", "sudo /bin/phlare attach 7 --service 'a b'"]),
+        (
+            Circumstances(False, False, False, 0),
+            ["belongs to another user", "sudo /bin/phlare attach 7 --service 'a b'"],
+        ),
         (Circumstances(False, True, False, 1), ["kernel.yama.ptrace_scope is 1", "sudo /bin/phlare attach 7"]),
         (Circumstances(True, False, False, 0), ["--cap-add=SYS_PTRACE", "add: [SYS_PTRACE]", "host"]),
         (Circumstances(True, True, True, 3), ["ptrace_scope is 3", "phlare run"]),
