@@ -75,6 +75,7 @@ FUNCTION(start) {
         stop_recording();
         return NULL;
     }
+    if (current_tid() != getpid()) unblock_timer_signal(); /* started by a request in one of a server's threads */
     register_python_threads();
     hook_sigterm();
     return Py_NewRef(Py_None);
