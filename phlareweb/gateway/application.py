@@ -15,7 +15,6 @@ import asyncio
 import json
 import time
 from collections.abc import Callable, Iterable
-from contextlib import suppress
 from http import HTTPStatus
 from importlib import import_module
 from typing import Any, Final, NoReturn
@@ -98,9 +97,7 @@ class Gateway:
             _send_error(protocol, error.status, *_BODY_ERRORS[error.status], str(error))
             self._observe(scope.method, ROUTE, error.status.value, time.perf_counter() - started)
         finally:
-            body.release()
-            with suppress(OSError):  # a full disk, which has been reported
-                body.file.close()
+            body.close()
 
     def _check_deadlines(self, loop: asyncio.AbstractEventLoop) -> None:
         loop.call_later(_DEADLINE_CHECK_SECONDS, self._check_deadlines, loop)

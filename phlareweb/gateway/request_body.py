@@ -6,6 +6,7 @@ import asyncio
 import tempfile
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from http import HTTPStatus
 from io import BytesIO
 from typing import IO, Any, Final
@@ -160,6 +161,15 @@ class RequestBody:
         instead.
         """
         self._buffer.release(self)
+
+    def close(self) -> None:
+        """Free the body's resources at the end of the request."""
+        self.release()
+        # The error's traceback refers back to this object. That cycle would keep Granian's request alive, and so the
+        # connection open, until the next garbage collection.
+        self._error = None
+        with suppress(OSError):  # a full disk, which has been reported
+            self.file.close()
 
     async def _wait(self, future: Any) -> bytes:
         self._future = future
