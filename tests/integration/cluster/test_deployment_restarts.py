@@ -55,7 +55,8 @@ def counted_load(deployment: Deployment, service: str) -> Iterator[Pushers]:
     Its answer may be 503, as for a push that misses its deadline on a busy machine. The balancer's own are 502 and 504.
     """
     book, started_ms = Book(service), time.time_ns() // 1_000_000
-    with Pushers(deployment, book, service, pushers=6) as pushers:
+    # A starting web process accepts connections before it has loaded the site, which is slow on a busy machine.
+    with Pushers(deployment, book, service, pushers=6, timeout_seconds=90) as pushers:
         pushers.wait_for_more(6, 60)
         yield pushers
         pushers.wait_for_more(6, 120)

@@ -147,7 +147,7 @@ def database_away(scene: Scene, alert: Watched) -> None:
         scene.cluster.kill("web")  # its connection to the file would last
         alert.fires()
         # One failure is enough for the rule as it is continued here; the verdict waits for a second one.
-        wait_for(lambda: b"does not answer" in scene.cluster.request("GET", "/ready")[1], 60, "it is missed")
+        wait_for(lambda: b"does not respond" in scene.cluster.request("GET", "/ready")[1], 60, "it is missed")
         assert "The database does not respond" in alert.type()
     alert.ends()
 

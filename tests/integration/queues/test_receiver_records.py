@@ -60,7 +60,8 @@ def test_a_failure_is_said_once_and_known_until_a_message_arrives(chat: Script, 
         receivers.get_sender().deliver(endpoint, TAXES, {})
     assert list(known) == ["alertmanager", "alertmanager-2", "webhook", "release-webhook"]
     failing = known["webhook"]
-    assert (failing.failures, failing.told_ms, failing.problem) == (3, 0, "It has nothing at this path (HTTP 404).")
+    assert (failing.failures, failing.told_ms) == (3, 0)
+    assert failing.problem == "The receiver has no endpoint at this path (HTTP 404)."
     assert failing.failing_ms > 0
     assert known["alertmanager"].problem == ""
     assert [(line["event"], line["receiver"]) for line in lines] == [

@@ -24,7 +24,9 @@ def test_what_is_killed_comes_back_without_its_fork_server_too(tmp_path: Path) -
     cluster.start()
     try:
         cluster.wait_until_whole(1)
-        (server,) = [child for child in children(cluster) if "fork_server" in " ".join(child.cmdline())]
+        # A new fork has the server's command line until it sets its own title.
+        candidates = [child for child in children(cluster) if "fork_server" in " ".join(child.cmdline())]
+        server = min(candidates, key=psutil.Process.create_time)
         assert server.num_threads() == 1, "a fork takes one along, and the locks of all"
         (redis,) = cluster.pids("redis")
         assert server.create_time() < psutil.Process(redis).create_time() - 0.3, "it loads while the supervisor does"

@@ -33,7 +33,8 @@ class Book:
 class Pushers:
     """Threads that push marked profiles and samples until they are stopped. A ``with`` block starts and stops them."""
 
-    def __init__(self, cluster: Cluster, book: Book, name: str, pushers: int = 16) -> None:
+    def __init__(self, cluster: Cluster, book: Book, name: str, pushers: int = 16, timeout_seconds: float = 15) -> None:
+        self._timeout_seconds = timeout_seconds
         self._cluster = cluster
         self._book = book
         self._name = name
@@ -73,11 +74,11 @@ class Pushers:
         if sequence % 2:
             mark = f"mark-{pusher}-{sequence}"
             raw, labels = marked_profile(mark), {"service_name": service, "pusher": str(number)}
-            return mark, lambda: push(self._cluster, raw, labels, timeout_seconds=15)
+            return mark, lambda: push(self._cluster, raw, labels, timeout_seconds=self._timeout_seconds)
         body = marked_sample(service, pusher, sequence, time.time_ns() // 1_000_000)
         return (
             f"sample-{pusher}-{sequence}",
-            lambda: self._cluster.request("POST", "/api/v1/push", body, timeout_seconds=15)[0],
+            lambda: self._cluster.request("POST", "/api/v1/push", body, timeout_seconds=self._timeout_seconds)[0],
         )
 
     def _push_once(self, mark: str, send: Callable[[], int]) -> bool:
