@@ -53,7 +53,7 @@ def test_what_may_be_chance_is_grey_in_the_table(page: Page) -> None:
     expect(page.locator("#cause")).to_have_text(FOUND["sentence"])
     expect(page.locator(".changes tr", has_text="load_tax_rate")).not_to_have_class("chance")
     grey = page.locator(".changes tr.chance", has_text="price_items").first
-    expect(grey).to_have_attribute("title", re.compile("chance"))
+    expect(grey).to_have_attribute("title", re.compile("not statistically significant"))
     assert violations(page) == []
 
 

@@ -16,7 +16,7 @@ def test_a_library_leads_to_its_caller_in_the_source(page: Page) -> None:
     page.get_by_label("Filter").press_sequentially("python json")
     expect(page.get_by_role("rowheader")).to_have_text(["json Python"])
     page.get_by_role("link", name="json").click()
-    expect(page.locator("#headline")).to_contain_text(re.compile(r"json takes 0\.\d+ cores in 1 service"))
+    expect(page.locator("#headline")).to_contain_text(re.compile(r"json takes 0\.\d+ cores in \d+ service"))
     for name in screens(page):
         assert fits_its_width(page)
         assert violations(page) == []
@@ -43,6 +43,8 @@ def test_services_are_filtered_by_typing_and_stay_so_in_another_order(page: Page
     page.get_by_label("Order").select_option("Name")
     has_state(page, q="C", sort="name")
     expect(page.get_by_label("Order")).to_be_focused()
-    expect(page.get_by_role("rowheader")).to_have_text(["catalog", "checkout"])
+    # Other tests add services to the same cluster.
+    expect(page.get_by_role("rowheader")).to_contain_text(["catalog", "checkout"])
+    expect(page.get_by_role("rowheader").filter(has_not_text="c")).to_have_count(0)
     page.get_by_label("Filter").fill("nobody")
     expect(page.get_by_text("No service or release matches")).to_be_visible()
