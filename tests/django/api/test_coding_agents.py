@@ -148,7 +148,7 @@ def test_numbers_may_be_texts_and_null_is_nothing(shop: Site) -> None:
         ("top_functions", {"service": "chekout"}, "Services with data in this range: checkout"),
         ("top_functions", {"service": "checkout", "from": "yesterday"}, "write now-1h30m"),
         ("top_functions", {"service": "checkout", "from": "now", "until": "now-1h"}, "The range is empty"),
-        ("top_functions", {"service": "checkout", "profile_type": "heap"}, "It has: process_cpu:cpu"),
+        ("top_functions", {"service": "checkout", "profile_type": "heap"}, "Available types: process_cpu:cpu"),
         ("top_functions", {"service": "checkout{a"}, "Write a service such as"),
         ("top_functions", {"service": "checkout", "hours": 3}, "The arguments of this tool are: "),
         ("top_functions", {}, "missing required field `service`"),

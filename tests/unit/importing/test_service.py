@@ -228,8 +228,8 @@ def test_text_has_escapes_exemplars_quoted_names_and_any_order(target: Target) -
     ("content", "said"),
     [
         (b"# HELP a\na 1\n# EOF\n", "line 2: 'a 1' has no timestamp"),
-        (b"a 1 1\na 1,5 2\n# EOF\n", "line 2: 'a 1,5 2' is not like"),
-        (b"a 1 1\n\na{b=c} 1 2\n# EOF\n", "line 3: .* is not like"),
+        (b"a 1 1\na 1,5 2\n# EOF\n", "line 2: 'a 1,5 2' does not have the form"),
+        (b"a 1 1\n\na{b=c} 1 2\n# EOF\n", "line 3: .* does not have the form"),
         (b"a 1 1700000000\na 1 17", "the last line is not '# EOF'"),
         (b"", "the last line is not '# EOF'"),
         (b"\x1f\x8b\x08", "line 1: not UTF-8 text"),

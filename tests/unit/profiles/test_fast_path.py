@@ -94,7 +94,7 @@ def test_a_record_that_no_ingester_would_read_is_not_made(monkeypatch: pytest.Mo
     monkeypatch.setattr(record_columns, "MAX_GROUPS", 19)
     direct = read(with_labels(*[("a", str(number)) for number in range(20)]))
     assert direct is not None
-    with pytest.raises(record_columns.RecordError, match="20 groups"):
+    with pytest.raises(record_columns.RecordError, match=r"too many groups \(20\)"):
         direct.record("alice", NOW_NS, direct.groups)
 
 

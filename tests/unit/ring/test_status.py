@@ -68,7 +68,8 @@ def test_every_state_is_counted_also_those_of_nobody() -> None:
 def test_an_even_factor_is_a_notice() -> None:
     found = status("AAAA", 4)
     assert found.notices == (
-        "The replication factor 4 is even: a push needs 3 of 4 copies, so it tolerates 1 failure, as 3 would.",
+        "The replication factor 4 is even: a push needs 3 of 4 copies, so it tolerates 1 failure, "
+        "as a replication factor of 3 would.",
     )
 
 
