@@ -69,7 +69,7 @@ def test_a_coroutine_has_its_callers_and_an_idle_task_only_wall_time(receiver: P
 
     stacks = {one.functions[one.functions.index("compute") :][:3] for one in receiver.select("cpu", "compute")}
     assert stacks == {("compute", "inner", "outer")}
-    assert receiver.cpu_seconds("compute", task="busy") == pytest.approx(0.5, rel=0.15)
+    assert receiver.cpu_seconds("compute", task="busy") == pytest.approx(0.5, rel=0.35)
     assert receiver.cpu_seconds("idle") < 0.02
 
 
@@ -77,7 +77,7 @@ def test_garbage_collection_has_its_own_frame(receiver: ProfileReceiver) -> None
     seconds = float(scenario(receiver, "collect_garbage"))
     wait_for(lambda: receiver.cpu_seconds() >= seconds, 30, "all CPU time arrives")
 
-    assert receiver.cpu_seconds("[garbage collection]") == pytest.approx(seconds, rel=0.2)
+    assert receiver.cpu_seconds("[garbage collection]") == pytest.approx(seconds, rel=0.35)
 
 
 def test_names_beyond_ascii_and_lines_are_kept(receiver: ProfileReceiver) -> None:

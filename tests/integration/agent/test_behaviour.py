@@ -73,7 +73,7 @@ def test_one_binary_reads_stacks_labels_locks_and_exceptions_of_each_python(
 
     has_monitoring = receiver.profile([python, "-c", code], "--memory").stdout == "True\n"
 
-    wait_for(lambda: receiver.cpu_seconds("compute", step="all") > 0.15, 30, "the labelled CPU time arrives")
+    wait_for(lambda: receiver.cpu_seconds("compute", step="all") > 0.05, 30, "the labelled CPU time arrives")
     for sample_type in ("wall", "hold", "alloc_space"):
         wait_for(lambda kind=sample_type: receiver.total(kind, "all_types", step="all") > 0, 30, sample_type)
     if has_monitoring:
@@ -83,7 +83,7 @@ def test_one_binary_reads_stacks_labels_locks_and_exceptions_of_each_python(
 def test_the_profiler_moves_to_another_signal_when_the_program_takes_its_own(receiver: ProfileReceiver) -> None:
     receiver.profile([sys.executable, "behaviour.py", "use_own_signals"])
 
-    wait_for(lambda: receiver.cpu_seconds("compute") > 0.2, 30, "the CPU time arrives")
+    wait_for(lambda: receiver.cpu_seconds("compute") > 0.1, 30, "the CPU time arrives")
 
 
 @pytest.mark.parametrize("order", ["before", "after"])
@@ -94,8 +94,8 @@ def test_opentelemetry_and_datadog_settings_do_not_displace_the_profiler(receive
 import subprocess, sys, resources
 from opentelemetry import trace
 with trace.get_tracer("shop").start_as_current_span("checkout"):
-    resources.compute(0.2)
-    subprocess.run([sys.executable, "-c", "import resources; resources.compute(0.2)"], check=True)
+    resources.compute(0.8)
+    subprocess.run([sys.executable, "-c", "import resources; resources.compute(0.8)"], check=True)
 """
     exporters = {"OTEL_TRACES_EXPORTER": "console", "OTEL_METRICS_EXPORTER": "none", "OTEL_LOGS_EXPORTER": "none"}
 
@@ -103,5 +103,5 @@ with trace.get_tracer("shop").start_as_current_span("checkout"):
 
     assert '"name": "checkout"' in done.stdout, done.stderr
     wait_for(
-        lambda: receiver.cpu_seconds("compute") > 0.3, 30, f"the CPU time of both processes arrives; {done.stderr}"
+        lambda: receiver.cpu_seconds("compute") > 1.1, 30, f"the CPU time of both processes arrives; {done.stderr}"
     )

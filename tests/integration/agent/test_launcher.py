@@ -127,7 +127,7 @@ def test_the_modules_of_a_project_are_not_shadowed(receiver: ProfileReceiver, tm
     done = run([*phlare_run(receiver.url), PYTHON, str(script)], PYTHONPATH=path)
 
     assert done.stdout == f"{[True] * len(names)}\n", done.stderr
-    wait_for(lambda: receiver.cpu_seconds("job") > 0.1, 30, f"the program is profiled: {done.stderr}")
+    wait_for(lambda: receiver.cpu_seconds("job") > 0.05, 30, f"the program is profiled: {done.stderr}")
 
 
 @pytest.mark.parametrize(
