@@ -133,7 +133,7 @@ class Command(CommandWithExamples):
         finally:
             client.close()
         report = shard_report(snapshot, name, size)
-        self._print(f"\nshard: {', '.join(report.members) or 'nobody'}")
+        self._print(f"\nshard: {', '.join(report.members) or 'none'}")
         for reason in report.reasons:
             self._print(f"  {reason}")
 
