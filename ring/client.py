@@ -1,7 +1,7 @@
 """The cached view of the ring that distributors and queriers read.
 
 A background thread reloads the whole ring when it changes, and otherwise polls only the heartbeats. Changes are
-announced on a pub/sub channel; the revision number covers missed messages.
+announced on a pub/sub channel. If a message is missed, the next poll detects the change by the ring's revision number.
 
 While Redis is unavailable no instance can send heartbeats, so ring time is frozen: the last snapshot stays in use and
 no instance becomes unhealthy. Time stays frozen for a grace period after Redis returns, so that live instances can send
@@ -33,15 +33,15 @@ _SLICE_SECONDS = 0.25
 #: First and maximum delay of the exponential backoff for reconnecting to Redis.
 _FIRST_RETRY_SECONDS = 0.1
 _LAST_RETRY_SECONDS = 2.0
-#: Grace period after Redis returns: a few heartbeat periods, plus the time an instance needs to reconnect (up to 2 s of
-#: backoff, and its socket timeout).
+#: Grace period after Redis returns. It lasts a few heartbeat periods, plus the time that an instance needs to reconnect
+#: (up to 2 s of backoff, plus its socket timeout).
 _GRACE_PERIODS = 3
 _GRACE_SECONDS = 5.0
 #: The ring must be unchanged for this long before its configuration is checked, because instances that start together
 #: join one after the other.
 SETTLED_SECONDS = 15.0
 #: After a reload, pause for this multiple of its duration, so that a burst of changes does not cause a reload per
-#: change. That is about 5 ms in a small ring, and 0.3 s with 1000 instances.
+#: change. The pause is about 5 ms in a small ring, and 0.3 s with 1000 instances.
 _PAUSE_FACTOR = 4
 _LONGEST_PAUSE_SECONDS = 1.0
 #: After this many poll intervals without a response, Redis counts as unavailable even if no error was raised.
@@ -61,7 +61,8 @@ class _CachedRing:
     silent: Mapping[str, int] = field(default_factory=dict)  #: see LoadedRing.silent
     frozen_ms: int | None = None  #: ring time is frozen at this value ...
     frozen_until_seconds: float = 0.0  #: ... until this local monotonic time
-    carried: tuple[Instance, ...] = ()  #: known before Redis was emptied, and not yet registered again
+    #: instances that were known before Redis was emptied and have not registered again
+    carried: tuple[Instance, ...] = ()
 
 
 class RingClient:
@@ -75,7 +76,9 @@ class RingClient:
         clock_seconds: Callable[[], float] = time.monotonic,
         settled_seconds: float = SETTLED_SECONDS,
     ) -> None:
-        """``client`` needs a socket timeout, or a hanging server goes unnoticed."""
+        """Create the ring client. The Redis ``client`` must have a socket timeout, or a hanging server goes
+        unnoticed.
+        """
         self.config = config
         self.store = RedisRingStore(client, config.name)
         self._poll_seconds = poll_seconds
@@ -237,7 +240,7 @@ class RingClient:
         started = self._clock_seconds()
         beats = self.store.heartbeats(list(known.snapshot.topology.ids))
         thaw = known.frozen_ms is not None and started >= known.frozen_until_seconds
-        # A very late response also ends an outage, during which no heartbeat could arrive.
+        # A very late response also counts as the end of an outage, because no heartbeat could arrive during the delay.
         was_unavailable = self._is_unavailable(known, self._clock_seconds())
         if thaw or was_unavailable or (beats.revision, beats.epoch) != (known.revision, known.epoch):
             self.refresh()

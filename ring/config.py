@@ -21,8 +21,8 @@ _WAITS = (
 )
 #: Name of the default ring, whose Redis keys have no prefix.
 DEFAULT_NAME = "ingesters"
-#: An instance is shown as unhealthy after this many missed heartbeats, but never sooner than a busy machine may delay
-#: one.
+#: An instance is shown as unhealthy after this many missed heartbeats. The minimum number of seconds allows for
+#: heartbeats that are delayed on a busy machine.
 _MISSED_BEATS, _LEAST_SILENCE_SECONDS = 3, 15.0
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 

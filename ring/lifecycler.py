@@ -63,7 +63,10 @@ class Lifecycler:
         clock_seconds: Callable[[], float] = time.monotonic,
         queue_redis: str = MAIN_REDIS,
     ) -> None:
-        """``client`` needs a socket timeout. Raises RingConfigError, or ValueError if the zones are invalid."""
+        """Create the lifecycler. The Redis ``client`` must have a socket timeout.
+
+        Raises RingConfigError if the configuration is invalid, and ValueError if the zones are invalid.
+        """
         problems = config.validate()
         if problems:
             raise RingConfigError(" ".join(problems))

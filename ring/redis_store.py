@@ -32,7 +32,7 @@ from ring.errors import EntryDamagedError, RingStoreError
 
 #: Maximum length of the history.
 HISTORY_ENTRIES = 1000
-#: Attempts of a compare-and-swap update.
+#: Maximum number of attempts at a compare-and-swap update.
 _MAX_ATTEMPTS = 16
 
 _CLOCK = """
@@ -123,7 +123,7 @@ class HistoryEntry:
     at_ms: int
     instance_id: str
     before: str  #: state, ``UNHEALTHY`` if heartbeats had stopped, or empty if there was no entry
-    after: str  #: likewise; empty if the entry was deleted
+    after: str  #: the state after the change, in the same form as ``before``; empty if the entry was deleted
     reason: str
 
 
@@ -253,7 +253,7 @@ class RedisRingStore:
         return self._swap(entry.id, text, present, entry, reason, revision=revision)
 
     def remove(self, instance_id: str, reason: str, heartbeat_ms: int | None = None) -> bool:
-        """Delete an entry; False if there is none, or if its heartbeat is newer than ``heartbeat_ms``."""
+        """Delete an entry. Return False if the entry does not exist or its heartbeat is newer than ``heartbeat_ms``."""
         for _ in range(_MAX_ATTEMPTS):
             text = self._entry_text(instance_id)
             if text is None:
@@ -267,7 +267,7 @@ class RedisRingStore:
         raise RingStoreError(f"the entry of {instance_id} could not be deleted because of repeated concurrent changes")
 
     def set_read_only(self, instance_id: str, read_only: bool, reason: str) -> bool:
-        """Set the read-only flag; False if there is no such instance. Setting it again changes nothing."""
+        """Set an instance's read-only flag. Idempotent. Return False if the instance does not exist."""
 
         def changed(instance: Instance, ring_ms: int) -> Instance:
             if instance.read_only == read_only:

@@ -34,7 +34,7 @@ class InstanceStatus:
     read_only: bool
     read_only_updated_at: float | None  #: seconds since the epoch; None = never
     versions: tuple[tuple[str, int], ...]
-    queue_redis: str = MAIN_REDIS  #: name of the Redis with its queue of pushes
+    queue_redis: str = MAIN_REDIS  #: name of the Redis that holds the instance's push queue
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +92,7 @@ def ring_status(
     """Return the status of ``snapshot`` at ``now_ms``.
 
     ``silence_ms`` is the heartbeat age at which an instance is shown as unhealthy; the default is the heartbeat
-    timeout. ``refusing`` are ids of instances that report that they reject writes.
+    timeout. ``refusing`` contains the ids of instances that report that they reject writes.
     """
     owned = snapshot.topology.owned.tolist()
     timeout_ms = snapshot.rules.heartbeat_timeout_ms

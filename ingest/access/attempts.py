@@ -1,4 +1,4 @@
-"""Limits how often unauthenticated clients can guess passwords and cause audit log entries. Not thread-safe.
+"""Rate-limits password guesses and audit log entries from unauthenticated clients. Not thread-safe.
 
 Both classes track a bounded number of client addresses (sources), and evict the least recently seen source. Times are
 seconds on any monotonic clock.

@@ -10,7 +10,8 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from difflib import SequenceMatcher
 
-#: A typo changes one letter, or two in a word of at least this length. Reordered letters count as one typo.
+#: Words of at least this length may differ by two letters and still count as a typo; shorter words by only one letter.
+#: Reordered letters count as one typo.
 _LONG_CHARS = 8
 #: Differences in words up to this length are intentional, as in ``shop-eu`` and ``shop-us``.
 _SHORT_CHARS = 2

@@ -1,4 +1,6 @@
-"""Single sign-on through an authenticating proxy: which peers are trusted, and what the groups of a user grant."""
+"""Single sign-on through an authenticating proxy. Decides which peers are trusted, and maps a user's groups
+to rights.
+"""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """The format, hashing and verification of API tokens.
 
-A token is ``phl_<8 letters and digits>_<43 characters>``. The first part identifies it in lists and logs. The second is
-256 random bits, which cannot be guessed, so the stored digest is a plain SHA-256 of the whole token. A slow password
-hash would add a quarter of a second to a push that takes milliseconds.
+A token is ``phl_<8 letters and digits>_<43 characters>``. The first part identifies the token in lists and logs. The
+second part is 256 random bits, which cannot be guessed, so the stored digest is a plain SHA-256 of the whole token. A
+slow password hash would add a quarter of a second to a push that takes milliseconds.
 """
 
 from __future__ import annotations

@@ -59,7 +59,7 @@ class AccessAction(StrEnum):
 #: cannot displace other entries.
 UNAUTHENTICATED_ACTIONS = frozenset({AccessAction.LOGIN_FAILED, AccessAction.DENIED})
 
-#: Automatic actions, which have a separate limit for the same reason.
+#: Automatic actions. They also have a separate limit in the audit log, so that they cannot displace other entries.
 AUTOMATIC_ACTIONS = frozenset({AccessAction.DELETE_BLOCKS})
 
 

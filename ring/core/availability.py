@@ -38,7 +38,7 @@ class WriteShares:
 def write_shares(shard: Snapshot, now_ms: int, refusing: Collection[str] = ()) -> WriteShares:
     """Return the exact fraction of a shard that is writable, by checking the range of every token.
 
-    ``refusing`` are the ids of instances that receive pushes but reject them, regardless of their state in the ring.
+    ``refusing`` contains the ids of instances that reject pushes even though the ring may still route pushes to them.
     """
     tokens = shard.topology.tokens
     if not len(tokens):
@@ -83,7 +83,7 @@ def may_lose_a_shard(snapshot: Snapshot, now_ms: int, refusing: Collection[str] 
 def read_extent(snapshot: Snapshot, now_ms: int, silent: Collection[str] = ()) -> Coverage:
     """Return how much of the acknowledged data the instances can serve.
 
-    ``silent`` are ids of instances that do not respond, whatever their state.
+    ``silent`` contains the ids of unresponsive instances, regardless of their state in the ring.
     """
     # A joining instance has no data yet.
     members = [one for one in snapshot.instances if one.state is not InstanceState.JOINING]

@@ -27,7 +27,7 @@ class Instance:
     read_only_updated_ms: int = 0  #: last change of ``read_only``; 0 = never
     versions: tuple[tuple[str, int], ...] = ()  #: (component, version) pairs, for pages only
     queue_redis: str = (
-        MAIN_REDIS  #: name of the Redis with the queue ``addr``; not its URL, which may contain a password
+        MAIN_REDIS  #: name of the Redis that holds the queue ``addr``; never a URL, which may contain a password
     )
 
     def reads_from(self, redis_name: str) -> bool:
@@ -50,8 +50,8 @@ class Change(Enum):
     """How two versions of a ring differ, which decides what must be recomputed."""
 
     EQUAL = "equal"
-    EQUAL_BUT_STATES = "equal but states"  #: only states, heartbeats or versions: every index stays valid
-    DIFFERENT = "different"  #: members, tokens, zones, addresses, registration or read-only
+    EQUAL_BUT_STATES = "equal but states"  #: only states, heartbeats or versions differ, so every index stays valid
+    DIFFERENT = "different"  #: members, tokens, zones, addresses, registration times or read-only flags differ
 
 
 @dataclass(frozen=True, slots=True)

@@ -35,7 +35,7 @@ def placement_findings(rules: RingRules, zones: Sequence[str]) -> list[ConfigFin
 
 
 def zones_given_up(replication_factor: int, zones: int) -> ConfigFinding:
-    """Return a finding which says that zone awareness is ignored, because there are fewer zones than replicas."""
+    """Return the finding that zone awareness is ignored because there are fewer zones than replicas."""
     return ConfigFinding(
         Severity.PROBLEM,
         f"There {are(zones, 'zone')} for {replication_factor} copies, so copies are placed without regard to "
@@ -89,7 +89,7 @@ def _even(factor: int) -> list[ConfigFinding]:
 
 
 def count(number: int, noun: str, plural: str = "") -> str:
-    """Return a number with its noun."""
+    """Format a number followed by a noun in the singular or plural."""
     return f"{number} {noun}" if number == 1 else f"{number} {plural or noun + 's'}"
 
 

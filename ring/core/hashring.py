@@ -22,7 +22,8 @@ from ring.core.walks import Bools, Walks
 
 #: Size limit of a snapshot's cache of tenant shards. A cache miss costs 0.1 ms.
 SHARDS_MAX_BYTES = 64 << 20
-#: Estimated memory of a shard: per token, per distinct walk with its replica set, and fixed.
+#: Constants for estimating a shard's memory: bytes per token, bytes per distinct walk (with its replica set), and fixed
+#: overhead.
 _SHARD_TOKEN_BYTES = 10
 _SHARD_WALK_BYTES = 300
 _SHARD_BASE_BYTES = 6_000
@@ -37,7 +38,7 @@ class _ReplicaSetCache:
     from_ms: int
     until_ms: int  #: inclusive
     healthy: list[bool]  #: [N]
-    sets: dict[int, ReplicaSet | RingRejection] = field(default_factory=dict)  #: by the number of the walk
+    sets: dict[int, ReplicaSet | RingRejection] = field(default_factory=dict)  #: indexed by walk number
 
     def holds_at(self, now_ms: int) -> bool:
         """Return whether the cache is valid at ``now_ms``."""

@@ -1,8 +1,8 @@
 """Join order for spread-minimizing tokens: instance n joins after instance n - 1.
 
-The tokens of instance n split the ranges of all earlier instances, so ownership is even only if those are present. An
-instance therefore waits for its predecessor, with a timeout so that a missing instance does not block the others (see
-CanJoin in dskit's ``ring/spread_minimizing_token_generator.go``).
+The tokens of instance n split the ranges of all earlier instances, so ownership is even only if all earlier instances
+are present. An instance therefore waits for its predecessor, with a timeout so that a missing instance does not block
+the others (see CanJoin in dskit's ``ring/spread_minimizing_token_generator.go``).
 """
 
 from __future__ import annotations

@@ -48,7 +48,7 @@ class InstancePlan:
     join_after_ms: int = 0
     observe_period_ms: int = 0
     unregister_on_shutdown: bool = True
-    auto_forget_ms: int = 0  #: remove others whose heartbeat is older; 0 = never
+    auto_forget_ms: int = 0  #: remove other instances whose heartbeat is older than this; 0 = never
     joins_after: str = ""  #: id of the instance that must join first; empty = none
     can_join_timeout_ms: int = 0  #: longest wait for that instance, after ``join_after_ms``
     versions: tuple[tuple[str, int], ...] = ()
@@ -75,7 +75,7 @@ class Membership:
 
     plan: InstancePlan
     entry: Instance
-    spare_tokens: tuple[int, ...] = ()  #: from the tokens file, waiting for the join
+    spare_tokens: tuple[int, ...] = ()  #: tokens read from the tokens file, to be used when joining
     join_at_ms: int | None = None  #: local time of the next attempt to join; only while PENDING
     join_by_ms: int | None = None  #: local time at which to join even without the predecessor; only while PENDING
     observe_until_ms: int | None = None  #: local time; only while JOINING
@@ -333,7 +333,9 @@ def _filled(plan: InstancePlan, held: tuple[int, ...], taken: set[int], rng: ran
 
 
 def _resized(plan: InstancePlan, held: tuple[int, ...], ring: RingDesc, rng: random.Random) -> tuple[int, ...]:
-    """Return ``held`` with the configured number of tokens, by generating more or dropping some at random."""
+    """Return ``held`` resized to the configured number of tokens. Missing tokens are generated, and surplus tokens are
+    dropped at random.
+    """
     if len(held) > plan.tokens_per_instance:
         return tuple(sorted(rng.sample(held, plan.tokens_per_instance)))
     return _filled(plan, held, ring.taken_tokens(besides=plan.id), rng)

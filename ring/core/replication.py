@@ -1,4 +1,4 @@
-"""Quorum arithmetic. Given the instances found for a key on the ring, computes the replica set and how many
+"""Quorum arithmetic: turns the instances found for a key into a replica set, and computes how many replicas
 may fail.
 """
 
@@ -73,9 +73,9 @@ def quorum_set(
 ) -> ReplicaSet | RingRejection:
     """Return the replica set of the healthy instances in ``walked``, or a rejection if there are too few for a quorum.
 
-    ``walked`` are the instances found by walking the ring from the key. An ACTIVE instance without a recent heartbeat
-    still owns the key, because the walk does not add a substitute for it. The walk does add a substitute for an
-    instance in any other state, so such an instance is left out.
+    ``walked`` contains the instances found by walking the ring from the key. An ACTIVE instance without a recent
+    heartbeat still owns the key, because the walk does not add a substitute for it. The walk does add a substitute for
+    an instance in any other state, so such an instance is left out of the replica set.
     """
     needed = min_success(replication_factor, len(walked))
     if all(healthy) and len(walked) == len(healthy) >= needed:  # fast path; a third of the cost of a lookup

@@ -1,4 +1,4 @@
-"""The history of a tenant's shard size, from which writers and readers derive the size they use.
+"""The history of a tenant's shard size. Writers and readers use the history to decide which size applies.
 
 A tenant's larger shard always contains the tenant's smaller shards. To find every instance that received writes since
 time T, a reader therefore uses the largest size in effect since T, with a lookback to T.

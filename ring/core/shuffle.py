@@ -30,7 +30,7 @@ def shard_seed(tenant: str, zone: str = "") -> int:
 
 
 def draws(seed: int) -> Iterator[int]:
-    """Yield 32-bit numbers: the upper halves of SplitMix64."""
+    """Yield pseudo-random 32-bit numbers: the upper 32 bits of each SplitMix64 output."""
     state = seed & _U64
     while True:
         state = (state + 0x9E3779B97F4A7C15) & _U64
@@ -137,8 +137,8 @@ def _take_one(
 ) -> bool:
     """Walk the ring from ``start``, and add the first usable instance to ``chosen``.
 
-    If that instance may lack older data, continue to add instances until one has all the data. Returns whether such an
-    instance was found.
+    If that instance may lack older data, continue to add instances until reaching an instance that has all the data.
+    Returns whether an instance with all the data was found.
     """
     visited: set[int] = set()
     for step in range(len(owners)):

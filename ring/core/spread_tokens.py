@@ -52,7 +52,7 @@ class SpreadMinimizing:
     """A token source for the instances of one zone."""
 
     def __init__(self, zone: str, zones: Sequence[str]) -> None:
-        """Raises ValueError if the zones are invalid."""
+        """Create a token source for one zone. Raises ValueError if the zones are invalid."""
         self._zone_index = zone_index(zone, zones)
 
     def __call__(self, instance_id: str, count: int, taken: set[int], _rng: random.Random) -> tuple[int, ...]:

@@ -65,8 +65,8 @@ class Operation:
     """
 
     name: str
-    healthy: frozenset[InstanceState]  #: states that can serve it while the heartbeat is fresh
-    extending: frozenset[InstanceState]  #: states that need a substitute, whatever the heartbeat
+    healthy: frozenset[InstanceState]  #: states in which an instance with a fresh heartbeat can serve the operation
+    extending: frozenset[InstanceState]  #: states in which an instance needs a substitute, regardless of its heartbeat
 
 
 _PENDING, _JOINING, _ACTIVE, _LEAVING = InstanceState
@@ -74,10 +74,11 @@ _PENDING, _JOINING, _ACTIVE, _LEAVING = InstanceState
 #: Writes keep the full replication factor while an instance joins or leaves, which spreads series over more instances.
 WRITE = Operation("write", frozenset({_ACTIVE}), frozenset({_PENDING, _JOINING, _LEAVING}))
 
-#: PENDING is readable because it may be taking over from a leaving instance. It extends the set because it lacks data.
+#: A PENDING instance is readable because it may be taking over from a leaving instance. It may lack data, so the
+#: replica set is extended by another instance.
 READ = Operation("read", frozenset({_ACTIVE, _PENDING, _LEAVING}), frozenset({_PENDING, _JOINING}))
 
-#: For counters and pages: every state counts as long as its heartbeat is fresh.
+#: The operation for counters and pages: an instance in any state is healthy while its heartbeat is fresh.
 REPORTING = Operation("reporting", frozenset(InstanceState), frozenset())
 
 OPERATIONS = (WRITE, READ, REPORTING)

@@ -84,7 +84,7 @@ def attributed_tokens(ring: RingDesc, instance_id: str) -> tuple[int, ...]:
 
 
 def normalised(tokens: Iterable[int]) -> tuple[int, ...]:
-    """Return ``tokens`` sorted and deduplicated. Raises ValueError if one is out of range."""
+    """Return ``tokens`` sorted and deduplicated. Raises ValueError if a token is out of range."""
     result = tuple(sorted(set(tokens)))
     if result and (result[0] < 0 or result[-1] >= RING_SIZE):
         raise ValueError("a token is outside the range 0 to 2**32 - 1")

@@ -44,13 +44,13 @@ class Topology:
 
     @cached_property
     def zone_sizes(self) -> tuple[int, ...]:
-        """[Z], the number of instances with tokens in each zone."""
+        """The number of instances with tokens in each zone, as an array of length Z."""
         has_tokens = np.bincount(self.owner, minlength=len(self.ids)) > 0
         return tuple(np.bincount(self.zone_array[has_tokens], minlength=len(self.zones)).tolist())
 
     @cached_property
     def zone_members(self) -> tuple[tuple[int, ...], ...]:
-        """[Z], the indexes of the instances of each zone, ascending."""
+        """For each of the Z zones, the indexes of its instances in ascending order."""
         return tuple(tuple(np.flatnonzero(self.zone_array == zone).tolist()) for zone in range(len(self.zones)))
 
     @cached_property
@@ -105,7 +105,7 @@ class Topology:
         )
 
     def search(self, key: int) -> int:
-        """Return the index of the token that owns ``key``: the first token greater than it, wrapping around.
+        """Return the index of the token that owns ``key``: the first token greater than ``key``, wrapping around.
 
         A token is thus the exclusive end of its range. The ring must have tokens.
         """

@@ -18,7 +18,8 @@ from ring.core.topology import I64, Topology
 
 Bools = NDArray[np.bool_]
 
-#: Batch size from which the vectorised walk is faster: it costs 0.5 ms per batch, the loop 4 us per position.
+#: Minimum batch size at which the vectorized walk is faster. The vectorized walk costs 0.5 ms per batch, and the loop
+#: costs 4 us per position.
 _MANY = 128
 #: Columns added to the result array when an extended walk outgrows it.
 _GROWTH = 4
@@ -119,7 +120,7 @@ class Walks:
     # ----------------------------------------------------------------------------------------------- all at once
 
     def _all_at_once(self, starts: I64) -> list[tuple[int, ...]]:
-        """Return :meth:`_one` for each of ``starts``, advancing all walks together."""
+        """Return the result of :meth:`_one` for each position in ``starts``, advancing all walks together."""
         topology = self._topology
         sizes = np.array(topology.zone_sizes, np.int32)
         rows = np.arange(len(starts))  # the walks that are not finished

@@ -18,18 +18,19 @@ from ingest.alertmanager.config import CONFIG_FILE, AlertmanagerConfig, InvalidC
 from ingest.querier.types import UnavailableError
 
 _CHECK_SECONDS: Final = 30
-#: Limits of amtool: a few kilobytes of regular expressions can compile to gigabytes. They also protect the tenant's
-#: Alertmanager, which loads only what amtool could.
+#: Resource limits for amtool, because a few kilobytes of regular expressions can compile to gigabytes. The limits also
+#: protect the tenant's Alertmanager, which loads only configurations that amtool was able to load.
 _CHECK_CPU_SECONDS: Final = 2
 _CHECK_BYTES: Final = 192 << 20
 _OUT_OF_MEMORY: Final = re.compile(rb"^(?:fatal error|runtime\S*): .*(?:memory|pthread_create)", re.MULTILINE)
 _TIMEOUT: Final = urllib3.Timeout(connect=2, read=20)
-#: The only variables that the program inherits: others hold keys, which its libraries would find and use.
+#: The only environment variables that the program inherits. Other variables may contain credentials, which the
+#: program's libraries would find and use.
 _PASSED_ON: Final = ("PATH", "SSL_CERT_FILE", "SSL_CERT_DIR", "ZONEINFO")
-#: Line numbers refer to the serialised file, which the author has not seen.
+#: Line numbers in errors refer to the re-serialized file, not to the file that the user wrote.
 _LINE: Final = re.compile(r"\bline \d+: ")
 
-#: One check at a time per process, so that the limits also bound their sum.
+#: Each process runs one check at a time, so that concurrent checks cannot together exceed the resource limits.
 _checking = threading.Lock()
 
 
@@ -98,7 +99,7 @@ def _run_check(tool: str, config: AlertmanagerConfig) -> subprocess.CompletedPro
         return subprocess.run(
             ["/bin/sh", "-c", limited, "sh", tool, "check-config", CONFIG_FILE],
             cwd=folder,
-            env={**environment(folder), "GOMAXPROCS": "1"},  # the stack of each thread counts as data
+            env={**environment(folder), "GOMAXPROCS": "1"},  # each thread's stack counts towards the data size limit
             stdin=subprocess.DEVNULL,
             capture_output=True,
             timeout=_CHECK_SECONDS,
@@ -107,7 +108,10 @@ def _run_check(tool: str, config: AlertmanagerConfig) -> subprocess.CompletedPro
 
 
 def request(address: str, method: str, path: str, body: bytes | None = None) -> AlertmanagerResponse:
-    """Return the response of the Alertmanager at a URL. Raises UnavailableError, whose message omits the secret URL."""
+    """Send a request to an Alertmanager and return the response.
+
+    Raises UnavailableError. The error message omits the URL, because the URL is secret.
+    """
     try:
         with urllib3.PoolManager(timeout=_TIMEOUT, retries=False) as pool:
             headers = {"Content-Type": "application/json"} if body else {}

@@ -15,7 +15,7 @@ from ingest.alertmanager.deliveries import DeliveryFailure, DeliveryTracker, par
 
 log = structlog.get_logger(__name__)
 
-#: Longer lines are read in parts, of which only the first is used.
+#: Longer lines are read in chunks, and only the first chunk is used.
 _MAX_LINE_BYTES: Final = 1 << 20
 
 

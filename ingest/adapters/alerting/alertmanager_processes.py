@@ -47,8 +47,9 @@ class Alertmanagers:
     """Supervises the Alertmanager processes of all tenants. Use it from a single thread that outlives the processes."""
 
     def __init__(self, command: Sequence[str], folder: Path, host: str, site_url: str) -> None:
-        """`command` starts Alertmanager. Each process listens on `host` and links to `site_url` in its
-        notifications.
+        """Create the supervisor. `command` is the command line that starts Alertmanager.
+
+        Each process listens on `host`, and its notifications link to `site_url`.
         """
         self._command = command
         self._folder = folder

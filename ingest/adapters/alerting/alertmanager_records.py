@@ -19,7 +19,7 @@ from ingest.alertmanager.config import AlertmanagerConfig, InvalidConfigError
 from ingest.models import AlertmanagerRecord
 from ingest.querier.types import UnavailableError
 
-#: Each Alertmanager is a separate process.
+#: The number of Alertmanagers is limited because each is a separate process.
 MAX_ALERTMANAGERS: Final = 100
 
 
@@ -68,7 +68,7 @@ def delete_config(tenant: str, actor: Actor) -> None:
 
 
 def note_running(tenant: str, digest: str, address: str) -> None:
-    """Record the configuration digest and address of a tenant's Alertmanager. Both values are empty if it
+    """Record the configuration digest and address of a tenant's Alertmanager. Both values are empty if the Alertmanager
     has exited.
     """
     with database(UnavailableError):

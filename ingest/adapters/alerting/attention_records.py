@@ -1,4 +1,7 @@
-"""Stores each tenant's findings and their dismissals in the database. All functions raise UnavailableError."""
+"""Stores each tenant's findings and their dismissals in the database.
+
+All functions raise UnavailableError if the database is unavailable.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,7 @@ from ingest.attention.watch import AttentionState
 from ingest.models import AttentionRecord, BlockRecord, PutAsideRecord
 from ingest.querier.types import UnavailableError
 
-#: Older dismissals are deleted. No finding is shown for this long.
+#: Dismissals older than this are deleted. By then the dismissed finding is no longer shown anyway.
 _RETENTION_MS: Final = 90 * 86_400_000
 _state = msgspec.msgpack.Decoder(AttentionState)
 

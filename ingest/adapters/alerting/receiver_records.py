@@ -28,7 +28,7 @@ _TTL_SECONDS: Final = 30 * 86_400
 _FAILING: Final = ("problem", "advice", "failing_ms", "failures")
 #: How long rejections are retained after the most recent one.
 _REJECTION_TTL_SECONDS: Final = 86_400
-#: A hash of tenant to the delivery failures of its Alertmanager.
+#: Key of a Redis hash that maps each tenant to the delivery failures of its Alertmanager.
 _UNDELIVERED_KEY: Final = f"{RECEIVER_PREFIX}undelivered"
 #: How long to wait for a test notification. Must exceed the timeout of the request to the receiver.
 _TEST_SECONDS: Final = 25.0

@@ -11,7 +11,7 @@ class OrmLedger:
     """See :class:`ingest.reports.weekly.Ledger`."""
 
     def claim(self, tenant: str, week_end_ms: int, now_ms: int, until_ms: int) -> bool:
-        """Claim a week with a conditional update, which succeeds for only one worker."""
+        """Claim the right to send a week's report. The conditional update succeeds for only one worker."""
         with database(UnavailableError):
             row, _ = WeeklyReportRecord.objects.get_or_create(tenant=tenant)
             if row.told_until_ms >= week_end_ms:  # the common case needs no write

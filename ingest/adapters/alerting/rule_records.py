@@ -27,7 +27,7 @@ from ingest.time_units import NS_PER_MS
 MAX_GROUPS = 500
 #: How long a worker's lease on a group lasts after its last renewal.
 _LEASE_MS = 300_000
-#: Occurs in every encoded state that has a firing alert, so most states need not be decoded.
+#: This substring occurs in every encoded state that has a firing alert, so states without it need not be decoded.
 _FIRING = AlertState.FIRING.encode()
 #: Raw SQL, because these statements run for every evaluation: see :func:`ingest.adapters.db.database.rows_of`.
 _TABLE = RuleGroup._meta.db_table
@@ -69,7 +69,7 @@ def save_groups(tenant: str, namespace: str, groups: Sequence[Group], actor: Act
 def delete_groups(tenant: str, namespace: str, name: str | None, actor: Actor) -> int:
     """Delete one group, or the whole namespace if `name` is None, and return the number of deleted groups.
 
-    Their alerts are resolved. Raises UnavailableError.
+    The alerts of the deleted groups are resolved. Raises UnavailableError.
     """
     rows = RuleGroup.objects.filter(tenant=tenant, namespace=namespace).exclude(definition="")
     with database(UnavailableError), transaction.atomic():
@@ -126,7 +126,7 @@ def _ahead_ns(clock: Callable[[], int], _second: int) -> int:
 
 
 def hold(kept: StoredRuleGroup, after_ms: int) -> bool:
-    """Renew the lease on a group that was claimed `after_ms` ago.
+    """Renew the lease on a group that this worker claimed `after_ms` milliseconds ago.
 
     Returns False if another worker has claimed the group since. Raises RetryLaterError.
     """

@@ -43,7 +43,7 @@ _PROBLEMS_BY_STATUS: Final[Mapping[int, tuple[str, str]]] = {
     429: ("The receiver is rate-limiting messages", "The message will be retried."),
     500: ("The receiver failed", "Check the receiver's log. The message will be retried."),
 }
-#: Statuses that reject only this message; the receiver may accept the next one.
+#: HTTP statuses that mean that only this message was rejected. The receiver may accept the next message.
 _ABOUT_MESSAGE: Final = frozenset({400, 413, 422})
 _NO_HTTP: Final = ("The receiver's response is not valid HTTP", "Check its address.")
 _AWAY: Final = "Check that the receiver is running and that workers can reach it."

@@ -68,7 +68,8 @@ def recover_deletions(bucket: Bucket) -> int:
     Damaged deletion records in the bucket are rewritten from the database.
     """
     keys = list(bucket.list(f"{DELETIONS_FOLDER}/"))
-    known = _deletion_objects()  # after the listing: a row is committed before its object is written
+    # read after listing the bucket, because a row is committed before its object is written
+    known = _deletion_objects()
     added = 0
     for key in keys:
         content = bucket.get(key)

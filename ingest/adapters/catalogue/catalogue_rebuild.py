@@ -5,8 +5,8 @@ no matter how these two steps interleave with the rebuild:
 
 * Each ``meta.json`` in the bucket listing is written to the catalogue, replacing the existing row.
 * If a block is not in the listing, its row is removed only if its ``meta.json`` is missing. The bucket is checked again
-  after the removal. This second check finds an upload that finished before it. If the upload finishes later, the
-  ingester adds the row itself.
+  after the removal. This second check detects an upload that has finished in the meantime. If the upload finishes
+  later, the ingester adds the row itself.
 """
 
 from __future__ import annotations

@@ -21,7 +21,7 @@ from ingest.backup.folder import DATABASE_FILES
 from ingest.models import BlockRecord, MetricBlockRecord
 from ingest.retention.plan import BlockState
 
-#: Queries read blocks in these states, or may read them again.
+#: The states of blocks that queries read now or may read again later.
 _READABLE: Final = (BlockState.KEPT, BlockState.MARKED)
 _SQLITE_SUFFIXES: Final = ("", "-wal", "-shm")
 
@@ -78,7 +78,7 @@ class DatabaseCopy:
                 path.unlink(missing_ok=True)
             shutil.copyfile(source, file)
         else:
-            # Also the tables of later migrations, which the dump does not replace.
+            # Drop all tables, including tables from later migrations, which the dump would not replace.
             tables = [*connection.introspection.django_table_names(), MigrationRecorder.Migration._meta.db_table]
             postgresql_programs.restore(source, tables)
 

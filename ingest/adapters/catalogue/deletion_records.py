@@ -36,7 +36,8 @@ from ingest.time_units import NS_PER_MS
 
 log = structlog.get_logger(__name__)
 
-#: Per tenant. Bounded because every query carries the deletions in its time range.
+#: Maximum number of deletions per tenant. The limit exists because every query includes all deletions in its time
+#: range.
 MAX_DELETIONS = 1000
 MAX_SELECTOR_CHARS = 4096
 #: Upper bound on the time between reading the clock and committing a deletion.

@@ -27,7 +27,7 @@ from ingest.storage.files.errors import AccessDeniedError, BucketError, ObjectNo
 
 _ROW_ID: Final = 1
 _DECODER: Final = msgspec.json.Decoder(BucketIdentity)  # at import time: building a decoder is not thread-safe
-#: How many of the newest blocks of each kind are looked up in a bucket that has no identity.
+#: For a bucket without an identity: how many of the catalogue's newest blocks of each kind are looked up in the bucket.
 _SAMPLED_BLOCKS: Final = 10
 
 
@@ -43,7 +43,7 @@ def read_pairing(bucket: Bucket) -> Pairing:
             return Pairing(own, None, _lacks_blocks(bucket))
         if isinstance(error, AccessDeniedError):
             raise
-        # Another process may have paired the two since the first read.
+        # Another process may have paired the database and the bucket since the first read.
         return read_pairing(bucket) if bucket.exists(IDENTITY_KEY) else Pairing(own, None)
     return Pairing(database_identity(), stored)
 
@@ -137,7 +137,8 @@ class _MountedBucket(LocalBucket):
         if not self.exists(IDENTITY_KEY):
             with database(lambda message: BucketError(message, transient=True)):
                 is_paired = bool(database_identity().bucket_id)
-            if is_paired and not self.exists(IDENTITY_KEY):  # a worker may have paired the two in between
+            # a worker may have paired the database and the bucket in the meantime
+            if is_paired and not self.exists(IDENTITY_KEY):
                 raise BucketError(Incident.BUCKET_MISSING.message, transient=True)
         return super().put(key, source)
 

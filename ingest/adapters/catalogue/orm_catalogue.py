@@ -107,8 +107,8 @@ class OrmCatalogue:
     def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Collection[str]:
         """Return the ULIDs of the level-1 blocks in the range that compaction has replaced.
 
-        A block is listed for as long as an ingester may still have a copy. Call this method before :meth:`blocks`. In
-        that order, a block that is replaced between the two calls is read twice; in the opposite order, its data would
+        A block is listed for as long as an ingester may still have a copy. Call this method before :meth:`blocks`. A
+        block that is replaced between the two calls is then read twice. With the opposite order, the block's data would
         be missed. Raises UnavailableError like :meth:`blocks`.
         """
         with _reading():

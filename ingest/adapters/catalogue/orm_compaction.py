@@ -26,11 +26,11 @@ from ingest.storage.parts.deletions import Deletion
 from ingest.storage.rollups.schema import GAUGE_VERSION
 from ingest.time_units import NS_PER_DAY, NS_PER_MS
 
-#: How long a job's lease lasts after the worker's last heartbeat. Including one tick, another worker takes over within
-#: a minute.
+#: How long a job's lease lasts after the worker's last heartbeat. The lease plus one worker tick is at most a minute,
+#: so another worker takes over within that time.
 LEASE_SECONDS = 30
-#: How long a job's message may stay queued before it is considered lost and sent again. The worker that detects this
-#: has already consumed a later message from the same queue.
+#: How long a job's message may stay queued before it is considered lost and sent again. The worker that detects the
+#: loss has already consumed a later message from the same queue, so the message is not just delayed by a backlog.
 _MESSAGE_MS = 30_000
 #: Retry delay, multiplied by the number of failures. If the first failure is a worker's death, there is no delay.
 _PAUSE_MS = 300_000
@@ -120,9 +120,9 @@ class OrmCompaction:
         return {tenant: list(blocks.values()) for tenant, blocks in found.items()}
 
     def to_rebuild(self) -> Mapping[str, tuple[Sequence[RolledUpBlock], Collection[str]]]:
-        """Return a pair for each tenant: the blocks whose gauge roll-ups are stale, and the ULIDs of blocks already in
-        a job.
+        """Return the blocks whose gauge roll-ups are stale, by tenant.
 
+        Each tenant's value is a pair: the stale blocks, and the ULIDs of the blocks that are already part of a job.
         Blocks of quarantined jobs are excluded.
         """
         if self._of_metrics:
@@ -138,8 +138,9 @@ class OrmCompaction:
         return found
 
     def let_go(self, claim: Claim, untouched: Sequence[str]) -> Claim:
-        """Record that the `untouched` source blocks contain no deleted profiles, and return the claim without those
-        blocks.
+        """Record that the `untouched` source blocks contain no deleted profiles.
+
+        Returns a copy of the job's claim from which those blocks are removed.
         """
         with database(CompactionDatabaseError):
             for records in (self._records, RollupRecord):
@@ -270,8 +271,8 @@ class OrmCompaction:
             _held(claim).delete()
 
     def fail(self, claim: Claim, reason: str, damaged: str | None) -> JobState:
-        """Record a failure and return the job's new state. `damaged` is the ULID of the source that caused
-        it, if any.
+        """Record a failure and return the job's new state. `damaged` is the ULID of the source block that caused the
+        failure, if any.
         """
         now_ms = self.now_ns() // NS_PER_MS
         with database(CompactionDatabaseError):

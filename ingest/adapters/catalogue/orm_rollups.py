@@ -26,7 +26,7 @@ from ingest.storage.parts.deletions import Deletion
 from ingest.storage.rollups.schema import COSTS, FLAMEGRAPHS_1H, FUNCTIONS_1H, GAUGE_VERSION
 from ingest.time_units import NS_PER_DAY, NS_PER_MS
 
-#: Selects the roll-ups in a range and the state of each one's block (NULL if the block was deleted).
+#: Selects the roll-ups in a range and the state of each roll-up's block (NULL if the block was deleted).
 _FLAMEGRAPHS = f"""
     SELECT r.ulid, r.prefix, r.flamegraphs_bytes, r.deletions_ms, r.min_time_ns, r.max_time_ns, b.state
     FROM {RollupRecord._meta.db_table} r LEFT JOIN {BlockRecord._meta.db_table} b ON b.ulid = r.ulid
@@ -116,7 +116,7 @@ def _unapplied(
 ) -> tuple[Deletion, ...]:
     """Return the deletions that overlap a roll-up's time range and may not be reflected in the roll-up.
 
-    The roll-up reflects only the deletions that compaction applied at ``applied_ms``.
+    ``applied_ms`` is the time at which compaction applied deletions to the roll-up.
     """
     return tuple(one for since_ms, one in deletions if applied_ms < since_ms and one.overlaps(first_ns, last_ns))
 
@@ -128,9 +128,9 @@ def _in_range(rows: Manager, tenant: str, start_ns: int, end_ns: int) -> QuerySe
 def stale_rollups() -> QuerySet:
     """Return the visible roll-ups whose gauges must be recomputed.
 
-    Gauges are stale if an earlier version of the server weighted them, or if they were weighted without the profiles of
-    another roll-up that overlaps in time. Roll-ups from the same compaction job do not make each other stale, because
-    they became visible together.
+    A roll-up stores gauges as time-weighted values. The weights are stale if an earlier version of the server computed
+    them. They are also stale if they ignore the profiles of another roll-up that overlaps in time. Roll-ups from the
+    same compaction job do not make each other stale, because they became visible together.
     """
     with_gauges = RollupRecord.objects.filter(
         state=BlockState.KEPT,
@@ -140,7 +140,8 @@ def stale_rollups() -> QuerySet:
     others = with_gauges.filter(
         tenant=OuterRef("tenant"),
         max_time_ns__gte=OuterRef("min_time_ns"),
-        max_time_ns__lt=OuterRef("max_time_ns") + NS_PER_DAY,  # no block is longer; this bounds the index scan
+        # no block spans a longer time; this condition bounds the index scan
+        max_time_ns__lt=OuterRef("max_time_ns") + NS_PER_DAY,
         min_time_ns__lte=OuterRef("max_time_ns"),
     ).exclude(state_since_ms=OuterRef("state_since_ms"))
     return with_gauges.filter(Q(gauge_version__lt=GAUGE_VERSION) | Exists(others))
@@ -150,7 +151,8 @@ def swap_rollups(tenant: str, outputs: Sequence[str], since_ms: int) -> None:
     """Make the roll-ups of the ``outputs`` blocks visible, and supersede the roll-ups of replaced blocks.
 
     Call this function after replacing the blocks, in the same transaction. The roll-ups of ``outputs`` cannot have
-    expired by then: each was registered after its block, and the replacement fails if a block was PENDING for too long.
+    expired by then. Each roll-up was registered after its block, so the block would expire first, and an expired block
+    makes the replacement fail.
 
     The function handles all replaced blocks of the tenant, not only the sources of this job. Workers of earlier
     versions replace blocks without superseding their roll-ups.

@@ -13,7 +13,8 @@ from ingest.retention.service import RetentionDatabaseError
 from ingest.storage.block.meta import BlockMeta
 from ingest.verification.service import CatalogueRow
 
-#: Columns that are compared with a block's meta.json. Earlier versions did not write the others, such as the level.
+#: Columns that are compared with a block's meta.json. Earlier versions did not write the other columns, such as the
+#: level.
 _DESCRIBED: Mapping[type[BlockRecord] | type[MetricBlockRecord], tuple[str, ...]] = {
     BlockRecord: ("tenant", "min_time_ns", "max_time_ns", "series", "profiles", "rows", "samples", "size_bytes"),
     MetricBlockRecord: ("tenant", "min_time_ns", "max_time_ns", "size_bytes"),
