@@ -1,6 +1,4 @@
-"""Single sign-on through an authenticating proxy. Decides which peers are trusted, and maps a user's groups
-to rights.
-"""
+"""Single sign-on through an authenticating proxy. Checks that the peer is trusted, and maps groups to rights."""
 
 from __future__ import annotations
 

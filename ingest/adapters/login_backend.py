@@ -1,5 +1,6 @@
-"""Password authentication with rate limiting. After too many failures, a client is rejected without hashing its
-password.
+"""Password authentication with rate limiting.
+
+After too many failures, a client's attempts are rejected before the password is hashed.
 """
 
 from __future__ import annotations

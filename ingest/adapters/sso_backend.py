@@ -44,14 +44,17 @@ class SsoBackend(RemoteUserBackend):
 
 
 def sync_rights(request: HttpRequest, rights: UserRights) -> None:
-    """Give the user of a request exactly these rights, and audit each change. Raises django.db.DatabaseError."""
+    """Replace the rights of the request's user, and record each change in the audit log.
+
+    Raises django.db.DatabaseError.
+    """
     user: Any = request.user
     roles = dict(Membership.objects.filter(user=user).values_list("tenant", "role"))
     if UserRights(roles, user.is_staff, user.is_superuser) == rights:
         return
     actor = _actor(request)
     with transaction.atomic():
-        # A page sends several requests at once: the row lock lets one of them make the change.
+        # A page sends several requests at once. The row lock ensures that only one request makes the change.
         locked = get_user_model().objects.select_for_update().get(pk=user.pk)
         if (locked.is_staff, locked.is_superuser) != (rights.is_staff, rights.is_superuser):
             locked.is_staff, locked.is_superuser = rights.is_staff, rights.is_superuser

@@ -26,15 +26,15 @@ class ReadOnlyAdmin(ModelAdmin):
     list_per_page = 50
 
     def has_add_permission(self, request: HttpRequest) -> bool:
-        """Only the server adds rows."""
+        """Disallow adding rows, because only the server creates them."""
         return False
 
     def has_change_permission(self, request: HttpRequest, obj: Any = None) -> bool:
-        """Rows are a historical record and cannot be changed."""
+        """Disallow changes, because the rows are a historical record."""
         return False
 
     def has_delete_permission(self, request: HttpRequest, obj: Any = None) -> bool:
-        """Rows are a historical record and cannot be deleted."""
+        """Disallow deletion, because the rows are a historical record."""
         return False
 
 

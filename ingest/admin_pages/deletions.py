@@ -79,7 +79,7 @@ class ProfileDeletionAdmin(EditableAdmin):
         return shown_ns(row.removed_ms * NS_PER_MS) if row.removed_ms else "in progress"
 
     def get_fields(self, request: HttpRequest, obj: ProfileDeletion | None = None) -> Any:
-        """Show input fields for a new deletion, and read-only fields for an existing one."""
+        """Show input fields for a new deletion, and read-only fields for an existing deletion."""
         if obj is None:
             return ("tenant", "selector", "start", "end")
         return ("tenant", "selector", *self.readonly_fields)

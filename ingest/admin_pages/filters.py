@@ -72,7 +72,6 @@ class AuditActionFilter(_ChoiceFilter):
     title, parameter_name = "action", "action"
 
     def lookups(self, request: HttpRequest, model_admin: ModelAdmin) -> Choices:
-        """Return all actions."""
         return _values([*RingAction, *AccessAction])
 
 
@@ -82,7 +81,6 @@ class AuditOutcomeFilter(_ChoiceFilter):
     title, parameter_name = "result", "outcome"
 
     def lookups(self, request: HttpRequest, model_admin: ModelAdmin) -> Choices:
-        """Return all results."""
         return [(BEGUN, BEGUN), *_values(list(ActionOutcome)), (REJECTED, REJECTED)]
 
 
@@ -92,7 +90,6 @@ class BlockStateFilter(_ChoiceFilter):
     title, parameter_name = "state", "state"
 
     def lookups(self, request: HttpRequest, model_admin: ModelAdmin) -> Choices:
-        """Return the states."""
         return [(state.value, STATE_TITLES[state]) for state in BlockState]
 
 
@@ -102,7 +99,6 @@ class SettingFilter(_ChoiceFilter):
     title, parameter_name = "setting", "setting"
 
     def lookups(self, request: HttpRequest, model_admin: ModelAdmin) -> Choices:
-        """Return every setting."""
         return _SETTINGS
 
 
@@ -155,7 +151,6 @@ class TokenScopeFilter(DropdownFilter):
     title, parameter_name = "scope", "scope"
 
     def lookups(self, request: HttpRequest, model_admin: ModelAdmin) -> Choices:
-        """Return the scopes."""
         return [("can_push", "push"), ("can_query", "query"), ("can_admin", "admin")]
 
     def queryset(self, request: HttpRequest, queryset: QuerySet) -> QuerySet:

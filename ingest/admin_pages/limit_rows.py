@@ -24,10 +24,10 @@ class FormattedLimit:
     name: str
     title: str
     default: str
-    default_source: str  #: the environment variable that set it; empty for a built-in default
+    default_source: str  #: the environment variable that set the default; empty for a built-in default
     override: str  #: the override; empty if the tenant uses the default
     effective: str
-    effect: str  #: when and by whom it was last changed, or when a change takes effect
+    effect: str  #: when and by whom the limit was last changed, or when a pending change takes effect
     used: str  #: current usage; empty if it is not tracked or not known
 
 
@@ -91,7 +91,7 @@ def change_value(change: TenantChange) -> str:
 
 
 def used_share(used: int, limit: int) -> str:
-    """Return the usage of a limit, absolute and in percent."""
+    """Format the usage of a limit as an absolute value and a percentage."""
     share = used / limit
     return f"{used} of {limit} ({'under 1%' if 0 < share < 0.01 else format(share, '.0%')})"
 

@@ -1,4 +1,4 @@
-"""The sidebar of the admin: its own pages, and links to the other pages."""
+"""The admin's sidebar, with links to the admin pages and to the pages outside the admin."""
 
 from __future__ import annotations
 

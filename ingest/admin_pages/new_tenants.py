@@ -25,7 +25,7 @@ class NewTenantConfirmationAdmin(ModelAdmin):
     """A model admin that requires confirmation for the new tenants that :meth:`check_tenants` finds."""
 
     def changeform_view(self, request: HttpRequest, *args: Any, **options: Any) -> HttpResponse:
-        """Show or save the form. For unconfirmed new tenants, show a confirmation page that resubmits it."""
+        """Show or save the form. If the form names an unconfirmed new tenant, show a confirmation page instead."""
         try:
             response: HttpResponse = super().changeform_view(request, *args, **options)
         except _UnconfirmedTenantsError as error:

@@ -37,7 +37,7 @@ class FormattedStep:
     is_default: bool  #: one of the server's default rules
     is_changed: bool
     before: Labels
-    after: Labels | None  #: None: the rule dropped the series
+    after: Labels | None  #: labels after the rule; None if the rule dropped the series
 
     @property
     def changes(self) -> list[str]:
@@ -60,7 +60,7 @@ class RuleTestResult:
     """The effect of all rules on the series."""
 
     steps: tuple[FormattedStep, ...]
-    labels: Labels | None  #: None: the rules dropped the series
+    labels: Labels | None  #: resulting labels; None if the rules dropped the series
     sample_type: str
     keeps_sample_type: bool
 
@@ -168,7 +168,7 @@ def _rule_text(step: RelabelStep) -> str:
 
 
 def _series(text: str) -> dict[str, str]:
-    """Parse a series in selector syntax, optionally prefixed with its name or profile type, into labels."""
+    """Parse a series in selector syntax into labels. A metric name or profile type may precede the braces."""
     matchers = parse_selector(text)
     if isinstance(matchers, Rejection):
         raise ValidationError(matchers.message)

@@ -122,18 +122,18 @@ class TenantAdmin(EditableAdmin):
 
     @display(description="active tokens", ordering="tokens")
     def active_tokens(self, tenant: Any) -> str:
-        """Return the number of tokens that are not revoked, with a link to them."""
+        """Return the number of tokens that are not revoked, with a link to the token list."""
         return format_html('<a href="{}?tenant={}">{}</a>', list_url("ingest.apitoken"), tenant.name, tenant.tokens)
 
     @display(description="stored", ordering="stored_bytes")
     def stored(self, tenant: Any) -> str:
-        """Return the total size of the blocks, with a link to them."""
+        """Return the total size of the blocks, with a link to the block list."""
         size = quantity(tenant.stored_bytes, "bytes")
         return format_html('<a href="{}?tenant={}">{}</a>', list_url("ingest.blockrecord"), tenant.name, size)
 
     @display(description="newest profile (UTC)", ordering=F("newest_ns").asc(nulls_first=True))
     def newest(self, tenant: Any) -> str:
-        """Return the time of the newest profile in a block."""
+        """Return the timestamp of the newest profile in the tenant's blocks."""
         return "" if tenant.newest_ns is None else shown_ns(tenant.newest_ns)
 
     @display(description="")
@@ -162,7 +162,7 @@ class TenantAdmin(EditableAdmin):
         _save(request, obj)
 
     def save_related(self, request: HttpRequest, form: Any, formsets: Any, change: bool) -> None:
-        """After a change of the retention period or rules, show which blocks they delete."""
+        """If the retention period or the retention rules changed, show which blocks will be deleted as a result."""
         super().save_related(request, form, formsets, change)
         if {PERIOD.column, RULES.column} & set(form.changed_data):
             tenant = form.instance.name

@@ -56,7 +56,7 @@ class ApiTokenAdmin(NewTenantConfirmationAdmin, EditableAdmin):
         return self.add_fieldsets if obj is None else self.fieldsets
 
     def get_readonly_fields(self, request: HttpRequest, obj: ApiToken | None = None) -> tuple[str, ...]:
-        """The tenant of an existing token cannot be changed, because the token is already in use."""
+        """Make the tenant of an existing token read-only, because clients already use the token."""
         return self.readonly_fields if obj is None else (*self.readonly_fields, "tenant")
 
     def has_change_permission(self, request: HttpRequest, obj: ApiToken | None = None) -> bool:
@@ -76,7 +76,7 @@ class ApiTokenAdmin(NewTenantConfirmationAdmin, EditableAdmin):
         obj.shown_once = create_token(obj, actor_of(request))
 
     def response_add(self, request: HttpRequest, obj: ApiToken, post_url_continue: str | None = None) -> HttpResponse:
-        """Show the token in this response only; it is not stored in a session, cookie or cache."""
+        """Show the new token once, in this response. The token is not stored in a session, cookie or cache."""
         context = {
             **self.admin_site.each_context(request),
             "title": f"Token {obj.name} for {obj.tenant}",

@@ -21,7 +21,7 @@ from ingest.admin_pages.filters import TenantNameFilter
 from ingest.admin_pages.new_tenants import NewTenantConfirmationAdmin
 from ingest.models import Membership
 
-#: Permissions that the admin pages check. Others that Django defines have no effect here.
+#: The permissions that the admin pages check. Django's other permissions have no effect here.
 USEFUL_PERMISSIONS = frozenset(
     f"{verb}_{model}"
     for model, verbs in {
@@ -107,7 +107,7 @@ class OperatorUserAdmin(NewTenantConfirmationAdmin, UserAdmin, EditableAdmin):
         return super().has_change_permission(request, obj) and _can_edit(request, obj)
 
     def has_delete_permission(self, request: HttpRequest, obj: Any = None) -> bool:
-        """Only superusers delete staff users."""
+        """Allow only superusers to delete staff users."""
         return super().has_delete_permission(request, obj) and _can_edit(request, obj)
 
     def formfield_for_manytomany(self, db_field: Any, request: HttpRequest, **kwargs: Any) -> Any:
@@ -128,7 +128,7 @@ class OperatorUserAdmin(NewTenantConfirmationAdmin, UserAdmin, EditableAdmin):
             save_membership(membership, actor_of(request))
 
     def delete_queryset(self, request: HttpRequest, queryset: QuerySet) -> None:
-        """Delete the selected users; only superusers delete staff users."""
+        """Delete the selected users. Only superusers may delete staff users."""
         if not _is_superuser(request):
             queryset = queryset.filter(is_staff=False, is_superuser=False)
         super().delete_queryset(request, queryset)
@@ -151,7 +151,7 @@ class OperatorUserAdmin(NewTenantConfirmationAdmin, UserAdmin, EditableAdmin):
 
 
 class OperatorGroupAdmin(GroupAdmin, EditableAdmin):
-    """Groups of admin permissions. Only superusers change them."""
+    """The admin for groups of permissions. Only superusers may change groups."""
 
     filter_horizontal = ()
     effect_note = "Changes apply to the next request of each user in the group."
@@ -161,15 +161,15 @@ class OperatorGroupAdmin(GroupAdmin, EditableAdmin):
         return _with_short_names(super().formfield_for_manytomany(db_field, request, **{**kwargs, **_useful(db_field)}))
 
     def has_add_permission(self, request: HttpRequest) -> bool:
-        """Only superusers change groups."""
+        """Allow only superusers to add groups."""
         return _is_superuser(request)
 
     def has_change_permission(self, request: HttpRequest, obj: Any = None) -> bool:
-        """Only superusers change groups."""
+        """Allow only superusers to change groups."""
         return _is_superuser(request)
 
     def has_delete_permission(self, request: HttpRequest, obj: Any = None) -> bool:
-        """Only superusers delete groups."""
+        """Allow only superusers to delete groups."""
         return _is_superuser(request)
 
     def log_addition(self, request: HttpRequest, obj: Any, message: Any) -> Any:
@@ -202,7 +202,7 @@ class MembershipAdmin(NewTenantConfirmationAdmin, EditableAdmin):
     autocomplete_fields = ("user",)
 
     def get_readonly_fields(self, request: HttpRequest, obj: Membership | None = None) -> tuple[str, ...]:
-        """Only the role of an existing row can be changed."""
+        """Make all fields of an existing membership read-only, except the role."""
         return () if obj is None else ("user", "tenant")
 
     def save_model(self, request: HttpRequest, obj: Membership, form: Any, change: bool) -> None:
@@ -221,7 +221,7 @@ class MembershipAdmin(NewTenantConfirmationAdmin, EditableAdmin):
 
 
 def _useful(db_field: Any) -> dict[str, Any]:
-    """Return the form options for a many-to-many field, which shows ``USEFUL_PERMISSIONS`` as accessible checkboxes."""
+    """Return form options that show ``USEFUL_PERMISSIONS`` as accessible checkboxes in a many-to-many field."""
     checkboxes = {"widget": UnfoldAdminCheckboxSelectMultipleWidget}
     if db_field.related_model is not Permission:
         return checkboxes

@@ -1,7 +1,7 @@
 """Operator actions on the ring, shared by the REST API, the commands and the ring page. All are idempotent and audited.
 
 Each action writes an audit log entry, runs, and then records its result. If the entry cannot be written, the action
-does not run. A crash in between leaves the entry in the state ``begun``.
+does not run. A crash during the action leaves the entry in the state ``begun``.
 """
 
 from __future__ import annotations
@@ -142,7 +142,7 @@ class RingActions:
         if found is None:
             return _unknown(instance)
         word = "read-only" if found.read_only else "read-write"
-        # As in Mimir: the time at which it became read-only, or 0 if it is not.
+        # As in Mimir: the time at which the instance became read-only, or 0 if it is not read-only.
         since = found.read_only_updated_ms // 1000 if found.read_only else 0
         return ActionResult(
             ActionOutcome.DONE, f"{instance} is {word}.", {"read_only": found.read_only, "timestamp": since}

@@ -19,7 +19,7 @@ _MAX_NAMED = 5
 class HealthCause:
     """One problem that affects the health status."""
 
-    kind: str  #: with `ingesters`, identifies the problem; `text` may change on every check
+    kind: str  #: identifies the problem together with `ingesters`; `text` may change on every check
     text: str
     advice: str  #: refers to a command or a page
     ingesters: tuple[str, ...] = ()
@@ -65,7 +65,7 @@ _OF_INGESTERS = {
     ),
 }
 _PASSING = frozenset({Condition.STARTING, Condition.JOINING})
-#: Intentional conditions. They are reported only if writes get too few replicas.
+#: Conditions that the operator caused on purpose. They are reported only if writes get too few replicas.
 _WANTED = frozenset({Condition.JOINING, Condition.LEAVING, Condition.READ_ONLY})
 
 _OF_SERVICES = {
@@ -85,7 +85,7 @@ _OF_SERVICES = {
     ),
 }
 
-#: Problem and advice for each fault of a queue Redis.
+#: The problem description and the advice for each fault of a Redis that holds push queues.
 _OF_REDISES = {
     RedisFaultKind.AWAY: (
         "Redis {name} does not respond, so no pushes reach {ingesters}.",
@@ -105,8 +105,8 @@ _OF_REDISES = {
 def causes_of(facts: HealthFacts, found: Mapping[str, Condition], lacks_copies: bool) -> Iterator[HealthCause]:
     """Yield the installation's problems. Problems that this process observes directly come first.
 
-    ``found`` has the conditions of the ingesters. ``lacks_copies`` is true if pushes get fewer replicas than
-    configured.
+    ``found`` holds the condition of each ingester that has a problem. ``lacks_copies`` is true if pushes get fewer
+    replicas than configured.
     """
     for message in facts.unprepared:
         yield HealthCause(
@@ -163,7 +163,7 @@ def _of_storage(facts: HealthFacts) -> Iterator[HealthCause]:
 
 
 def damaged_blocks_cause(damaged: Sequence[DamagedBlock]) -> HealthCause:
-    """Return the problem of one or more damaged blocks."""
+    """Return a HealthCause that describes one or more damaged blocks."""
     return HealthCause(
         "damaged-blocks",
         f"{counted(len(damaged), 'block')} cannot be read: {_named([block.ulid for block in damaged])}.",
@@ -172,7 +172,10 @@ def damaged_blocks_cause(damaged: Sequence[DamagedBlock]) -> HealthCause:
 
 
 def _of_redises(facts: HealthFacts) -> Iterator[HealthCause]:
-    """Yield the faults of queue Redis servers, and flag any server that is a single point of failure for pushes."""
+    """Yield the faults of the Redis servers that hold push queues.
+
+    Also report any server that is a single point of failure for pushes.
+    """
     rules = facts.ring.rules
     spare_copies = rules.replication_factor - min_success(rules.replication_factor, 0)
     for name in sorted({one.queue_redis for one in facts.ring.instances}):

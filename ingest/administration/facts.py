@@ -38,7 +38,7 @@ EMPTY_REPORT = IngesterReport()
 
 
 class RedisFaultKind(StrEnum):
-    """The ways in which a queue Redis can fail to deliver pushes."""
+    """The reasons why a Redis that holds push queues can fail to deliver pushes."""
 
     AWAY = "away"
     FULL = "full"
@@ -47,7 +47,7 @@ class RedisFaultKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class RedisFault:
-    """A fault of one queue Redis."""
+    """A fault of one Redis that holds push queues."""
 
     trouble: RedisFaultKind
     since_ms: int | None = None
@@ -104,7 +104,8 @@ class HealthFacts:
     is_redis_full: bool = False  #: if so, pushes are rejected
     shards: Shards = Shards()
     unprepared: tuple[str, ...] = ()  #: why this process cannot serve requests yet
-    is_young: bool = False  #: this process is new and has not yet seen a healthy state, so others may be starting too
+    #: this process started recently and has never seen a healthy state, so other processes may still be starting
+    is_young: bool = False
     redis_faults: Mapping[str, RedisFault] = field(default_factory=dict)  #: by Redis name, as in the ring
     storage: StorageFacts = StorageFacts()
 
@@ -128,13 +129,14 @@ class Condition(StrEnum):
     READ_ONLY = "read-only"
     REFUSING = "refusing"
     UNREACHED = "unreached"  #: the Redis with its queue is down or full
-    CUT_OFF = "cut-off"  #: that Redis works, but the ingester cannot read from it
+    CUT_OFF = "cut-off"  #: the Redis with its queue works, but the ingester cannot read from it
     BEHIND = "behind"
 
 
 #: Conditions in which an ingester serves no queries, even if the ring still lists it as readable.
 MUTE = frozenset({Condition.STARTING, Condition.SILENT})
-#: Conditions in which an ingester is sent pushes but does not store them. In the others, it is sent none.
+#: Conditions in which an ingester is sent pushes but does not store them. In all other conditions, no pushes are sent
+#: to the ingester.
 NOT_STORING = MUTE | {Condition.REFUSING, Condition.UNREACHED, Condition.CUT_OFF, Condition.BEHIND}
 
 _JOINING = (InstanceState.PENDING, InstanceState.JOINING)

@@ -69,7 +69,10 @@ class HealthChecks:
         wait_seconds: float = WAIT_SECONDS,
         is_young: Callable[[], bool] = lambda: False,
     ) -> None:
-        """While ``is_young`` returns True, a component that has never responded counts as starting, not as down."""
+        """Create the checker.
+
+        While ``is_young`` returns True, a component that has never responded counts as starting, not as down.
+        """
         self._checks = checks
         self._clock_seconds = clock_seconds
         self._wait_seconds = wait_seconds

@@ -42,11 +42,11 @@ _QUERIES = {Coverage.ALL: "queries are answered", Coverage.SOME: "some queries f
 
 @dataclass(frozen=True, slots=True)
 class HealthStatus:
-    """The availability of pushes and queries, with the causes of any problems."""
+    """Whether pushes and queries work, and the causes of any problems."""
 
     state: HealthState
-    pushes: Coverage  #: how many are accepted
-    queries: Coverage  #: how many succeed
+    pushes: Coverage  #: whether all, some or no pushes are accepted
+    queries: Coverage  #: whether all, some or no queries succeed
     summary: str
     causes: tuple[HealthCause, ...] = ()
     since_ms: int | None = None  #: Unix time at which this state began; None if healthy or unknown
@@ -97,8 +97,9 @@ def judge(facts: HealthFacts) -> HealthStatus:
 
 
 def judge_without(facts: HealthFacts, read_only: Collection[str] = (), stopped: Collection[str] = ()) -> HealthStatus:
-    """Predict the status if the ingesters in `read_only` became read-only and the ingesters in `stopped`
-    left the ring.
+    """Predict the health status after a change to the ring.
+
+    The ingesters in `read_only` are assumed to become read-only, and the ingesters in `stopped` to leave the ring.
     """
     members = [one for one in facts.ring.instances if one.id not in stopped]
     return _judge(_with_read_only(facts, members, {one.id for one in members if one.read_only}.union(read_only)))
@@ -158,10 +159,13 @@ def _in(found: Mapping[str, Condition], wanted: Collection[Condition]) -> frozen
 
 
 def _since(facts: HealthFacts, verdict: HealthStatus) -> int | None:
-    """Return the time of the failure that led to the current status, or None if the status predates all known failures.
+    """Return the start time of the failure that caused the current status.
 
-    Past states are reconstructed from the current failures only, so failures that have been repaired are ignored. The
-    reconstructed health therefore never improves over time, which allows a binary search.
+    Returns None if the status is older than all known failures.
+
+    The time is found by binary search over past states. Each past state is reconstructed from the failures that still
+    exist, ignoring failures that have been repaired. The reconstructed health therefore only gets worse over time, as
+    the binary search requires.
     """
 
     def is_as_now(at_ms: int) -> bool:
@@ -211,7 +215,7 @@ def _as_of(facts: HealthFacts, at_ms: int) -> HealthFacts:
 
 
 def _with_read_only(facts: HealthFacts, members: Collection[Instance], read_only: Collection[str]) -> HealthFacts:
-    """Return the facts for a ring of `members`. Only the members listed in ``read_only`` are read-only."""
+    """Return the health facts for a hypothetical ring of `members`, in which exactly ``read_only`` are read-only."""
     changed = [
         one if one.read_only == (one.id in read_only) else replace(one, read_only=not one.read_only) for one in members
     ]

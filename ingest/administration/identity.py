@@ -4,8 +4,8 @@ Retention and compaction use the database to decide which objects to delete from
 database and the bucket to decide which of its files to replace. These operations are safe only if this database was the
 last database to write to the bucket.
 
-The database and the bucket therefore each store both ids and a sequence number. The database's number is always
-incremented first, so a higher number in the bucket proves that the database is an older copy.
+The database and the bucket therefore each store the database id, the bucket id and a sequence number. The database's
+number is always incremented first, so a higher number in the bucket proves that the database is an older copy.
 """
 
 from __future__ import annotations
@@ -14,7 +14,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
-#: Folder in the bucket for everything that belongs to no tenant. Tenants' folders have no dots.
+#: The bucket folder for objects that belong to no tenant. The names of tenant folders contain no dots, so they cannot
+#: clash with it.
 METADATA_FOLDER: Final = "installation.meta"
 IDENTITY_KEY: Final = f"{METADATA_FOLDER}/identity.json"
 RETENTION_SETTINGS_KEY: Final = f"{METADATA_FOLDER}/retention.json"
@@ -113,11 +114,12 @@ class Pairing:
 
     database: DatabaseIdentity = DatabaseIdentity()
     bucket: BucketIdentity | None = None
-    lacks_blocks: bool = False  #: for a bucket without an identity: it is damaged or lacks the catalogue's blocks
+    #: only for a bucket without an identity: the identity is damaged or the catalogue's blocks are missing
+    lacks_blocks: bool = False
 
     @property
     def incident(self) -> Incident | None:
-        """The mismatch, or None if the database and the bucket belong together or can be paired automatically."""
+        """The mismatch between the database and the bucket. None if they match or can be paired automatically."""
         database, bucket = self.database, self.bucket
         if bucket is None:
             if database.bucket_id or self.lacks_blocks:

@@ -17,7 +17,10 @@ class Outages:
     def __init__(
         self, checks: HealthChecks, clock_seconds: Callable[[], float], clock_ms: Callable[[], int], misses: int = 2
     ) -> None:
-        """The ``checks`` must be named after :class:`Service` values. ``misses`` consecutive failures are an outage."""
+        """Create the tracker. A check that fails ``misses`` times in a row counts as an outage.
+
+        The name of each check in ``checks`` must be a :class:`Service` value.
+        """
         self._checks = checks
         self._clock_seconds = clock_seconds
         self._clock_ms = clock_ms

@@ -1,8 +1,8 @@
 """Runs periodic tasks, skipping scheduler messages that piled up while no worker was free.
 
 A late message cannot be recognized by its timestamp, because the clocks of two hosts may differ by more than a period.
-Late messages are recognized by arriving in a burst instead. The first message of a burst runs the task, and the rest
-are skipped.
+Instead, messages count as late if they arrive in a burst. The first message of a burst runs the task, and the rest are
+skipped.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class BackgroundRunner:
     """
 
     def __init__(self, name: str, work: Callable[[], float | None]) -> None:
-        """``work`` may return a delay in seconds, after which it runs again without being triggered."""
+        """Create the runner. If ``work`` returns a delay in seconds, it is run again automatically after that delay."""
         self._work = work
         self._wanted = threading.Event()
         threading.Thread(target=self._run, name=name, daemon=True).start()

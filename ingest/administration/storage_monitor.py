@@ -20,7 +20,9 @@ class StorageMonitor:
     def __init__(
         self, poll: Callable[[], StorageFacts], period_seconds: Callable[[StorageFacts], float | None]
     ) -> None:
-        """``period_seconds`` maps a result to the delay before the next poll, or to None to stop polling."""
+        """Create the monitor. ``period_seconds`` maps a result to the delay before the next poll, or to
+        None to stop.
+        """
         self._poll = poll
         self._period_seconds = period_seconds
         self._facts = StorageFacts()
@@ -37,7 +39,7 @@ class StorageMonitor:
         while True:
             try:
                 self._facts = self._poll()
-            except Exception as error:  # a service is unavailable, which its own check reports
+            except Exception as error:  # a service is unavailable; that service's own health check reports the error
                 log.debug("storage_not_polled", error=str(error))
             self._has_polled.set()
             pause_seconds = self._period_seconds(self._facts)

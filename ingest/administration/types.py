@@ -54,7 +54,7 @@ class IngesterCommand(StrEnum):
     RESTART = "restart"
 
 
-#: Commands that wait for uploads. The others return immediately.
+#: Commands that wait for uploads to finish. All other commands return immediately.
 SLOW_COMMANDS = frozenset({IngesterCommand.FLUSH_AND_WAIT, IngesterCommand.SHUTDOWN})
 
 
@@ -101,4 +101,4 @@ class Timeouts:
 
 
 class ServiceUnreachableError(Exception):
-    """Redis or the audit log's database is unreachable. The message says which and why."""
+    """Redis or the audit log's database is unreachable. The message names the service and the cause."""

@@ -16,7 +16,8 @@ log = structlog.get_logger(__name__)
 
 #: Minimum interval between checks.
 PERIOD_SECONDS = 2.0
-#: The interval is also at least this multiple of a check's CPU time, which can be a second with a thousand ingesters.
+#: The interval is also at least this multiple of the CPU time of one check. With a thousand ingesters, a check can take
+#: a second.
 _PAUSES_A_LOOK = 10
 
 
@@ -32,8 +33,7 @@ class HealthWatch:
         period_seconds: float = PERIOD_SECONDS,
         cpu_seconds: Callable[[], float] = time.thread_time,
     ) -> None:
-        """``look`` collects the health facts. ``first`` holds the facts to use until the first call of ``look``
-        returns.
+        """Create the watcher. ``look`` collects the health facts, and ``first`` is used until ``look`` first returns.
 
         ``speaks`` returns whether this process should log changes, so that processes that share a log do not write
         duplicate entries. ``prepare`` is called once on the background thread, before the first check.

@@ -20,20 +20,21 @@ MAX_BYTES: Final = 1 << 20
 MAX_TEMPLATES: Final = 100
 CONFIG_FILE: Final = "alertmanager.yml"
 _MAX_FILE_NAME_BYTES: Final = 255
-#: Later versions have more sections, which may write files.
+#: The allowed top-level sections. Later Alertmanager versions have more sections, some of which may write files.
 _SECTIONS: Final = (
     "global", "route", "receivers", "inhibit_rules", "time_intervals", "mute_time_intervals", "templates",
 )  # fmt: skip
 #: Suffixes of the fields whose value is read from a file or a secret store.
 _FILE_SUFFIXES: Final = ("_file", "files", "_ref")
-#: Mappings of strings whose keys the author chooses: a label may be called ``log_file``.
+#: String mappings with user-defined keys. These keys are not checked, because a label may be called ``log_file``.
 _STRING_MAPS: Final = frozenset(
     {
         "match", "match_re", "source_match", "source_match_re", "target_match", "target_match_re",
         "headers", "attributes", "endpoint_params", "claims",
     }
 )  # fmt: skip
-#: Fields of an integration, such as one of ``webhook_configs``, that are sent as data, however they are nested.
+#: Fields of an integration (such as a ``webhook_configs`` entry) whose whole content is sent as data, at any nesting
+#: depth.
 _PAYLOADS: Final = frozenset({"payload", "details", "fields", "custom_fields", "metadata"})
 _MERGE_KEY: Final = "<<"
 
@@ -43,7 +44,7 @@ class InvalidConfigError(ValueError):
 
 
 class AlertmanagerConfig(msgspec.Struct, frozen=True):
-    """A configuration and its templates as they were sent."""
+    """An Alertmanager configuration and its templates, exactly as the client sent them."""
 
     alertmanager_config: str
     template_files: dict[str, str] = {}
@@ -54,7 +55,7 @@ class AlertmanagerConfig(msgspec.Struct, frozen=True):
         return hashlib.blake2b(msgspec.json.encode(self), digest_size=16).hexdigest()
 
 
-#: Shown to a tenant that has loaded none; Grafana starts from it.
+#: The configuration that is returned for a tenant that has none. Grafana uses it as a starting point.
 BLANK: Final = AlertmanagerConfig(
     "# No configuration is loaded.\nroute:\n  receiver: nobody\nreceivers:\n  - name: nobody\n"
 )
@@ -65,7 +66,7 @@ class _ConfigComposer(BoundedComposer):
 
     max_depth = 40
     allows_aliases = True
-    #: ``!!binary`` could spell a forbidden key.
+    #: YAML tags are disallowed, because ``!!binary`` could encode a forbidden key.
     allows_tags = False
 
 
@@ -81,7 +82,7 @@ def parse_config(text: str) -> AlertmanagerConfig:
     if len(files) > MAX_TEMPLATES or not all(isinstance(one, yaml.ScalarNode) for one in files.values()):
         raise InvalidConfigError(f"template_files must map at most {MAX_TEMPLATES} file names to their text.")
     found = AlertmanagerConfig(config.value, {name: one.value for name, one in files.items()})
-    if len(msgspec.json.encode(found)) > 2 * MAX_BYTES:  # through aliases
+    if len(msgspec.json.encode(found)) > 2 * MAX_BYTES:  # YAML aliases can expand the document
         raise InvalidConfigError(f"The configuration has more than {MAX_BYTES} bytes.")
     return found
 
@@ -119,9 +120,9 @@ def _file_name(name: str) -> str:
 def _reject_file_fields(root: yaml.Node) -> None:
     """Raise InvalidConfigError for a field that names a file. Also switch all YAML collections to block style.
 
-    An aliased node is checked at every position where it is used. The composer has already limited the number of such
-    positions. Block style is needed because flow style would require quotes around some plain scalars, which would turn
-    those scalars into strings.
+    A node that is referenced by aliases is checked once per reference. The YAML composer has already limited the number
+    of references. Block style is needed because flow style would require quotes around some plain scalars, which would
+    turn those scalars into strings.
     """
     waiting: list[tuple[yaml.Node, tuple[str, ...]]] = [(root, ())]
     while waiting:

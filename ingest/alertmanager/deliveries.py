@@ -12,9 +12,9 @@ from typing import Final
 
 import msgspec
 
-#: Failures that are tracked per Alertmanager; the most recent ones stay.
+#: Maximum number of failures that are tracked per Alertmanager. The oldest failures are evicted first.
 MAX_FAILURES: Final = 20
-#: A failure is dropped after this time without another attempt, as when its alert has ended.
+#: A failure is dropped if no delivery is attempted for this long, for example because its alert has been resolved.
 EXPIRY_MS: Final = 86_400_000
 _MAX_NAME_CHARS: Final = 200
 _MAX_CAUSE_CHARS: Final = 500

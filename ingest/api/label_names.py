@@ -1,7 +1,7 @@
 """Hides UTF-8 label names from clients that do not support them.
 
 A label name can be any UTF-8 string, such as ``otel.scope.name``. Older clients would offer such names but could not
-use them in a selector, so they are listed only for clients that opt in.
+use them in a selector, so these names are listed only for clients that opt in.
 """
 
 from __future__ import annotations

@@ -78,7 +78,7 @@ class DatabaseCopy:
                 path.unlink(missing_ok=True)
             shutil.copyfile(source, file)
         else:
-            # Drop all tables, including tables from later migrations, which the dump would not replace.
+            # Also drop the tables from later migrations, which the dump would not replace.
             tables = [*connection.introspection.django_table_names(), MigrationRecorder.Migration._meta.db_table]
             postgresql_programs.restore(source, tables)
 

@@ -21,7 +21,7 @@ from ingest.backup.errors import BackupError
 #: Where Debian and Red Hat install the programs of one major version.
 _VERSIONED_FOLDERS: Final = ("/usr/lib/postgresql/{major}/bin", "/usr/pgsql-{major}/bin")
 _SETTING: Final = re.compile(rb"SET (\w+) = ")
-#: Starts the first object of a script; the session's settings come before it.
+#: Marks the first object in a dump script. The session settings come before this marker.
 _FIRST_OBJECT: Final = b"-- Name: "
 
 
@@ -36,7 +36,7 @@ def dump(target: Path) -> None:
 
 
 def check_dump(source: Path) -> None:
-    """Raise unless an installed client can read the whole dump."""
+    """Raise BackupError unless an installed PostgreSQL client can read the whole dump."""
     _write_script(source, Path(os.devnull))
 
 

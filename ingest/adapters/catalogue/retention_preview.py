@@ -1,7 +1,7 @@
 """Previews which blocks a retention period would delete.
 
-Everything is read from the database, never from a cache. The cache of tenant settings returns the defaults until its
-first load, which could delete the blocks of a tenant with a longer period.
+Everything is read from the database, never from a cache. The cache of tenant settings returns the defaults until it is
+first loaded. Using the defaults could delete the blocks of a tenant that has a longer retention period.
 """
 
 from __future__ import annotations
@@ -57,7 +57,9 @@ def _preview(content: str, blocks: QuerySet, periods: Periods) -> Preview:
 
 
 def too_old(periods: Periods, now_ns: int) -> Q:
-    """Return a filter for blocks that are older than their period. See :func:`ingest.retention.plan.cutoff_ns`."""
+    """Return a filter for blocks that are older than their retention period. See
+    :func:`ingest.retention.plan.cutoff_ns`.
+    """
     if not periods.rules:
         return _before(periods.otherwise_ns, now_ns)
     compacted, selectors = Q(level__gt=1), [rule.selector for rule in periods.rules]

@@ -21,7 +21,7 @@ def rebuild_rollups(bucket: Bucket) -> tuple[str, ...]:
 
     Rebuild the block catalogue first, because a roll-up is marked as superseded if its block is superseded. A roll-up
     whose block has been deleted is marked as visible. This function can run while workers are active, because a worker
-    adds a row before its upload and makes the row visible after the upload.
+    adds a roll-up's row before uploading the roll-up, and makes the row visible only afterwards.
     """
     everything = {key for key in bucket.list("") if key.endswith((f"/{FUNCTIONS_1H}", f"/{FLAMEGRAPHS_1H}"))}
     keys = sorted(key for key in everything if key.endswith(f"/{FUNCTIONS_1H}"))

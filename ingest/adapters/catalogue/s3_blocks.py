@@ -1,5 +1,6 @@
-"""The S3 backend of django-storages, with short timeouts, boto3's default credential chain, and support for servers
-that lack Amazon's checksums.
+"""The S3 backend of django-storages, adapted for storing blocks.
+
+It uses short timeouts and boto3's default credential chain, and supports servers that lack Amazon's checksums.
 """
 
 from __future__ import annotations
@@ -20,10 +21,11 @@ from storages.utils import clean_name
 #: With botocore's defaults (60 s, five attempts), a hung server would block uploads and queries for five minutes.
 CONNECT_TIMEOUT_SECONDS = 5
 READ_TIMEOUT_SECONDS = 20
-#: Attempts per request. Callers that need more have their own retries: uploads are retried indefinitely.
+#: Maximum attempts per request. Some callers retry on top of this; for example, uploads are retried indefinitely.
 ATTEMPTS = 2
 
-#: Host suffixes of Amazon S3. A suffix missing here only disables a checksum; TLS still protects the transfer.
+#: Host name suffixes of Amazon S3. If a suffix is missing from this list, only a checksum is disabled; TLS still
+#: protects the transfer.
 _AMAZON = (".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu", ".api.aws")
 #: Botocore's checksum options, which it also reads from the environment and the shared configuration file.
 _CHECKSUMS = ("request_checksum_calculation", "response_checksum_validation")
@@ -111,7 +113,8 @@ class S3Blocks(S3Storage):
         return [name for name in unset if f"AWS_{name.upper()}" not in os.environ and name not in shared]
 
     def _create_session(self) -> boto3.Session:
-        """Return a session with the configured keys, or with boto3's default credential chain if there are none.
+        """Return a session with the configured keys, or with boto3's default credential chain if no keys are
+        configured.
 
         The region also selects the STS endpoint for assumed roles.
         """

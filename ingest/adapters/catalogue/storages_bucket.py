@@ -25,7 +25,8 @@ T = TypeVar("T")
 BLOCKS_ALIAS = "blocks"
 _COPY_BYTES = 1 << 20
 
-#: Errors with which backends report a missing object. A key that names a folder or leads through a file is missing too.
+#: The errors with which backends report a missing object. An object also counts as missing if its key names a folder,
+#: or if a parent in its path is a file.
 _MISSING = (FileNotFoundError, IsADirectoryError, NotADirectoryError)
 #: Retryable 4xx statuses: request timeout and rate limiting.
 _TRANSIENT_STATUSES = frozenset({408, 429})

@@ -64,7 +64,7 @@ def readable_rows(ulids: Collection[str]) -> list[BlockRecord | MetricBlockRecor
 
 
 def quarantine(bucket: Bucket, ulid: str) -> bool:
-    """Exclude a block from all queries, and return whether the block exists. Its files stay in the bucket.
+    """Exclude a block from all queries without deleting its files. Return whether the block exists.
 
     The block's ``meta.json`` is renamed, because every server version ignores a folder without that file. Raises
     BucketError and DatabaseError.

@@ -25,7 +25,7 @@ class HealthProbe:
         periodic: PeriodicWork,
         max_queue_messages: int,
     ) -> None:
-        """An ingester counts as lagging when its queue is longer than ``max_queue_messages``."""
+        """Create the probe. An ingester counts as lagging if its queue is longer than ``max_queue_messages``."""
         self._ring = ring
         self._client = client
         self._services = services

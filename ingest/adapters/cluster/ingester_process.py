@@ -22,8 +22,8 @@ log = structlog.get_logger(__name__)
 
 #: Timeout for an update of the ring store. An update takes milliseconds unless Redis is unavailable.
 STORE_SECONDS = 10.0
-#: How long an ingester still accepts pushes after announcing its shutdown. Distributors are notified immediately, and
-#: notice within two seconds if the notification is lost.
+#: How long an ingester still accepts pushes after announcing its shutdown. Distributors are notified immediately. If
+#: the notification is lost, they detect the shutdown within two seconds.
 NOTICE_SECONDS = 2.5
 
 
@@ -39,7 +39,7 @@ class IngesterProcess:
         configured: ShutdownPlan,
         end_process: Callable[[], None],
     ) -> None:
-        """``end_process`` starts a warm shutdown and returns immediately."""
+        """Create the process object. The callback ``end_process`` must start a warm shutdown and return immediately."""
         self._ingester = ingester
         self._lifecycler = lifecycler
         self._status = status
@@ -77,7 +77,11 @@ class IngesterProcess:
             self._lifecycler.leave(STORE_SECONDS)
 
     def stop(self) -> None:
-        """Finish pending work, then shut down according to the settings, operator overrides and the shutdown marker."""
+        """Finish pending work, then shut down.
+
+        The settings, the operator's overrides and the shutdown marker determine whether the ingester flushes and
+        unregisters.
+        """
         self._ending.set()
         self._commands.shutdown(wait=True)
         plan = self._plan()

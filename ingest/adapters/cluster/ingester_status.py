@@ -73,8 +73,8 @@ class PeriodicWork:
         """Configure the timeouts.
 
         Each periodic run writes a heartbeat, which expires after ``ttl_seconds``. The next run is overdue after
-        ``patience_seconds``. With ``listens_anew``, that timeout is counted from this object's first check, because the
-        scheduler may have started at the same time as this process.
+        ``patience_seconds``. If ``listens_anew`` is true, ``patience_seconds`` is counted from this object's first
+        check, because the scheduler may have started at the same time as this process.
         """
         self._ttl_ms = round(1000 * ttl_seconds)
         self._patience_ms = round(1000 * patience_seconds)

@@ -15,12 +15,16 @@ import redis
 from ingest.adapters.redis.keys import UNUPLOADED_KEY
 from ingest.querier.types import UnavailableError
 
-#: How long a result is cached. Only data older than the default look-back, which is hours, affects queries.
+#: How long a result is cached. Staleness is harmless, because only data older than the default lookback of several
+#: hours affects queries.
 TTL_SECONDS = 1.0
 
 
 def publish_oldest(client: redis.Redis, instance: str, oldest_ms: int | None) -> None:
-    """Publish the time (Unix milliseconds) of the ingester's oldest pending data. None removes its entry."""
+    """Publish the timestamp of the ingester's oldest pending data, in Unix milliseconds.
+
+    If the timestamp is None, remove the ingester's entry.
+    """
     if oldest_ms is None:
         client.zrem(UNUPLOADED_KEY, instance)
     else:

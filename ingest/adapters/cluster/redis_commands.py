@@ -145,7 +145,7 @@ def claim_command(client: redis.Redis, name: str) -> IngesterCommand | None:
 
 
 def send_result(client: redis.Redis, reply_to: str, result: ActionResult) -> None:
-    """Send the result of a command. It expires if the caller does not read it."""
+    """Send the result of a command. The result expires if the caller does not read it."""
     wire = WireResult(result.outcome.value, result.message, dict(result.details))
     send_reply(client, reply_to, msgspec.msgpack.encode(wire))
 

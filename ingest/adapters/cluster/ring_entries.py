@@ -18,7 +18,7 @@ class StoredEntries:
     """Reads and changes ring entries directly in the store, because a cached view can be two seconds old."""
 
     def __init__(self, store: RedisRingStore, silence_ms: int) -> None:
-        """An instance is shown as unhealthy once its heartbeat is older than ``silence_ms``."""
+        """Wrap a ring store. An instance is shown as unhealthy once its heartbeat is older than ``silence_ms``."""
         self._store = store
         self._silence_ms = silence_ms
 

@@ -57,7 +57,7 @@ class RingPlacement:
     """Places series on the ring."""
 
     def __init__(self, ring: RingClient, shard_size: Callable[[str], int | None]) -> None:
-        """``shard_size`` returns a tenant's shard size for writes, or None if it is not known yet."""
+        """Create the placement. The callback ``shard_size`` returns a tenant's write shard size, or None if unknown."""
         self._ring = ring
         self._shard_size = shard_size
         self._placed: _PlacementCache | None = None
@@ -105,7 +105,7 @@ def _replica_sets(
 ) -> list[ReplicaSet | NoReplicaSet]:
     tokens = [token_for(tenant, placement) for placement in placements]
     found = write_shard(snapshot, tenant, size).replica_sets(tokens, WRITE, now_ms)
-    # Keys with the same replica set share one object. The conversion preserves that.
+    # Keys with the same replica set share one object, and the converted sets must be shared in the same way.
     made = {id(one): one for one in found}
     sets = {key: _as_port(one) for key, one in made.items()}
     return [sets[id(one)] for one in found]
@@ -123,16 +123,16 @@ class RingReaders:
     def __init__(
         self, ring: RingClient, sizes: TenantSettings, unuploaded: PendingUploads, lookback_seconds: float
     ) -> None:
-        """``lookback_seconds`` must cover the time for which written data exists only in ingesters."""
+        """Create the lookup. ``lookback_seconds`` must cover the period in which written data is only in ingesters."""
         self._ring = ring
         self._sizes = sizes
         self._unuploaded = unuploaded
         self._lookback_ms = round(lookback_seconds * 1000)
 
     def read_set(self, tenant: str) -> ReadSet:
-        """Return the instances that may have data of the tenant, split into readable and missing ones.
+        """Return the instances that may have the tenant's data, split into readable instances and missing instances.
 
-        Joining instances own nothing yet and are excluded. Raises UnavailableError if the ring is empty.
+        Joining instances have no data yet and are excluded. Raises UnavailableError if the ring is empty.
         """
         snapshot, now_ms = self._ring.snapshot, self._ring.now_ms()
         shard = self._shard(snapshot, now_ms, tenant)
@@ -152,7 +152,7 @@ class RingReaders:
         return ReadSet(tuple(readable), tuple(missing), zones, rules.replication_factor)
 
     def _shard(self, snapshot: Snapshot, now_ms: int, tenant: str) -> Snapshot:
-        """Return the part of the ring whose ingesters may hold data that they have not yet uploaded for the tenant."""
+        """Return the sub-ring of the ingesters that may hold data of the tenant that has not been uploaded yet."""
         oldest_ms = self._unuploaded.oldest_ms(snapshot.ring.instances.keys())
         waiting_ms = 0 if oldest_ms is None else now_ms - oldest_ms + _CLOCKS_DIFFER_MS
         lookback_ms = max(self._lookback_ms, waiting_ms)

@@ -50,16 +50,16 @@ class RingView:
     def __init__(
         self, ring: RingClient, client: redis.Redis, payload_keep_seconds: int, several: RedisShardMonitor | None = None
     ) -> None:
-        """``payload_keep_seconds`` is the TTL of a payload, from which the age of a message is derived."""
+        """Create the view. ``payload_keep_seconds`` is the payload TTL, which is used to compute the age of
+        messages.
+        """
         self._ring = ring
         self._several = several
         self._client = client
         self._payload_ttl_seconds = payload_keep_seconds
 
     def status(self, refusing: Collection[str] = ()) -> RingStatus:
-        """Return the ring's membership. ``refusing`` lists the ingesters that, by their own status, are rejecting
-        writes.
-        """
+        """Return the ring's membership. ``refusing`` lists the ingesters that report that they are rejecting writes."""
         ring = self._ring
         return ring_status(
             ring.snapshot,
@@ -113,8 +113,9 @@ class RingView:
         return [name for name, status in zip(names, statuses, strict=True) if parsed(status).get("phase") == Phase.LEFT]
 
     def _waiting_elsewhere(self, members: Sequence[InstanceStatus]) -> dict[str, _Backlog]:
-        """Return the backlogs of members whose queue is on a separate Redis. A backlog is unknown if its
-        Redis is down.
+        """Return the backlogs of the members whose queues are not on the main Redis.
+
+        A member's backlog is unknown if the Redis with its queue is down.
         """
         several, found = self._several, {}
         for name in {member.queue_redis for member in members} - {MAIN_REDIS}:
@@ -163,7 +164,7 @@ def _card_without_status(member: InstanceStatus) -> InstanceCard:
 def publish_status(client: redis.Redis, instance: str, status: dict[str, Any]) -> None:
     """Store the status of an ingester."""
     client.set(ingester_status_key(instance), json.dumps(status), ex=STATUS_TTL_SECONDS)
-    if status.get("phase") == Phase.LEFT:  # it can no longer be found through the ring
+    if status.get("phase") == Phase.LEFT:  # the ingester can no longer be found through the ring
         pipeline = client.pipeline()
         pipeline.sadd(shut_down_key(), instance)
         pipeline.expire(shut_down_key(), STATUS_TTL_SECONDS)

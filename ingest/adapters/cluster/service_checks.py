@@ -29,9 +29,10 @@ from ingest.querier.ports import BUCKET
 from ingest.reading.messages import ReadOp, ReadRequest
 from ingest.text.units import counted, format_bytes
 
-#: A query for a tenant without data, so it costs the source nothing.
+#: A query for a tenant that has no data, so it is very cheap to execute.
 _PROBE_READ: Final = ReadRequest(ReadOp.LABEL_NAMES, "status-probe", "[]", 0, 1)
-#: No probe is sent to a source with this many queued reads, so that probes do not fill the queue of one that is down.
+#: No probe is sent to a source that has this many queued reads. Otherwise probes would fill the queue of a source that
+#: is down.
 _MAX_WAITING_READS: Final = 20
 #: Maximum length of a detail, in characters.
 _MOST_DETAIL: Final = 500
@@ -96,7 +97,10 @@ def check_compaction() -> str:
 
 
 def read_from(client: redis.Redis, address: Callable[[str], str], source: str) -> str:
-    """Send a probe query to a source. Return an empty string on success. ``address`` maps an ingester to its queue."""
+    """Send a probe query to a source, and return an error message, or an empty string on success.
+
+    ``address`` maps an ingester to its queue.
+    """
     waiting: Any = client.llen(BLOCKS_QUEUE if source == BUCKET else address(source))
     if waiting >= _MAX_WAITING_READS:
         raise TimeoutError(f"{waiting} reads wait in its queue")

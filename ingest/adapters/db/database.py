@@ -12,7 +12,7 @@ from django.db import DEFAULT_DB_ALIAS, DatabaseError, connections
 def renew() -> None:
     """Close this thread's connection if it is broken or too old, unless it is in a transaction.
 
-    Django does this around each request. Background threads must call it before they use the database.
+    Django does the same around each request. Background threads must call this function before they use the database.
     """
     for connection in connections.all(initialized_only=True):
         if not connection.in_atomic_block:
@@ -41,7 +41,7 @@ def rows_of(sql: str, *values: str | int) -> list[tuple[Any, ...]]:
 
 @contextmanager
 def database(trouble: Callable[[str], Exception]) -> Iterator[None]:
-    """Renew a broken connection, run the block, and convert any DatabaseError to ``trouble(message)``."""
+    """A context manager that renews a broken connection and re-raises any DatabaseError as ``trouble(message)``."""
     try:
         renew()
         yield

@@ -13,13 +13,14 @@ from ingest.text.token_text import without_tokens
 
 log = structlog.get_logger(__name__)
 
-#: Older entries are deleted beyond this count. It is enough for years of a busy cluster, and takes a few megabytes.
+#: Maximum number of entries; older entries are deleted. This is enough for years of a busy cluster, and takes a few
+#: megabytes.
 MAX_ENTRIES = 10_000
 #: Limit for entries caused by unauthenticated clients. Counted separately, so a flood cannot displace operator actions.
 MAX_UNAUTHENTICATED_ENTRIES = 1_000
 #: Limit for entries about automatic actions.
 MAX_AUTOMATIC_ENTRIES = 2_000
-#: Stands for operator actions, which are all actions in neither of the other two categories.
+#: The category of operator actions: every action that is neither unauthenticated nor automatic.
 _NO_KIND: frozenset[AccessAction] = frozenset()
 #: Details are truncated to this many characters.
 MAX_DETAIL = 1000

@@ -30,7 +30,9 @@ class PolledCache(ABC, Generic[T]):
     _known: object | None = None  #: last result; replaced atomically, so readers need no lock
 
     def __init__(self, name: str, period_seconds: float, failures: Counter, copy: RedisCopy[T] | None) -> None:
-        """``name`` is the prefix of log events. If ``copy`` is None, there is no fallback to Redis."""
+        """Create the cache. ``name`` is the prefix of log events. If ``copy`` is None, there is no fallback
+        to Redis.
+        """
         self._copy = copy
         self._name = name
         self._period_seconds = period_seconds
@@ -79,7 +81,7 @@ class PolledCache(ABC, Generic[T]):
         return True
 
     def _exchange(self, is_fresh: bool) -> None:
-        """Synchronize the cache with its copy in Redis. The newer records replace the older records."""
+        """Synchronize the cache with its copy in Redis. The side with the newer records overwrites the other side."""
         if self._copy is None:
             return
         own = self._dated()

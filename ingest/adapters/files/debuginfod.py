@@ -11,7 +11,7 @@ from ingest.profiles.reasons import Reason, Rejection
 from ingest.text.urls import parse_address
 
 _CONNECT_SECONDS: Final = 10.0
-#: A server may fetch and unpack a package before the first byte.
+#: Read timeout. It is long because a server may have to fetch and unpack a package before it sends the first byte.
 _READ_SECONDS: Final = 90.0
 _CHUNK_BYTES: Final = 1 << 20
 #: Servers redirect to mirrors and object storage. urllib3 does not forward credentials to another host.
@@ -30,7 +30,8 @@ _NOT_THERE: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
 def download(url: str, build_id: str, sink: IO[bytes], max_bytes: int) -> Rejection | None:
     """Download a binary's debug information to ``sink``. Return None on success, otherwise a Rejection.
 
-    The reason is NOT_FOUND only if the server reports that it has no such file, and NO_ANSWER if a retry may succeed.
+    The rejection's reason is NOT_FOUND only if the server reports that it has no such file. The reason is NO_ANSWER if
+    a retry may succeed.
     """
     timeout = urllib3.Timeout(connect=_CONNECT_SECONDS, read=_READ_SECONDS)
     server = parse_address(url)

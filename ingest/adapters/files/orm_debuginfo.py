@@ -14,8 +14,8 @@ from ingest.querier.types import UnavailableError
 
 _COLUMNS: Final = ("name", "state", "has_names", "problem", "size_bytes", "changed_at_ms")
 _MAX_NAME_CHARS: Final = 255
-#: Maximum number of binaries per tenant that wait for debug information. A host has thousands of libraries, and the
-#: list must stay readable.
+#: Maximum number of binaries per tenant that are listed as lacking debug information. A host has thousands of
+#: libraries, and the list must stay readable.
 MAX_WANTED: Final = 500
 
 

@@ -31,7 +31,7 @@ class ReaderLimits:
     processes: int = 2
     file_seconds: int = 60  #: CPU time per file
     wait_seconds: float = 300.0  #: how long to wait for a free process
-    callers: int = 16  #: running and waiting calls; each blocks a request thread, so more are rejected
+    callers: int = 16  #: maximum number of running and waiting calls, each of which blocks a request thread
     idle_seconds: float = 30.0  #: an idle process exits after this long
     memory_bytes: int = 1 << 30  #: per process
     advice: str = "upload a shorter recording"  #: shown when a file exceeds a limit
@@ -41,7 +41,9 @@ class ReaderProcesses:
     """Calls functions in a bounded pool of subprocesses."""
 
     def __init__(self, folder: Path, limits: ReaderLimits, program: str = "ingest.adapters.files.file_reader") -> None:
-        """``folder`` contains the project's packages. ``program`` is the module that the subprocesses run."""
+        """Create the pool. ``folder`` contains the project's packages, and the subprocesses run the module
+        ``program``.
+        """
         self._folder = folder
         self._program = program
         self._limits = limits
@@ -54,7 +56,7 @@ class ReaderProcesses:
         """Call ``function(data, *arguments)`` in a subprocess and return its result.
 
         Returns a Rejection if the pool is busy or the call exceeds its CPU or memory limit. Raises RuntimeError if the
-        function raised; its traceback is in the log.
+        function raised an exception; the traceback is logged.
         """
         if not self._callers.acquire(blocking=False):
             return _BUSY

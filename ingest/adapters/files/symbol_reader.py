@@ -66,9 +66,10 @@ _EMPTY_SYMCACHE_BYTES: Final = 128
 
 
 def find_frames(symbols: bytes, places: list[tuple[int, bool]]) -> list[list[NativeFrame]] | Rejection:
-    """Symbolize addresses. Return a list of frames for each, innermost first, with one frame per inlined function.
+    """Symbolize addresses, and return a list of frames for each address.
 
-    Each item of `places` is ``(number, is_offset)``: a file offset if `is_offset` is true, otherwise an address.
+    Each list has one frame per inlined function, innermost first. Each item of `places` is ``(number, is_offset)``. The
+    number is a file offset if `is_offset` is true, otherwise an address.
     """
     from symbolic.symcache import SymCache
 

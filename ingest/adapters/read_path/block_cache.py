@@ -29,7 +29,7 @@ MAX_READ_MEMORY_BYTES = 128 << 20
 def claim_folder(parent: Path) -> tuple[DirectoryLock, Path]:
     """Lock the first unused numbered folder under ``parent``. Return the lock and the path for cached blocks.
 
-    Reusing folders ensures that the files left by a killed process are cleaned up by the next one.
+    Folders are reused, so the next process cleans up the files that a killed process left behind.
     """
     for number in itertools.count():
         lock = DirectoryLock(parent / str(number))
@@ -45,7 +45,9 @@ class BlockCache:
     """Opens blocks by reference. Thread-safe. A block that is evicted during a read remains valid for that reader."""
 
     def __init__(self, bucket: Bucket, local_root: Path | None, cache_dir: Path, max_cache_bytes: int) -> None:
-        """``local_root`` is the folder of a local bucket. If it is None, blocks are downloaded to ``cache_dir``."""
+        """Create the cache. ``local_root`` is a local bucket's folder; if None, blocks are downloaded to
+        ``cache_dir``.
+        """
         self._bucket = bucket
         self._local_root = local_root
         self._cache_dir = cache_dir

@@ -4,8 +4,8 @@ A query is split into slices. Each slice is added to its tenant's queue, and one
 message only wakes a worker. The worker then takes the next slice in fair order, which may not be the slice named in the
 message.
 
-Within a tenant, slices are served in rounds. The first slice of a new query joins the current round, so it does not
-wait for running queries to finish.
+Within a tenant, slices are served in rounds. The first slice of a new query joins the current round, so the new query
+does not wait for running queries to finish.
 """
 
 from __future__ import annotations

@@ -33,12 +33,12 @@ class QueryProgress:
         self._client = client
 
     def count(self, query: UUID) -> Progress:
-        """Return a block counter for the query that publishes its progress to Redis."""
+        """Return a counter of the blocks that a query has read. The counter publishes the progress to Redis."""
 
         def tell(read: int, blocks: int) -> None:
             try:
                 self._client.set(progress_key(query), msgspec.msgpack.encode((read, blocks)), ex=TTL_SECONDS)
-            except redis.RedisError as error:  # the query result does not depend on it
+            except redis.RedisError as error:  # progress is optional, so the query continues
                 log.warning("query_progress_not_told", problem=str(error))
 
         return Progress(tell, UPDATE_SECONDS, time.monotonic)

@@ -40,8 +40,8 @@ class WireReply(msgspec.Struct, array_like=True):
     body: bytes
 
 
-#: How long a query waits for optional sources. Longer than a busy ingester needs, but short enough that users do not
-#: notice one dead replica.
+#: How long a query waits for optional sources. This is long enough for a busy ingester to reply, but short enough that
+#: users do not notice one dead replica.
 GRACE_SECONDS = 1.0
 #: Interval between checks whether the query's client is still connected.
 CANCEL_POLL_SECONDS = 0.5
@@ -60,7 +60,8 @@ class _Round:
     line: PinnedConnection
     query: str
     timeout_seconds: float
-    labels: list[str] = field(default_factory=list)  #: a request's name includes its index here
+    #: the name of each request includes the index of its label in this list
+    labels: list[str] = field(default_factory=list)
     unanswered: dict[str, str] = field(default_factory=dict)  #: request names by label
     unsent: list[Command] = field(default_factory=list)  #: sent together with the next wait for a reply
     blocks: dict[str, int] = field(default_factory=dict)  #: number of blocks that each slice reads, by label
@@ -90,7 +91,7 @@ class RedisSources:
     """Queries ingesters and block workers through their queues."""
 
     def __init__(self, client: redis.Redis, queue_of: Callable[[str], str] = read_queue) -> None:
-        """``queue_of`` maps an ingester to its read queue."""
+        """Create the client. ``queue_of`` maps an ingester to its read queue."""
         self._client = client
         self._queue_of = queue_of
 

@@ -67,9 +67,9 @@ class BlockWorker:
         self._on_read = on_read
 
     def read(self, source: str, request_name: str, reply_to: str) -> None:
-        """Execute the next request in fair order, on the calling thread.
+        """Execute the next request in the fair queue, on the calling thread.
 
-        That request may differ from the request that the arguments name.
+        That request is not necessarily the request that the arguments refer to.
         """
         called = Slice(source, request_name, reply_to)
         if source == BUCKET:  # sent by an older version without fair scheduling
@@ -81,7 +81,8 @@ class BlockWorker:
             request = _fetch_request(self._line, chosen.request_name)
             if request is not None:
                 if chosen != called and self._client.exists(payload_key(request_name)):
-                    # Resend this slice's message: the remaining ones may go to older workers without fair scheduling.
+                    # Resend this slice's message, because the remaining messages may go to older workers that lack fair
+                    # scheduling.
                     self._client.lpush(BLOCKS_QUEUE, slice_message(called))
                 self._execute(chosen, request)
                 return

@@ -4,8 +4,8 @@ Each tenant has a sorted set in Redis, which exists only while the tenant's metr
 an increasing sequence number, called a mark. A member of the set is the earliest sample timestamp of a write, rounded
 down. The member's score is the mark of the last write with that timestamp.
 
-Timestamp 0 represents writes whose timestamps are unknown, because they happened before the set was created or were
-dropped to limit its size.
+Timestamp 0 represents writes whose timestamps are unknown, either because the writes happened before the set was
+created, or because their entries were dropped to limit the set's size.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ log = structlog.get_logger(__name__)
 #: The feature flag in the ring entry of an ingester that records its write times.
 NOTES_WRITES = ("write_times", 1)
 _ROUNDED_MS = 5000
-#: Timestamps per tenant, enough for twenty minutes.
+#: Maximum number of timestamps per tenant, which is enough for twenty minutes.
 _MOST_TIMES = 256
 #: After a Redis error, writes skip Redis for this long.
 _PAUSE_SECONDS = 1.0
@@ -96,7 +96,7 @@ class WriteTimes:
         ``mark`` is a sequence number from an earlier call. The lower bound is None if nothing was written.
         ``meanwhile`` is called while the Redis request is in flight. Raises UnavailableError.
         """
-        # Each query uses its own connection, so that a stalled one does not block the others.
+        # Each query uses its own connection, so that a stalled connection does not block other queries.
         try:
             line = self._idle.pop()
         except IndexError:

@@ -13,7 +13,7 @@ from kombu.utils.url import maybe_sanitize_url
 
 from ingest.adapters.redis.redis_connections import pool_options
 
-#: The connection options that are taken from kombu. All others come from the URL.
+#: The connection options that are taken from kombu. All other options come from the URL.
 _OPTIONS = (
     "max_connections",
     "socket_timeout",

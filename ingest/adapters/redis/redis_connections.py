@@ -18,7 +18,7 @@ from redis.backoff import NoBackoff
 from redis.connection import parse_url
 from redis.retry import Retry
 
-#: The oldest version that has all the commands we use. GETDEL was added in it.
+#: The oldest Redis version that has all required commands. It introduced GETDEL.
 MIN_VERSION = (6, 2)
 #: Effectively unlimited: a client opens one connection per concurrent thread, and threads are already bounded.
 MAX_CONNECTIONS = 1 << 20
@@ -51,7 +51,7 @@ class _Demotions:
 
 
 class _ServerCheckMixin:
-    """Adds the version and demotion checks. List it before the redis-py base class."""
+    """Adds the version and demotion checks. List this mixin before the redis-py base class."""
 
     renews_idle = True  #: whether to reconnect on the next use after a demotion
     _demotions_before = 0

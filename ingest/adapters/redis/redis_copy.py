@@ -24,7 +24,8 @@ T = TypeVar("T")
 
 #: TTL of a copy that is no longer refreshed. Bounds how stale the copy of a stopped installation can be.
 TTL_SECONDS = 24 * 3600
-#: If a copy is this much newer than a fresh read, the database's clock was set back, and the copy is replaced.
+#: If the copy's timestamp is this far ahead of a fresh database read, the database's clock must have been set back. The
+#: copy is then replaced.
 CLOCK_STEP_MS = 60_000
 
 #: Returns 0 if the stored content differs. The caller then repeats the call with the content.
@@ -62,8 +63,9 @@ class RedisCopy(Generic[T]):
         self._rejected_signature = b""  #: signature of the last rejected copy, to log it only once
 
     def offer(self, own: RecordsSnapshot[T], is_fresh: bool) -> None:
-        """Store the records unless Redis has newer ones. ``is_fresh`` means that they were just read from
-        the database.
+        """Store the records in Redis, unless Redis has newer records.
+
+        ``is_fresh`` means that the records were just read from the database.
         """
         signed = self._signed
         if signed is None or signed[0] is not own.records:

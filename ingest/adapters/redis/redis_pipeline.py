@@ -16,8 +16,8 @@ from redis.connection import PythonRespSerializer
 #: Timeout of one blocking read. It bounds the shutdown time and does not affect message latency.
 POLL_SECONDS = 1
 
-#: From this size, a command's last argument is sent without copying. redis-py's default packer makes an extra copy,
-#: which for megabytes takes longer than sending them.
+#: A command's last argument is sent without copying if it has at least this size. redis-py's default packer makes an
+#: extra copy, and copying several megabytes takes longer than sending them.
 _LARGE_BYTES = 1 << 18
 
 #: A command and its arguments.
@@ -54,7 +54,7 @@ class PinnedConnection:
                 return self._exchange(commands, meanwhile)
 
     def release(self) -> None:
-        """Return the connection to the pool. The next call borrows another one."""
+        """Return the connection to the pool. The next call borrows a connection again."""
         if self._connection is not None:
             self._client.connection_pool.release(self._connection)
             self._connection = None

@@ -10,7 +10,7 @@ SIGNATURE_BYTES = 32
 
 
 def signature_of(name: str, content: bytes) -> bytes:
-    """Return the signature of ``content``. It is valid only together with ``name``."""
+    """Sign ``content`` together with ``name``, so that the signature is not valid under any other name."""
     signature: bytes = salted_hmac(f"{__name__}:{name}", content, algorithm="sha256").digest()
     return signature
 

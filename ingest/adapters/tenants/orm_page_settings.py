@@ -9,7 +9,7 @@ from ingest.models import PageSetting
 from ingest.querier.types import UnavailableError
 from ingest.saved_items import MAX_SETTINGS, SaveResult, Setting
 
-#: Attempts at a write that conflicts with a concurrent insert of the same name.
+#: Maximum number of attempts at a write that conflicts with a concurrent insert of the same name.
 _ATTEMPTS = 3
 
 
@@ -23,7 +23,7 @@ class OrmPageSettings:
             return tuple(Setting(row.name, row.value, row.modified_at_ms) for row in rows)
 
     def put(self, tenant: str, setting: Setting) -> SaveResult:
-        """Store a setting unless the stored one is newer. On a tie, the new value wins."""
+        """Store a setting, unless the stored value has a later modification time. On a tie, the new value wins."""
         with database(UnavailableError):
             for _ in range(_ATTEMPTS - 1):
                 try:

@@ -24,7 +24,7 @@ from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE
 from ring.core.shard_sizes import SizeChange, in_order
 
 SHARD_SIZE = "ingestion_tenant_shard_size"
-#: Delay before writers use a new shard size. Long enough for every reader to have seen it.
+#: Delay before writers use a new shard size. It is long enough for every reader to learn the new size first.
 PROPAGATION = timedelta(seconds=30)
 
 #: The values of a tenant without overrides.
@@ -99,7 +99,7 @@ def delete_tenant(tenant: Tenant, changed_by: str, source: str = "") -> None:
 
 
 def record_default_size(size: int, changed_by: str) -> None:
-    """Record the default shard size if it differs from the last recorded one. Raises django.db.DatabaseError."""
+    """Record the default shard size if it has changed since it was last recorded. Raises django.db.DatabaseError."""
     with transaction.atomic():
         noted = TenantChange.objects.filter(tenant="", setting=SHARD_SIZE).order_by("-id").first()
         # If none is recorded, the size is 0; see ring.core.shard_sizes.size_at.

@@ -77,7 +77,7 @@ class TenantSettings(PolledCache[TenantRecords]):
         clock_seconds: Callable[[], float] = time.monotonic,
         copy: RedisCopy[TenantRecords] | None = None,
     ) -> None:
-        """Set ``notes_default`` if this process routes writes.
+        """Create the cache. Pass ``notes_default=True`` if this process routes writes.
 
         The process then records its default shard size in the database, where queriers can read it.
         """
@@ -121,8 +121,9 @@ class TenantSettings(PolledCache[TenantRecords]):
         return None if self._known is None else self.limits(tenant).ingestion_tenant_shard_size
 
     def read_size(self, tenant: str, lookback_ms: int) -> int:
-        """Return the largest shard size used for writes within the look-back, or 0 (the whole ring) if that
-        is unknown.
+        """Return the largest shard size that writes used within the lookback period.
+
+        Returns 0, which means the whole ring, if that size is unknown.
         """
         known, now_seconds = self._known, self._clock_seconds()
         if known is None or now_seconds - known.at_seconds > TRUSTED_SECONDS:

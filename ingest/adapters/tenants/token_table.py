@@ -58,7 +58,7 @@ class TokenTable(PolledCache[Tokens]):
     """The cached API tokens. Thread-safe. No token can be verified before the first load."""
 
     def __init__(self, records: TokenStore, clock_ms: Callable[[], int], copy: RedisCopy[Tokens] | None = None) -> None:
-        """``clock_ms`` returns Unix time, which is used to check expiry."""
+        """Create the cache. ``clock_ms`` returns the Unix time in milliseconds, which is used to check token expiry."""
         super().__init__("tokens", PERIOD_SECONDS, _FAILURES, copy)
         self._records = records
         self._clock_ms = clock_ms

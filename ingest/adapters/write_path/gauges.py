@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-#: A gauge without labels exists in every process that imports it. These gauges are never 0 once set, and a 0 would be
-#: misleading: it would mean that retention last succeeded in 1970, or that Redis is empty.
+#: Gauges that are never 0 once they are set. A gauge without labels exists, with the value 0, in every process that
+#: imports it. That 0 would be misleading: it would mean that retention last succeeded in 1970, or that Redis is empty.
 NEVER_ZERO = frozenset(
     {"phlare_retention_last_success_timestamp_seconds", "phlare_rules_delay_seconds", "phlare_redis_memory_share"}
 )

@@ -24,8 +24,8 @@ from ring.redis_store import RedisRingStore
 
 log = structlog.get_logger(__name__)
 
-#: Polling intervals. After a message is found, the short one applies for BUSY_FOR_SECONDS, because pushes wait for
-#: acks.
+#: Polling intervals. After a message is found, the short interval applies for BUSY_FOR_SECONDS, because pushes are
+#: waiting for their acks.
 IDLE_SECONDS, BUSY_SECONDS = 1.0, 0.05
 BUSY_FOR_SECONDS = 60.0
 #: Messages moved per script call.
@@ -43,7 +43,7 @@ end
 return moved
 """
 
-#: KEYS: source, destination. ARGV: ingesters. Moves the time of each one's oldest pending upload.
+#: KEYS: source, destination. ARGV: ingesters. Moves the time of each ingester's oldest pending upload.
 _MOVE_MARKS = """
 for _, instance in ipairs(ARGV) do
   local since = redis.call('ZSCORE', KEYS[1], instance)
@@ -59,7 +59,10 @@ class LegacyQueues:
     """Moves messages to this ring's queues, on demand or continuously in a background thread."""
 
     def __init__(self, client: redis.Redis, prefix: str, ttl_seconds: float, queues: Sequence[str] = ()) -> None:
-        """``prefix`` is this ring's key prefix and ``ttl_seconds`` the payload TTL. The thread serves ``queues``."""
+        """Create the mover for the ring whose key prefix is ``prefix``.
+
+        ``ttl_seconds`` is the payload TTL. The background thread moves messages to ``queues``.
+        """
         self._client = client
         self._prefix = prefix
         self._ttl_ms = round(ttl_seconds * 1000)
@@ -80,15 +83,16 @@ class LegacyQueues:
         self._thread.join()
 
     def take(self, queues: Iterable[str]) -> int:
-        """Fill each of `queues` with the messages of the matching unprefixed queue.
+        """Move messages to each of `queues` from the unprefixed queue of the same name.
 
         Returns the number of moved messages. Raises redis.RedisError.
         """
         return sum(self._take(queue) for queue in queues)
 
     def take_marks(self, instances: Iterable[str]) -> None:
-        """Migrate the pending-upload times of these ingesters, because an ingester that is down cannot publish its time
-        again.
+        """Move the pending-upload timestamps of these ingesters to this ring's key.
+
+        This is needed because an ingester that is down cannot publish its timestamp again.
         """
         earlier, ids = UNUPLOADED_KEY.removeprefix(self._prefix), list(instances)
         marked: Any = self._client.zrange(earlier, 0, -1)
@@ -106,9 +110,11 @@ class LegacyQueues:
         return taken
 
     def _oldest(self, queue: str, passed: int) -> list[bytes]:
-        """Return the oldest messages after skipping `passed`, or nothing if the default ring is in use."""
+        """Return the oldest messages, skipping the first `passed`. The result is empty if the default ring
+        is in use.
+        """
         found: Any = self._client.lrange(queue, -_BATCH - passed, -1 - passed)
-        # Check after the read: messages from before the default ring started cannot belong to it.
+        # Check the default ring after reading. If it is still unused, the messages that were read cannot belong to it.
         return found[::-1] if found and not self._default_ring_is_used() else []
 
     def _default_ring_is_used(self) -> bool:

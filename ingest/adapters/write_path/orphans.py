@@ -34,7 +34,10 @@ class Orphans:
         earlier: LegacyQueues | None = None,
         redis_name: str = MAIN_REDIS,
     ) -> None:
-        """``earlier`` migrates messages that old versions left behind. ``redis_name`` is the Redis of ``queues``."""
+        """Manage the orphaned ``queues`` on the Redis named ``redis_name``.
+
+        ``earlier`` migrates the messages that old versions left in unprefixed queues.
+        """
         self._redis_name = redis_name
         self._ring = ring
         self._queues = queues
@@ -80,8 +83,9 @@ class Orphans:
     def _unless_present(
         self, instance: str, see_to: Callable[[], QueueOutcome], redis_name: str = MAIN_REDIS
     ) -> QueueOutcome:
-        """Reload the ring, and call ``see_to`` unless the instance still reads its queue from the Redis
-        ``redis_name``.
+        """Call ``see_to`` to handle an instance's queue, unless the queue is still in use.
+
+        The ring is reloaded first. The queue is in use if the instance still reads from the Redis ``redis_name``.
         """
         try:
             self._ring.refresh()

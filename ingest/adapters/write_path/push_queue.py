@@ -24,10 +24,10 @@ from ingest.ingester.committer import AddressedAck, WriteMessage
 log = structlog.get_logger(__name__)
 
 WRITE_TASK = "ingest.write"
-#: Additional messages dequeued in the same round trip as the first. They share its WAL flush.
+#: How many additional messages are dequeued in the same round trip as the first message. They all share one WAL flush.
 _MORE = 63
-#: Messages whose payloads (up to 8 MiB each) are fetched per round trip, and the payload bytes that end a commit.
-#: Decoded payloads take several times as much memory.
+#: The number of messages whose payloads are fetched in one round trip, and the total payload size at which a commit is
+#: closed. A payload has up to 8 MiB, and takes several times as much memory once decoded.
 _FETCHED, _MAX_BYTES_A_COMMIT = 4, 8 << 20
 #: A dequeued message is not redelivered, so fetching its payloads is retried for this long during a Redis outage. A
 #: longer time would delay the worker's shutdown.
@@ -43,7 +43,7 @@ class PushMessage(NamedTuple):
 
 
 def parse_push_message(raw: bytes) -> PushMessage | None:
-    """Parse a push message. Return None if `raw` is not one."""
+    """Parse a push message. Return None if `raw` is not a push message."""
     task, arguments = parse_task_message(raw) or ("", [])
     if task != WRITE_TASK or len(arguments) != 3 or not isinstance(arguments[2], list):
         return None
@@ -109,7 +109,7 @@ class PushQueue(QueueReader):
     def _execute(self, *commands: Command) -> list[Any]:
         """Send the pending acks and run `commands` in the same round trip. Return the replies to `commands`.
 
-        If Redis rejects an ack, the push merely waits until its deadline.
+        A failure to send an ack is ignored. The only effect is that the distributor waits until the push's deadline.
         """
         acks = ack_commands(self._pending_acks)
         found = self._line.execute_each(*acks, *commands) if acks or commands else []

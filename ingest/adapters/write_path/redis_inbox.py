@@ -41,8 +41,8 @@ log = structlog.get_logger(__name__)
 
 #: Interval between writes. Short enough that users perceive the inbox as immediate.
 PERIOD_SECONDS = 0.2
-#: After a write of at least BUSY_ROWS rows, use the longer interval. Agents repeat their pushes, so more of them then
-#: merge into one row.
+#: After a write of at least BUSY_ROWS rows, use the longer interval. Agents send similar pushes repeatedly, so a longer
+#: interval merges more pushes into each row.
 BUSY_PERIOD_SECONDS, BUSY_ROWS = 1.0, 16
 #: Hours of push statistics to retain: a full day plus the current hour.
 RETAINED_HOURS = 25
@@ -111,7 +111,9 @@ class RedisInbox:
     """Reads and writes inboxes."""
 
     def __init__(self, client: redis.Redis, max_rows: int, max_tenants: int, ttl_seconds: int) -> None:
-        """``max_rows`` limits each tenant's rows of successful pushes and, separately, its rows of pushes with
+        """Create the inbox store.
+
+        Each tenant has at most ``max_rows`` rows for successful pushes, and at most ``max_rows`` rows for pushes with
         problems.
         """
         self._client = client

@@ -116,8 +116,10 @@ return elected
 
 
 class RedisLimits:
-    """Implements :class:`~ingest.distributor.rates.TokenBucketStore`,
-    :class:`~ingest.distributor.series.SeriesRegistry` and :class:`~ingest.distributor.ha_tracker.HATracker` on Redis.
+    """Implements the shared limits on Redis.
+
+    The interfaces are :class:`~ingest.distributor.rates.TokenBucketStore`,
+    :class:`~ingest.distributor.series.SeriesRegistry` and :class:`~ingest.distributor.ha_tracker.HATracker`.
     """
 
     def __init__(
@@ -126,7 +128,7 @@ class RedisLimits:
         window_seconds: float = WINDOW_SECONDS,
         failover_seconds: float = FAILOVER_SECONDS,
     ) -> None:
-        """``client`` should have short timeouts, because pushes wait for it."""
+        """Wrap a Redis client. ``client`` should have short timeouts, because pushes wait for its responses."""
         self._lend = client.register_script(_LEND)
         self._register = client.register_script(_REGISTER)
         self._elect = client.register_script(_ELECT)
@@ -136,9 +138,9 @@ class RedisLimits:
     def lend(
         self, tenant: str, need_bytes: int, want_bytes: int, rate_bytes_per_second: int, burst_bytes: int
     ) -> Lease | None:
-        """Take between ``need_bytes`` and ``want_bytes`` from the token bucket, or 0 if it has too few tokens.
+        """Take at least ``need_bytes`` and at most ``want_bytes`` from the token bucket, and return the amount taken.
 
-        Returns None if Redis is unavailable.
+        Returns 0 if the bucket has too few tokens, and None if Redis is unavailable.
         """
         arguments = (rate_bytes_per_second, burst_bytes, need_bytes, want_bytes)
         try:

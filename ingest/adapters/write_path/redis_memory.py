@@ -19,11 +19,13 @@ from ingest.profiles.reasons import Reason, Rejection
 
 log = structlog.get_logger(__name__)
 
-#: Hints for unavailable ingesters are queued only below this fraction of memory. The rest is reserved for healthy ones.
+#: Hints for unavailable ingesters are queued only while memory usage is below this fraction. The remaining memory is
+#: reserved for healthy ingesters.
 HINTS_BELOW = 0.5
-#: Pushes are accepted below this fraction. The rest is for acks, queries, the ring, and pushes since the last poll.
+#: Pushes are accepted only while memory usage is below this fraction. The remaining memory is reserved for acks,
+#: queries, the ring, and the pushes that arrived since the last poll.
 PUSHES_BELOW = 0.9
-#: The only maxmemory policy under which a full server rejects writes. Any other one evicts unread pushes.
+#: The only maxmemory policy under which a full server rejects writes. Any other policy evicts unread pushes.
 NO_EVICTION = "noeviction"
 #: Polling interval.
 PERIOD_SECONDS = 1.0
@@ -47,7 +49,7 @@ class RedisMemory:
         instances: Callable[[], Collection[str]],
         show: Callable[[float, Mapping[str, int]], None] = show_redis,
     ) -> None:
-        """``bound_bytes`` is the memory limit to assume if Redis has no ``maxmemory``.
+        """Create the monitor. ``bound_bytes`` is the memory limit to assume if Redis has no ``maxmemory``.
 
         ``instances`` lists the ingesters whose queue lengths are passed to ``show``.
         """
@@ -109,7 +111,8 @@ class RedisMemory:
             return
         self.unavailable_since_ms = None
         if isinstance(memory, Exception):
-            # INFO is forbidden, so only rejected writes reveal that Redis is full. Allow writes until the next one.
+            # INFO is forbidden, so only rejected writes reveal that Redis is full. Allow writes until Redis rejects
+            # another write.
             self._share = 0.0
         else:
             self._share = share_of(memory, self._bound_bytes)

@@ -29,7 +29,7 @@ class _Plan(NamedTuple):
     """Describes the commands that are sent for one batch."""
 
     targets: list[str]  #: ingesters that get a message
-    late: dict[str, AckCode]  #: ingesters not to wait for, whether or not they get a message
+    late: dict[str, AckCode]  #: ingesters from which no ack is awaited, even if they get a message
     hinted: list[str]  #: targets whose message is a hint
     payloads: slice  #: positions of the commands that store the payloads
     messages: slice  #: positions of the commands that enqueue the messages
@@ -47,7 +47,7 @@ class RedisPublisher:
         memory: RedisMemory,
         queue_of: Callable[[str], str] = write_queue,
     ) -> None:
-        """``queue_of`` maps an ingester to its push queue."""
+        """Create the publisher. ``queue_of`` maps an ingester to its push queue."""
         self._line = PinnedConnection(client)
         self.reply_key = reply_key
         self._payload_ttl_seconds = payload_keep_seconds
@@ -58,8 +58,9 @@ class RedisPublisher:
         self._discarded: deque[str] = deque()
 
     def publish(self, batch: Batch) -> Mapping[str, AckCode]:
-        """Send a batch in one round trip. Return the ingesters from which no ack should be expected, each with the
-        reason.
+        """Send a batch in one round trip.
+
+        Returns the ingesters from which no ack should be expected, with the reason for each ingester.
         """
         return self.publish_all((batch,))[0]
 

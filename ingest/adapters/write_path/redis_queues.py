@@ -17,7 +17,7 @@ T = TypeVar("T")
 
 #: The COUNT hint for SCAN.
 _SCAN_COUNT = 1000
-#: Maximum number of queues per scan. Others are found once these are gone.
+#: Maximum number of queues that one scan returns. Later scans find the remaining queues once these are gone.
 _MAX_FOUND = 10_000
 
 
@@ -61,7 +61,7 @@ class RedisQueues:
         _call_redis(lambda: self._client.lrem(write_queue(instance), -1, message.raw))  # type: ignore[arg-type]
 
     def payloads(self, names: Sequence[str]) -> list[bytes | None]:
-        """Return the payloads, with None for each one that has expired."""
+        """Return the payloads, with None in place of each expired payload."""
         if not names:
             return []
         found: Any = _call_redis(lambda: self._client.mget([payload_key(name) for name in names]))
@@ -72,7 +72,7 @@ class RedisQueues:
         return self._drop(write_queue(instance))
 
     def drop_reads(self, instance: str) -> int:
-        """Delete the read queue, whose callers timed out long ago, and return the number of messages in it."""
+        """Delete the read queue and return the number of messages in it. Their senders have long since timed out."""
         return self._drop(read_queue(instance))
 
     def _drop(self, queue: str) -> int:
@@ -98,7 +98,7 @@ class RedisQueues:
 
 
 def payload_names(raw: bytes) -> tuple[str, ...] | None:
-    """Return the payload names in a push message, or None if `raw` is not one."""
+    """Return the payload names in a push message, or None if `raw` is not a push message."""
     message = parse_push_message(raw)
     return None if message is None else tuple(message.payload_names)
 

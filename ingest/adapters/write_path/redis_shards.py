@@ -20,7 +20,10 @@ class RedisShardMonitor:
     """Polls each Redis in its own thread, so that a hung server does not delay the others. Thread-safe."""
 
     def __init__(self, clients: Mapping[str, redis.Redis], bound_bytes: int, ring: Callable[[], RingDesc]) -> None:
-        """``clients`` is keyed by name and includes the main Redis. ``bound_bytes`` applies if maxmemory is not set."""
+        """Create the monitor. ``clients`` maps Redis names to clients, and includes the main Redis.
+
+        ``bound_bytes`` is the memory limit to assume for a server that has no ``maxmemory``.
+        """
         self.clients = clients
         self._ring = ring
         self.memories = {
@@ -81,7 +84,7 @@ class RedisShardMonitor:
 
 
 def with_queue_redises(facts: HealthFacts, several: RedisShardMonitor | None, max_queue_messages: int) -> HealthFacts:
-    """Add the faults and backlogs of the ring's queue Redis servers to the health facts.
+    """Add to the health facts the faults and backlogs of the Redis servers that hold push queues.
 
     ``several`` is None if this process is configured with only the main Redis.
     """

@@ -45,7 +45,9 @@ class RedisTotals:
         self._swap = client.register_script(_SWAP)
 
     def read(self, tenant: str, names: Sequence[str]) -> list[bytes]:
-        """Return the totals for `names`. A total is empty if it is missing or from another run of the server."""
+        """Return the totals for `names`. A total is empty if it is missing or was stored before Redis last
+        restarted.
+        """
         try:
             with self._client.pipeline(transaction=False) as pipeline:
                 for first in range(0, len(names), _AT_ONCE):

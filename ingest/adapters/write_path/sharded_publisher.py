@@ -22,7 +22,7 @@ from ingest.profiles.record.acks import Ack, AckCode
 
 log = structlog.get_logger(__name__)
 
-#: Payload bytes that may be queued per shard. Beyond this, its ingesters miss batches.
+#: Maximum payload bytes that may be queued per shard. Beyond this limit, the shard's ingesters miss batches.
 MAX_WAITING_BYTES = 64 << 20
 #: After a failure, a shard accepts no batches for this long.
 PAUSE_SECONDS = 1.0
@@ -44,7 +44,8 @@ class RedisShard:
         self._waiting: list[Batch] = []
         self._waiting_bytes = 0
         self._paused_until_seconds = 0.0
-        #: Batch id -> ingesters that have not acked, and payload names. The payloads of evicted entries expire.
+        #: Maps each batch id to the ingesters that have not acked it, and to its payload names. If an entry is evicted,
+        #: its payloads are left to expire.
         self._unacked: OrderedDict[str, tuple[set[str], tuple[str, ...]]] = OrderedDict()
         self._changed = threading.Condition(threading.Lock())
         self._is_closed = False
@@ -64,7 +65,10 @@ class RedisShard:
         self._thread.join()
 
     def take(self, batch: Batch) -> Mapping[str, AckCode]:
-        """Queue a batch without blocking. If it cannot be queued, return its ingesters, each with the reason."""
+        """Queue a batch without blocking.
+
+        If the batch cannot be queued, return the ingesters that will miss it, with the reason for each ingester.
+        """
         if self._memory.refusal() is not None and self._memory.unavailable_since_ms is None:
             return _missed(batch, "memory", AckCode.OVERLOADED)
         with self._changed:
@@ -126,7 +130,7 @@ class ShardedPublisher:
     """Splits each batch between the Redis shards. Thread-safe."""
 
     def __init__(self, lanes: Mapping[str, RedisShard], lane_of: Callable[[str], str]) -> None:
-        """``lane_of`` maps an ingester to the name of its shard."""
+        """Create the publisher. ``lane_of`` maps an ingester to the name of its shard."""
         self._lanes = lanes
         self._lane_of = lane_of
 

@@ -15,8 +15,10 @@ from ingest.profiles.reasons import Reason, Rejection
 
 
 def administrator_of(request: HttpRequest) -> Actor | Rejection:
-    """Return the administrator who sent the request, or a rejection: ``unauthenticated`` for missing or wrong
-    credentials, ``forbidden`` for a caller who is not staff.
+    """Return the administrator who sent the request, or a rejection.
+
+    The rejection is ``unauthenticated`` if the credentials are missing or wrong, and ``forbidden`` if the caller is not
+    staff.
     """
     principal = principal_of(request)
     if isinstance(principal, Rejection):

@@ -42,19 +42,21 @@ SESSION_TENANT = "tenant"
 
 _OPERATOR = Principal("admin token", is_operator=True, is_staff=True)
 _SAFE = frozenset({"GET", "HEAD", "OPTIONS"})
-#: The same message for all three cases, because the difference would only help an attacker.
+#: Unknown, expired and revoked tokens get the same message, because the difference would only help an attacker.
 _NO_TOKEN = "The API token is unknown, expired or revoked."
 
 
 class Request(Protocol):
-    """The transport-independent part of a request that authentication needs. Django's requests satisfy it."""
+    """The parts of a request that authentication needs, for any transport. Django's HttpRequest implements them."""
 
     META: dict[str, Any]  #: headers as ``HTTP_<NAME>``, as in WSGI
 
 
 def principal_of(request: Request) -> Principal | Rejection:
-    """Authenticate a request. Return its principal, or a rejection: ``unauthenticated``, ``forbidden`` for a session
-    without the CSRF token, or ``database_unavailable`` if the credentials cannot be checked.
+    """Authenticate a request, and return its principal or a rejection.
+
+    The rejection is ``unauthenticated`` for missing or wrong credentials, ``forbidden`` for a session without the CSRF
+    token, and ``database_unavailable`` if the credentials cannot be checked.
     """
     known = getattr(request, "principal", None)
     if isinstance(known, Principal):
@@ -110,7 +112,7 @@ def actor_of(request: Request, name: str) -> Actor:
 
 
 def audit_denial(request: Request, rejection: Rejection, name: str = "", tenant: str = "") -> None:
-    """Count a denied request, and record it in the audit log if it had credentials.
+    """Count a denied request, and record it in the audit log if the request had credentials.
 
     Requests without credentials are only counted, because every browser sends such a request before its user signs in.
     """

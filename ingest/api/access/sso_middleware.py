@@ -31,7 +31,8 @@ class SsoMiddleware(RemoteUserMiddleware):
     """Django's remote-user middleware, restricted to trusted peers. Not loaded while single sign-on is off."""
 
     async_capable = False
-    #: Set here once the proxy's header is checked. Clients cannot set it: WSGI prefixes their headers with ``HTTP_``.
+    #: This middleware sets the key after checking the proxy's header. Clients cannot set the key, because WSGI prefixes
+    #: their headers with ``HTTP_``.
     header = "phlare.sso_user"
 
     def __init__(self, get_response: Callable[[HttpRequest], HttpResponse]) -> None:
@@ -56,7 +57,8 @@ class SsoMiddleware(RemoteUserMiddleware):
     def _sign_in(self, request: HttpRequest) -> Rejection | None:
         header = self._trusted_header(request)
         if not header:
-            # Not a logout: a proxy may exempt some URLs, and each new sign-in invalidates the CSRF token of open pages.
+            # Do not log the user out. A proxy may omit the header for some URLs, and each new sign-in would invalidate
+            # the CSRF token of open pages.
             if request.session.get(BACKEND_SESSION_KEY) == settings.SSO_BACKEND:
                 request.user = AnonymousUser()
             return None

@@ -66,7 +66,7 @@ def list_all(call: RpcCall, _request: messages.AdHocProfilesListRequest) -> RpcR
 
 
 def diff(call: RpcCall, request: messages.AdHocProfilesDiffRequest) -> RpcResponse:
-    """Return the diff flame graph of two uploads, for a sample type that both have."""
+    """Return the diff flame graph of two uploads, for a sample type that both uploads contain."""
     tenant = call.tenant
     nodes = _nodes(tenant, request)
     _, left = _fetch(tenant, request.left_id)

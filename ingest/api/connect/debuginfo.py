@@ -61,7 +61,7 @@ def list_debuginfo(call: RpcCall, _request: messages.ListDebuginfoRequest) -> Rp
 
 
 def delete_debuginfo(call: RpcCall, request: messages.DeleteDebuginfoRequest) -> RpcResponse:
-    """Delete a binary's debug information. Its frames are then shown as raw addresses again."""
+    """Delete a binary's debug information. The binary's frames are then shown as raw addresses again."""
     _raise(debuginfo.get_uploads().delete(call.tenant, request.gnu_build_id))
     return RpcResponse(MessageBody(messages.DeleteDebuginfoResponse()))
 

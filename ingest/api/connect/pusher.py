@@ -28,11 +28,11 @@ _MAX_SERIES, _MAX_LABEL_BYTES = 4096, 4096
 #: Maximum number of items listed in an error message. The rest are only counted.
 _MAX_NAMED = 20
 
-#: A request up to this size is parsed without counting its fields first: it cannot have many.
+#: A request up to this size is parsed without counting its fields first, because it is too small to have many fields.
 _UNCOUNTED_BYTES = 256 << 10
 _SERIES_FIELD = 1
-#: Limit on the labels and profiles of all series together: the maximum number of series with 30 labels each (the
-#: default limit).
+#: Limit on the total number of labels and profiles in a request. It allows the maximum number of series with 30 labels
+#: each, which is the default label limit.
 _MAX_SERIES_FIELDS = 32 * MAX_ITEMS
 
 _RAW_PROFILE = attrgetter("raw_profile")
@@ -54,8 +54,8 @@ _NOTHING = _EmptyResponse()
 def push(call: RpcCall, series: list[RawSeries]) -> RpcResponse:
     """Store the profiles of a request.
 
-    The protocol has no partial success: one bad profile fails the request, even though the others were stored. Retrying
-    is safe, because profile ids are derived from content and duplicates are stored only once.
+    The protocol has no partial success: one bad profile fails the request, even though the other profiles were stored.
+    Retrying is safe, because profile ids are derived from content and duplicates are stored only once.
     """
     result = store(_origin(call), series)
     if not result.ok:

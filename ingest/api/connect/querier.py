@@ -29,8 +29,8 @@ from ingest.wiring import processes
 
 SERVICE = "querier.v1.QuerierService"
 
-#: The range (Unix milliseconds) that Grafana's health check queries. It has no data, and Grafana treats any error as a
-#: broken data source.
+#: The range (Unix milliseconds) that Grafana's health check queries. The range has no data, but the query must succeed,
+#: because Grafana treats any error as a broken data source.
 _HEALTH_CHECK = (1000, 4000)
 
 

@@ -21,7 +21,8 @@ from ingest.api.rpc.errors import ConnectError, invalid
 from ingest.profiles.reasons import ConnectCode
 
 _MAX_SHOWN_CHARS = 64
-#: Scripts send one JSON body to several methods. These fields select no data, so they cannot falsify a result.
+#: Unknown fields that are tolerated, because scripts send the same JSON body to several methods. These fields do not
+#: filter data, so ignoring them cannot change a result.
 _HARMLESS = frozenset({"step", "maxNodes", "max_nodes"})
 
 
@@ -70,7 +71,7 @@ def _check_json(document: dict[str, Any], descriptor: Descriptor) -> Iterator[Co
 
 
 def _is_name(value: object) -> bool:
-    """Return whether a JSON enum value is a name. The alternative is a number, with or without quotes."""
+    """Return whether a JSON enum value is given by name, as opposed to a quoted or unquoted number."""
     return isinstance(value, str) and not value.isdecimal()
 
 

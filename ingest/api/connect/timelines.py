@@ -34,7 +34,8 @@ _COUNTED = {
     querier_pb2.HEATMAP_QUERY_TYPE_INDIVIDUAL: ExemplarKind.INDIVIDUAL,
     querier_pb2.HEATMAP_QUERY_TYPE_SPAN: ExemplarKind.SPAN,
 }
-#: Label added to all series when a source was unavailable, so that legends show it.
+#: A label that is added to all series when a source was unavailable, so that chart legends show that the data is
+#: incomplete.
 _INCOMPLETE = ("incomplete", "true")
 _MAX_INT32 = 2**31 - 1
 

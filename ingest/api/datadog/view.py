@@ -36,7 +36,7 @@ logger = logging.getLogger(__name__)
 PATHS: Final = ("profiling/v1/input",)
 #: Unless this endpoint is advertised, the Python client polls repeatedly and warns about an outdated agent.
 _DISCARDED_PATHS: Final = ("debugger/v2/input",)
-#: Path prefixes of the data other than profiles that clients send.
+#: Path prefixes at which clients send data other than profiles.
 UNWANTED: Final = r"^(?:v0\.[0-9]+/|telemetry/proxy/|dogstatsd/|debugger/|evp_proxy/|symdb/|tracer_flare/|config/set)"
 _TRACES: Final = re.compile(r"/v0\.[0-9]+/traces$")
 #: A sampling rate of zero makes clients stop collecting traces.
@@ -116,8 +116,9 @@ def _converted(body: bytes, content_type: str, limits: Limits) -> list[Converted
 
 
 def _client(request: HttpRequest) -> str:
-    """Return the client's name and version. The User-Agent is only a fallback, because it names just an
-    HTTP library.
+    """Return the client's name and version.
+
+    The User-Agent header is only a fallback, because it names the HTTP library and not the profiler.
     """
     name, version = (request.META.get(f"HTTP_DD_EVP_ORIGIN{end}", "") for end in ("", "_VERSION"))
     return f"{name}/{version}" if name else request.META.get("HTTP_USER_AGENT", "")

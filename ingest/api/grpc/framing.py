@@ -52,10 +52,11 @@ def only_message(framed: bytes, encoding: str, max_bytes: int, max_ratio: int) -
 
 
 def unpacked(message: bytes, max_bytes: int, max_ratio: int) -> bytes | Rejection:
-    """Decompress a message from which the gRPC library has already removed the frame header. Size limits apply.
+    """Decompress a message that has no frame header, enforcing the size limits.
 
-    The compression flag was in that header, so gzip is detected by its magic number. An uncompressed message cannot
-    start with that number: 0x1f would be a protobuf tag with wire type 7, which does not exist.
+    The gRPC library removes the header, including the compression flag, so gzip is detected by its magic number. An
+    uncompressed message cannot start with that number: 0x1f would be a protobuf tag with wire type 7, which does not
+    exist.
     """
     allow_body(max_bytes)
     if len(message) > max_bytes:

@@ -39,7 +39,8 @@ from ingest.profiles.reasons import HTTP_STATUS, ConnectCode, Reason, Rejection
 _MAX_STREAMS = 128
 #: Maximum connection age. Reconnecting spreads clients over processes that were started later.
 _CONNECTION_SECONDS, _CONNECTION_GRACE_SECONDS = 1800, 60
-#: Keepalive interval, keepalive timeout, and the minimum ping interval for clients, below which they get a GOAWAY.
+#: The keepalive interval, the keepalive timeout, and the minimum interval between client pings. A client that pings
+#: more often gets a GOAWAY.
 _PING_SECONDS, _PING_TIMEOUT_SECONDS, _MIN_CLIENT_PING_SECONDS = 60, 20, 10
 #: Maximum size of a call's metadata.
 _MAX_METADATA_BYTES = 16 << 10
@@ -89,7 +90,7 @@ class GrpcServer:
             raise OSError(f"Cannot listen on {address} for gRPC: {error}") from None
 
     def stop(self, grace_seconds: float) -> None:
-        """Reject new calls, and wait up to ``grace_seconds`` for those in progress."""
+        """Reject new calls, and wait up to ``grace_seconds`` for running calls to finish."""
         if self._server is not None:
             asyncio.run_coroutine_threadsafe(self._server.stop(grace_seconds), self._loop).result()
             self._server = None

@@ -31,8 +31,8 @@ GRPC_STATUS: dict[ConnectCode, int] = {
     ConnectCode.UNAUTHENTICATED: 16,
 }
 
-#: Maximum length of an error message. It is sent twice (percent-encoded and in the details), and clients accept 8 KiB
-#: of trailers by default. Beyond that they report the trailer size instead of the error.
+#: Maximum length of an error message. The message is sent twice: percent-encoded, and in the status details. By default
+#: clients accept 8 KiB of trailers; for larger trailers they report a size error instead of the actual error.
 MAX_MESSAGE_CHARS = 600
 #: Longest value of any other trailer.
 _MAX_VALUE_CHARS = 600
@@ -78,8 +78,9 @@ def details_of(error: ConnectError) -> bytes | None:
 
 
 def timeout_seconds(text: str) -> float | None:
-    """Parse ``grpc-timeout`` into seconds. Return None if it is empty; raise ``invalid_argument`` if it is
-    malformed.
+    """Parse a ``grpc-timeout`` header into seconds.
+
+    Returns None if the header is empty. Raises an ``invalid_argument`` error if the header is malformed.
     """
     if not text:
         return None

@@ -1,7 +1,8 @@
 """gRPC-Web: gRPC frames in plain HTTP requests and responses, served on the Connect routes.
 
-The HTTP status is always 200; the real status is in a final frame of trailers. In the text variants both bodies are
-base64. Native gRPC needs HTTP/2 trailers, which WSGI lacks, so its clients get an error that names the gRPC port.
+The HTTP status is always 200; the real status is in a final frame of trailers. With the ``grpc-web-text`` content
+types, the request and response bodies are base64-encoded. Native gRPC needs HTTP/2 trailers, which WSGI lacks, so
+native clients get an error that names the gRPC port.
 """
 
 from __future__ import annotations

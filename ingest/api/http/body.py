@@ -1,7 +1,8 @@
 """Reads request bodies with a size limit.
 
 The body is read from the WSGI stream, not from ``request.body``. For chunked requests and HTTP/2 requests without a
-length, Django sees no ``CONTENT_LENGTH`` and returns an empty body, which would be acknowledged as a successful push.
+length, Django sees no ``CONTENT_LENGTH`` and returns an empty body. Such a push would be acknowledged even though
+nothing was stored.
 """
 
 from __future__ import annotations
@@ -31,8 +32,8 @@ def content_length(environ: Mapping[str, Any]) -> int:
 def read_body(environ: Mapping[str, Any], max_bytes: int) -> bytes | Rejection:
     """Return the raw request body, or a rejection.
 
-    The rejection is ``body_too_large`` if the body exceeds ``max_bytes``; if the Content-Length already shows this, the
-    body is not read. The rejection is ``bad_request`` if the body is shorter than its Content-Length.
+    The rejection is ``body_too_large`` if the body exceeds ``max_bytes``; the body is not read at all if its
+    Content-Length is too large. The rejection is ``bad_request`` if the body is shorter than its Content-Length.
     """
     allow_body(max_bytes)
     announced = environ.get("CONTENT_LENGTH") or ""

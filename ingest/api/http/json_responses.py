@@ -17,7 +17,10 @@ def json_response(document: Any, status: int = 200) -> HttpResponse:
 
 
 def about_values(profile_type: ProfileType) -> dict[str, Any]:
-    """Return the response fields that describe the values. See :class:`ingest.api.rest.serializers.ValuesResponse`."""
+    """Return the response fields that describe the profile values in a result.
+
+    See :class:`ingest.api.rest.serializers.ValuesResponse`.
+    """
     return {"unit": profile_type.sample_unit, "in_use": profile_type.is_gauge}
 
 

@@ -20,7 +20,7 @@ from ingest.profiles.reasons import CONNECT_CODE, ConnectCode, Reason, Rejection
 _UNPROCESSABLE = 422
 _RETRY_AFTER_SECONDS = 2
 
-#: Formats for which any invalid content is 422. For other formats, only an unparsable body is.
+#: Formats for which any invalid content gets status 422. For other formats, only an unparsable body gets 422.
 _STRICT_FORMATS = frozenset({BodyFormat.FORM, BodyFormat.PPROF, BodyFormat.JFR, BodyFormat.SPEEDSCOPE})
 
 #: Error code in the response body for each HTTP status.

@@ -133,8 +133,9 @@ def matchers_of(text: str) -> tuple[Matcher, ...]:
 
 
 def selection_of(caller: Caller, args: ProfileArguments) -> Selection:
-    """Return the selection for a tool's arguments. If no profile matches, raise a ToolError that lists the available
-    data.
+    """Return the selection for a tool's arguments.
+
+    If no profile matches, raise a ToolError that lists the available data.
     """
     return typed(untyped(caller, args), args.profile_type)
 
@@ -148,8 +149,8 @@ def untyped(caller: Caller, args: ProfileArguments) -> Selection:
 def typed(selection: Selection, wanted: str) -> Selection:
     """Add a profile type to a selection.
 
-    The candidates are the stored profile types whose id contains ``wanted``. The most commonly used candidate is
-    chosen.
+    The candidates are the stored profile types whose id contains ``wanted``. If there are several candidates,
+    :func:`_type_priority` decides.
     """
     ids = complete(processes.get_querier().label_values(selection, LABEL_PROFILE_TYPE))
     types = [one for one in map(parse_profile_type, ids) if isinstance(one, ProfileType)]

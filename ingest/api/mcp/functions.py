@@ -27,7 +27,7 @@ from ingest.querier.types import Selection
 from ingest.text.units import counted
 from ingest.wiring import processes
 
-#: Maximum number of source lines per function. This is more than fit in a response.
+#: Maximum number of source lines per function. A response has room for fewer lines than this.
 _MOST_LINES = 1000
 
 

@@ -37,7 +37,8 @@ _FROM_PROFILES_MS: Final = 24 * MS_PER_HOUR
 _PROFILE_STEPS: Final = 12
 #: Maximum number of points read from roll-ups.
 _POINTS: Final = 60
-#: Default profile type for long ranges, whose profiles may have been deleted, so that their types cannot be listed.
+#: The default profile type for long ranges. The profiles of such a range may have been deleted, in which case the
+#: available types cannot be listed.
 _CPU: Final = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 #: Smallest change that is pointed out, in percentage points.
 _LEAST_CHANGE: Final = 1.0
@@ -90,7 +91,7 @@ def function_history(caller: Caller, args: FunctionHistory) -> TextBuilder:
 
 
 def _outlived(selection: Selection, wanted: str) -> Selection:
-    """Add a profile type to a selection, also if no profiles are available to look the type up in.
+    """Add a profile type to a selection, even if only roll-ups remain for the selected range.
 
     Profiles may have been deleted or be outside the queryable range while their roll-ups remain. In that case
     ``wanted`` must be a complete profile type id.

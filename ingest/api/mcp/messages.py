@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
 
-#: Supported protocol versions without and with a handshake, newest first.
+#: Supported protocol versions, newest first. The modern versions have no handshake; the older versions have one.
 MODERN: Final = ("2026-07-28",)
 HANDSHAKE: Final = ("2025-11-25", "2025-06-18", "2025-03-26")
 
