@@ -213,7 +213,7 @@ def _rejection(
     for way in (*ways, in_plain_digits) if len(text) <= _MAX_CHARS else ():
         meant = [one for one in way(text) if parse(one) is not None]
         if len(meant) > 1:
-            return f"{shown} has two readings: write {' or '.join(meant)}."
+            return f"{shown} is ambiguous: write {' or '.join(meant)}."
         if meant:
             return f"{shown} is not a {what}: write {meant[0]}."
     return f"{shown} is not a {what}: write {forms}."

@@ -57,7 +57,7 @@ export function initialState({ query, type }, services, favourites) {
 export function missingNotice(responses, again) {
   const missing = new Map(responses.flatMap(({ sources }) => (sources?.missing ?? []).map(({ name, reason }) => [name, reason])));
   if (responses.every(({ sources }) => sources?.complete !== false) && responses.some(({ sources }) => sources?.approximate)) {
-    return ['warn', 'The result is approximate: hourly sums of expired profiles may count some twice, or lack deleted hours.'];
+    return ['warn', 'The result is approximate: it uses hourly totals of expired profiles, which may count some profiles twice or omit deleted hours.'];
   }
   if (!missing.size) return null;
   const names = LIST.format([...missing].map(([name, reason]) => `${name} (${reason})`));

@@ -48,7 +48,7 @@ export function sharesByRelease({ series }) {
 /** The table of shares by release, newest first, or null if there are none. */
 export function releaseTable(response) {
   const releases = sharesByRelease(response).slice(-MOST_RELEASES).reverse();
-  return releases.length ? table('Releases that changed its share', ['Release', 'Share', 'Change'], releases.map(({ version, since, share, change }) => (
+  return releases.length ? table('Releases that changed this function\'s share', ['Release', 'Share', 'Change'], releases.map(({ version, since, share, change }) => (
     row(element('th', { scope: 'row', title: `Since ${dateTime(since)}` }, visible(version)), cell(percent(share)), cell(change === null ? '' : signed(change, (size) => `${(100 * size).toFixed(1)} points`))))))
     : null;
 }
@@ -56,6 +56,6 @@ export function releaseTable(response) {
 /** The services and releases in a response of /api/v1/occurrences, most recent first. `link` returns the URL of one. */
 export function serviceTable({ occurrences }, link) {
   const latest = [...occurrences].sort((a, b) => b.until_ms - a.until_ms).slice(0, MOST_SERVICES);
-  return table(latest.length ? 'Services that ran it within a year' : 'No merged profiles contain it yet', ['Service', 'Since', 'Until'], latest.map((one) => (
+  return table(latest.length ? 'Services that ran this function in the last year' : 'No compacted profiles contain this function yet', ['Service', 'Since', 'Until'], latest.map((one) => (
     row(named('row', element('a', { href: link(one) }, visible(Object.values(one.labels).join(' ')))), cell(dateTime(one.from_ms)), cell(dateTime(one.until_ms))))));
 }

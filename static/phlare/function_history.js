@@ -27,7 +27,7 @@ export class FunctionHistory extends TimeChart {
   /** Describe the hovered step, or else how the share changed from the first step to the last. */
   tell(point) {
     const [first, last] = [this.points[0], this.points.at(-1)];
-    const text = point ? `${percent(point.share)} from ${dateTime(point.time)}` : `${percent(first.share)} at first, ${percent(last.share)} at last`;
+    const text = point ? `${percent(point.share)} from ${dateTime(point.time)}` : `${percent(first.share)} at the start, ${percent(last.share)} at the end`;
     this.caption.textContent = `${this.name} in the last 30 days: ${text}`;
     if (!point) this.canvas.ariaLabel = this.caption.textContent;
   }

@@ -14,7 +14,7 @@ export function originsText({ hide, focus, frames }) {
   const named = (origin) => visible(origin.slice(origin.indexOf(':') + 1));
   return [
     frames && `Each frame is a ${frames}.`,
-    focus && `Only stacks through ${named(focus)}; percentages refer to these.`,
+    focus && `Only stacks through ${named(focus)}; percentages are relative to these stacks.`,
     hide.length && `Merged into callers: ${hide.map(named).join(', ')}.`,
   ].filter(Boolean).join(' ');
 }

@@ -57,7 +57,7 @@ export class OriginsMenu {
     const found = this.rows.filter(({ name }) => name.toLowerCase().includes(typed));
     refill(this.list, ...found.slice(0, MOST_ROWS).map((row) => this.row(row)));
     const all = this.kind.value === 'file' ? counted(found.length, 'file') : counted(found.length, 'library', 'libraries');
-    this.note.textContent = `${found.length > MOST_ROWS ? `${MOST_ROWS} of ` : ''}${all}. Shares include what each calls.`;
+    this.note.textContent = `${found.length > MOST_ROWS ? `${MOST_ROWS} of ` : ''}${all}. Shares include callees.`;
   }
 
   row({ name, shares }) {

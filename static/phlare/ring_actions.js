@@ -78,11 +78,11 @@ function confirm(one, { textContent: title, dataset: { method, path, consequence
 /** Show in the dialog which requests would be rejected after an action, if any. */
 async function showForecast(id, action, signal) {
   const host = $('confirm-forecast');
-  showNotices(action ? [['info', 'Checking what this would reject…']] : [], host);
+  showNotices(action ? [['info', 'Checking which requests would be rejected…']] : [], host);
   if (!action) return;
   try {
     showNotices(healthNotices(await getJson(`${pathOf(id)}/forecast`, { parameters: { action }, signal })), host);
-  } catch (error) { if (!signal.aborted) showNotices([failure('Could not check what this would reject', error)], host); }
+  } catch (error) { if (!signal.aborted) showNotices([failure('Could not check which requests would be rejected', error)], host); }
 }
 
 const pathOf = (id) => `/api/v1/ring/instances/${encodeURIComponent(id)}`;

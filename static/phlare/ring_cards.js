@@ -12,7 +12,7 @@ const bytes = (value) => quantity(value, 'bytes');
 /** Time of the last upload, by the clock of the ring, and whether uploads succeed. */
 function lastUpload({ last_upload_seconds: at, is_upload_failing: fails, phase }, now) {
   if (!at) return fails ? 'none since start, failing' : known(phase, () => 'none since start');
-  return `${ago(now - at)} ${fails ? '✗ failing since' : '✓'}`;
+  return `${ago(now - at)} ${fails ? '✗ failing since then' : '✓'}`;
 }
 
 /** Level of a heartbeat's age: late from half the timeout on, lost after it. */

@@ -81,7 +81,7 @@ export class SideBySide {
     }, visible(value))));
     const partial = columns.filter(({ isPartial }) => isPartial).map(({ value }) => visible(value));
     showNotices([
-      !columns.length && ['info', label ? `No profile of this query has the label ${label}.` : 'No label of this query has several values. Remove a label or select a longer range.'],
+      !columns.length && ['info', label ? `No matching profile has the label ${label}.` : 'No label has more than one value in the matching profiles. Remove a label or select a longer range.'],
       partial.length && ['warn', `Partial result for ${partial.join(', ')}: some sources did not respond.`],
     ].filter(Boolean), this.notices);
     this.result.hidden = !columns.length;

@@ -25,10 +25,10 @@ export function ticksOf(from, until, most) {
 /** The caveats of a response of /api/v1/inspect/time-order. */
 export function caveats({ threads, has_pauses: hasPauses, left_out_threads: others, left_out_ns: shortest }) {
   return [
-    !threads.length && 'This file does not say when its samples were taken.',
-    !hasPauses && 'This file has the order of its samples, but not their times. Pauses are missing, and threads do not line up.',
-    shortest && `The file has too many calls: those of ${quantity(shortest, NANOSECONDS)} or less are not drawn.`,
-    others && `${counted(others, 'thread')} with less work ${others === 1 ? 'is' : 'are'} not drawn.`,
+    !threads.length && 'This file has no sample timestamps.',
+    !hasPauses && 'This file records the order of its samples but no timestamps. Pauses are not shown, and threads are not aligned.',
+    shortest && `The file has too many calls: calls of ${quantity(shortest, NANOSECONDS)} or less are not drawn.`,
+    others && `${counted(others, 'thread')} with the least activity ${others === 1 ? 'is' : 'are'} not drawn.`,
   ].filter(Boolean);
 }
 
@@ -47,7 +47,7 @@ const chartClass = (FlameGraph, view) => class extends FlameGraph {
 
   openMenu() {}
 
-  extent() { return 'in the order of time'; }
+  extent() { return 'in chronological order'; }
 };
 
 export class TimeOrder {
@@ -71,14 +71,14 @@ export class TimeOrder {
     Object.assign(this, { file, answer: null });
     this.drawThreads(0);
     this.axis.replaceChildren();
-    showNotices([['info', 'Reading the times of the file…']], this.notices);
+    showNotices([['info', 'Reading timestamps…']], this.notices);
     try {
       this.answer = await sendJson('POST', '/api/v1/inspect/time-order', { body: file, headers: { 'Content-Type': 'application/octet-stream' }, signal });
       showNotices(caveats(this.answer).map((text) => ['info', text]), this.notices);
       Object.assign(this, { from: 0, until: this.answer.duration_ns });
       this.drawThreads(THREADS);
     } catch (error) {
-      if (!signal.aborted) showNotices([failure('Could not read the times of this file', error, () => { this.file = null; this.show(file); })], this.notices);
+      if (!signal.aborted) showNotices([failure('Could not read the timestamps in this file', error, () => { this.file = null; this.show(file); })], this.notices);
     }
   }
 
@@ -89,7 +89,7 @@ export class TimeOrder {
       const called = name ? visible(name) : 'Thread';
       chart.show({ names: [called, ...names.slice(1)], levels }, { unit: NANOSECONDS, title: called });
       chart.search(this.text);
-      return element('figure', {}, element('figcaption', {}, called, ' ', element('span', { class: 'dim' }, `${quantity(busy, NANOSECONDS)} with a stack, ${percent(busy / duration)}`)), chart.host);
+      return element('figure', {}, element('figcaption', {}, called, ' ', element('span', { class: 'dim' }, `${quantity(busy, NANOSECONDS)} sampled, ${percent(busy / duration)}`)), chart.host);
     }));
     this.more.hidden = threads.length <= count;
     this.more.textContent = `Show more threads (${threads.length - count} left)`;

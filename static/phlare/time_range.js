@@ -92,7 +92,7 @@ function days(text) {
 export function noTime(text, where) {
   const clean = trimmed(text), shown = `"${clean.slice(0, 40)}" (${where})`;
   const meant = clean.length > MOST_CHARS ? [] : [readings, days].map((ways) => ways(clean).filter((one) => !Number.isNaN(moment(one, LAST_MS)))).find((ways) => ways.length) ?? [];
-  if (meant.length > 1) return `${shown} has two readings: write ${meant.join(' or ')}.`;
+  if (meant.length > 1) return `${shown} is ambiguous: write ${meant.join(' or ')}.`;
   return `${shown} is not a valid time. Use ${meant[0] ?? `a format such as ${TIME_FORMS}`}.`;
 }
 

@@ -33,7 +33,7 @@ function read(text, convention) {
 export function noCount(text) {
   const clean = trimmed(text), counts = readings(clean).filter((way) => /^\d+$/.test(way));
   if (!clean || (counts.length === 1 && readings(clean).length === 1)) return '';
-  return counts.length > 1 ? `"${clean}" has two readings: write ${counts.join(' or ')}.` : `"${clean}" is not a whole number. Use digits only.`;
+  return counts.length > 1 ? `"${clean}" is ambiguous: write ${counts.join(' or ')}.` : `"${clean}" is not a whole number. Use digits only.`;
 }
 
 /** All possible readings of a text, with its numbers in plain digits. */

@@ -62,7 +62,7 @@ def test_libraries_are_hidden_focused_on_and_grouped(page: Page) -> None:
     page.get_by_role("button", name="Hide json").click()
     expect(table).not_to_contain_text("raw_decode")
     page.get_by_role("button", name="Focus random").click()
-    page.get_by_label("Group frames by them").check()
+    page.get_by_label("Group frames by this list").check()
     # Until the answer comes, the table has several functions of that library.
     expect(table.get_by_role("row").filter(has_text="random")).to_have_text([re.compile(r"100\.0 %")])
     has_state(page, hide="library:json", focus="library:random", frames="library")
@@ -124,7 +124,7 @@ def test_headline_and_rows_of_a_diff_lead_to_the_lines_of_each_side(open_page: O
     page.locator(".changes").get_by_role("button", name="price_items", exact=True).click()
     expect(before).to_contain_text("python_checkout/app.py")
     page.get_by_role("button", name="Libraries").click()
-    page.get_by_label("Group frames by them").check()
+    page.get_by_label("Group frames by this list").check()
     expect(page.locator(".sandwich-heading")).to_contain_text("json")
 
 
@@ -140,11 +140,11 @@ def test_width_is_explained_until_that_is_closed_and_the_pointer_moves_nothing(o
     point(page, chart, 0.85, 0.5)
     expect(page.locator("#timeline-value")).not_to_be_empty()
     assert (chart.bounding_box(), graph.bounding_box()) == before
-    expect(page.get_by_text("the wider it is")).to_be_visible()
+    expect(page.get_by_text("Each bar is a function")).to_be_visible()
     page.get_by_role("button", name="Got it").click()
     expect(graph).to_be_focused()
     explore(page, query=CHECKOUT, type=CPU)
-    expect(page.get_by_text("the wider it is")).to_be_hidden()
+    expect(page.get_by_text("Each bar is a function")).to_be_hidden()
 
 
 def test_a_file_is_seen_in_the_order_of_time_by_thread(page: Page) -> None:

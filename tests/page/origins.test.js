@@ -14,7 +14,7 @@ test('a second click on Hide or Focus takes the first back', () => {
 
 test('all that is chosen is said', () => {
   assert.equal(originsText(ALL_ORIGINS), '');
-  assert.equal(originsText(CHOSEN), 'Each frame is a file. Only stacks through re; percentages refer to these. Merged into callers: json, C:\\app.py.');
+  assert.equal(originsText(CHOSEN), 'Each frame is a file. Only stacks through re; percentages are relative to these stacks. Merged into callers: json, C:\\app.py.');
 });
 
 test('tables and comparisons have the choice, and source lines are of all calls', () => {

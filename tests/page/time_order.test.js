@@ -12,7 +12,7 @@ test('times on the axis are round, and differ however far it is zoomed in', () =
 test('what is not drawn, or is no time on a clock, is said', () => {
   const whole = { threads: [{}], has_pauses: true, left_out_threads: 0, left_out_ns: 0 };
   assert.deepEqual(caveats(whole), []);
-  assert.match(caveats({ ...whole, threads: [] }).join(), /does not say when/);
-  assert.match(caveats({ ...whole, has_pauses: false }).join(), /Pauses are missing/);
+  assert.match(caveats({ ...whole, threads: [] }).join(), /has no sample timestamps/);
+  assert.match(caveats({ ...whole, has_pauses: false }).join(), /Pauses are not shown/);
   assert.match(caveats({ ...whole, left_out_threads: 3, left_out_ns: 2000 }).join(), /2 µs or less are not drawn.*3 threads/);
 });

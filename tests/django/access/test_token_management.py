@@ -214,7 +214,7 @@ def test_the_admin_shows_a_token_once(site: Site) -> None:
 @pytest.mark.parametrize(
     ("date", "words"),
     [
-        ("01/02/2027", "has two readings: write 2027-02-01 or 2027-01-02."),
+        ("01/02/2027", "is ambiguous: write 2027-02-01 or 2027-01-02."),
         ("2020-01-31", "2020-01-31 00:00:00 UTC is in the past."),
         ("90d", "UTC is in the past. Write a later time, or now+90d."),
     ],

@@ -336,7 +336,7 @@ TIMES: dict[str, Place] = {
             COUNTS,
             {
                 "12": 12, "\ufeff12\r\n": 12, "1 000": 1000, "1'000": 1000, "1\u202f000": 1000,
-                "1.000": "two readings: write 1 or 1000.", "1,000": "two readings: write 1000 or 1.",
+                "1.000": "ambiguous: write 1 or 1000.", "1,000": "ambiguous: write 1000 or 1.",
                 "1e3": "write 1000.", "١٢": "write 12.", "1.5": "'1.5' is not a whole number: write digits only",
             },
         ),
@@ -344,7 +344,7 @@ TIMES: dict[str, Place] = {
             SIZES,
             {
                 "65536": 65_536, "1 024 KiB": 1 << 20, "2.5MiB": 5 << 19, "2,5 MiB": 5 << 19,
-                "300.000": "two readings: write 300 or 300000.", "1.250MiB": "two readings: write 1.25MiB or 1250MiB.",
+                "300.000": "ambiguous: write 300 or 300000.", "1.250MiB": "ambiguous: write 1.25MiB or 1250MiB.",
                 "0.5": "is not a size: write 65536, 64KiB or 2GiB.",
             },
         ),
@@ -352,20 +352,20 @@ TIMES: dict[str, Place] = {
             SECONDS | LIMITS_OF_TIME,
             {
                 "90m": 5400 * 10**9, "1,5h": 5400 * 10**9, "1h 30 min": 5400 * 10**9,
-                "1.500h": "two readings: write 1.5h or 1500h.", "5M": "two readings: write 5mon or 5m.",
+                "1.500h": "ambiguous: write 1.5h or 1500h.", "5M": "ambiguous: write 5mon or 5m.",
                 "soon": "'soon' is not a duration: write 90s, 30 min or 1h30m",
             },
         ),
-        (SECONDS, {"7": 7 * 10**9, "8.000": "two readings: write 8s or 8000s."}),
+        (SECONDS, {"7": 7 * 10**9, "8.000": "ambiguous: write 8s or 8000s."}),
         (LIMITS_OF_TIME, {"7": "'7' has no unit: write 7s, 7m, 7h or 7d"}),
         (
             TIMES,
             {
                 "2026-01-31 08:00": 1_769_846_400 * 10**9, "2026-01-31T09:00+01:00": 1_769_846_400 * 10**9,
                 "1769846400000": 1_769_846_400 * 10**9,
-                "01/02/2027": "'01/02/2027' has two readings: write 2027-02-01 or 2027-01-02.",
+                "01/02/2027": "'01/02/2027' is ambiguous: write 2027-02-01 or 2027-01-02.",
                 "31.01.2026": "'31.01.2026' is not a time: write 2026-01-31.",
-                "now-1.000h": "two readings: write now-1h or now-1000h.",
+                "now-1.000h": "ambiguous: write now-1h or now-1000h.",
             },
         ),
         (PERCENTAGES, {"1.125": 1.125, "2,5": 2.5, "50": 50}),

@@ -152,7 +152,7 @@ def test_costs_outlast_the_profiles_and_those_that_cannot_be_used_are_named(days
 
 def test_money_is_shown_where_there_is_a_price(days: Scene, settings: Any) -> None:
     assert ask(days)["libraries"][0]["self_per_month"] is None
-    assert "a month" not in page(days)
+    assert "per month" not in page(days)
     settings.INGEST = replace(settings.INGEST, core_hour_price=0.04, currency="EUR")
     assert ask(days)["libraries"][0]["self_per_month"] == pytest.approx(3 * 730 * 0.04)
     assert "87.60 EUR" in page(days)

@@ -137,13 +137,13 @@ def test_a_limit_of_time_names_its_unit():
 @pytest.mark.parametrize(
     ("refusal", "words"),
     [
-        (no_count("300.000"), "two readings: write 300 or 300000."),
+        (no_count("300.000"), "ambiguous: write 300 or 300000."),
         (no_count("1e3"), "write 1000."),
         (no_count("١٠"), "write 10."),
-        (no_size("1.250GiB"), "two readings: write 1.25GiB or 1250GiB."),
-        (no_duration("8.000ms"), "two readings: write 8ms or 8000ms."),
-        (no_duration("1.000"), "two readings: write 1s or 1000s."),
-        (no_duration("6M"), "two readings: write 6mon or 6m."),
+        (no_size("1.250GiB"), "ambiguous: write 1.25GiB or 1250GiB."),
+        (no_duration("8.000ms"), "ambiguous: write 8ms or 8000ms."),
+        (no_duration("1.000"), "ambiguous: write 1s or 1000s."),
+        (no_duration("6M"), "ambiguous: write 6mon or 6m."),
         (no_size("big"), "write 65536, 64KiB or 2GiB."),
     ],
 )

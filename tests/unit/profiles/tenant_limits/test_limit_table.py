@@ -69,7 +69,7 @@ def test_what_people_write_is_read_in_the_unit_of_the_field(column: str, text: s
         ("max_profile_size_bytes", "large", "'large' is not a size"),
         ("max_profile_size_bytes", "2TiB", "Must be from 1 to 1TiB"),
         ("max_profile_size_bytes", "-1", "'-1' is not a size"),
-        ("ingestion_rate_bytes_per_second", "300.000", "two readings: write 300 or 300000"),
+        ("ingestion_rate_bytes_per_second", "300.000", "ambiguous: write 300 or 300000"),
         ("reject_older_than", "7", "'7' has no unit: write 7s, 7m, 7h or 7d"),
         ("reject_older_than", "soon", "'soon' is not a duration"),
         ("reject_older_than", "400d", "Must be from 0s to 366d"),
