@@ -102,14 +102,14 @@ def second_server(cluster: Cluster, environment: Mapping[str, str]) -> Iterator[
         )
     try:
         probe = Cluster(cluster.data_dir, port=port)
-        wait_for(lambda: answers(probe), 120, f"the second server is ready (see {cluster.data_dir / 'second.log'})")
+        wait_for(lambda: responds(probe), 120, f"the second server is ready (see {cluster.data_dir / 'second.log'})")
         yield Server(port, psutil.Process(started.pid))
     finally:
         started.terminate()
         started.wait(30)
 
 
-def answers(server: Cluster) -> bool:
+def responds(server: Cluster) -> bool:
     """Whether a server takes pushes."""
     try:
         return server.request("GET", "/ready", timeout_seconds=5)[0] == 200

@@ -29,7 +29,7 @@ from ingest.rules.groups import METRICS_OFFSET_MS
 from tests.bench.bench_end_to_end import show
 from tests.bench.bench_rules import load_rules, stock
 from tests.support.cluster.cluster import Cluster, free_port, wait_for
-from tests.support.promql.beside import alerting_prometheus, is_ready
+from tests.support.promql.prometheus_servers import alerting_prometheus, is_ready
 
 INTERVAL_SECONDS = 60
 #: Longer than an interval, so that each trouble meets a round. Gauges stay high for longer than any alert may take.

@@ -86,7 +86,7 @@ def in_order(group: ProfileGroup) -> ProfileGroup:
     return replace(group, sample_node=np.sort(group.sample_node).astype(np.uint32))
 
 
-def ask(cache: BlockCache, request: ReadRequest) -> ReadReply:
+def run_request(cache: BlockCache, request: ReadRequest) -> ReadReply:
     """Answer as a block worker does."""
     damaged: list[str] = []
     return decode_reply(encode_reply(execute_read(request, cache.each(request.blocks, damaged), damaged)))
@@ -97,9 +97,9 @@ def query(cache: BlockCache, blocks: int, matchers: str) -> float:
     start = time.process_time()
     refs = [BlockRef(ulid(number), TENANT, "", 1) for number in range(blocks)]
     request = ReadRequest(ReadOp.DIGESTS, TENANT, matchers, 0, 2**62, blocks=refs)
-    digests = ask(cache, request).digests
+    digests = run_request(cache, request).digests
     parts = [PartSelection(digest.part_id, whole=digest.fingerprint) for digest in digests]
-    merged = ask(cache, msgspec.structs.replace(request, op=ReadOp.MERGE, parts=parts))
+    merged = run_request(cache, msgspec.structs.replace(request, op=ReadOp.MERGE, parts=parts))
     if merged.damaged or not np.frombuffer(digests[0].count, np.int64).sum() * blocks == merged.rows:
         raise RuntimeError(f"{merged.rows} rows, damaged: {merged.damaged[:3]}")
     return time.process_time() - start

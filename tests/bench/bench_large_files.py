@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from tests.support.cluster.cluster import Cluster
-from tests.support.cluster.large_files import noticed, speedscope_file, upload
+from tests.support.cluster.large_files import measured_impact, speedscope_file, upload
 
 FILES, SAMPLES = 10, 200_000
 
@@ -21,10 +21,10 @@ def main() -> None:
         cluster = Cluster(Path(folder) / "data", loads_itself=True)
         cluster.start()
         try:
-            with noticed(cluster) as alone:
+            with measured_impact(cluster) as alone:
                 time.sleep(10)  # how long is measured
             started = time.perf_counter()
-            with noticed(cluster) as beside, ThreadPoolExecutor(FILES) as pool:
+            with measured_impact(cluster) as beside, ThreadPoolExecutor(FILES) as pool:
                 statuses = list(pool.map(lambda number: upload(cluster, file, number), range(FILES)))
             seconds = time.perf_counter() - started
         finally:

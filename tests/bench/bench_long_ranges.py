@@ -22,11 +22,11 @@ import numpy as np
 
 from tests.bench import month
 from tests.bench.bench_end_to_end import running, show
-from tests.bench.bench_metrics import AGAIN, Asked, labels
+from tests.bench.bench_metrics import AGAIN, PromqlServer, labels
 from tests.bench.bench_versus import Report
 from tests.bench.month import DAY_MS
 from tests.support.cluster.cluster import Cluster
-from tests.support.promql.beside import keeping_prometheus
+from tests.support.promql.prometheus_servers import storing_prometheus
 
 DAYS = 30
 RATES = "sum by (job) (rate(http_requests_total[5m]))"
@@ -40,7 +40,7 @@ QUESTIONS = {
 
 
 @contextmanager
-def both(folder: Path, count: int) -> Iterator[tuple[Cluster, Sequence[Asked], int]]:
+def both(folder: Path, count: int) -> Iterator[tuple[Cluster, Sequence[PromqlServer], int]]:
     """Run both on a month of so many series; yields when it ends. What a folder has already is used again."""
     note = folder / "end"
     if is_new := not note.exists():
@@ -51,10 +51,10 @@ def both(folder: Path, count: int) -> Iterator[tuple[Cluster, Sequence[Asked], i
         month.write_tsdb(folder / "data", series, days_ms)
         note.write_text(str(end_ms))
     options = ("--storage.tsdb.retention.time=1y", "--storage.tsdb.max-block-duration=1d")
-    with running(1, folder, 1) as own, keeping_prometheus(folder, *options) as other:
+    with running(1, folder, 1) as own, storing_prometheus(folder, *options) as other:
         if is_new:
             own.manage("catalogue", "rebuild")
-        servers = Asked(own.port, None, "/prometheus"), Asked(urlsplit(other.url).port or 0, None)
+        servers = PromqlServer(own.port, None, "/prometheus"), PromqlServer(urlsplit(other.url).port or 0, None)
         yield own, servers, int(note.read_text()) - 3_600_000
 
 

@@ -59,7 +59,7 @@ AT_A_TIME = 6
 
 
 @dataclass(frozen=True)
-class Asked(Server):
+class PromqlServer(Server):
     """One of the two, with the path below which it answers PromQL."""
 
     prefix: str = ""
@@ -142,7 +142,7 @@ def bench_writes(report: Report, servers: Sequence[Server], count: int, start_ms
         report.add("CPU a sample", "µs", *(one * 1e6 / samples for one in cpu), "ratio <= 1.0")
 
 
-def bench_questions(report: Report, servers: Sequence[Asked], where: str, start_ms: int, rounds: int) -> None:
+def bench_queries(report: Report, servers: Sequence[PromqlServer], where: str, start_ms: int, rounds: int) -> None:
     """Ask both the same in turns, each question once before it counts: without steps that are kept, and with them."""
     range_ms = start_ms + ASKED_MS, start_ms + STEPS * STEP_MS
     for again, how in AGAIN.items():
@@ -157,7 +157,7 @@ def bench_questions(report: Report, servers: Sequence[Asked], where: str, start_
         report.add_rounds(name, "ms", *zip(*loads[1:], strict=True), "ratio <= 2")
 
 
-def _dashboard_ms(server: Asked, start_ms: int, end_ms: int, again: bool) -> float:
+def _dashboard_ms(server: PromqlServer, start_ms: int, end_ms: int, again: bool) -> float:
     started = time.perf_counter()
     with ThreadPoolExecutor(AT_A_TIME) as browser:
         totals = browser.map(lambda panel: server.ask(panel, start_ms, end_ms, again=again)[1], DASHBOARD)
@@ -198,15 +198,15 @@ def main() -> None:
         running(arguments.copies, Path(name), 1) as own,
     ):
         servers = (
-            Asked(own.port, own.supervisor_pid, "/prometheus"),
-            Asked(address.port, arguments.pid),
+            PromqlServer(own.port, own.supervisor_pid, "/prometheus"),
+            PromqlServer(address.port, arguments.pid),
         )
         bench_writes(report, servers, arguments.series, start_ms)
-        bench_questions(report, servers, "heads", start_ms, arguments.rounds)
+        bench_queries(report, servers, "heads", start_ms, arguments.rounds)
         own.manage("flush")
         size_bytes = wait_for_blocks(own.data_dir / "bucket", arguments.series * STEPS * arguments.copies)
         show("size of a sample in a block", size_bytes / (arguments.series * STEPS * arguments.copies), "B", "<= 2")
-        bench_questions(report, servers, "blocks", start_ms, arguments.rounds)
+        bench_queries(report, servers, "blocks", start_ms, arguments.rounds)
     report.show()
 
 

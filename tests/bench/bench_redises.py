@@ -30,8 +30,8 @@ from ingest.distributor.batcher import PushWait, Write  # noqa: E402
 from ingest.distributor.ports import ReplicaSet  # noqa: E402
 from tests.bench.bench_end_to_end import Load, cpu_seconds, push, resampled_records, show  # noqa: E402
 from tests.support.cluster.cluster import Cluster  # noqa: E402
-from tests.support.cluster.lanes import Lanes  # noqa: E402
 from tests.support.cluster.queue_redis import QueueRedis  # noqa: E402
+from tests.support.cluster.sharded_write_path import ShardedWritePath  # noqa: E402
 
 ZONES = ("zone-a", "zone-b", "zone-c")
 #: The zones that have a Redis of their own, by the number of all Redis.
@@ -110,7 +110,7 @@ def _sent(placed: dict[str, str], zones: list[list[str]], record: bytes, pushes:
     choose = random.Random(1).choice
     with ExitStack() as stack:
         servers = {name: stack.enter_context(QueueRedis()) for name in set(placed.values())}
-        lanes = Lanes(stack, {name: server.url for name, server in servers.items()}, placed)
+        lanes = ShardedWritePath(stack, {name: server.url for name, server in servers.items()}, placed)
         lanes.read(*placed)
         batcher, roles = lanes.batcher(), {name: [server.pid] for name, server in servers.items()}
         before, sender_before = cpu_seconds(roles), _sender_seconds()

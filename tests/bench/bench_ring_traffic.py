@@ -53,13 +53,13 @@ def running_server() -> Iterator[Path]:
         command = server_command(program, socket, Path(folder), MAX_MEMORY_BYTES)
         with subprocess.Popen(command, stdout=subprocess.DEVNULL) as server:
             try:
-                wait_until(lambda: answers(socket), "the server answers")
+                wait_until(lambda: responds(socket), "the server answers")
                 yield socket
             finally:
                 server.terminate()
 
 
-def answers(socket: Path) -> bool:
+def responds(socket: Path) -> bool:
     """Return whether the server takes commands yet."""
     try:
         with redis.Redis(unix_socket_path=str(socket)) as client:

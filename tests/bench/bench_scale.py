@@ -136,7 +136,7 @@ def measure_a_change(name: str, before: Snapshot, ring: RingDesc, placed: Placed
 # ---------------------------------------------------------------------------------------------------------- losses
 
 
-def refused_tenants(ring: Snapshot, lost: set[str], load: Load) -> int:
+def rejected_tenants(ring: Snapshot, lost: set[str], load: Load) -> int:
     """Return how many tenants have a series that cannot be written while the instances in ``lost`` are silent."""
     silent = NOW_MS - RULES.heartbeat_timeout_ms - 1
     after = ring.updated(
@@ -163,7 +163,7 @@ def measure_losses(ring: Snapshot, load: Load) -> None:
     for name, lost in losses.items():
         report(f"tenants touched by the loss of {name}", sum(not shard.isdisjoint(lost) for shard in shards), "tenants")
         goal = None if name.startswith("two") else "<= 0"
-        report(f"tenants refused by the loss of {name}", refused_tenants(ring, lost, load), "tenants", goal)
+        report(f"tenants refused by the loss of {name}", rejected_tenants(ring, lost, load), "tenants", goal)
 
 
 # ------------------------------------------------------------------------------------------------- remembered shards
@@ -176,7 +176,7 @@ def beaten(ring: RingDesc, poll: int) -> RingDesc:
     return RingDesc.of(replace(one, heartbeat_ms=NOW_MS + poll) if one.id in fresh else one for one in ring)
 
 
-def measure_remembered_shards(load: Load) -> None:
+def measure_cached_shards(load: Load) -> None:
     """Report how often a push finds the shard of its tenant remembered, once the process has run for a while."""
     rng = np.random.default_rng(5)
     by_series, evenly = zipf_shares(), np.full(TENANTS, 1 / TENANTS)
@@ -215,7 +215,7 @@ def main() -> None:
     measure_a_change("one instance leaves", ring, without(ring.ring, "i-0"), placed, load)
     measure_a_change("one instance joins", ring, with_instance(ring.ring, new), placed, load)
     measure_losses(ring, load)
-    measure_remembered_shards(load)
+    measure_cached_shards(load)
     report("all of this", time.process_time(), "s")
 
 

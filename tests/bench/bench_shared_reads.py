@@ -30,7 +30,7 @@ def show(name: str, value: float, unit: str, goal: str = "") -> None:
     print(json.dumps({"name": name, "value": round(value, 2), "unit": unit, "goal": goal}), flush=True)
 
 
-def ask(cluster: Cluster, tenant: str, hours: int) -> tuple[float, int]:
+def run_query(cluster: Cluster, tenant: str, hours: int) -> tuple[float, int]:
     """Ask for a flame graph; returns the seconds it took and its total, 0 without an answer."""
     query = {"profile_type": PROFILE_TYPE, "from": f"now-{hours}h", "until": "now", "partial": "true"}
     start = time.perf_counter()
@@ -52,7 +52,7 @@ def cluster_with_blocks(**settings: str) -> Iterator[Cluster]:
             put_hours(cluster, "large", 24)
             put_hours(cluster, "small", 1)
             cluster.manage("catalogue", "rebuild")
-            ask(cluster, "small", 2)  # loads the kernels
+            run_query(cluster, "small", 2)  # loads the kernels
             yield cluster
         finally:
             cluster.kill_everything()
@@ -61,11 +61,11 @@ def cluster_with_blocks(**settings: str) -> Iterator[Cluster]:
 def bench_sharing() -> None:
     """Ask a small question alone, then while long ones of another tenant are under way."""
     with cluster_with_blocks() as cluster:
-        alone = min(ask(cluster, "small", 2)[0] for _ in range(3))
+        alone = min(run_query(cluster, "small", 2)[0] for _ in range(3))
         with ThreadPoolExecutor(LONG_QUESTIONS) as pool:
-            long = [pool.submit(ask, cluster, "large", 25) for _ in range(LONG_QUESTIONS)]
+            long = [pool.submit(run_query, cluster, "large", 25) for _ in range(LONG_QUESTIONS)]
             time.sleep(2)
-            beside = [ask(cluster, "small", 2) for _ in range(3)]
+            beside = [run_query(cluster, "small", 2) for _ in range(3)]
             answered = sum(one.result()[1] > 0 for one in long)
         show("shared_reads.small_alone", alone, "s")
         show("shared_reads.small_beside_long_ones", beside[0][0], "s")
@@ -74,12 +74,12 @@ def bench_sharing() -> None:
         show("shared_reads.long_answered", answered, "questions")
 
 
-def bench_given_up() -> None:
+def bench_cancellation() -> None:
     """Measure the CPU time of the worker for questions that nobody waits for any more."""
     with cluster_with_blocks(PHLARE_QUERY_DEADLINE_SECONDS=str(PATIENCE_SECONDS)) as cluster:
         worker = psutil.Process(cluster.pids("worker")[0])
         with ThreadPoolExecutor(GIVEN_UP) as pool:
-            list(pool.map(lambda _: ask(cluster, "large", 25), range(GIVEN_UP)))
+            list(pool.map(lambda _: run_query(cluster, "large", 25), range(GIVEN_UP)))
         used = [cpu_seconds(worker)]
 
         def is_idle() -> bool:
@@ -99,4 +99,4 @@ def cpu_seconds(process: psutil.Process) -> float:
 
 if __name__ == "__main__":
     bench_sharing()
-    bench_given_up()
+    bench_cancellation()

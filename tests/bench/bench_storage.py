@@ -155,7 +155,7 @@ def server(data_dir: Path) -> Iterator[Cluster]:
         cluster.stop()
 
 
-def ask(cluster: Cluster, path: str, start_ns: int, end_ns: int, **more: str) -> float:
+def run_query(cluster: Cluster, path: str, start_ns: int, end_ns: int, **more: str) -> float:
     """Return the milliseconds that a request takes."""
     query = urlencode({"from": start_ns // 10**6, "until": end_ns // 10**6 - 1, **more})
     began = time.perf_counter()
@@ -168,7 +168,7 @@ def ask(cluster: Cluster, path: str, start_ns: int, end_ns: int, **more: str) ->
 def flame_graph(cluster: Cluster, start_ns: int, end_ns: int, service: int = 0) -> float:
     """Return the milliseconds of a flame graph of one service."""
     selector = f'{{service_name="service-{service}"}}'
-    return ask(cluster, "flamegraph", start_ns, end_ns, query=selector, profile_type=CPU)
+    return run_query(cluster, "flamegraph", start_ns, end_ns, query=selector, profile_type=CPU)
 
 
 def medians(*questions: Callable[[], float]) -> list[float]:
@@ -199,11 +199,12 @@ def measure(name: str, per_day: int, folder: Path) -> None:
         first = [flame_graph(month, start_ns, end_ns, service) for service in range(SERVICES)]
         show(f"{name}: one service, 30 days, for the first time", statistics.median(first), "ms", "<= 1000")
         again, values = medians(
-            partial(flame_graph, month, start_ns, end_ns), partial(ask, month, "labels/pod/values", start_ns, end_ns)
+            partial(flame_graph, month, start_ns, end_ns),
+            partial(run_query, month, "labels/pod/values", start_ns, end_ns),
         )
         show(f"{name}: one service, 30 days, again", again, "ms", "<= 1000")
         show(f"{name}: label values", values, "ms", "<= 100")
-        ask(month, "flamegraph", start_ns, end_ns, query="{}", profile_type=WALL)
+        run_query(month, "flamegraph", start_ns, end_ns, query="{}", profile_type=WALL)
         show(f"{name}: most memory of the worker", peak_mib(month), "MiB", "<= 512")
 
 

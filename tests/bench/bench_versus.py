@@ -67,7 +67,7 @@ class Server:
 
 
 @dataclass(frozen=True)
-class Question:
+class BenchQuery:
     """What is asked of both."""
 
     name: str
@@ -78,16 +78,16 @@ class Question:
 
 
 QUESTIONS = (
-    Question("flame graph, one service", "SelectMergeStacktraces",
+    BenchQuery("flame graph, one service", "SelectMergeStacktraces",
              {"labelSelector": '{service_name="service-1"}'}, "ratio <= 1.0"),
-    Question("flame graph, one pod", "SelectMergeStacktraces",
+    BenchQuery("flame graph, one pod", "SelectMergeStacktraces",
              {"labelSelector": f'{{pod="{hour.pod_name(1, 3)}"}}'}, "ratio <= 1.0"),
-    Question("flame graph, all services", "SelectMergeStacktraces", {"labelSelector": "{}"}, "ratio <= 0.7",
+    BenchQuery("flame graph, all services", "SelectMergeStacktraces", {"labelSelector": "{}"}, "ratio <= 0.7",
              "ratio <= 0.4"),
-    Question("timeline by service", "SelectSeries", {"labelSelector": "{}", "step": 15, "groupBy": ["service_name"]}),
-    Question("label values", "LabelValues", {"name": "pod"}, "ratio <= 1.5"),
-    Question("series", "Series", {"matchers": [], "labelNames": ["service_name", "pod"]}, "ratio <= 1.5"),
-    Question("pprof of all services", "SelectMergeProfile", {"labelSelector": "{}"}),
+    BenchQuery("timeline by service", "SelectSeries", {"labelSelector": "{}", "step": 15, "groupBy": ["service_name"]}),
+    BenchQuery("label values", "LabelValues", {"name": "pod"}, "ratio <= 1.5"),
+    BenchQuery("series", "Series", {"matchers": [], "labelNames": ["service_name", "pod"]}, "ratio <= 1.5"),
+    BenchQuery("pprof of all services", "SelectMergeProfile", {"labelSelector": "{}"}),
 )  # fmt: skip
 
 
@@ -174,7 +174,7 @@ def bench_pushes(
         report.add_rounds(f"latency, p99{when}", "ms", *([one.p99_ms for one in loads] for loads in measured))
 
 
-def bench_questions(report: Report, servers: Sequence[Server], where: str, start_ms: int, rounds: int) -> None:
+def bench_queries(report: Report, servers: Sequence[Server], where: str, start_ms: int, rounds: int) -> None:
     """Ask both the same in turns, each question once before it counts."""
     for question in QUESTIONS:
         arguments = {"start": start_ms - 1000, "end": start_ms + _LENGTH_MS + 1000, **question.arguments}
@@ -250,11 +250,11 @@ def main() -> None:
         if arguments.profiles:
             start_ms = time.time_ns() // 10**6 - _LENGTH_MS - 60_000
             fill(servers, arguments.profiles, start_ms)
-            bench_questions(report, servers, "heads", start_ms, 5 * arguments.rounds)
+            bench_queries(report, servers, "heads", start_ms, 5 * arguments.rounds)
             flush(own, other)
             stored = sum(path.stat().st_size for path in (own.data_dir / "bucket").rglob("*") if path.is_file())
             show("in the bucket, for each copy", stored / arguments.copies / 1e6, "MB")
-            bench_questions(report, servers, "blocks", start_ms, 5 * arguments.rounds)
+            bench_queries(report, servers, "blocks", start_ms, 5 * arguments.rounds)
         if arguments.seconds:
             bench_pushes(report, servers, arguments.seconds, arguments.rounds, arguments.connections, arguments.profile)
     report.show()

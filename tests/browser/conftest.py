@@ -17,8 +17,8 @@ from typing import Any
 import pytest
 from playwright.sync_api import Browser, Page, Route, expect, sync_playwright
 
-from tests.support.browser.one_cluster import OneCluster
-from tests.support.browser.pages import PATIENCE_MS, Pages, in_pixels
+from tests.support.browser.pages import PATIENCE_MS, PagePool, in_pixels
+from tests.support.browser.shared_cluster import SharedCluster
 from tests.support.cluster.cluster import Cluster
 
 #: Debian's build for programs comes first: it takes a quarter of the CPU time for a page.
@@ -45,19 +45,19 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 @pytest.fixture(scope="session", autouse=True)
-def one_cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> OneCluster:
+def one_cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> SharedCluster:
     """The place where the processes of pytest-xdist share a cluster; whoever started it stays until all have ended."""
     folder = tmp_path_factory.getbasetemp()
     if "PYTEST_XDIST_WORKER" in os.environ:
         folder = folder.parent
     own_metrics = {"PHLARE_OWN_METRICS_TENANT": "anonymous"}
-    made = OneCluster(folder / "browser", lambda data_dir: Cluster(data_dir, environment=own_metrics))
+    made = SharedCluster(folder / "browser", lambda data_dir: Cluster(data_dir, environment=own_metrics))
     request.config.add_cleanup(made.leave)
     return made
 
 
 @pytest.fixture(scope="session")
-def cluster(one_cluster: OneCluster, kept_pages: Pages) -> Cluster:
+def cluster(one_cluster: SharedCluster, kept_pages: PagePool) -> Cluster:
     """A whole database with an hour of the demo's profiles, in which a release begins. Many tests use it at once."""
 
     def start(made: Cluster) -> None:
@@ -71,7 +71,7 @@ def cluster(one_cluster: OneCluster, kept_pages: Pages) -> Cluster:
 
 
 @pytest.fixture(scope="session")
-def harmed_cluster(tmp_path_factory: pytest.TempPathFactory, kept_pages: Pages) -> Iterator[Cluster]:
+def harmed_cluster(tmp_path_factory: pytest.TempPathFactory, kept_pages: PagePool) -> Iterator[Cluster]:
     """A database for tests that halt and kill its processes, one after the other; each leaves it whole."""
     # A halted ingester is soon missed, and one on a busy machine is not.
     beats = {"PHLARE_RING_HEARTBEAT_PERIOD_SECONDS": "1s", "PHLARE_RING_HEARTBEAT_TIMEOUT_SECONDS": "12s"}
@@ -97,9 +97,9 @@ def browser() -> Iterator[Browser]:
 
 
 @pytest.fixture(scope="session")
-def kept_pages(browser: Browser) -> Pages:
+def kept_pages(browser: Browser) -> PagePool:
     """The pages of all tests."""
-    return Pages(browser)
+    return PagePool(browser)
 
 
 #: Makes a page: ``open_page(theme="light", size=PHONE, expected=("503",))``.
@@ -107,7 +107,7 @@ OpenPage = Callable[..., Page]
 
 
 @pytest.fixture
-def open_page(kept_pages: Pages, cluster: Cluster) -> Iterator[OpenPage]:
+def open_page(kept_pages: PagePool, cluster: Cluster) -> Iterator[OpenPage]:
     """Make pages in a theme and size; each is checked when the test ends."""
 
     def make(

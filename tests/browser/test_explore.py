@@ -11,7 +11,7 @@ from playwright.sync_api import Locator, Page, Request, Route, expect
 
 from tests.browser.conftest import HUGE, PHONE, WIDE, OpenPage, fits_its_width, in_pixels, picture
 from tests.support.browser import controls
-from tests.support.browser.explore_page import CHECKOUT, CPU, explore, has_state, loaded, question
+from tests.support.browser.explore_page import CHECKOUT, CPU, api_path, explore, has_state, loaded
 
 
 def asked(page: Page) -> list[str]:
@@ -19,7 +19,7 @@ def asked(page: Page) -> list[str]:
     paths: list[str] = []
 
     def note(request: Request) -> None:
-        if path := question(request.url):
+        if path := api_path(request.url):
             paths.append(path)
 
     page.on("request", note)

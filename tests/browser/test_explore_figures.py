@@ -10,7 +10,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.django.ui.test_page_scripts import NODE
-from tests.support.browser.explore_page import CHECKOUT, CPU, api, explore, has_the_functions, loaded, written
+from tests.support.browser.explore_page import CHECKOUT, CPU, api, expect_functions, explore, formatted, loaded
 from tests.support.cluster.cluster import Cluster
 
 pytestmark = pytest.mark.skipif(NODE is None, reason="no node on this machine; install Node 20 or later")
@@ -40,7 +40,7 @@ def test_self_and_total_of_the_ten_largest_functions(
     asked = {"query": query, "from": end - 1_800_000, "until": end - 300_000}
     explore(page, view="table", type=profile_type, **{name: str(value) for name, value in asked.items()})
     top = api(cluster, "top", profile_type=profile_type, limit=10, **asked)
-    has_the_functions(page, top, tmp_path)
+    expect_functions(page, top, tmp_path)
 
 
 def test_groups_of_the_timeline(page: Page, cluster: Cluster, tmp_path: Path) -> None:
@@ -57,7 +57,7 @@ def test_groups_of_the_timeline(page: Page, cluster: Cluster, tmp_path: Path) ->
     whole = sum(sum(values) for values in groups.values())
     assert whole == api(cluster, "flamegraph", profile_type=CPU, **{**asked, "from": asked["from"] + 1})["total"]
     for region, values in groups.items():
-        texts = written(
+        texts = formatted(
             tmp_path,
             [
                 f"quantity({sum(values)}, 'nanoseconds')",

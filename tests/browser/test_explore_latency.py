@@ -9,7 +9,7 @@ import pytest
 from playwright.sync_api import Page, Route, expect
 
 from tests.browser.conftest import OpenPage
-from tests.support.browser.explore_page import CHECKOUT, CPU, explore, question
+from tests.support.browser.explore_page import CHECKOUT, CPU, api_path, explore
 
 #: What is wanted is half a second; the rest is for slow machines.
 BOUND_MS = 2000
@@ -32,9 +32,9 @@ def test_the_first_questions_are_asked_before_the_page_is_complete_and_each_once
     page.on("request", lambda one: asked.append(one.url))
     with page.expect_response(lambda response: "/api/v1/timeline" in response.url and "group_by" in response.url):
         explore(page)
-    questions = [url for url in asked if question(url)]
+    questions = [url for url in asked if api_path(url)]
     assert max(Counter(questions).values()) == 1
-    assert Counter(map(question, questions)) == {
+    assert Counter(map(api_path, questions)) == {
         "series": 2,
         "flamegraph": 1,
         "timeline": 2,
@@ -59,7 +59,7 @@ def test_a_complete_link_asks_for_its_graph_at_once(
     page: Page, path: str, state: dict[str, str], graph: str, lists: str
 ) -> None:
     asked: list[str] = []
-    page.on("request", lambda one: asked.append(question(one.url)))
+    page.on("request", lambda one: asked.append(api_path(one.url)))
     held: list[Route] = []
     page.route(lists, lambda route: held.append(route))
     page.goto(f"/{path}?{urlencode(state)}")

@@ -16,7 +16,7 @@ from playwright.sync_api import Page, expect
 
 from tests.browser.conftest import CHROMIUM
 from tests.django.ui.test_page_scripts import NODE
-from tests.support.browser.explore_page import CPU, api, explore, has_the_functions
+from tests.support.browser.explore_page import CPU, api, expect_functions, explore
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
 
 pytestmark = pytest.mark.skipif(NODE is None, reason="no node on this machine; install Node 20 or later")
@@ -90,7 +90,7 @@ def test_self_and_total_of_the_ten_largest_functions(
     for column in ("self",) if file in REPAIRED else ("self", "total"):
         assert {name: by_name[name][column] for name, _ in said[f"top_{column}"]} == dict(said[f"top_{column}"])
     explore(page, view="table", type=profile_type, **{name: str(value) for name, value in asked.items()})
-    has_the_functions(page, {**top, "functions": top["functions"][:10]}, tmp_path)
+    expect_functions(page, {**top, "functions": top["functions"][:10]}, tmp_path)
 
 
 def test_the_difference_of_two_has_the_numbers_of_each(page: Page, cluster: Cluster) -> None:

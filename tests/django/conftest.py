@@ -11,8 +11,8 @@ from django.http import HttpResponse
 from django.test import Client
 
 from ingest.wiring import processes
-from tests.support.site.described import problems_of
 from tests.support.site.health import FixedHealth
+from tests.support.site.openapi_check import problems_of
 from tests.support.site.upload_times import MemoryUploadTimes
 
 

@@ -14,7 +14,7 @@ import pytest
 
 from tests.support.cluster.cluster import Cluster, clean_environment, wait_for
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
-from tests.support.cluster.pushers import Book, Pushers, audit
+from tests.support.cluster.pushers import Pushers, PushLedger, audit
 
 pytestmark = [pytest.mark.integration, pytest.mark.smoke, pytest.mark.timeout(300)]
 
@@ -80,7 +80,7 @@ def test_phlare_run_shows_the_function_that_used_the_cpu(cluster: Cluster, tmp_p
 
 
 def test_kill_nine_of_every_process_loses_and_doubles_nothing(cluster: Cluster) -> None:
-    book, start_ms = Book(service="killed"), now_ms() - 1000
+    book, start_ms = PushLedger(service="killed"), now_ms() - 1000
     with Pushers(cluster, book, "smoke", pushers=8) as pushers:
         pushers.wait_for_more(16, 60)
         cluster.kill_everything()

@@ -8,18 +8,18 @@ import pytest
 from playwright.sync_api import Page
 
 from tests.support.browser.flame.stage import serving
-from tests.support.browser.pages import Pages
+from tests.support.browser.pages import PagePool
 
 
 @pytest.fixture(scope="package")
-def address(kept_pages: Pages) -> Iterator[str]:
+def address(kept_pages: PagePool) -> Iterator[str]:
     with serving() as started:
         kept_pages.shared.add(started)
         yield started
 
 
 @pytest.fixture
-def page(kept_pages: Pages, address: str) -> Iterator[Page]:
+def page(kept_pages: PagePool, address: str) -> Iterator[Page]:
     """A page of a person who wants no motion, so that a zoom is where it leads at once."""
     opened = kept_pages.open(address, (1200, 900), reduced_motion="reduce")
     opened.goto(address)

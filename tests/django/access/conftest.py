@@ -26,14 +26,14 @@ from ingest.wiring import processes
 from ingest.wiring.access import create_token, unsaved_token
 from tests.support.site.fakes import (
     FixedInbox,
+    MemoryCancelledQueries,
     MemoryDistributor,
-    MemoryOfGivenUpQueries,
     MemoryQuerier,
     MemoryReceivers,
     NoProgress,
     default_settings,
 )
-from tests.support.site.office import SILENT, Office, office
+from tests.support.site.ring_admin import SILENT, RingAdminSetup, office
 from tests.support.site.routes import Persona
 
 ADMIN_TOKEN = "the token of the administration, for tests"
@@ -54,7 +54,7 @@ class Site:
     table: TokenTable
     distributor: MemoryDistributor
     querier: MemoryQuerier
-    office: Office
+    office: RingAdminSetup
     inbox_buffer: InboxBuffer
     receivers: MemoryReceivers = field(default_factory=MemoryReceivers)
 
@@ -117,7 +117,7 @@ def site(db: None, settings, monkeypatch: pytest.MonkeyPatch) -> Iterator[Site]:
         ring_actions=found.office.actions,
         inbox=FixedInbox(),
         inbox_buffer=found.inbox_buffer,
-        given_up_queries=MemoryOfGivenUpQueries(),
+        given_up_queries=MemoryCancelledQueries(),
         query_progress=NoProgress(),
         receiver_records=found.receivers,
     ):

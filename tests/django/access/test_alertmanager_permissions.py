@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from ingest.models import AlertmanagerRecord
 from tests.django.access.conftest import Site
-from tests.support.clients.scripted_server import Answer, serving
+from tests.support.clients.scripted_server import ScriptedResponse, serving
 from tests.support.site.routes import Persona
 
 STATUS = "/alertmanager/api/v2/status"
@@ -15,7 +15,7 @@ STATUS = "/alertmanager/api/v2/status"
 def test_members_get_the_status_without_the_configuration(site: Site, settings) -> None:
     settings.INGEST = replace(settings.INGEST, alertmanager_program="alertmanager")
     status = {"uptime": "long", "config": {"original": "url: secret"}}
-    with serving(Answer(200, status, (("Content-Type", "application/json"),))) as alertmanager:
+    with serving(ScriptedResponse(200, status, (("Content-Type", "application/json"),))) as alertmanager:
         AlertmanagerRecord.objects.create(tenant="ours", address=alertmanager.url)
         assert site.call(Persona.ADMIN, "GET", STATUS).json()["config"] == {"original": "url: secret"}
         for persona in (Persona.MEMBER, Persona.QUERY_TOKEN):

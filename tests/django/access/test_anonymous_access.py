@@ -16,7 +16,7 @@ from ingest.wiring import processes
 from tests.django.access.conftest import Site
 from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, MemorySources
 from tests.support.reading.tenant_sources import TenantSources
-from tests.support.site.fakes import NothingUsed
+from tests.support.site.fakes import UnusedLimits
 from tests.support.site.routes import ROWS, Kind, Persona, Row
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, samples
 
@@ -181,7 +181,7 @@ def test_no_tool_for_coding_agents_tells_of_another_tenant(stored: Site, tool: s
     known = {field.encode_name for one in TOOLS if one.name == tool for field in fields(one.question)}
     arguments = {name: value for name, value in asked.items() if name in known}
     message = {**TOOL_CALL, "params": {"name": tool, "arguments": arguments}}
-    with processes.override(shared_limits=NothingUsed()):
+    with processes.override(shared_limits=UnusedLimits()):
         told = stored.call(Persona.STRANGER, "POST", "/mcp", json.dumps(message), tenant="theirs")
     assert told.status_code == 200
     [content] = told.json()["result"]["content"]

@@ -40,7 +40,7 @@ from ingest.rules.groups import parse_group
 from ingest.saved_items import Setting
 from ingest.wiring import processes
 from tests.django.access.conftest import BY, Site
-from tests.support.clients.scripted_server import Answer, Script, serving
+from tests.support.clients.scripted_server import Script, ScriptedResponse, serving
 from tests.support.profiles.pprof import pprof
 from tests.support.site.routes import ROWS, RULES, Kind, Persona, Row
 
@@ -118,7 +118,7 @@ def world(site: Site, settings, tmp_path: Path) -> Iterator[World]:
     save_groups("theirs", "x", [parse_group(RULE)], BY)
     (tmp_path / "amtool").symlink_to(str(shutil.which("true")))  # takes every configuration
     settings.INGEST = replace(settings.INGEST, alertmanager_program=str(tmp_path / "alertmanager"))
-    with serving(Answer(200)) as alertmanager:
+    with serving(ScriptedResponse(200)) as alertmanager:
         running = parse_config(ALERTMANAGER_CONFIG).digest  # so that nobody waits until it is in force
         AlertmanagerRecord.objects.create(tenant="theirs", running=running, address=alertmanager.url)
         made = World(site, ada, alertmanager)

@@ -14,9 +14,9 @@ from ingest.profiles.reasons import Reason
 from ingest.querier.types import MissingSource, SourceReport
 from ingest.wiring import processes
 from tests.django.api.conftest import Site
-from tests.support.clients.coding_agent import ask_site, text_of
+from tests.support.clients.coding_agent import run_against_site, text_of
 from tests.support.profiles.pprof import pprof
-from tests.support.site.fakes import FixedInbox, NothingUsed
+from tests.support.site.fakes import FixedInbox, UnusedLimits
 
 if TYPE_CHECKING:
     from mcp import Client
@@ -36,7 +36,7 @@ def shop(site: Site) -> Site:
 
 
 def ask(tool: str, **arguments: Any) -> str:
-    return ask_site(lambda client: text_of(client, tool, **arguments))
+    return run_against_site(lambda client: text_of(client, tool, **arguments))
 
 
 def refused(tool: str, **arguments: Any) -> str:
@@ -47,7 +47,7 @@ def refused(tool: str, **arguments: Any) -> str:
         assert result.is_error
         return result.content[0].text  # type: ignore[union-attr, no-any-return]
 
-    return ask_site(script)
+    return run_against_site(script)
 
 
 @pytest.mark.parametrize("mode", ["auto", "legacy"])
@@ -55,7 +55,7 @@ def test_the_client_of_the_sdk_lists_and_calls_tools(shop: Site, mode: str) -> N
     async def script(client: Client) -> tuple[list[Any], str, str | None]:
         return (await client.list_tools()).tools, await text_of(client, "list_services"), client.instructions
 
-    tools, services, instructions = ask_site(script, mode)
+    tools, services, instructions = run_against_site(script, mode)
     assert "checkout" in services
     assert "list_services" in (instructions or "")
     for tool in tools:
@@ -173,7 +173,7 @@ def test_missing_data_is_explained_by_what_was_refused(shop: Site) -> None:
     inbox.add(
         Cause("anonymous", "/ingest", "agent/1", labels, PushStatus.REJECTED, Reason.SAMPLES_LIMIT, (), ()), refusal
     )
-    with processes.override(inbox=inbox, shared_limits=NothingUsed()):
+    with processes.override(inbox=inbox, shared_limits=UnusedLimits()):
         text = ask("why_no_data", service="cart")
         assert "It has 17 000 samples, 16 000 are allowed. Limit: max_profile_stacktrace_samples." in text
         assert "Services with data at any time: checkout" in text

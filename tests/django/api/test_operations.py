@@ -15,8 +15,8 @@ from ingest.api.proto import push_pb2
 from ingest.api.urls import urlpatterns
 from ingest.wiring import processes
 from tests.django.api.conftest import Site
-from tests.support.site.described import strict
 from tests.support.site.health import FixedHealth
+from tests.support.site.openapi_check import strict
 
 
 def test_healthz_answers_whatever_the_state(site: Site) -> None:

@@ -14,7 +14,7 @@ from ingest.storage.metrics.record import decode_samples
 from ingest.wiring import processes
 from tests.django.api.conftest import Site
 from tests.support.formats.otlp.metrics import request
-from tests.support.writing.native_histograms import spelled_kinds
+from tests.support.writing.native_histograms import decoded_samples_by_kind
 from tests.support.writing.scripted_ingesters import ScriptedIngesters, always
 
 PROTOBUF, JSON = "application/x-protobuf", "application/json"
@@ -80,7 +80,7 @@ def test_json_keeps_exemplars_with_their_hexadecimal_ids(site: Site, ingesters: 
     metrics = [{"name": "m", kind: {"aggregationTemporality": 2, "dataPoints": [point]}}]
     body = json.dumps({"resourceMetrics": [{"scopeMetrics": [{"metrics": metrics}]}]}).encode()
     assert site.post("v1/metrics", body, JSON).content == b"{}"
-    [(labels, points)] = spelled_kinds(
+    [(labels, points)] = decoded_samples_by_kind(
         decode_samples(one).samples for one in ingesters.batches[-1].payloads.values()
     ).items()
     assert (f'{{"span_id":"{span}","trace_id":"{trace}"}}' in labels, points) == (True, [(now_ms, 0.5)])

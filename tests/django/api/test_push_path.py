@@ -19,7 +19,7 @@ from ingest.wiring import processes
 from tests.bench import load
 from tests.support.profiles.pprof import pprof
 from tests.support.site.fakes import default_settings
-from tests.support.writing.buckets import Clock, MemoryLender, MemoryRegistry
+from tests.support.writing.buckets import Clock, MemoryRegistry, MemoryTokenBucketStore
 from tests.support.writing.call_trace import traced_calls
 from tests.support.writing.scripted_ingesters import ScriptedIngesters, always
 
@@ -38,7 +38,7 @@ class Pushes:
         self.ingesters = ScriptedIngesters(always(*[AckCode.STORED] * copies), lambda placement: target)
         distributor = self.ingesters.distributor(
             now_ns=time.time_ns,
-            rates=RateLimiter(MemoryLender(clock), clock),
+            rates=RateLimiter(MemoryTokenBucketStore(clock), clock),
             series=SeriesLimiter(MemoryRegistry(clock), clock),
         )
         self.parts = {

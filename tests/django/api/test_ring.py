@@ -16,7 +16,7 @@ from ring.core.hashring import Snapshot
 from ring.core.replication import RingRules
 from ring.core.states import InstanceState
 from tests.django.ui.test_pages import FixedRingView
-from tests.support.site.office import SILENT, Office, office
+from tests.support.site.ring_admin import SILENT, RingAdminSetup, office
 
 NOW_MS = 1_000_000
 TOKEN = "a token for tests"
@@ -45,7 +45,7 @@ def ring() -> Iterator[None]:
 
 
 @pytest.fixture
-def scene(settings) -> Iterator[Office]:  # type: ignore[no-untyped-def]
+def scene(settings) -> Iterator[RingAdminSetup]:  # type: ignore[no-untyped-def]
     settings.ADMIN_TOKEN = TOKEN
     made = office(silent=SILENT)
     with processes.override(ring_actions=made.actions):
@@ -89,7 +89,7 @@ def test_tokens_are_listed_when_asked_for(client: Client, ring: None, query: str
     assert document["now"] == 1000.0
 
 
-def test_the_form_forgets_and_leads_back_to_the_page(client: Client, scene: Office) -> None:
+def test_the_form_forgets_and_leads_back_to_the_page(client: Client, scene: RingAdminSetup) -> None:
     answer = client.post("/ring", {"forget": "silent"}, headers=AUTHORIZED)
     assert (answer.status_code, answer["Location"]) == (302, "/ring")
     assert "silent" not in scene.ring.entries
@@ -104,11 +104,11 @@ def test_the_form_forgets_and_leads_back_to_the_page(client: Client, scene: Offi
         pytest.param({}, 400, id="no name"),
     ],
 )
-def test_the_form_says_what_is_wrong(client: Client, scene: Office, form: dict[str, str], status: int) -> None:
+def test_the_form_says_what_is_wrong(client: Client, scene: RingAdminSetup, form: dict[str, str], status: int) -> None:
     assert client.post("/ring", form, headers=AUTHORIZED).status_code == status
 
 
-def test_a_store_that_is_away_is_an_error_of_the_server(client: Client, scene: Office) -> None:
+def test_a_store_that_is_away_is_an_error_of_the_server(client: Client, scene: RingAdminSetup) -> None:
     scene.ring.is_away = True
     answer = client.post("/ring", {"forget": "silent"}, headers=AUTHORIZED)
     assert answer.status_code == 503
@@ -124,7 +124,7 @@ def test_a_history_that_cannot_be_read_is_unavailable(client: Client, settings, 
 
 
 @pytest.mark.django_db
-def test_the_audit_log_is_read_newest_first(client: Client, scene: Office) -> None:
+def test_the_audit_log_is_read_newest_first(client: Client, scene: RingAdminSetup) -> None:
     log = OrmAuditLog()
     for number in range(3):
         log.end(log.begin(Actor("ada", "192.0.2.7"), RingAction.FLUSH, f"i-{number}"), ActionOutcome.DONE, "It did.")

@@ -12,7 +12,7 @@ from django.test import Client
 from ingest.administration.types import ActionOutcome, ActionResult
 from ingest.api.urls import urlpatterns
 from ingest.wiring import processes
-from tests.support.site.office import SILENT, Office, office
+from tests.support.site.ring_admin import SILENT, RingAdminSetup, office
 
 pytestmark = pytest.mark.django_db
 
@@ -39,7 +39,7 @@ ROUTES = [
 
 
 @pytest.fixture
-def scene(settings) -> Iterator[Office]:  # type: ignore[no-untyped-def]
+def scene(settings) -> Iterator[RingAdminSetup]:  # type: ignore[no-untyped-def]
     settings.ADMIN_TOKEN = TOKEN
     made = office(silent=SILENT)
     User.objects.create_user("ada", password="right", is_staff=True)
@@ -57,7 +57,7 @@ def basic(name: str, password: str) -> str:
     return "Basic " + base64.b64encode(f"{name}:{password}".encode()).decode()
 
 
-def untouched(scene: Office) -> bool:
+def untouched(scene: RingAdminSetup) -> bool:
     return not (scene.ring.changes or scene.ingesters.told or scene.audit.lines)
 
 
@@ -72,7 +72,7 @@ def test_every_route_of_the_administration_is_in_the_table() -> None:
 
 
 @pytest.mark.parametrize(("method", "path"), ROUTES)
-def test_a_stranger_is_told_to_sign_in(scene: Office, method: str, path: str) -> None:
+def test_a_stranger_is_told_to_sign_in(scene: RingAdminSetup, method: str, path: str) -> None:
     answer = call(Client(), method, path)
     assert answer.status_code == 401
     assert answer.json()["reason"] == "unauthenticated"
@@ -82,7 +82,7 @@ def test_a_stranger_is_told_to_sign_in(scene: Office, method: str, path: str) ->
 
 @pytest.mark.parametrize(("method", "path"), ROUTES)
 @pytest.mark.parametrize("way", ["session", "basic"])
-def test_an_ordinary_user_may_not(scene: Office, method: str, path: str, way: str) -> None:
+def test_an_ordinary_user_may_not(scene: RingAdminSetup, method: str, path: str, way: str) -> None:
     client = Client()
     if way == "session":
         client.login(username="joe", password="right")
@@ -95,7 +95,7 @@ def test_an_ordinary_user_may_not(scene: Office, method: str, path: str, way: st
 
 @pytest.mark.parametrize(("method", "path"), ROUTES)
 @pytest.mark.parametrize("way", ["session", "basic", "token"])
-def test_an_administrator_may(scene: Office, method: str, path: str, way: str) -> None:
+def test_an_administrator_may(scene: RingAdminSetup, method: str, path: str, way: str) -> None:
     client = Client()
     if way == "session":
         client.login(username="ada", password="right")
@@ -120,7 +120,7 @@ def test_an_administrator_may(scene: Office, method: str, path: str, way: str) -
         pytest.param("Bearer " + "x" * 2000, id="too long"),
     ],
 )
-def test_wrong_credentials_are_refused_whoever_is_signed_in(scene: Office, header: str) -> None:
+def test_wrong_credentials_are_refused_whoever_is_signed_in(scene: RingAdminSetup, header: str) -> None:
     client = Client()
     client.login(username="ada", password="right")
     answer = call(client, "POST", f"{ONE}/shutdown", Authorization=header)
@@ -128,14 +128,14 @@ def test_wrong_credentials_are_refused_whoever_is_signed_in(scene: Office, heade
     assert untouched(scene)
 
 
-def test_without_a_token_of_the_server_nobody_has_it(scene: Office, settings) -> None:  # type: ignore[no-untyped-def]
+def test_without_a_token_of_the_server_nobody_has_it(scene: RingAdminSetup, settings) -> None:  # type: ignore[no-untyped-def]
     settings.ADMIN_TOKEN = ""
     assert call(Client(), "POST", f"{ONE}/shutdown", Authorization="Bearer ").status_code == 401
     assert untouched(scene)
 
 
 @pytest.mark.parametrize(("method", "path"), [route for route in ROUTES if route[0] != "GET"])
-def test_a_session_needs_the_csrf_token_too(scene: Office, method: str, path: str) -> None:
+def test_a_session_needs_the_csrf_token_too(scene: RingAdminSetup, method: str, path: str) -> None:
     client = Client(enforce_csrf_checks=True)
     client.login(username="ada", password="right")
     answer = call(client, method, path)
@@ -147,12 +147,12 @@ def test_a_session_needs_the_csrf_token_too(scene: Office, method: str, path: st
     assert call(client, method, path, **{"X-CSRFToken": token}).status_code in (200, 302)
 
 
-def test_a_token_needs_no_csrf_token(scene: Office) -> None:
+def test_a_token_needs_no_csrf_token(scene: RingAdminSetup) -> None:
     client = Client(enforce_csrf_checks=True)
     assert call(client, "POST", f"{ONE}/read-only", Authorization=f"Bearer {TOKEN}").status_code == 200
 
 
-def test_a_user_who_was_switched_off_is_a_stranger(scene: Office) -> None:
+def test_a_user_who_was_switched_off_is_a_stranger(scene: RingAdminSetup) -> None:
     User.objects.filter(username="ada").update(is_active=False)
     assert call(Client(), "POST", f"{ONE}/flush", Authorization=basic("ada", "right")).status_code == 401
 
@@ -168,7 +168,7 @@ def test_a_user_who_was_switched_off_is_a_stranger(scene: Office) -> None:
     ],
 )
 def test_what_went_wrong_is_a_status_a_reason_and_a_sentence(
-    scene: Office, outcome: ActionOutcome, status: int, reason: str
+    scene: RingAdminSetup, outcome: ActionOutcome, status: int, reason: str
 ) -> None:
     scene.ingesters.answer = ActionResult(outcome, "A sentence.")
     answer = call(Client(), "POST", f"{ONE}/shutdown", Authorization=f"Bearer {TOKEN}")
@@ -177,10 +177,10 @@ def test_what_went_wrong_is_a_status_a_reason_and_a_sentence(
     assert ("Retry-After" in answer) is (status == 503)
 
 
-def test_a_flush_nobody_waits_for_is_accepted(scene: Office) -> None:
+def test_a_flush_nobody_waits_for_is_accepted(scene: RingAdminSetup) -> None:
     scene.ingesters.answer = ActionResult(ActionOutcome.ACCEPTED, "It does.")
     assert call(Client(), "POST", f"{ONE}/flush", Authorization=f"Bearer {TOKEN}").status_code == 202
 
 
-def test_reading_the_ring_is_open_to_everybody(scene: Office) -> None:
+def test_reading_the_ring_is_open_to_everybody(scene: RingAdminSetup) -> None:
     assert Client().get("/ring").status_code == 200

@@ -36,8 +36,8 @@ from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.django.compaction.conftest import DELAY_NS, GRACE_NS, HELD_NS, START_NS, Clocked, Scene
 from tests.support.promql.histograms import Histogram
 from tests.support.storage.merging import ulids
-from tests.support.writing.native_histograms import named_histograms, spelled_kinds
-from tests.support.writing.remote_write import Spelled, named, spelled
+from tests.support.writing.native_histograms import decoded_samples_by_kind, named_histograms
+from tests.support.writing.remote_write import Spelled, decoded_samples, named
 
 MINUTE_MS = 60_000
 START_MS = START_NS // 10**6
@@ -98,7 +98,7 @@ class Metrics(Scene):
         """Return the minutes of each metric in these blocks, as often as they are there."""
         found: dict[str, list[int]] = {}
         for block in self.blocks():
-            held: Spelled = spelled(merged(SampleBlock(block).read((), *EVER)))
+            held: Spelled = decoded_samples(merged(SampleBlock(block).read((), *EVER)))
             for name, points in held.items():
                 found.setdefault(name, []).extend(int(value) for _, value in points)
         return {name: sorted(minutes) for name, minutes in found.items()}
@@ -147,7 +147,7 @@ def test_replicas_become_one_and_hours_a_day(scene: Metrics) -> None:
 
 def test_native_histograms_are_merged_deleted_and_leave_the_bucket_in_the_same_way(scene: Metrics) -> None:
     def sums() -> dict[str, list[float]]:
-        held = spelled_kinds(one for block in scene.blocks() for one in SampleBlock(block).read((), *EVER))
+        held = decoded_samples_by_kind(one for block in scene.blocks() for one in SampleBlock(block).read((), *EVER))
         return {name: [one.sum for _, one in held[name]] for name in held.keys() & {"wait", "size"}}
 
     for minutes in (range(40), range(20, 60)):

@@ -21,13 +21,13 @@ from ingest.reports.weekly import CLAIM_MS, DELAY_MS, WeeklyReports
 from ingest.time_units import MS_PER_WEEK
 from ingest.wiring import processes
 from ingest.wiring.reports import send_weekly
-from tests.support.clients.scripted_server import Answer, Script, serving
+from tests.support.clients.scripted_server import Script, ScriptedResponse, serving
 from tests.support.comparing.fortnight import BOTH, END_MS, Fortnight
 from tests.support.site.fakes import MemoryQuerier, default_settings
 
 pytestmark = pytest.mark.django_db
 MONDAY_MS = END_MS + DELAY_MS
-TAKEN, AWAY, TOO_LARGE = Answer(200), Answer(503), Answer(413)
+TAKEN, AWAY, TOO_LARGE = ScriptedResponse(200), ScriptedResponse(503), ScriptedResponse(413)
 
 
 class NoRecords:
@@ -40,7 +40,7 @@ class NoRecords:
 
 
 @contextmanager
-def chat(settings: Any, *answers: Answer, **more: object) -> Iterator[tuple[Script, MemoryQuerier]]:
+def chat(settings: Any, *answers: ScriptedResponse, **more: object) -> Iterator[tuple[Script, MemoryQuerier]]:
     """Two tenants with a fortnight of profiles, one without any, and the webhook."""
     rows = [*Fortnight(tenant="a").release("shop", 58).rows, *Fortnight(tenant="b").run("mail", BOTH).rows]
     for tenant in "abc":

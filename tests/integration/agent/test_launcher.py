@@ -21,7 +21,7 @@ import pytest
 from ingest.api.proto import profile_pb2
 from phlareweb.agent.delivery.run_profile import MAX_CACHED_FILES
 from tests.integration.agent.receiver import ProfileReceiver, environment, run
-from tests.support.clients.scripted_server import Answer, serving
+from tests.support.clients.scripted_server import ScriptedResponse, serving
 from tests.support.cluster.cluster import ROOT, wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
@@ -150,7 +150,7 @@ def test_the_command_and_the_program_import_nothing_heavy(receiver: ProfileRecei
 
 
 def test_a_rejected_token_gives_one_line_without_link_or_secret() -> None:
-    with serving(Answer(401, {"message": "The token is \x1b[2Jrevoked."})) as server:
+    with serving(ScriptedResponse(401, {"message": "The token is \x1b[2Jrevoked."})) as server:
         url = server.url.replace("//", "//ann:hunter2@")
         done = run([*phlare_run(url, "--token", "hunter3"), *python("job(0.1); time.sleep(1.5); job(0.1)")])
 

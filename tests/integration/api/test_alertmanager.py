@@ -14,7 +14,7 @@ import psutil
 import pytest
 import yaml
 
-from tests.support.clients.scripted_server import Answer, Script, serving
+from tests.support.clients.scripted_server import Script, ScriptedResponse, serving
 from tests.support.cluster.cluster import START_SECONDS, Cluster, wait_for
 from tests.support.writing.remote_write import series, snappy
 
@@ -124,7 +124,7 @@ def test_a_wrong_configuration_is_refused_with_the_cause_and_changes_nothing(clu
 def test_alerts_templates_and_silences_are_those_of_their_tenant(cluster: Cluster) -> None:
     tenants = [Tenant(cluster, name) for name in ("red", "blue")]
     red, blue = tenants
-    with serving(Answer(200, {"ok": True}, (("Content-Type", "application/json"),))) as chat:
+    with serving(ScriptedResponse(200, {"ok": True}, (("Content-Type", "application/json"),))) as chat:
         for tenant in tenants:
             text = f'{{{{ define "slack.default.text" }}}}{tenant.name}: {{{{ .CommonLabels.of }}}}{{{{ end }}}}'
             assert tenant.load(config("slack", api_url=f"{chat.url}/{tenant.name}"), own=text)[0] == 201
@@ -159,7 +159,7 @@ def test_a_template_is_called_by_its_file_name_and_a_failed_delivery_is_shown(cl
         return next(iter(tenant.get("/api/v1/receivers")["receivers"]), {"message": ""})
 
     assert other.load("route: {receiver: a}\nreceivers: [{name: a}]\n")[0] == 201
-    with serving(Answer(200, {"ok": True}, (("Content-Type", "application/json"),))) as chat:
+    with serving(ScriptedResponse(200, {"ok": True}, (("Content-Type", "application/json"),))) as chat:
         slack = config("slack", api_url=f"{chat.url}/shop", text='{{ template "text[1].tmpl" . }}')
         assert shop.load(slack)[0] == 201
         shop.heat(2)
@@ -182,12 +182,12 @@ def test_a_webhook_that_fails_is_shown_without_its_secret_until_it_recovers(clus
     def message() -> str:
         return "".join(one["message"] for one in tenant.get("/api/v1/receivers")["receivers"])
 
-    with serving(Answer(503)) as chat:
+    with serving(ScriptedResponse(503)) as chat:
         assert tenant.load(config("webhook", url=f"{chat.url}/secret-path?key=secret"))[0] == 201
         tenant.heat(2)
         wait_for(lambda: "chat/webhook[0]" in message(), 120, "the failure is shown")
         assert "secret" not in message()
-        chat.answers[:] = [Answer(200)]
+        chat.answers[:] = [ScriptedResponse(200)]
         wait_for(lambda: not message(), 120, "the failure is gone")
     tenant.call("DELETE", CONFIG)
 
@@ -215,7 +215,7 @@ def test_no_firing_alert_is_resolved_by_a_killed_ingester_or_a_restart(cluster: 
         since = datetime.now(UTC)
         wait_for(lambda: steady.evaluated() > since and steady.get(f"{API}/alerts"), 120, f"it fires after {what}")
 
-    with serving(Answer(200)) as chat:
+    with serving(ScriptedResponse(200)) as chat:
         assert steady.load(config("webhook", url=f"{chat.url}/hook", send_resolved=True))[0] == 201
         assert steady.silence("Other")[0] == 200
         steady.heat(2)

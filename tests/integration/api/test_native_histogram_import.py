@@ -17,9 +17,9 @@ from ingest.importing.tsdb_block import DELETED
 from ingest.metrics.histograms import GAUGE, KEY_BASE
 from ingest.storage.metrics.block import SampleBlock
 from tests.integration.api.test_tsdb_import import STALE, post
-from tests.support.promql.beside import PROMETHEUS, keeping_prometheus
 from tests.support.promql.histograms import Histogram
-from tests.support.writing.native_histograms import message, spelled_kinds
+from tests.support.promql.prometheus_servers import PROMETHEUS, storing_prometheus
+from tests.support.writing.native_histograms import decoded_samples_by_kind, message
 from tests.support.writing.remote_write import field, series, snappy
 from tests.unit.importing.test_service import MIDNIGHT, Target
 
@@ -51,7 +51,7 @@ def test_integers_floats_gauges_ends_and_deletions(tmp_path: Path, monkeypatch: 
         "floats": observed(4, Histogram(schema=8, threshold=2.0**-128), 0.25),
     }
     ended = {name: (points[-1][0] + 1, Histogram(sum=STALE)) for name, points in sent.items() if name != "gauge"}
-    with keeping_prometheus(tmp_path) as theirs:
+    with storing_prometheus(tmp_path) as theirs:
         for at in range(SAMPLES + 1):  # in the order of time, as its head wants them
             points = {name: one[at] for name, one in sent.items()} if at < SAMPLES else ended
             written = [
@@ -64,7 +64,7 @@ def test_integers_floats_gauges_ends_and_deletions(tmp_path: Path, monkeypatch: 
         snapshot = tmp_path / "data" / "snapshots" / json.loads(post(f"{admin}/snapshot"))["data"]["name"]
     [block] = snapshot.iterdir()  # what is deleted from a block stays in it, beside a tombstone
     block.rename(tmp_path / "data" / block.name)
-    with keeping_prometheus(tmp_path, "--storage.tsdb.retention.time=100y") as theirs:
+    with storing_prometheus(tmp_path, "--storage.tsdb.retention.time=100y") as theirs:
         start, end = (sent["coarse"][at][0] / 1000 for at in (10, 19))
         deleted = urlencode({"match[]": "coarse", "start": start - 1, "end": end + 1})
         post(f"{theirs.url}/api/v1/admin/tsdb/delete_series?{deleted}")
@@ -75,7 +75,7 @@ def test_integers_floats_gauges_ends_and_deletions(tmp_path: Path, monkeypatch: 
     receipt = target.run(tmp_path / "data" / block.name)
 
     assert (receipt.samples, receipt.left_out) == (4 * SAMPLES - 10 + len(ended) + 1, {DELETED: 10})
-    stored = spelled_kinds(part for one in target.blocks for part in SampleBlock(one).read((), 0, 2**62))
+    stored = decoded_samples_by_kind(part for one in target.blocks for part in SampleBlock(one).read((), 0, 2**62))
     for name, (time_ms, _) in ended.items():
         last_ms, last = stored[name].pop()
         assert (last_ms, np.float64(last.sum).tobytes()) == (time_ms, np.float64(STALE).tobytes())

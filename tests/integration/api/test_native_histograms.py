@@ -16,9 +16,9 @@ from ingest.metrics.sent_samples import SentSamples
 from ingest.profiles.formats.message_fields import Fields
 from tests.support.cluster.cluster import Cluster, free_port, wait_for
 from tests.support.formats.otlp.metrics import request
-from tests.support.promql.beside import PROMETHEUS, Api, prometheus
 from tests.support.promql.histograms import listed
 from tests.support.promql.native_exporter import NativeExporter
+from tests.support.promql.prometheus_servers import PROMETHEUS, Api, prometheus
 from tests.support.writing.native_histograms import whole
 from tests.support.writing.remote_write import field, snappy
 

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from tests.support.cluster.cluster import Cluster, free_port, wait_for
-from tests.support.promql.beside import PROMETHEUS, Api, Shop, prometheus, reading_prometheus
+from tests.support.promql.prometheus_servers import PROMETHEUS, Api, Shop, prometheus, remote_read_prometheus
 
 pytestmark = [
     pytest.mark.integration,
@@ -189,7 +189,7 @@ def test_expressions_have_the_same_results_at_a_moment_and_over_time(pair: Pair)
 
 
 def test_another_prometheus_reads_the_samples_from_here(pair: Pair, tmp_path: Path) -> None:
-    with reading_prometheus(tmp_path, f"{pair.ours.url}/api/v1/read") as reader:
+    with remote_read_prometheus(tmp_path, f"{pair.ours.url}/api/v1/read") as reader:
         beside = Pair(pair.theirs, reader, pair.moment)
         for expression in ('{job=~"k.*|bakery"}[40s]', "rate(shop_orders_total[10s])", 'up{job!="kiosk"}'):
             assert difference(beside, "query", {"query": expression, "time": pair.moment}) is None

@@ -13,7 +13,7 @@ import pytest
 
 from tests.integration.api.test_prometheus_parity import Pair, difference
 from tests.support.cluster.cluster import Cluster
-from tests.support.promql.beside import PROMETHEUS, Api, keeping_prometheus
+from tests.support.promql.prometheus_servers import PROMETHEUS, Api, storing_prometheus
 from tests.support.promql.tsdb import PROMTOOL, blocks_of
 from tests.support.writing.native_histograms import message
 from tests.support.writing.remote_write import field, series, snappy
@@ -69,7 +69,7 @@ def test_a_snapshot_gives_equal_answers_and_is_imported_once(shared_cluster: Clu
     end = int(time.time()) - 3 * 86_400
     start = end - 3600 * HOURS
     blocks_of(history(start), tmp_path)
-    with keeping_prometheus(tmp_path) as theirs:
+    with storing_prometheus(tmp_path) as theirs:
         admin = f"{theirs.url}/api/v1/admin/tsdb"
         post(f"{theirs.url}/api/v1/write", recent(end + 3 * 3600))
         deleted = {"match[]": 'moved_total{pod="p2"}', "start": start + 600, "end": start + 3 * 3600}

@@ -30,7 +30,7 @@ from phlareweb import server_settings
 from tests.support.archive.stored import MINUTE_NS, MORNING_NS, damage, merge, profile, upload
 from tests.support.cluster import postgresql
 from tests.support.cluster.cluster import wait_for
-from tests.support.cluster.harm import IS_LONG
+from tests.support.cluster.fault_runs import IS_LONG
 from tests.support.cluster.launcher import clean_environment, launch, manage
 from tests.support.cluster.s3_server import S3Server
 
@@ -238,7 +238,7 @@ def running_s3(log: Path) -> Iterator[S3Server]:
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(postgresql.why_impossible() is not None, reason=postgresql.why_impossible() or "")
+@pytest.mark.skipif(postgresql.skip_reason() is not None, reason=postgresql.skip_reason() or "")
 def test_two_mishaps_lose_nothing_with_postgresql_and_s3(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with postgresql.running() as databases, running_s3(tmp_path / "s3.log") as s3:
 

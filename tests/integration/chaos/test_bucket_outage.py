@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.cluster.cluster import Cluster, wait_for
-from tests.support.cluster.harm import QUICK, lasting, suffer
+from tests.support.cluster.fault_runs import QUICK, fault_seconds, run_fault
 from tests.support.cluster.s3_server import S3Server
 
 pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(3600)]
@@ -19,8 +19,8 @@ def test_object_storage_may_be_away(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path / "data", environment={**QUICK, **store.environment()})
     cluster.start()
     try:
-        outcome = suffer(
-            cluster, "object storage is away", store.gate.shut, store.gate.open, lasting(12, 600), ingesters=3
+        outcome = run_fault(
+            cluster, "object storage is away", store.gate.shut, store.gate.open, fault_seconds(12, 600), ingesters=3
         )
         assert outcome.refused == 0, outcome
         assert '"maintenance_failed"' in cluster.log(), "no upload was due while the bucket was away"

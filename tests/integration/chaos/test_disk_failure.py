@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.cluster.cluster import Cluster
-from tests.support.cluster.harm import QUICK, lasting, suffer
+from tests.support.cluster.fault_runs import QUICK, fault_seconds, run_fault
 
 pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(3600)]
 
@@ -76,11 +76,11 @@ def test_a_full_disk(cluster: Cluster, small_disk: Path) -> None:
             except OSError:
                 return
 
-    outcome = suffer(cluster, "a disk is full", fill, ballast.unlink, lasting(8, 60), ingesters=3)
+    outcome = run_fault(cluster, "a disk is full", fill, ballast.unlink, fault_seconds(8, 60), ingesters=3)
     assert outcome.refused == 0, outcome
 
 
 def test_a_slow_disk(cluster: Cluster, folder: Path) -> None:
     switch = folder / "slow"
-    outcome = suffer(cluster, "a disk is slow", switch.touch, switch.unlink, lasting(8, 60), ingesters=3)
+    outcome = run_fault(cluster, "a disk is slow", switch.touch, switch.unlink, fault_seconds(8, 60), ingesters=3)
     assert outcome.refused == 0, outcome

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.cluster.cluster import Cluster
-from tests.support.cluster.harm import QUICK, lasting, suffer
+from tests.support.cluster.fault_runs import QUICK, fault_seconds, run_fault
 
 pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(3600)]
 
@@ -39,7 +39,7 @@ def test_a_storm_of_kills(tmp_path: Path) -> None:
         killer.join()
 
     try:
-        suffer(cluster, f"a storm of kills (seed {SEED})", killer.start, end, lasting(10, 120), ingesters=3)
+        run_fault(cluster, f"a storm of kills (seed {SEED})", killer.start, end, fault_seconds(10, 120), ingesters=3)
     finally:
         if killer.is_alive():
             end()

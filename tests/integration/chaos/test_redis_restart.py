@@ -11,7 +11,7 @@ import redis
 
 from phlareweb.up.redis_server import find_server
 from tests.support.cluster.cluster import Cluster, free_port, wait_for
-from tests.support.cluster.harm import QUICK, lasting, suffer
+from tests.support.cluster.fault_runs import QUICK, fault_seconds, run_fault
 
 pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(3600)]
 
@@ -71,7 +71,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory, server: OwnRedis) -> Itera
 
 
 def test_redis_comes_back_with_its_data(cluster: Cluster, server: OwnRedis) -> None:
-    suffer(cluster, "Redis restarts with its data", server.kill, server.start, lasting(3, 60), ingesters=3)
+    run_fault(cluster, "Redis restarts with its data", server.kill, server.start, fault_seconds(3, 60), ingesters=3)
 
 
 def test_redis_comes_back_empty(cluster: Cluster, server: OwnRedis) -> None:
@@ -79,4 +79,4 @@ def test_redis_comes_back_empty(cluster: Cluster, server: OwnRedis) -> None:
         server.lose_everything()
         server.start()
 
-    suffer(cluster, "Redis restarts without its data", server.kill, return_empty, lasting(3, 60), ingesters=3)
+    run_fault(cluster, "Redis restarts without its data", server.kill, return_empty, fault_seconds(3, 60), ingesters=3)

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.cluster.cluster import Cluster
-from tests.support.cluster.harm import QUICK, lasting, suffer
+from tests.support.cluster.fault_runs import QUICK, fault_seconds, run_fault
 
 pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(3600)]
 
@@ -34,24 +34,24 @@ def test_a_zone_that_hangs_beyond_its_heartbeat_timeout(cluster: Cluster) -> Non
             for pid in cluster.pids(role):
                 os.kill(pid, number)
 
-    outcome = suffer(
+    outcome = run_fault(
         cluster,
         "a zone hangs",
         inject=lambda: send(signal.SIGSTOP),
         heal=lambda: send(signal.SIGCONT),
-        lasting_seconds=lasting(12, 90),
+        lasting_seconds=fault_seconds(12, 90),
         ingesters=INGESTERS,
     )
     assert outcome.refused == 0, outcome
 
 
 def test_a_zone_that_is_killed(cluster: Cluster) -> None:
-    outcome = suffer(
+    outcome = run_fault(
         cluster,
         "a zone is killed",
         inject=lambda: [cluster.kill(role) for role in ZONE_A],
         heal=lambda: None,
-        lasting_seconds=lasting(2, 10),
+        lasting_seconds=fault_seconds(2, 10),
         ingesters=INGESTERS,
     )
     assert outcome.refused == 0, outcome

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.support.clients.coding_agent import ask_server, text_of
+from tests.support.clients.coding_agent import run_against_server, text_of
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.cluster.marked_profiles import push
 
@@ -45,7 +45,7 @@ async def find_what_got_slower(client: Client) -> Agent:
 
 
 def test_the_slow_function_of_the_demo_is_found_with_its_caller_and_line(cluster: Cluster) -> None:
-    agent = ask_server(find_what_got_slower, f"http://127.0.0.1:{cluster.port}/mcp")
+    agent = run_against_server(find_what_got_slower, f"http://127.0.0.1:{cluster.port}/mcp")
     _, changes, neighbors, lines, history = agent.told
     assert changes.startswith("load_tax_rate is new")
     assert "Verdict: slower." in changes
@@ -63,5 +63,5 @@ def test_a_service_without_data_is_explained_by_its_refused_push(cluster: Cluste
         return await text_of(client, "why_no_data", service="broken")
 
     url = f"http://127.0.0.1:{cluster.port}/mcp"
-    wait_for(lambda: "malformed_profile" in ask_server(why, url), 30, "the push in the inbox")
-    assert 'Nothing of {service_name="broken"} is stored' in ask_server(why, url)
+    wait_for(lambda: "malformed_profile" in run_against_server(why, url), 30, "the push in the inbox")
+    assert 'Nothing of {service_name="broken"} is stored' in run_against_server(why, url)

@@ -18,7 +18,7 @@ from ingest.api.http.form import read_parts
 from ingest.profiles.formats.unpack import unpack
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Rejection
-from tests.support.clients.answers import Program
+from tests.support.clients.profiled_program import Program
 from tests.support.clients.relay import Relay, relaying
 from tests.support.clients.toolchains import go_program, java_classes, maven_jar, node_project, python_with, require
 from tests.support.cluster.cluster import Cluster, wait_for

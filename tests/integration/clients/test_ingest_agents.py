@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.clients.answers import CPU, Program, run_program
+from tests.support.clients.profiled_program import CPU, Program, run_program
 from tests.support.clients.toolchains import go_program, node_project, python_with, require
 from tests.support.cluster.cluster import Cluster
 

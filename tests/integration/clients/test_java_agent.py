@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.clients.answers import CPU, Program
+from tests.support.clients.profiled_program import CPU, Program
 from tests.support.clients.toolchains import maven_jar, require, run
 from tests.support.cluster.cluster import Cluster, wait_for
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.clients.answers import CPU, Program, run_program
+from tests.support.clients.profiled_program import CPU, Program, run_program
 from tests.support.cluster.cluster import Cluster
 
 pytestmark = [

@@ -15,7 +15,7 @@ from ingest.ui.shell import NAVIGATION
 from tests.support.cluster.cluster import wait_for
 from tests.support.cluster.deployed import INGESTERS, METRICS_TOKEN, PROCESSES, WEBS, WORKERS, Deployment, deployed
 from tests.support.cluster.marked_profiles import marked_profile
-from tests.support.cluster.pushers import Book, Pushers, audit
+from tests.support.cluster.pushers import Pushers, PushLedger, audit
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(900)]
 
@@ -54,7 +54,7 @@ def counted_load(deployment: Deployment, service: str) -> Iterator[Pushers]:
 
     Its answer may be 503, as for a push that misses its deadline on a busy machine. The balancer's own are 502 and 504.
     """
-    book, started_ms = Book(service), time.time_ns() // 1_000_000
+    book, started_ms = PushLedger(service), time.time_ns() // 1_000_000
     # A starting web process accepts connections before it has loaded the site, which is slow on a busy machine.
     with Pushers(deployment, book, service, pushers=6, timeout_seconds=90) as pushers:
         pushers.wait_for_more(6, 60)

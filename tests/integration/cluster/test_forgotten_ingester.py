@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from tests.support.cluster.cluster import Cluster, wait_for
-from tests.support.cluster.harm import QUICK, has_caught_up
-from tests.support.cluster.pushers import Book, Pushers, audit
+from tests.support.cluster.fault_runs import QUICK, has_caught_up
+from tests.support.cluster.pushers import Pushers, PushLedger, audit
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(900)]
 
@@ -45,7 +45,7 @@ def test_it_registers_again_as_of_now_and_nothing_is_lost_or_doubled(cluster: Cl
     cluster.wait_until_whole(3)
     before = row(cluster)
     assert before is not None
-    book = Book(service="ghost")
+    book = PushLedger(service="ghost")
     started_ms = time.time_ns() // 1_000_000 - 1000
     (pid,) = cluster.processes()[GHOST]
     with Pushers(cluster, book, "halted", pushers=4) as pushers:

@@ -16,8 +16,8 @@ import pytest
 
 from tests.support.cluster import launcher
 from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.fault_runs import QUICK
 from tests.support.cluster.faults import disks_nearly_full, displaced, two_read_only
-from tests.support.cluster.harm import QUICK
 from tests.support.cluster.launcher import clean_environment, manage
 from tests.support.cluster.nearly_full_disk import may_fill_up
 

@@ -17,8 +17,8 @@ import pytest
 import redis
 
 from ingest.adapters.redis.keys import write_queue
-from tests.support.cluster.asking import client_of, held_by, push_numbered, shown_states, wait_until_drained
 from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.ingester_reads import client_of, held_by, push_numbered, shown_states, wait_until_drained
 from tests.support.cluster.marked_profiles import counted_marks
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]

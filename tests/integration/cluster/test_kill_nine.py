@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.cluster.cluster import Cluster
-from tests.support.cluster.pushers import Book, Pushers, audit
+from tests.support.cluster.pushers import Pushers, PushLedger, audit
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 
@@ -40,7 +40,7 @@ def cluster(tmp_path: Path) -> Cluster:
 
 def test_every_acknowledged_profile_is_there_exactly_once(cluster: Cluster) -> None:
     rng = random.Random(SEED)
-    book = Book()
+    book = PushLedger()
     started_ms = time.time_ns() // 1_000_000 - 1000
     try:
         for number in range(ROUNDS):
@@ -58,7 +58,7 @@ def test_every_acknowledged_profile_is_there_exactly_once(cluster: Cluster) -> N
     print(f"seed {SEED}: {len(book.acknowledged)} acknowledged, 0 lost, 0 doubled in {ROUNDS} rounds")
 
 
-def _one_round(cluster: Cluster, number: int, victim: str, rng: random.Random, book: Book) -> int:
+def _one_round(cluster: Cluster, number: int, victim: str, rng: random.Random, book: PushLedger) -> int:
     refused_before = book.refused
     with Pushers(cluster, book, str(number)) as pushers:
         time.sleep(rng.uniform(0.5, ROUND_SECONDS / 2))
@@ -72,7 +72,7 @@ def _one_round(cluster: Cluster, number: int, victim: str, rng: random.Random, b
     return book.refused - refused_before
 
 
-def _check(cluster: Cluster, book: Book, started_ms: int) -> None:
+def _check(cluster: Cluster, book: PushLedger, started_ms: int) -> None:
     """Hold what the database has against what was promised."""
     found = audit(cluster, book, started_ms)
     assert not found.lost, f"{len(found.lost)} of {len(book.acknowledged)} lost, e.g. {found.lost[:5]} (seed {SEED})"

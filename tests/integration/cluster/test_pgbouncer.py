@@ -18,7 +18,7 @@ import pytest
 
 from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, wait_for
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
-from tests.support.cluster.postgresql import MAX_CONNECTIONS, Databases, running, why_impossible
+from tests.support.cluster.postgresql import MAX_CONNECTIONS, Databases, running, skip_reason
 from tests.support.cluster.sender import Sender
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(600)]
@@ -59,7 +59,7 @@ else:
 
 @pytest.fixture(scope="module")
 def databases() -> Iterator[Databases]:
-    if reason := why_impossible():
+    if reason := skip_reason():
         pytest.skip(reason)
     with running() as found:
         yield found

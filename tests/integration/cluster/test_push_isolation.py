@@ -15,7 +15,7 @@ from contextlib import ExitStack
 import pytest
 
 from tests.support.cluster.cluster import Cluster, wait_for
-from tests.support.cluster.large_files import noticed, repetitive_file, upload
+from tests.support.cluster.large_files import measured_impact, repetitive_file, upload
 from tests.support.cluster.marked_profiles import marked_profile
 
 IDLE_AGENTS, PUSHING_AGENTS = 5_000, 50
@@ -59,7 +59,7 @@ def test_five_thousand_idle_agents_leave_a_place_for_others(cluster: Cluster, ma
 
 def test_pushes_are_answered_while_ten_large_files_are_read(cluster: Cluster) -> None:
     file = repetitive_file(FILE_BYTES)
-    with noticed(cluster) as found, ThreadPoolExecutor(FILES) as pool:
+    with measured_impact(cluster) as found, ThreadPoolExecutor(FILES) as pool:
         uploads = [pool.submit(upload, cluster, file, number) for number in range(FILES)]
         wait_for(lambda: len(cluster.processes().get("file_reader", [])) == 2, 60, "two files are being read")
         with cluster.halted("file_reader"):

@@ -17,8 +17,8 @@ from ingest.querier.types import UnavailableError
 from ingest.reading.messages import BlockRef, PartSelection, ReadOp, ReadReply, ReadRequest
 from ingest.reading.slices import SLICE_BYTES
 from ingest.storage.parts.cancellation import reading_while
-from tests.support.cluster.asking import client_of
 from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.ingester_reads import client_of
 from tests.support.cluster.stored_blocks import OF_TENANTS, put_hours
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(500)]

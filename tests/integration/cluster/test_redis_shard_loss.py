@@ -15,11 +15,11 @@ from ingest.adapters.write_path.redis_memory import RedisMemory
 from ingest.adapters.write_path.redis_publisher import RedisPublisher
 from ingest.distributor.ports import Batch
 from tests.support.cluster import launcher
-from tests.support.cluster.asking import client_of, held_by, push_numbered
 from tests.support.cluster.cluster import Cluster, wait_for
-from tests.support.cluster.harm import QUICK
+from tests.support.cluster.fault_runs import QUICK
+from tests.support.cluster.ingester_reads import client_of, held_by, push_numbered
 from tests.support.cluster.launcher import clean_environment, manage
-from tests.support.cluster.pushers import Book, Pushers, audit
+from tests.support.cluster.pushers import Pushers, PushLedger, audit
 from tests.support.cluster.queue_redis import PASSWORD, QueueRedis
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(900)]
@@ -62,7 +62,7 @@ def test_kill_nine_of_one_refuses_loses_and_doubles_nothing_and_all_tell_of_it(
 ) -> None:
     wait_until_well(cluster)
     assert "redis zone-a" in {one["name"] for one in asked(cluster, "status")["components"]}
-    book, started_ms = Book(), time.time_ns() // 1_000_000 - 1000
+    book, started_ms = PushLedger(), time.time_ns() // 1_000_000 - 1000
     words = "Redis zone-a does not respond, so no pushes reach ingester-0."
     with Pushers(cluster, book, "counted", pushers=8) as pushers:
         pushers.wait_for_more(20, PATIENCE_SECONDS)

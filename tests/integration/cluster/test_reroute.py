@@ -17,8 +17,8 @@ import redis
 from ingest.adapters.redis.celery_messages import task_message
 from ingest.adapters.redis.keys import TICK_KEY, payload_key, read_queue, write_queue
 from ingest.profiles.record.record import encode_record
-from tests.support.cluster.asking import client_of, held_by, push_numbered
-from tests.support.cluster.cluster import Cluster, runs, wait_for
+from tests.support.cluster.cluster import Cluster, is_running, wait_for
+from tests.support.cluster.ingester_reads import client_of, held_by, push_numbered
 from tests.support.cluster.launcher import clean_environment, launch, manage
 from tests.support.cluster.marked_profiles import counted_marks
 from tests.support.storage.pushes import CPU, Group, push, samples
@@ -52,7 +52,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         (killed,) = map(psutil.Process, made.processes()[GONE])
         made.kill(GONE)
         # Until Redis has seen the end of its connection, it would hand it one message more.
-        wait_for(lambda: not runs(killed), 60, "it is dead")
+        wait_for(lambda: not is_running(killed), 60, "it is dead")
         with client_of(made) as probe:
             probe.ping()
         yield made

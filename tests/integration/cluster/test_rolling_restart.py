@@ -10,7 +10,7 @@ import psutil
 import pytest
 
 from tests.support.cluster.cluster import Cluster, wait_for
-from tests.support.cluster.harm import QUICK, RECOVERY_SECONDS, has_caught_up, suffer
+from tests.support.cluster.fault_runs import QUICK, RECOVERY_SECONDS, has_caught_up, run_fault
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(900)]
 
@@ -38,6 +38,6 @@ def test_a_rolling_restart_refuses_loses_and_doubles_nothing(cluster: Cluster) -
             cluster.wait_until_whole(INGESTERS, RECOVERY_SECONDS)
             wait_for(lambda: has_caught_up(cluster), RECOVERY_SECONDS, "it takes what waited for it")
 
-    outcome = suffer(cluster, "rolling restart", restart_all, lambda: None, 0.0, INGESTERS)
+    outcome = run_fault(cluster, "rolling restart", restart_all, lambda: None, 0.0, INGESTERS)
     assert outcome.refused == 0, outcome
     assert "killing it" not in cluster.log(), "every ingester ended by itself"

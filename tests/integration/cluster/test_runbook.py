@@ -14,11 +14,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.clients.scripted_server import Answer, Script, serving
-from tests.support.cluster.alerts import RULES, commands_of, reading, type_in, would_fire
+from tests.support.clients.scripted_server import Script, ScriptedResponse, serving
+from tests.support.cluster.alerts import RULES, commands_of, reading, run_shell_line, would_fire
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
+from tests.support.cluster.fault_runs import QUICK
 from tests.support.cluster.faults import disks_nearly_full, displaced, two_read_only
-from tests.support.cluster.harm import QUICK
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.cluster.nearly_full_disk import may_fill_up
 from tests.support.cluster.queue_redis import QueueRedis
@@ -67,7 +67,7 @@ class Scene:
 def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
     folder = tmp_path_factory.mktemp("alerts")
     with ExitStack() as stack:
-        redis, webhook = stack.enter_context(QueueRedis()), stack.enter_context(serving(Answer(200)))
+        redis, webhook = stack.enter_context(QueueRedis()), stack.enter_context(serving(ScriptedResponse(200)))
         own = {"PHLARE_QUEUE_REDIS_URLS": f"zone-a={redis.url}", "PHLARE_ALERT_WEBHOOK": webhook.url}
         cluster = Cluster(folder / "data", environment={**SETTINGS, **own, **may_fill_up(folder, folder / "data/full")})
         cluster.start()
@@ -107,7 +107,7 @@ class Watched:
         assert lines
         for example, name in names.items():
             lines = [line.replace(example.replace("_", "-"), name) for line in lines]
-        return "\n".join(type_in(self._cluster, line) for line in lines)
+        return "\n".join(run_shell_line(self._cluster, line) for line in lines)
 
     def _fires_since(self, first: Mapping[str, float]) -> bool:
         self.use()
@@ -118,7 +118,7 @@ def requests_fail(scene: Scene, alert: Watched) -> None:
     alert.use = scene.push
     with two_read_only(scene.cluster):
         alert.fires()
-        type_in(scene.cluster, "python " + re.findall(r"Run `(manage.py .+?)`", alert.type())[0])
+        run_shell_line(scene.cluster, "python " + re.findall(r"Run `(manage.py .+?)`", alert.type())[0])
         alert.ends()
 
 
@@ -169,7 +169,7 @@ def ingester_not_ready(scene: Scene, alert: Watched) -> None:
 
 
 def uploads_stopped(scene: Scene, alert: Watched) -> None:
-    alert.use = lambda: (scene.push(), type_in(scene.cluster, "python manage.py flush"))
+    alert.use = lambda: (scene.push(), run_shell_line(scene.cluster, "python manage.py flush"))
     alert.use()
     with displaced(scene.cluster, "bucket", Path.touch):
         alert.fires()
@@ -188,7 +188,7 @@ def bucket_reads_fail(scene: Scene, alert: Watched) -> None:
         told = alert.type(1)
         assert all(block.name in told for block in blocks)
         for block in blocks:
-            type_in(scene.cluster, commands_of("PhlareBucketReadsFail")[1].replace("BLOCK", block.name))
+            run_shell_line(scene.cluster, commands_of("PhlareBucketReadsFail")[1].replace("BLOCK", block.name))
         alert.ends()
 
 
@@ -235,13 +235,13 @@ def profiles_rejected(scene: Scene, alert: Watched) -> None:
 
 
 def messages_fail(scene: Scene, alert: Watched) -> None:
-    scene.webhook.answers[:] = [Answer(500)]
+    scene.webhook.answers[:] = [ScriptedResponse(500)]
     file = scene.cluster.data_dir / "always.yaml"
     file.write_text("groups: [{name: own, interval: 10s, rules: [{alert: Always, expr: vector(1)}]}]")
     scene.cluster.manage("rules", "load", str(file))
     alert.fires()
     assert "500" in alert.type(1)
-    scene.webhook.answers[:] = [Answer(200)]
+    scene.webhook.answers[:] = [ScriptedResponse(200)]
     alert.type()
     alert.ends()
 

@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from tests.support.cluster.cluster import Cluster, wait_for
-from tests.support.cluster.harm import QUICK, has_caught_up
+from tests.support.cluster.fault_runs import QUICK, has_caught_up
 from tests.support.cluster.launcher import clean_environment, manage
-from tests.support.cluster.pushers import Book, Pushers, audit
+from tests.support.cluster.pushers import Pushers, PushLedger, audit
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(900)]
 
@@ -47,7 +47,7 @@ def probe(cluster: Cluster, instance: str) -> tuple[int, str]:
 
 
 def test_it_uploads_everything_leaves_the_ring_and_is_not_started_again(cluster: Cluster) -> None:
-    book = Book(service="drain")
+    book = PushLedger(service="drain")
     started_ms = time.time_ns() // 1_000_000 - 1000
     pids = cluster.processes()[LEAVER]
     wait_for(lambda: probe(cluster, LEAVER)[0] == 0, 120, "the probe finds it ready")

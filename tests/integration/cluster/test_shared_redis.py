@@ -13,8 +13,8 @@ import pytest
 import redis
 
 from tests.support.cluster.cluster import Cluster, wait_for
-from tests.support.cluster.harm import QUICK, has_caught_up
-from tests.support.cluster.pushers import Book, Pushers, audit
+from tests.support.cluster.fault_runs import QUICK, has_caught_up
+from tests.support.cluster.pushers import Pushers, PushLedger, audit
 from tests.support.ring.servers import PASSWORD, Replicated, replicated
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(400)]
@@ -58,7 +58,7 @@ def first(pair: Replicated, second: Cluster, tmp_path_factory: pytest.TempPathFa
 
 
 def test_every_key_and_queue_carries_the_name(pair: Replicated, second: Cluster) -> None:
-    with Pushers(second, Book(service="alone"), "alone", pushers=4) as pushers:
+    with Pushers(second, PushLedger(service="alone"), "alone", pushers=4) as pushers:
         pushers.wait_for_more(20, 60)
         client = redis.Redis(unix_socket_path=pair.url.partition("@")[2], password=PASSWORD, db=DATABASE)
         wait_for(lambda: bool(client.exists(f"{RING}/phlare:tick")), 60, "the worker has done a round")
@@ -68,7 +68,7 @@ def test_every_key_and_queue_carries_the_name(pair: Replicated, second: Cluster)
 
 
 def test_kills_and_handed_over_queues_stay_in_their_cluster(first: Cluster, second: Cluster) -> None:
-    book_of_first, book_of_second = Book(service="first"), Book(service="second")
+    book_of_first, book_of_second = PushLedger(service="first"), PushLedger(service="second")
     started_ms = time.time_ns() // 1_000_000 - 1000
     with Pushers(first, book_of_first, "one", 4) as one, Pushers(second, book_of_second, "two", 4) as two:
         for cluster in (first, second):
@@ -85,7 +85,7 @@ def test_kills_and_handed_over_queues_stay_in_their_cluster(first: Cluster, seco
 def test_pushes_resume_within_seconds_when_primary_and_replica_swap_roles(
     pair: Replicated, first: Cluster, second: Cluster
 ) -> None:
-    book_of_first, book_of_second = Book(service="before"), Book(service="after")
+    book_of_first, book_of_second = PushLedger(service="before"), PushLedger(service="after")
     started_ms = time.time_ns() // 1_000_000 - 1000
     with Pushers(first, book_of_first, "one", 4) as one, Pushers(second, book_of_second, "two", 4) as two:
         for _ in range(2):  # there and back: the old primary is one again
@@ -97,12 +97,14 @@ def test_pushes_resume_within_seconds_when_primary_and_replica_swap_roles(
     assert_kept_apart(first, second, book_of_first, book_of_second, started_ms)
 
 
-def assert_kept_apart(first: Cluster, second: Cluster, of_first: Book, of_second: Book, started_ms: int) -> None:
+def assert_kept_apart(
+    first: Cluster, second: Cluster, of_first: PushLedger, of_second: PushLedger, started_ms: int
+) -> None:
     """Each has what it acknowledged, once, and nothing of the other."""
     wait_for(lambda: has_caught_up(first) and has_caught_up(second), 60, "every queue is drained")
     stored = [audit(first, of_first, started_ms), audit(second, of_second, started_ms)]
     seen = [
-        audit(first, Book(service=of_second.service), started_ms),
-        audit(second, Book(service=of_first.service), started_ms),
+        audit(first, PushLedger(service=of_second.service), started_ms),
+        audit(second, PushLedger(service=of_first.service), started_ms),
     ]
     assert [found for found in stored + seen if not found.is_clean] == []

@@ -19,8 +19,8 @@ from urllib.parse import urlencode
 import pytest
 
 from ingest.api.proto import push_pb2
+from tests.support.cluster.catalogue import levels
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
-from tests.support.cluster.kept_blocks import levels
 from tests.unit.profiles.formats.jfr.test_corpus import TICKS_PER_SECOND
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]

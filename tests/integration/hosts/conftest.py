@@ -9,7 +9,7 @@ from contextlib import suppress
 import pytest
 
 from tests.support.hosts.durations import SETTINGS
-from tests.support.hosts.fleet import Fleet, why_impossible
+from tests.support.hosts.fleet import Fleet, skip_reason
 
 #: Scenarios mostly wait. With pytest-xdist so many fleets share them, and begin first.
 FLEETS = 2
@@ -26,7 +26,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 @pytest.fixture(scope="package")
 def started_fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
     """A running cluster; skips with the reason on a machine that cannot have hosts."""
-    reason = why_impossible()
+    reason = skip_reason()
     if reason is not None:
         pytest.skip(reason)
     fleet = Fleet(tmp_path_factory.mktemp("hosts"), SETTINGS)

@@ -10,7 +10,7 @@ import pytest
 
 from tests.support.hosts.durations import CUT_SECONDS
 from tests.support.hosts.fleet import INGESTERS, Fleet
-from tests.support.hosts.traffic import Traffic, assert_no_push_notices
+from tests.support.hosts.traffic import Traffic, assert_pushes_unaffected
 from tests.support.hosts.wrong_clock import wrong_clock
 
 pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(1200)]
@@ -37,7 +37,7 @@ def rolling_restart(fleet: Fleet, traffic: Traffic) -> None:
 
 @pytest.mark.parametrize("trouble", [power_lost, rolling_restart], ids=lambda trouble: trouble.__name__)
 def test_no_push_notices(fleet: Fleet, trouble: Callable[[Fleet, Traffic], None]) -> None:
-    assert_no_push_notices(fleet, trouble)
+    assert_pushes_unaffected(fleet, trouble)
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.cluster.cluster import ROOT, wait_for
-from tests.support.hosts.network import Network, remove_left_over, why_impossible
+from tests.support.hosts.network import Network, remove_left_over, skip_reason
 
 pytestmark = [pytest.mark.integration, pytest.mark.alone]
 
@@ -23,7 +23,7 @@ NAMESPACES = Path("/run/netns")
 
 @pytest.fixture
 def network() -> Iterator[Network]:
-    reason = why_impossible()
+    reason = skip_reason()
     if reason is not None:
         pytest.skip(reason)
     made = Network(["here", "there"])

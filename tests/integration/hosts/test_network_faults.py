@@ -10,7 +10,7 @@ import pytest
 
 from tests.support.hosts.durations import CUT_SECONDS, DELAY_SECONDS
 from tests.support.hosts.fleet import Fleet
-from tests.support.hosts.traffic import Traffic, assert_no_push_notices
+from tests.support.hosts.traffic import Traffic, assert_pushes_unaffected
 
 pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(1200)]
 
@@ -52,4 +52,4 @@ def cut_from_the_data(fleet: Fleet, traffic: Traffic) -> None:
     "trouble", [cut_both_ways, deaf, mute, slow, cut_from_the_data], ids=lambda trouble: trouble.__name__
 )
 def test_no_push_notices(fleet: Fleet, trouble: Callable[[Fleet, Traffic], None]) -> None:
-    assert_no_push_notices(fleet, trouble)
+    assert_pushes_unaffected(fleet, trouble)

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
+from tests.support.cluster.catalogue import levels
 from tests.support.cluster.cluster import OF_ANY_TIME, ROOT, Cluster, clean_environment, wait_for
-from tests.support.cluster.kept_blocks import levels
 from tests.support.cluster.prepared import prepare
 
 RELEASE = Path(__file__).parent / "release_0_5_0"

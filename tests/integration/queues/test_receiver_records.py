@@ -17,7 +17,7 @@ from ingest.adapters.alerting.receiver_records import TEST_TASK, NotificationSub
 from ingest.adapters.redis.celery_messages import parse_task_message
 from ingest.adapters.redis.keys import GENERAL_QUEUE, RECEIVERS_KEY
 from ingest.wiring import processes, receivers
-from tests.support.clients.scripted_server import Answer, Script, serving
+from tests.support.clients.scripted_server import Script, ScriptedResponse, serving
 
 pytestmark = pytest.mark.integration
 
@@ -29,7 +29,7 @@ TAXES = NotificationSubject("team-a", "SlowTaxes")
 def chat(client: redis.Redis, settings) -> Iterator[Script]:  # type: ignore[no-untyped-def]
     """A chat that refuses three messages and takes the next ones, as the settings name it."""
     with (
-        serving(*[Answer(404, f"no hook {PASSWORD}")] * 3, Answer(200, "ok")) as server,
+        serving(*[ScriptedResponse(404, f"no hook {PASSWORD}")] * 3, ScriptedResponse(200, "ok")) as server,
         processes.override(redis=client),
     ):
         url = server.url.replace("//", f"//root:{PASSWORD}@")
@@ -80,7 +80,7 @@ def test_a_failure_is_said_once_and_known_until_a_message_arrives(chat: Script, 
 
 def test_a_refused_message_is_said_once_beside_those_that_are_taken(chat: Script, client: redis.Redis) -> None:
     other = NotificationSubject("team-a", "Busy")
-    chat.answers = [Answer(status, "so") for status in (400, 200, 400, 200, 200)]
+    chat.answers = [ScriptedResponse(status, "so") for status in (400, 200, 400, 200, 200)]
     receivers.announce()
     (endpoint,) = receivers.endpoints(ReceiverKind.WEBHOOK)
     with capture_logs() as lines:
@@ -95,7 +95,7 @@ def test_a_refused_message_is_said_once_beside_those_that_are_taken(chat: Script
 
 @pytest.mark.parametrize("name", ["alertmanager-2", "webhook", "release-webhook"])
 def test_a_worker_sends_a_test_and_its_asker_sees_the_answer(chat: Script, client: redis.Redis, name: str) -> None:
-    chat.answers = [Answer(200, "thanks")]
+    chat.answers = [ScriptedResponse(200, "thanks")]
     receivers.announce()
     named = next(named for named, _ in receivers.listed() or () if named.name == name)
     with ThreadPoolExecutor(1) as pool:

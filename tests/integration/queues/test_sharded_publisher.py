@@ -14,8 +14,8 @@ from ingest.distributor.ports import ReplicaSet
 from ingest.profiles.record.acks import AckCode
 from ring.core.quorum import QuorumOutcome
 from tests.integration.ring.conftest import eventually
-from tests.support.cluster.lanes import Lanes, push
 from tests.support.cluster.queue_redis import QueueRedis
+from tests.support.cluster.sharded_write_path import ShardedWritePath, push
 
 pytestmark = pytest.mark.integration
 
@@ -27,7 +27,7 @@ QUORUM, ALL = ReplicaSet(("a", "b", "c"), 1), ReplicaSet(("a", "b", "c"), 0)
 @dataclass
 class Scene:
     servers: dict[str, QueueRedis]
-    lanes: Lanes
+    lanes: ShardedWritePath
 
     def payloads(self, name: str) -> int:
         with self.servers[name].client() as client:
@@ -42,7 +42,7 @@ class Scene:
 def scene() -> Iterator[Scene]:
     with ExitStack() as stack:
         servers = {name: stack.enter_context(QueueRedis()) for name in ("main", "x", "y")}
-        yield Scene(servers, Lanes(stack, {name: one.url for name, one in servers.items()}, PLACED))
+        yield Scene(servers, ShardedWritePath(stack, {name: one.url for name, one in servers.items()}, PLACED))
         for one in servers.values():
             one.kill()  # or each reader would wait for the end of its blocking read
 

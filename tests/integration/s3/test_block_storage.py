@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from ingest.administration.identity import METADATA_FOLDER
+from tests.support.cluster.catalogue import levels
 from tests.support.cluster.cluster import Cluster, wait_for
-from tests.support.cluster.kept_blocks import levels
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.cluster.s3_server import BUCKET, S3Server
 

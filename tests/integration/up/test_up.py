@@ -17,7 +17,7 @@ import psutil
 import pytest
 
 from tests.support.cluster.cluster import ROOT, free_port, wait_for
-from tests.support.cluster.launcher import Launched, clean_environment, launch
+from tests.support.cluster.launcher import LaunchedProcess, clean_environment, launch
 from tests.support.cluster.prepared import prepare
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(300)]
@@ -43,7 +43,7 @@ class Up:
             *options,
         ]
         with output.open("wb") as stream:
-            self.process: subprocess.Popen[bytes] | Launched
+            self.process: subprocess.Popen[bytes] | LaunchedProcess
             if is_loaded:
                 self.process = launch(arguments, clean_environment(), stream)
                 return

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.integration.ring.conftest import Server, server
-from tests.support.cluster.launcher import Launched, clean_environment, launch
+from tests.support.cluster.launcher import LaunchedProcess, clean_environment, launch
 from tests.support.cluster.prepared import prepare
 
 __all__ = ["server"]
@@ -22,7 +22,7 @@ SERVING = "ingester_serving"
 class Worker:
     """A worker process that believes to be an ingester, and its log."""
 
-    process: Launched
+    process: LaunchedProcess
     path: Path
 
     def events(self) -> list[dict[str, object]]:

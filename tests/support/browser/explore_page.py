@@ -32,7 +32,7 @@ def loaded(page: Page) -> None:
     has_status(page, "loaded")
 
 
-def question(url: str) -> str:
+def api_path(url: str) -> str:
     """Return the path below ``/api/v1/`` that a page asks, empty for what is none of its questions."""
     path = urlsplit(url).path
     return path.removeprefix("/api/v1/") if path.startswith("/api/v1/") and path not in _OF_THE_HEADER else ""
@@ -52,7 +52,7 @@ def api(cluster: Cluster, path: str, **parameters: object) -> dict[str, Any]:
     return answer
 
 
-def written(folder: Path, expressions: list[str]) -> list[str]:
+def formatted(folder: Path, expressions: list[str]) -> list[str]:
     """Return what the page's own ``format.js`` makes of numbers, in one run of the script engine."""
     assert NODE is not None
     (folder / "package.json").write_text('{"type": "module"}', "utf-8")
@@ -64,14 +64,14 @@ def written(folder: Path, expressions: list[str]) -> list[str]:
     return texts
 
 
-def has_the_functions(page: Page, top: dict[str, Any], folder: Path) -> None:
+def expect_functions(page: Page, top: dict[str, Any], folder: Path) -> None:
     """Expect the table of the page to have the numbers of an answer of ``/api/v1/top``: its total, its functions."""
     unit = json.dumps(top["unit"])
     expressions = [f"quantity({top['total']}, {unit})"]
     for row in top["functions"]:
         for value in (row["self"], row["total"]):
             expressions += [f"quantity({value}, {unit})", f"percent({value} / {top['total']})"]
-    texts = written(folder, expressions)
+    texts = formatted(folder, expressions)
     held = "in use on average, from" if top["in_use"] else "in"
     expect(page.locator("#facts")).to_contain_text(f"{texts[0]} {held} {top['profiles']} profile")
     rows = page.locator("#functions .list-body [role=row]")

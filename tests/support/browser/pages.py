@@ -18,7 +18,7 @@ def in_pixels(size: tuple[int, int]) -> ViewportSize:
 
 
 @dataclass
-class Opened:
+class TrackedPage:
     """A page and what it did that it should not."""
 
     page: Page
@@ -61,15 +61,15 @@ class Opened:
             self.strangers.append(url)
 
 
-class Pages:
+class PagePool:
     """Gives a test as many pages as it wants, each with cookies of its own, and takes them back."""
 
     def __init__(self, browser: Browser) -> None:
         self._browser = browser
         #: Addresses of servers that many tests share. The pages of any other end with their test, as it does soon.
         self.shared: set[str] = set()
-        self._given: list[Opened] = []
-        self._kept: list[Opened] = []
+        self._given: list[TrackedPage] = []
+        self._kept: list[TrackedPage] = []
 
     def open(
         self, address: str, size: tuple[int, int], expected: tuple[str, ...] = (), is_own: bool = False, **media: Any
@@ -81,7 +81,7 @@ class Pages:
         is_own = is_own or address not in self.shared
         one = None if is_own else next((one for one in self._kept if one.address == address), None)
         if one is None:
-            one = Opened(self._browser.new_page(base_url=address), address, is_own=is_own)
+            one = TrackedPage(self._browser.new_page(base_url=address), address, is_own=is_own)
         else:
             self._kept.remove(one)
         self._given.append(one)

@@ -39,7 +39,7 @@ class SiteTransport(httpx2.AsyncBaseTransport):
         return httpx2.Response(answered.status_code, headers=dict(answered.items()), content=answered.content)
 
 
-def ask_site(script: Script[T], mode: str = "auto", **headers: str) -> T:
+def run_against_site(script: Script[T], mode: str = "auto", **headers: str) -> T:
     """Run a script against the site in this process."""
     from mcp import Client
     from mcp.client.streamable_http import streamable_http_client
@@ -53,7 +53,7 @@ def ask_site(script: Script[T], mode: str = "auto", **headers: str) -> T:
     return asyncio.run(run())
 
 
-def ask_server(script: Script[T], url: str) -> T:
+def run_against_server(script: Script[T], url: str) -> T:
     """Run a script against a real server."""
     from mcp import Client
 

@@ -16,7 +16,7 @@ _OF_THE_CONNECTION = frozenset({"connection", "content-length", "date", "host", 
 
 
 @dataclass(frozen=True)
-class Passed:
+class RelayedRequest:
     """One request and how it was answered."""
 
     method: str
@@ -29,9 +29,9 @@ class Passed:
 @dataclass
 class Relay:
     url: str = ""
-    passed: list[Passed] = field(default_factory=list)
+    passed: list[RelayedRequest] = field(default_factory=list)
 
-    def of(self, path: str) -> list[Passed]:
+    def of(self, path: str) -> list[RelayedRequest]:
         """Return the requests of a path."""
         return [one for one in self.passed if one.path == path]
 
@@ -50,7 +50,9 @@ def relaying(cluster: Cluster) -> Iterator[Relay]:
             body = b"".join(_chunks(self.rfile)) if is_chunked else self.rfile.read(length)
             headers = {name: value for name, value in self.headers.items() if name.lower() not in _OF_THE_CONNECTION}
             status, content, answered = cluster.request(self.command, self.path, body, headers)
-            relay.passed.append(Passed(self.command, self.path, self.headers.get("Content-Type", ""), body, status))
+            relay.passed.append(
+                RelayedRequest(self.command, self.path, self.headers.get("Content-Type", ""), body, status)
+            )
             self.send_response(status)
             for name, value in answered.items():
                 if name.lower() not in _OF_THE_CONNECTION:

@@ -11,32 +11,32 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 
 @dataclass(frozen=True)
-class Answer:
+class ScriptedResponse:
     status: int
     document: object = None
     headers: tuple[tuple[str, str], ...] = ()
 
 
-STORED = Answer(200, {"push_id": "p", "stored": [{"profile_ids": ["a"]}], "rejected": [], "empty": False})
+STORED = ScriptedResponse(200, {"push_id": "p", "stored": [{"profile_ids": ["a"]}], "rejected": [], "empty": False})
 
 
 @dataclass
 class Script:
     """The last answer repeats."""
 
-    answers: list[Answer]
+    answers: list[ScriptedResponse]
     requests: list[tuple[str, dict[str, str], bytes]] = field(default_factory=list)
     url: str = ""
     _lock: threading.Lock = field(default_factory=threading.Lock)
 
-    def next(self, request: tuple[str, dict[str, str], bytes]) -> Answer:
+    def next(self, request: tuple[str, dict[str, str], bytes]) -> ScriptedResponse:
         with self._lock:
             self.requests.append(request)
             return self.answers.pop(0) if len(self.answers) > 1 else self.answers[0]
 
 
 @contextmanager
-def serving(*answers: Answer) -> Iterator[Script]:
+def serving(*answers: ScriptedResponse) -> Iterator[Script]:
     """Serve the answers in turn on a free port."""
     script = Script(list(answers))
 

@@ -42,7 +42,7 @@ def require(tool: str) -> str:
     return path
 
 
-def made(name: str, content: bytes, make: Callable[[Path], None]) -> Path:
+def cached_build(name: str, content: bytes, make: Callable[[Path], None]) -> Path:
     """Return a folder that ``make`` filled, now or before; ``content`` is all that the result depends on."""
     folder = cache_dir() / f"{name}-{hashlib.sha256(content).hexdigest()[:16]}"
     stamp = folder / ".complete"
@@ -77,7 +77,7 @@ def python_with(*requirements: str) -> Path:
         run([*into, "--disable-pip-version-check", *requirements], folder)
 
     content = "\n".join([sys.version, *requirements]).encode()
-    return made("python", content, install) / "bin" / "python"
+    return cached_build("python", content, install) / "bin" / "python"
 
 
 def maven_jar(artifact: str, sha256: str) -> Path:
@@ -87,7 +87,7 @@ def maven_jar(artifact: str, sha256: str) -> Path:
     def fetch(folder: Path) -> None:
         run([maven, "-q", "-B", "dependency:copy", f"-Dartifact={artifact}", f"-DoutputDirectory={folder}"], folder)
 
-    (jar,) = made("jar", artifact.encode(), fetch).glob("*.jar")
+    (jar,) = cached_build("jar", artifact.encode(), fetch).glob("*.jar")
     assert hashlib.sha256(jar.read_bytes()).hexdigest() == sha256
     return jar
 
@@ -95,7 +95,9 @@ def maven_jar(artifact: str, sha256: str) -> Path:
 def java_classes(source: Path) -> Path:
     """Return a folder with the classes of a source file."""
     javac = require("javac")
-    return made("classes", source.read_bytes(), lambda folder: run([javac, "-d", str(folder), str(source)], folder))
+    return cached_build(
+        "classes", source.read_bytes(), lambda folder: run([javac, "-d", str(folder), str(source)], folder)
+    )
 
 
 def go_program(source: Path) -> Path:
@@ -106,7 +108,7 @@ def go_program(source: Path) -> Path:
     def build(folder: Path) -> None:
         run([go, "build", "-o", str(folder / "program"), "."], source, **QUICK_GO)
 
-    return made("go", content, build) / "program"
+    return cached_build("go", content, build) / "program"
 
 
 def node_project(source: Path) -> Path:
@@ -120,4 +122,4 @@ def node_project(source: Path) -> Path:
             shutil.copy(path, folder)
         run([npm, "ci", "--no-audit", "--no-fund"], folder)
 
-    return made("node", content, install)
+    return cached_build("node", content, install)

@@ -68,7 +68,7 @@ def commands_of(alert: str) -> list[str]:
     return re.findall(r"```sh\n(.*?)```", section, re.DOTALL)[0].splitlines()
 
 
-def type_in(cluster: Cluster, line: str) -> str:
+def run_shell_line(cluster: Cluster, line: str) -> str:
     """Run a line in the folder above the data directory; returns what it printed, which may be why it failed."""
     words = shlex.split(line, comments=True)
     own = {"PHLARE_DATA_DIR": str(cluster.data_dir), "PHLARE_URL": f"http://127.0.0.1:{cluster.port}"}

@@ -23,7 +23,7 @@ from pathlib import Path
 
 import psutil
 
-from tests.support.cluster.launcher import ROOT, Launched, clean_environment, launch, manage
+from tests.support.cluster.launcher import ROOT, LaunchedProcess, clean_environment, launch, manage
 from tests.support.cluster.prepared import prepare
 
 #: What a process is, by its command line or the title that it has given itself.
@@ -107,7 +107,7 @@ class Cluster:
     environment: Mapping[str, str] = field(default_factory=dict)
     #: Whether it loads its code itself, as a user's does: for tests of how it starts and of the memory that it takes.
     loads_itself: bool = False
-    _supervisor: subprocess.Popen[bytes] | Launched | None = None
+    _supervisor: subprocess.Popen[bytes] | LaunchedProcess | None = None
 
     def start(self, timeout_seconds: float = START_SECONDS) -> float:
         """Start and wait until it takes pushes; returns the seconds that took."""
@@ -122,7 +122,7 @@ class Cluster:
             raise
         return time.monotonic() - started
 
-    def _start_supervisor(self) -> subprocess.Popen[bytes] | Launched:
+    def _start_supervisor(self) -> subprocess.Popen[bytes] | LaunchedProcess:
         options = [f"--port={self.port}", f"--grpc-port={self.grpc_port}", f"--data-dir={self.data_dir}"]
         arguments = ["manage.py", "up", *options, "--web-workers=1", *self.arguments]
         environment = {**clean_environment(), **self.environment}
@@ -181,7 +181,7 @@ class Cluster:
         for pid in [self._supervisor.pid, *(process.pid for process in victims)]:
             _kill(pid)
         self._supervisor.wait(30)
-        wait_for(lambda: not any(map(runs, victims)), 90, "killed processes are still there")
+        wait_for(lambda: not any(map(is_running, victims)), 90, "killed processes are still there")
 
     def manage(self, *arguments: str) -> str:
         """Run a management command on this cluster's data; returns what it printed."""
@@ -281,7 +281,7 @@ def _role(process: psutil.Process) -> str:
     return "web" if found[1] == "granian" else found[1]
 
 
-def runs(process: psutil.Process) -> bool:
+def is_running(process: psutil.Process) -> bool:
     """Whether a process has not ended, whoever has its number now or has yet to hear of the end.
 
     It is a zombie from the end of its first thread, and has its connections and locks until that of the last.

@@ -22,7 +22,7 @@ import pytest
 from tests.integration.ring.conftest import server_binary
 from tests.support.cluster import launcher, postgresql
 from tests.support.cluster.cluster import START_SECONDS, free_port, wait_for
-from tests.support.cluster.launcher import ROOT, Launched, clean_environment
+from tests.support.cluster.launcher import ROOT, LaunchedProcess, clean_environment
 from tests.support.cluster.nginx import NGINX, configure_nginx
 from tests.support.cluster.s3_server import Gate, S3Server
 from tests.support.hosts.units import environment_file, read_unit
@@ -61,7 +61,7 @@ class Deployment:
             "PHLARE_BEHIND_TLS_PROXY": "1",
             "PHLARE_TICK_SECONDS": "2",
         }
-        self._running: dict[str, Launched | subprocess.Popen[bytes]] = {}
+        self._running: dict[str, LaunchedProcess | subprocess.Popen[bytes]] = {}
 
     def manage(self, *arguments: str, on: str = "web-0") -> str:
         """Run a command on the host of a process; returns what it printed."""
@@ -182,7 +182,7 @@ def _exchange(
 @contextmanager
 def deployed(folder: Path) -> Iterator[Deployment]:
     """Start everything in the order of the manual; ``web-1`` has another stylesheet than ``web-0``."""
-    if (why := postgresql.why_impossible()) or NGINX is None or not shutil.which("openssl"):
+    if (why := postgresql.skip_reason()) or NGINX is None or not shutil.which("openssl"):
         pytest.skip(why or "the test needs nginx and openssl (Debian: nginx, openssl)")
     with ExitStack() as stack:
         s3 = S3Server(folder / "s3.log")

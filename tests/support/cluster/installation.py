@@ -21,7 +21,7 @@ from urllib.parse import urlencode
 
 from ingest.jit import kernel_cache
 from phlareweb.dependencies import read_pins
-from tests.support.clients.toolchains import made
+from tests.support.clients.toolchains import cached_build
 from tests.support.cluster.cluster import ROOT, clean_environment, free_port, wait_for
 
 START_SECONDS = 900.0
@@ -52,7 +52,7 @@ def build_backend() -> Path:
     def install(folder: Path) -> None:
         subprocess.run([sys.executable, "-m", "pip", "install", "--quiet", f"--target={folder}", *requires], check=True)
 
-    return made("build-backend", "\n".join([sys.version, *requires]).encode(), install)
+    return cached_build("build-backend", "\n".join([sys.version, *requires]).encode(), install)
 
 
 def wheel(checkout: Path, target: Path) -> Path:

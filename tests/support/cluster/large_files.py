@@ -50,7 +50,7 @@ def repetitive_file(size: int) -> bytes:
 
 
 @dataclass
-class Noticed:
+class UploadImpact:
     """What was measured."""
 
     seconds: list[float] = field(default_factory=list)  #: of each push
@@ -63,9 +63,9 @@ class Noticed:
 
 
 @contextmanager
-def noticed(cluster: Cluster) -> Iterator[Noticed]:
+def measured_impact(cluster: Cluster) -> Iterator[UploadImpact]:
     """Push small profiles all the time, and watch."""
-    found, stop = Noticed(), threading.Event()
+    found, stop = UploadImpact(), threading.Event()
     with ThreadPoolExecutor(_PUSHERS + 1) as pool:
         running = [pool.submit(_push, cluster.port, number, found, stop) for number in range(_PUSHERS)]
         running.append(pool.submit(_watch, cluster, found, stop))
@@ -83,7 +83,7 @@ def upload(cluster: Cluster, file: bytes, number: int) -> int:
     return cluster.request("POST", path, file, timeout_seconds=600)[0]
 
 
-def _push(port: int, pusher: int, found: Noticed, stop: threading.Event) -> None:
+def _push(port: int, pusher: int, found: UploadImpact, stop: threading.Event) -> None:
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
     number = 0
     while not stop.wait(_PAUSE_SECONDS):
@@ -98,7 +98,7 @@ def _push(port: int, pusher: int, found: Noticed, stop: threading.Event) -> None
     connection.close()
 
 
-def _watch(cluster: Cluster, found: Noticed, stop: threading.Event) -> None:
+def _watch(cluster: Cluster, found: UploadImpact, stop: threading.Event) -> None:
     servers = [psutil.Process(pid) for pid in cluster.processes()["web"]]
     while not stop.wait(0.02):
         found.most_bytes = max(found.most_bytes, *(one.memory_info().rss for one in servers))

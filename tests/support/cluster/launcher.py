@@ -1,4 +1,4 @@
-"""Runs ``python`` in a process that has loaded our code: the tests' side of :mod:`tests.support.cluster.loaded_up`.
+"""Runs ``python`` in a process that has loaded our code: the tests' side of :mod:`tests.support.cluster.preloader`.
 
 Loading the code is most of the work of starting a cluster, and nearly all of other commands. A run of the tests has a
 hundred of each, and one such process, whoever of pytest-xdist's workers asks.
@@ -35,7 +35,7 @@ def clean_environment() -> dict[str, str]:
     return {**kept, "PYTHONWARNINGS": "", "PHLARE_LOG_FORMAT": "json"}
 
 
-class Launched:
+class LaunchedProcess:
     """A running command: what a test needs of ``subprocess.Popen``."""
 
     def __init__(self, report: IO[bytes]) -> None:
@@ -88,7 +88,7 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> subprocess.
 
 def launch(
     arguments: Sequence[str], environment: Mapping[str, str], output: IO[bytes], errors: IO[bytes] | None = None
-) -> Launched:
+) -> LaunchedProcess:
     """Run ``python`` with these arguments and variables: ``manage.py``, ``-m MODULE`` or ``-c CODE``, and what follows.
 
     ``errors`` go to ``output`` unless there is a file.
@@ -99,7 +99,7 @@ def launch(
         socket.send_fds(_loaded(), [request], [output.fileno(), (errors or output).fileno(), writer])
     finally:
         os.close(writer)
-    return Launched(open(reader, "rb", buffering=0))
+    return LaunchedProcess(open(reader, "rb", buffering=0))
 
 
 @cache
@@ -126,7 +126,7 @@ def _load(address: str, run: int) -> None:
             return
         listener.listen()
         process = subprocess.Popen(
-            [sys.executable, "-m", "tests.support.cluster.loaded_up", str(listener.fileno()), str(run)],
+            [sys.executable, "-m", "tests.support.cluster.preloader", str(listener.fileno()), str(run)],
             cwd=ROOT,
             env={**clean_environment(), **WHILE_LOADING},
             stdin=subprocess.DEVNULL,

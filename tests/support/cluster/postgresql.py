@@ -44,7 +44,7 @@ class Databases:
             return int(dict(connection.execute("SHOW LISTS").fetchall())["used_clients"]) - 1
 
 
-def why_impossible() -> str | None:
+def skip_reason() -> str | None:
     """Return what this machine lacks, in a sentence; None when it has all."""
     if _programs() is None:
         return "the test needs PostgreSQL (Debian: postgresql)"

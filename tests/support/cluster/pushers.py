@@ -20,7 +20,7 @@ _PAUSE_SECONDS = 0.6
 
 
 @dataclass(slots=True)
-class Book:
+class PushLedger:
     """What was sent and what was promised, over any number of rounds."""
 
     service: str = "chaos"  #: whose profiles and samples they are; another one for each book
@@ -33,7 +33,9 @@ class Book:
 class Pushers:
     """Threads that push marked profiles and samples until they are stopped. A ``with`` block starts and stops them."""
 
-    def __init__(self, cluster: Cluster, book: Book, name: str, pushers: int = 16, timeout_seconds: float = 15) -> None:
+    def __init__(
+        self, cluster: Cluster, book: PushLedger, name: str, pushers: int = 16, timeout_seconds: float = 15
+    ) -> None:
         self._timeout_seconds = timeout_seconds
         self._cluster = cluster
         self._book = book
@@ -113,7 +115,7 @@ def _soon_ms() -> int:
     return time.time_ns() // 1_000_000 + 60_000
 
 
-def audit(cluster: Cluster, book: Book, started_ms: int, timeout_seconds: float = 120.0) -> Audit:
+def audit(cluster: Cluster, book: PushLedger, started_ms: int, timeout_seconds: float = 120.0) -> Audit:
     """Ask until the answer is complete, then hold it against the book."""
     found: dict[str, int] = {}
 

@@ -26,7 +26,9 @@ def only(data: bytes, hints: ImportHints = HINTS, limits: Limits = DEFAULT_LIMIT
     return one
 
 
-def refused(data: bytes, hints: ImportHints = HINTS, limits: Limits = DEFAULT_LIMITS, named: str = "") -> Rejection:
+def rejection_of(
+    data: bytes, hints: ImportHints = HINTS, limits: Limits = DEFAULT_LIMITS, named: str = ""
+) -> Rejection:
     answer = import_file(data, hints, limits, named)
     assert isinstance(answer, Rejection)
     return answer

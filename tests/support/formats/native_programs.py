@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
-from tests.support.clients.toolchains import made, require, run
+from tests.support.clients.toolchains import cached_build, require, run
 
 PROGRAMS = Path(__file__).resolve().parents[2] / "recordings" / "programs"
 _COMPILERS = {
@@ -41,7 +41,7 @@ def program(source: str) -> Program:
         run(["objcopy", "--only-keep-debug", "shop", "shop.debug"], folder)
 
     content = (PROGRAMS / source).read_bytes() + " ".join(_COMPILERS[source]).encode()
-    folder = made(f"native-{source}", content, build)
+    folder = cached_build(f"native-{source}", content, build)
     whole = folder / "shop"
     build_id = re.search(r"Build ID: (\w+)", _told("readelf", "-n", str(whole)))
     assert build_id is not None

@@ -65,13 +65,13 @@ exec "$@"
 """
 
 
-def why_impossible() -> str | None:
+def skip_reason() -> str | None:
     """Return what this machine lacks, in a sentence; None when it has all."""
     if _postgresql_programs() is None:
         return "hosts need PostgreSQL (Debian: postgresql)"
     if shutil.which("setpriv") is None or shutil.which("mount") is None:
         return "hosts need setpriv and mount (Debian: util-linux, mount)"
-    return network.why_impossible()
+    return network.skip_reason()
 
 
 @dataclass

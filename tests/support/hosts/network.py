@@ -34,7 +34,7 @@ _MAX_HOSTS = 99
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def why_impossible() -> str | None:
+def skip_reason() -> str | None:
     """Return what this machine lacks for hosts of its own, in a sentence; None when it has all."""
     if sys.platform != "linux" or os.geteuid() != 0:
         return "hosts need root on Linux, for network namespaces"

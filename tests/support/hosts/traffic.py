@@ -29,7 +29,7 @@ _ANSWER_SECONDS = 20.0
 
 
 @dataclass(frozen=True, slots=True)
-class Refusal:
+class RejectedPush:
     """One push that was not acknowledged."""
 
     status: int  #: HTTP status; 0 when there was no answer
@@ -46,7 +46,7 @@ class Traffic:
     service: str
     acknowledged: set[str] = field(default_factory=set)
     attempted: set[str] = field(default_factory=set)
-    refusals: list[Refusal] = field(default_factory=list)
+    refusals: list[RejectedPush] = field(default_factory=list)
     #: Seconds each acknowledged push took.
     latencies: list[float] = field(default_factory=list)
     started_ms: int = field(default_factory=lambda: time.time_ns() // 1_000_000)
@@ -78,7 +78,7 @@ class Traffic:
         more = len(self.acknowledged) - before
         assert more > 2 * PUSHERS, f"{more} pushes were acknowledged in {seconds} s"
 
-    def verdict(self, skew_ms: int = 0) -> Verdict:
+    def verdict(self, skew_ms: int = 0) -> TrafficAudit:
         """Ask until an answer is complete, and hold it against what was acknowledged."""
         found: dict[str, int] = {}
 
@@ -93,7 +93,7 @@ class Traffic:
             return complete
 
         wait_for(is_complete, 120, "a query is answered completely")
-        return Verdict(
+        return TrafficAudit(
             acknowledged=len(self.acknowledged),
             refused=len(self.refusals),
             lost=len(self.acknowledged - found.keys()),
@@ -130,12 +130,12 @@ class Traffic:
             else:
                 lowered = {name.lower(): value for name, value in headers.items()}
                 said = body[:300].decode(errors="replace")
-                self.refusals.append(Refusal(status, said, lowered.get("retry-after", ""), seconds))
+                self.refusals.append(RejectedPush(status, said, lowered.get("retry-after", ""), seconds))
         return status == 200
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class TrafficAudit:
     """What a scenario cost."""
 
     acknowledged: int
@@ -156,7 +156,7 @@ class Verdict:
         assert (self.lost, self.doubled, self.strange) == (0, 0, 0), self
 
 
-def assert_no_push_notices(fleet: Fleet, trouble: Callable[[Fleet, Traffic], None]) -> None:
+def assert_pushes_unaffected(fleet: Fleet, trouble: Callable[[Fleet, Traffic], None]) -> None:
     """Push while a fleet has trouble and until every ingester has caught up: nothing is refused, lost or doubled."""
     traffic = Traffic(fleet, f"one-{trouble.__name__}")
     with traffic.flowing():

@@ -73,7 +73,7 @@ def labelled(line: str) -> tuple[Labels, str]:
 
 
 @dataclass
-class Loaded:
+class LoadedSeries:
     """The series of a script, as a source for queries."""
 
     series: dict[Labels, dict[int, Point]] = field(default_factory=dict)
@@ -173,13 +173,13 @@ def is_number(line: str) -> bool:
     return re.fullmatch(_NUMBER, line) is not None
 
 
-def cases(path: Path) -> Iterator[tuple[Case, Loaded]]:
+def cases(path: Path) -> Iterator[tuple[Case, LoadedSeries]]:
     """Yield the questions of a script, each with the series that are loaded then."""
-    loaded = Loaded()
+    loaded = LoadedSeries()
     for number, head, lines in _blocks(path.read_text("utf-8").splitlines()):
         words = head.split()
         if words[0] == "clear":
-            loaded = Loaded()
+            loaded = LoadedSeries()
         elif words[0].startswith("load"):
             loaded.load(milliseconds(words[1]), lines, with_native=words[0] == "load_with_nhcb")
         else:

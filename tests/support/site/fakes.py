@@ -65,7 +65,7 @@ class Row:
 
 
 @dataclass
-class TakesSamples:
+class SampleSink:
     """Reads metrics and stores none."""
 
     tenants: list[str] = field(default_factory=list)  #: of each push
@@ -87,7 +87,7 @@ class MemoryDistributor:
     script: list[ItemResult] = field(default_factory=list)
     retry_after_seconds: int | None = None
     pushes: list[tuple[str, tuple[RawSeries, ...]]] = field(default_factory=list)
-    samples: TakesSamples = field(default_factory=TakesSamples)
+    samples: SampleSink = field(default_factory=SampleSink)
 
     def push(self, tenant: str, series: Sequence[RawSeries], push_id: str) -> PushResult:
         self.pushes.append((tenant, tuple(series)))
@@ -175,7 +175,7 @@ def default_settings() -> TenantSettings:
     return settings
 
 
-class NothingUsed:
+class UnusedLimits:
     """Limits of which nothing is taken."""
 
     def level_bytes(self, tenant: str, rate: int, burst: int) -> int:
@@ -215,7 +215,7 @@ class NoProgress:
         return 0, 0
 
 
-class MemoryOfGivenUpQueries:
+class MemoryCancelledQueries:
     """What pages say about the queries that they gave up."""
 
     def __init__(self) -> None:

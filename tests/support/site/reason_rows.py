@@ -61,7 +61,7 @@ def pushed(labels: Labels, *profiles: bytes, **limits: object) -> Callable[[Scen
     return send
 
 
-def asked(start_ms: int, end_ms: int, more: str = "", rest: str = "", **limits: object) -> Callable[[Scene], Answers]:
+def queried(start_ms: int, end_ms: int, more: str = "", rest: str = "", **limits: object) -> Callable[[Scene], Answers]:
     """Ask for a flame graph; ``rest`` are further parameters of its address, ``-`` where REST cannot ask so."""
     type_id = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
     body = f'{{"profileTypeID": "{type_id}", "labelSelector": "{{}}", "start": "{start_ms}", "end": "{end_ms}"{more}}}'
@@ -80,7 +80,7 @@ def used_up(scene: Scene) -> Answers:
     return scene.push(NAMED, GOOD)
 
 
-def no_room_for_series(scene: Scene) -> Answers:
+def series_limit_reached(scene: Scene) -> Answers:
     scene.set_limits(max_global_series_per_tenant=1)
     scene.registry.last_window[(TENANT, 1)] = int(scene.clock.seconds // 600)
     return scene.push(NAMED, GOOD)
@@ -102,7 +102,7 @@ def too_large_a_body(scene: Scene) -> Answers:
     return scene.push(NAMED, GOOD)
 
 
-def answered_by_ingesters(code: AckCode | None) -> Callable[[Scene], Answers]:
+def ingester_acks(code: AckCode | None) -> Callable[[Scene], Answers]:
     def send(scene: Scene) -> Answers:
         if code is None:
             scene.ingesters.answer = lambda batch, instance: None
@@ -114,14 +114,14 @@ def answered_by_ingesters(code: AckCode | None) -> Callable[[Scene], Answers]:
     return send
 
 
-class Silent:
+class ReasonlessDistributor:
     """A distributor that gives no reason."""
 
     def push(self, tenant: str, series: Sequence[RawSeries], push_id: str) -> PushResult:
         return PushResult(push_id, (ItemResult(0, 0, Outcome.REJECTED, None, "Nobody knows why.", raw_bytes=7),))
 
 
-class Defective:
+class FailingDistributor:
     """A distributor with a defect."""
 
     def push(self, tenant: str, series: Sequence[RawSeries], push_id: str) -> PushResult:
@@ -178,7 +178,7 @@ class UnreadTokens:
         return None
 
 
-def ordered(path: str, answer: ActionResult | None = None) -> Callable[[Scene], Answers]:
+def ring_command(path: str, answer: ActionResult | None = None) -> Callable[[Scene], Answers]:
     """Have the ring obey with the token of the administration."""
 
     def send(scene: Scene) -> Answers:
@@ -200,7 +200,10 @@ def forbidden(scene: Scene) -> Answers:
 
 BOMB = gzip.compress(bytes(10 << 20), 1) * 30  # members that follow each other are one file
 ROWS = (
-    Row(Reason.UNKNOWN, "unknown", 2, everywhere(500), 3, "failed", through(Silent()), "a refusal without a reason"),
+    Row(
+        Reason.UNKNOWN, "unknown", 2, everywhere(500), 3, "failed",
+        through(ReasonlessDistributor()), "a refusal without a reason",
+    ),
     Row(
         Reason.INVALID_LABELS, "invalid_argument", 3, everywhere(400), 3, "rejected",
         pushed((("__name__", "a:b"), ("service_name", "web")), GOOD), "a colon in __name__",
@@ -231,12 +234,12 @@ ROWS = (
         pushed((*NAMED, ("pod", "a"), ("pod", "b")), GOOD), "a label twice",
     ),
     Row(
-        Reason.SERIES_LIMIT, "resource_exhausted", 8, everywhere(429), 3, "rejected", no_room_for_series,
+        Reason.SERIES_LIMIT, "resource_exhausted", 8, everywhere(429), 3, "rejected", series_limit_reached,
         "a second series of one allowed",
     ),
     Row(
         Reason.QUERY_LIMIT, "invalid_argument", 3, everywhere(400), 0, "",
-        asked(NOW_MS - 90_000_000, NOW_MS, max_query_length_ns=24 * NS_PER_HOUR), "25 hours where a day is allowed",
+        queried(NOW_MS - 90_000_000, NOW_MS, max_query_length_ns=24 * NS_PER_HOUR), "25 hours where a day is allowed",
     ),
     Row(
         Reason.SAMPLES_LIMIT, "invalid_argument", 3, everywhere(400), 3, "rejected",
@@ -256,15 +259,15 @@ ROWS = (
     ),
     Row(
         Reason.FLAMEGRAPH_LIMIT, "invalid_argument", 3, everywhere(400), 0, "",
-        asked(NOW_MS - 1000, NOW_MS, ', "maxNodes": "1048577"', "&max_nodes=1048577"), "a node more than allowed",
+        queried(NOW_MS - 1000, NOW_MS, ', "maxNodes": "1048577"', "&max_nodes=1048577"), "a node more than allowed",
     ),
     Row(
         Reason.MISSING_TIME_RANGE, "invalid_argument", 3, {"connect": 400, "grpc": 200}, 0, "",
-        asked(0, NOW_MS, rest="-"), "a query without a start",
+        queried(0, NOW_MS, rest="-"), "a query without a start",
     ),
     Row(
         Reason.INVALID_TIME_RANGE, "invalid_argument", 3, everywhere(400), 0, "",
-        asked(NOW_MS, NOW_MS - 1000), "an end before the start",
+        queried(NOW_MS, NOW_MS - 1000), "an end before the start",
     ),
     Row(
         Reason.BODY_SIZE_LIMIT_EXCEEDED, "invalid_argument", 3, everywhere(400), 3, "rejected",
@@ -277,7 +280,7 @@ ROWS = (
     ),
     Row(
         Reason.OUT_OF_ORDER, "invalid_argument", 3, everywhere(400), 3, "rejected",
-        answered_by_ingesters(AckCode.TOO_OLD), "ingesters say that it is too old",
+        ingester_acks(AckCode.TOO_OLD), "ingesters say that it is too old",
     ),
     Row(
         Reason.BAD_GZIP, "invalid_argument", 3, everywhere(400), 3, "rejected",
@@ -343,10 +346,10 @@ ROWS = (
     ),
     Row(
         Reason.INGESTER_UNAVAILABLE, "unavailable", 14, everywhere(503), 0, "failed",
-        answered_by_ingesters(AckCode.LOG_FAILED), "no ingester can write its log",
+        ingester_acks(AckCode.LOG_FAILED), "no ingester can write its log",
     ),
     Row(
-        Reason.DEADLINE, "unavailable", 14, everywhere(503), 0, "failed", answered_by_ingesters(None),
+        Reason.DEADLINE, "unavailable", 14, everywhere(503), 0, "failed", ingester_acks(None),
         "no ingester answers in time",
     ),
     Row(Reason.REDIS_FULL, "unavailable", 14, everywhere(503), 3, "failed", redis_is_full, "a Redis without room"),
@@ -355,17 +358,18 @@ ROWS = (
         "a token that cannot be looked up",
     ),
     Row(
-        Reason.INSTANCE_ALIVE, "already_exists", 6, {"rest": 409}, 0, "", ordered("alive/forget"),
+        Reason.INSTANCE_ALIVE, "already_exists", 6, {"rest": 409}, 0, "", ring_command("alive/forget"),
         "an instance that sends heartbeats is to be forgotten",
     ),
     Row(
         Reason.NO_ANSWER, "deadline_exceeded", 4, {"rest": 504}, 0, "",
-        ordered("alive/shutdown", ActionResult(ActionOutcome.NO_ANSWER, "Nothing came.")),
+        ring_command("alive/shutdown", ActionResult(ActionOutcome.NO_ANSWER, "Nothing came.")),
         "an ingester that does not answer",
     ),
     Row(
         Reason.NOT_FINISHED, "unavailable", 14, {"rest": 503}, 0, "",
-        ordered("alive/shutdown", ActionResult(ActionOutcome.FAILED, "The bucket is away.")), "an upload that failed",
+        ring_command("alive/shutdown", ActionResult(ActionOutcome.FAILED, "The bucket is away.")),
+        "an upload that failed",
     ),
-    Row(Reason.INTERNAL, "internal", 13, everywhere(500), 0, "", through(Defective()), "a defect of ours"),
+    Row(Reason.INTERNAL, "internal", 13, everywhere(500), 0, "", through(FailingDistributor()), "a defect of ours"),
 )  # fmt: skip

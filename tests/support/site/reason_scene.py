@@ -23,8 +23,8 @@ from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.record.acks import AckCode
 from tests.support.site.counters import counted
-from tests.support.site.office import ALIVE, SILENT, Office, office
-from tests.support.writing.buckets import Clock, MemoryLender, MemoryRegistry
+from tests.support.site.ring_admin import ALIVE, SILENT, RingAdminSetup, office
+from tests.support.writing.buckets import Clock, MemoryRegistry, MemoryTokenBucketStore
 from tests.support.writing.scripted_ingesters import ScriptedIngesters, always
 
 TENANT = "anonymous"
@@ -45,9 +45,9 @@ class Scene:
     inbox: InboxBuffer = field(default_factory=lambda: InboxBuffer(lambda: 0))
 
     def __post_init__(self) -> None:
-        self.lender, self.registry = MemoryLender(self.clock), MemoryRegistry(self.clock)
+        self.lender, self.registry = MemoryTokenBucketStore(self.clock), MemoryRegistry(self.clock)
         self.ingesters = ScriptedIngesters(always(*[AckCode.STORED] * 3))
-        self.office: Office = office(silent=SILENT, alive=ALIVE)
+        self.office: RingAdminSetup = office(silent=SILENT, alive=ALIVE)
         self.distributor: Any = self.made_distributor(5.0)
 
     def made_distributor(self, deadline_seconds: float) -> Distributor:

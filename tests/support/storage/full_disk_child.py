@@ -28,14 +28,14 @@ MIB = 1 << 20
 TENANT = "team-a"
 
 
-class Register:
+class NullCatalogue:
     """A catalogue that forgets."""
 
     def add_all(self, blocks: Sequence[tuple[Meta, str]]) -> None:
         """Do nothing."""
 
 
-def let_write(may: bool) -> None:
+def allow_writes(may: bool) -> None:
     """Let this process write files, or none. A pipe is not a file: what it says still arrives."""
     hard = resource.getrlimit(resource.RLIMIT_FSIZE)[1]
     resource.setrlimit(resource.RLIMIT_FSIZE, (hard if may else 0, hard))
@@ -52,7 +52,7 @@ def main(directory: Path) -> None:
         DirectoryLock(directory),
         store,
         MemoryBucket(),
-        Register(),
+        NullCatalogue(),
         MaintenanceConfig(3600, 3600, 3600, 60),
         on_commit=lambda codes: None,
         on_shipped=lambda shipped: None,
@@ -85,12 +85,12 @@ def main(directory: Path) -> None:
         return len(replies[0].series)
 
     said: dict[str, object] = {"before": write(1)}
-    let_write(False)
+    allow_writes(False)
     said["full"] = [write(2) for _ in range(3)]
     said["round while full"] = ingester.maintenance.round(flush=True)
     said["read while full"] = read_series()
     said["reason"] = ingester.status().read_only_reason
-    let_write(True)
+    allow_writes(True)
     said["still read-only"] = ingester.status().read_only
     ingester.maintenance.round()
     said["read-only after a round"] = ingester.status().read_only

@@ -48,7 +48,7 @@ HELD_NS, DELAY_NS, GRACE_NS = 2 * NS_PER_HOUR, 12 * NS_PER_HOUR, NS_PER_HOUR // 
 MIB = 1 << 20
 
 
-class Watched:
+class CallSpy:
     """Tells the name of each method of an object before it is called."""
 
     def __init__(self, watched: object, called: Callable[[str], None]) -> None:
@@ -162,7 +162,7 @@ class Installation:
         return execute_on_blocks(request, self.cache.each(request.blocks, damaged), damaged)
 
     def _watched(self, port: object) -> Any:
-        return Watched(port, lambda name: self.called(name))
+        return CallSpy(port, lambda name: self.called(name))
 
     def _clocked(self, records: type) -> object:
         """Return records of a kind by the clock of the installation."""

@@ -27,7 +27,7 @@ from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
 from ingest.querier.types import Selection
 from ingest.storage.files.fs import DISK
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
-from tests.support.storage.installation import DELAY_NS, OWNERS, START_NS, Installation, Watched
+from tests.support.storage.installation import DELAY_NS, OWNERS, START_NS, CallSpy, Installation
 from tests.support.storage.pushes import Group, read_names, samples
 
 TENANT = "team-a"
@@ -78,7 +78,7 @@ def opened(folder: Path, hours: int, called: Callable[[str], None] = lambda _: N
     """Return the installation that lies in a folder, so long after the push."""
     connection.close()
     connection.settings_dict["NAME"] = folder / "catalogue.sqlite"
-    files = Watched(DISK, called)
+    files = CallSpy(DISK, called)
     return Installation(folder, lambda: str(ULID()), START_NS + hours * NS_PER_HOUR, called, files)
 
 
@@ -107,7 +107,7 @@ def profiles(one: Installation) -> dict[str, int]:
     return {names[-1]: value for names, value in read_names(one.querier().merge_by_name(every, None).value).items()}
 
 
-def go_on(folder: Path, number: int, change: int) -> None:
+def recover(folder: Path, number: int, change: int) -> None:
     """Look at what is left after a kill, do all that is due for some days, and look again."""
     one = opened(folder, STEPS[number][0])
     first = profiles(one)
@@ -168,7 +168,7 @@ def kill_at_every_change(folder: Path) -> None:
             connection.close()
             code = forked(left, number, change)
             assert code in (0, -9), code
-            go_on(left, number, change)
+            recover(left, number, change)
             shutil.rmtree(left)
             if not code:
                 break

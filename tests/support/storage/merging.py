@@ -16,7 +16,7 @@ from tests.support.storage.pushes import Group, push
 
 
 @dataclass(frozen=True)
-class Found:
+class StoredRow:
     """One row, whole."""
 
     fingerprint: int
@@ -43,7 +43,7 @@ def block_of(groups: Iterable[Group], folder: Path, ulid: str, owner: str = "ing
     return Block.open(folder / ulid)
 
 
-def everything(block: Block) -> dict[tuple[Labels, int, int], Found]:
+def all_rows(block: Block) -> dict[tuple[Labels, int, int], StoredRow]:
     """Return every row of a block by its series and identity."""
     content = block.content()
     paths = [node_path(content.symbols, node) for node in range(content.symbols.node_count)]
@@ -57,7 +57,7 @@ def everything(block: Block) -> dict[tuple[Labels, int, int], Found]:
             sums[key] = sums.get(key, 0) + int(content.sample_value[at])
         identity = content.series[series], int(content.id_hi[row]), int(content.id_lo[row])
         assert identity not in found, "one profile is in a block twice"
-        found[identity] = Found(
+        found[identity] = StoredRow(
             int(content.fingerprints[series]), int(content.time_ns[row]), int(content.duration_ns[row]),
             int(content.period[row]), int(content.total[row]), tuple(sorted(sums.items(), key=repr)),
         )  # fmt: skip

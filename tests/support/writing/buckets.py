@@ -20,7 +20,7 @@ class Clock:
 
 
 @dataclass
-class MemoryLender:
+class MemoryTokenBucketStore:
     """The buckets of all tenants."""
 
     clock: Clock

@@ -12,7 +12,7 @@ import numpy as np
 from ingest.metrics.histograms import CUSTOM, KEY_BASE, Histograms
 from ingest.storage.metrics.samples import Samples, merged_by_kind
 from tests.support.promql.histograms import Histogram, listed, table_of
-from tests.support.writing.remote_write import field, named, spelled, varint
+from tests.support.writing.remote_write import decoded_samples, field, named, varint
 
 SpelledHistograms = dict[str, list[tuple[int, Histogram]]]
 
@@ -70,12 +70,12 @@ def named_histograms(given: Mapping[str, Sequence[tuple[int, Histogram]]]) -> Sa
     return Samples(floats.series, floats.offsets, floats.times_ms, table)
 
 
-def spelled_kinds(parts: Iterable[Samples[Any]]) -> dict[str, list[tuple[int, Any]]]:
+def decoded_samples_by_kind(parts: Iterable[Samples[Any]]) -> dict[str, list[tuple[int, Any]]]:
     """The samples of all parts, each once: of a series its floats, then its histograms."""
     floats, *others = merged_by_kind(parts)
-    found: dict[str, list[tuple[int, Any]]] = dict(spelled(floats))
+    found: dict[str, list[tuple[int, Any]]] = dict(decoded_samples(floats))
     for one in others:
         values = np.array(listed(one.values), object)
-        for name, points in spelled(Samples(one.series, one.offsets, one.times_ms, values)).items():
+        for name, points in decoded_samples(Samples(one.series, one.offsets, one.times_ms, values)).items():
             found.setdefault(name, []).extend(points)
     return found

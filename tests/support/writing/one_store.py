@@ -9,7 +9,7 @@ from typing import Any
 from ingest.distributor.ports import Batch
 from ingest.profiles.record.acks import Ack, AckCode
 from tests.support.storage.stores import TENANT, Ingesters
-from tests.support.writing.native_histograms import spelled_kinds
+from tests.support.writing.native_histograms import decoded_samples_by_kind
 from tests.support.writing.scripted_ingesters import ScriptedIngesters, always
 
 WINDOW_MS = 600_000
@@ -36,7 +36,9 @@ class OneStore(ScriptedIngesters):
 
     def held(self) -> dict[str, list[tuple[int, Any]]]:
         """The samples of its tenant, without what metrics are."""
-        found = spelled_kinds(one for part in self.store.sample_parts(TENANT) for one in part.read((), 0, 2**62))
+        found = decoded_samples_by_kind(
+            one for part in self.store.sample_parts(TENANT) for one in part.read((), 0, 2**62)
+        )
         return {name: points for name, points in found.items() if not name.startswith("__metadata__")}
 
 

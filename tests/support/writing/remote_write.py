@@ -94,7 +94,7 @@ def named(spelled: Mapping[str, Sequence[tuple[int, float]]]) -> Samples:
     )
 
 
-def spelled(samples: Samples) -> Spelled:
+def decoded_samples(samples: Samples) -> Spelled:
     """The inverse of :func:`named`."""
     found: Spelled = {}
     for row, identity in enumerate(samples.series):

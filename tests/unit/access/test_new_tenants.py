@@ -7,7 +7,7 @@ from click.testing import CliRunner
 
 from ingest.access.new_tenants import find_new
 from ingest.cli.main import cli
-from tests.support.clients.scripted_server import Answer, serving
+from tests.support.clients.scripted_server import ScriptedResponse, serving
 
 KNOWN = {"anonymous", "team-a", "Payments", "shop-eu", "web2", "series"}
 
@@ -48,8 +48,8 @@ def test_what_exists_is_not_new() -> None:
     ],
 )
 def test_the_command_asks_before_it_makes_a_tenant(similar: str, options: list[str], exit_code: int, said: str) -> None:
-    listed = Answer(200, {"tokens": [], "tenant_is_new": True, "similar_tenant": similar})
-    made = Answer(201, {"token": "phl_x"})
+    listed = ScriptedResponse(200, {"tokens": [], "tenant_is_new": True, "similar_tenant": similar})
+    made = ScriptedResponse(201, {"token": "phl_x"})
     with serving(*([made] if options else [listed, made])) as script:
         ended = CliRunner().invoke(cli, ["tokens", "create", "x", "--tenant=teem-a", f"--url={script.url}", *options])
     assert (ended.exit_code, said in ended.output) == (exit_code, True)

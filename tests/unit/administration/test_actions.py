@@ -8,7 +8,7 @@ import pytest
 
 from ingest.administration.actions import RingActions
 from ingest.administration.types import ActionOutcome, ActionResult, Actor, IngesterCommand, QueueAction, RingAction
-from tests.support.site.office import SILENT, office
+from tests.support.site.ring_admin import SILENT, office
 
 WHO = Actor("ada", "192.0.2.7")
 Act = Callable[[RingActions, str], ActionResult]

@@ -9,25 +9,31 @@ import pytest
 from click.testing import CliRunner
 
 from ingest.cli.main import cli
-from tests.support.clients.scripted_server import Answer, serving
+from tests.support.clients.scripted_server import ScriptedResponse, serving
 from tests.support.formats.native_programs import program
 
 pytestmark = pytest.mark.external  # compilers
 
 
-def offered(state: str = "", reason: str = "") -> Answer:
-    return Answer(200, {"reason": reason}, (("Phlare-Debuginfo-State", state),) if state else ())
+def offered(state: str = "", reason: str = "") -> ScriptedResponse:
+    return ScriptedResponse(200, {"reason": reason}, (("Phlare-Debuginfo-State", state),) if state else ())
 
 
 def test_what_is_wrong_with_one_file_does_not_stop_the_others(tmp_path: Path) -> None:
     made = program("shop.cpp")
     text = tmp_path / "notes.txt"
     text.write_text("no binary")
-    busy = Answer(503, {"message": "Try again later."}, (("Retry-After", "0"),))
+    busy = ScriptedResponse(503, {"message": "Try again later."}, (("Retry-After", "0"),))
     answers = (
-        *(offered(), Answer(400, {"reason": "bad_request", "message": "No."})),
-        *(offered(), Answer(200), Answer(200, {}), offered("uploaded"), offered("unusable", "The file is stripped.")),
-        *(offered(), busy, Answer(200), Answer(200, {}), offered("ready", "its symbols are here")),
+        *(offered(), ScriptedResponse(400, {"reason": "bad_request", "message": "No."})),
+        *(
+            offered(),
+            ScriptedResponse(200),
+            ScriptedResponse(200, {}),
+            offered("uploaded"),
+            offered("unusable", "The file is stripped."),
+        ),
+        *(offered(), busy, ScriptedResponse(200), ScriptedResponse(200, {}), offered("ready", "its symbols are here")),
     )
     files = [tmp_path / "missing", text, made.whole, made.stripped, made.whole]
     with serving(*answers) as server:
@@ -46,7 +52,7 @@ def test_what_is_wrong_with_one_file_does_not_stop_the_others(tmp_path: Path) ->
 
 
 def test_the_exit_code_says_that_nobody_answers() -> None:
-    with serving(Answer(200)) as server:
+    with serving(ScriptedResponse(200)) as server:
         pass
     ended = CliRunner().invoke(cli, ["debuginfo", "upload", "--url", server.url, str(program("shop.cpp").whole)])
     assert ended.exit_code == 3

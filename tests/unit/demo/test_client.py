@@ -12,7 +12,7 @@ from ingest.api.proto import profile_pb2
 from ingest.demo.client import MAX_ATTEMPTS, MAX_WAIT_SECONDS, DemoPushResult, PushClient, parse_url
 from ingest.demo.library import load_recordings
 from ingest.demo.schedule import Push
-from tests.support.clients.scripted_server import STORED, Answer, serving
+from tests.support.clients.scripted_server import STORED, ScriptedResponse, serving
 
 TIME_NS = 1_795_215_000_000_000_000
 LABELS = (("__name__", "process_cpu"), ("region", "eu west"), ("service_name", "billing"))
@@ -36,8 +36,8 @@ def pushed(url: str, waits: Waits, tenant: str = "", token: str = "") -> DemoPus
         return client.push(PUSH)
 
 
-def busy(retry_after: str) -> Answer:
-    return Answer(503, {"reason": "ingester_unavailable", "message": "busy"}, (("Retry-After", retry_after),))
+def busy(retry_after: str) -> ScriptedResponse:
+    return ScriptedResponse(503, {"reason": "ingester_unavailable", "message": "busy"}, (("Retry-After", retry_after),))
 
 
 def test_the_labels_are_in_the_address_and_the_time_is_in_the_profile() -> None:
@@ -78,7 +78,7 @@ def test_a_token_is_sent_as_bearer() -> None:
 )
 def test_a_busy_server_gets_the_same_bytes_again_after(retry_after: str, seconds: float) -> None:
     waits = Waits()
-    with serving(busy(retry_after), Answer(429, {}, (("Retry-After", retry_after),)), STORED) as script:
+    with serving(busy(retry_after), ScriptedResponse(429, {}, (("Retry-After", retry_after),)), STORED) as script:
         verdict = pushed(script.url, waits)
 
     assert verdict == DemoPushResult(stored=True, attempts=3)
@@ -95,7 +95,7 @@ def test_a_server_that_stays_busy_is_left_alone_in_the_end() -> None:
 
 
 def test_a_refusal_is_not_repeated() -> None:
-    with serving(Answer(400, {"reason": "not_in_ingestion_window", "message": "too old"}), STORED) as script:
+    with serving(ScriptedResponse(400, {"reason": "not_in_ingestion_window", "message": "too old"}), STORED) as script:
         verdict = pushed(script.url, Waits())
 
     assert verdict == DemoPushResult(False, ("not_in_ingestion_window",), "too old", 1)
@@ -103,13 +103,13 @@ def test_a_refusal_is_not_repeated() -> None:
 
 
 def test_what_was_refused_of_a_stored_profile_is_reported() -> None:
-    answer = Answer(200, {"stored": [{"profile_ids": ["a"]}], "rejected": [{"reason": "invalid_labels"}]})
+    answer = ScriptedResponse(200, {"stored": [{"profile_ids": ["a"]}], "rejected": [{"reason": "invalid_labels"}]})
     with serving(answer) as script:
         assert pushed(script.url, Waits()) == DemoPushResult(True, ("invalid_labels",))
 
 
 def test_an_answer_that_is_not_json_is_named_by_its_status() -> None:
-    with serving(Answer(404, "not a document")) as script:
+    with serving(ScriptedResponse(404, "not a document")) as script:
         assert pushed(script.url, Waits()) == DemoPushResult(False, ("http_404",))
 
 

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from ingest.distributor.rates import LEASE_SECONDS, MAX_ACCOUNTS, PAUSE_SECONDS, UNAVAILABLE_SECONDS, RateLimiter
 from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.reasons import Reason
-from tests.support.writing.buckets import Clock, MemoryLender
+from tests.support.writing.buckets import Clock, MemoryTokenBucketStore
 
 RATE, BURST = 1000, 5000
 LIMITS = replace(DEFAULT_LIMITS, ingestion_rate_bytes_per_second=RATE, ingestion_burst_bytes=BURST)
@@ -25,12 +25,12 @@ def clock() -> Clock:
 
 
 @pytest.fixture
-def lender(clock: Clock) -> MemoryLender:
-    return MemoryLender(clock)
+def lender(clock: Clock) -> MemoryTokenBucketStore:
+    return MemoryTokenBucketStore(clock)
 
 
 @pytest.fixture
-def limiter(lender: MemoryLender, clock: Clock) -> RateLimiter:
+def limiter(lender: MemoryTokenBucketStore, clock: Clock) -> RateLimiter:
     return RateLimiter(lender, clock)
 
 
@@ -78,19 +78,19 @@ def test_tenants_have_buckets_of_their_own(limiter: RateLimiter) -> None:
     assert limiter.take("team-b", BURST, LIMITS) is None
 
 
-def test_a_rate_of_zero_is_no_limit_and_asks_nobody(limiter: RateLimiter, lender: MemoryLender) -> None:
+def test_a_rate_of_zero_is_no_limit_and_asks_nobody(limiter: RateLimiter, lender: MemoryTokenBucketStore) -> None:
     assert taken(limiter, 10**9, replace(LIMITS, ingestion_rate_bytes_per_second=0), pushes=10) == 10
     assert lender.asked == 0
 
 
-def test_most_pushes_ask_nobody(limiter: RateLimiter, lender: MemoryLender) -> None:
+def test_most_pushes_ask_nobody(limiter: RateLimiter, lender: MemoryTokenBucketStore) -> None:
     limits = replace(LIMITS, ingestion_rate_bytes_per_second=1 << 20, ingestion_burst_bytes=8 << 20)
     assert taken(limiter, 1000, limits, pushes=1000) == 1000
     assert lender.asked <= 10
 
 
 def test_a_refused_tenant_costs_no_further_question_until_its_push_could_pass(
-    limiter: RateLimiter, lender: MemoryLender, clock: Clock
+    limiter: RateLimiter, lender: MemoryTokenBucketStore, clock: Clock
 ) -> None:
     taken(limiter, 1000)
     asked = lender.asked
@@ -101,7 +101,9 @@ def test_a_refused_tenant_costs_no_further_question_until_its_push_could_pass(
     assert lender.asked == asked
 
 
-def test_a_lowered_rate_counts_at_once_for_what_is_borrowed(limiter: RateLimiter, lender: MemoryLender) -> None:
+def test_a_lowered_rate_counts_at_once_for_what_is_borrowed(
+    limiter: RateLimiter, lender: MemoryTokenBucketStore
+) -> None:
     high = replace(LIMITS, ingestion_rate_bytes_per_second=100_000, ingestion_burst_bytes=1_000_000)
     limiter.take("team-a", 1, high)  # borrows a tenth of a second: 10 000 bytes
     lender.levels["team-a"] = (0, lender.clock.seconds)
@@ -119,7 +121,7 @@ def test_a_push_that_was_larger_than_it_said_is_paid_for_by_the_next(limiter: Ra
 
 
 def test_while_the_lender_is_away_all_pass_and_it_is_asked_once_a_second(
-    limiter: RateLimiter, lender: MemoryLender, clock: Clock
+    limiter: RateLimiter, lender: MemoryTokenBucketStore, clock: Clock
 ) -> None:
     lender.away = True
     assert taken(limiter, BURST, pushes=100) == 100
@@ -147,7 +149,7 @@ def test_accounts_are_bounded(limiter: RateLimiter) -> None:
 )
 def test_whatever_is_sent_to_whom_and_when_the_bounds_hold(pushes: list[tuple[int, int, int]]) -> None:
     clock = Clock()
-    lender = MemoryLender(clock)
+    lender = MemoryTokenBucketStore(clock)
     limiters = [RateLimiter(lender, clock) for _ in range(4)]
     # The naive bucket has no leases: whoever fits into it must be taken but for what the others hold.
     level, total, started = float(BURST), 0, clock.seconds

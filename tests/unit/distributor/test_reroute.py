@@ -20,7 +20,7 @@ from ingest.profiles.record.acks import AckCode
 from ingest.profiles.record.record import SAMPLES_MAGIC, decode_record, encode_record, iter_records
 from ingest.storage.metrics.record import decode_samples, encode_samples
 from tests.support.storage.pushes import Group, push, samples
-from tests.support.writing.remote_write import named, spelled
+from tests.support.writing.remote_write import decoded_samples, named
 from tests.support.writing.scripted_ingesters import ScriptedIngesters, always
 
 OK, REFUSES, FAILS = AckCode.STORED, AckCode.TOO_OLD, AckCode.LOG_FAILED
@@ -271,5 +271,5 @@ def test_metrics_are_stored_by_those_who_own_their_series_now() -> None:
     assert (outcome.messages, outcome.records, outcome.left) == (1, 2, 0)
     payloads = [one for batch in ingesters.batches for one in batch.payloads.values()]
     [stored] = [decode_samples(one) for one in payloads if one.startswith(SAMPLES_MAGIC)]
-    assert spelled(stored.samples) == given
+    assert decoded_samples(stored.samples) == given
     assert not any(batch.hints for batch in ingesters.batches), "nothing goes back into the queue that is emptied"

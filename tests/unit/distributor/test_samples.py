@@ -21,7 +21,7 @@ from ingest.profiles.record.acks import AckCode
 from ingest.storage.metrics.record import decode_samples, encode_samples
 from ingest.storage.metrics.samples import merged
 from tests.support.writing.buckets import Clock, MemoryRegistry
-from tests.support.writing.remote_write import Request2, Spelled, exemplar, field, named, series, spelled
+from tests.support.writing.remote_write import Request2, Spelled, decoded_samples, exemplar, field, named, series
 from tests.support.writing.scripted_ingesters import NOW_NS, THREE, ScriptedIngesters, always
 
 NOW_MS = NOW_NS // 10**6
@@ -41,13 +41,13 @@ def push(ingesters: ScriptedIngesters, message: bytes, **limits: int) -> PushRes
 
 
 def spelled_in(batch: Batch) -> Spelled:
-    return spelled(merged(decode_samples(one).samples for one in batch.payloads.values()))
+    return decoded_samples(merged(decode_samples(one).samples for one in batch.payloads.values()))
 
 
 def sent(ingesters: ScriptedIngesters) -> Spelled:
     records = [decode_samples(one) for batch in ingesters.batches for one in batch.payloads.values()]
     assert {record.tenant for record in records} == {"team-a"}
-    return spelled(merged(record.samples for record in records))
+    return decoded_samples(merged(record.samples for record in records))
 
 
 def test_the_valid_part_is_stored_and_each_reason_told_once(ingesters: ScriptedIngesters) -> None:

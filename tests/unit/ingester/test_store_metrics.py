@@ -10,7 +10,7 @@ from ingest.ingester.store import IngesterStore
 from ingest.storage.metrics.record import encode_samples
 from ingest.storage.metrics.samples import merged
 from tests.support.storage.stores import STORED, TENANT, TOO_OLD, Ingesters, held, once, payload
-from tests.support.writing.remote_write import Spelled, named, spelled
+from tests.support.writing.remote_write import Spelled, decoded_samples, named
 
 MINUTE_MS = 60_000
 NOW_MS = 1_700_000_000_000
@@ -29,7 +29,7 @@ def metrics(samples: Spelled) -> bytes:
 
 
 def stored(store: IngesterStore) -> Spelled:
-    return spelled(merged(one for part in store.sample_parts(TENANT) for one in part.read((), -(2**62), 2**62)))
+    return decoded_samples(merged(one for part in store.sample_parts(TENANT) for one in part.read((), -(2**62), 2**62)))
 
 
 def to_block(store: IngesterStore) -> None:

@@ -17,14 +17,14 @@ from ingest.promql.pages import PagedSource
 from ingest.promql.series import Series, TooManySamplesError, Vector
 from ingest.promql.syntax import parse
 from tests.support.promql.histograms import Histogram, listed, table_of, values_of
-from tests.support.promql.scripts import Loaded
+from tests.support.promql.scripts import LoadedSeries
 
 MINUTE_MS = 60_000
 GROWING = "{{count:3 sum:4 buckets:[1 2]}}+{{count:3 sum:4 buckets:[1 0 2]}}x40"
 
 
-def asked(query: str, lines: Sequence[str], when: Range, loaded: Loaded | None = None) -> list[list[object]]:
-    loaded = loaded or Loaded()
+def asked(query: str, lines: Sequence[str], when: Range, loaded: LoadedSeries | None = None) -> list[list[object]]:
+    loaded = loaded or LoadedSeries()
     loaded.load(MINUTE_MS, lines)
     found = Evaluator(loaded, when).evaluate(parse(query))
     assert isinstance(found, Vector)
@@ -89,7 +89,7 @@ def test_of_a_float_and_a_histogram_for_one_moment_the_histogram_counts() -> Non
     assert (found.times_ms.tolist(), values_of(found).tolist()) == ([1, 2, 3], [1.0, Histogram(), 3.0])
 
 
-class Small(Loaded):
+class Small(LoadedSeries):
     def select(self, alternatives: Sequence[Sequence[Matcher]], start_ms: int, end_ms: int) -> Series:
         if end_ms - start_ms > 9 * MINUTE_MS:
             raise TooManySamplesError("too many")
@@ -103,7 +103,7 @@ def test_a_range_in_parts_has_the_results_of_the_whole() -> None:
     assert [type(whole[1][step]) for step in (5, 16, 30)] == [float, type(None), Histogram]
 
 
-class OneByOne(Loaded, PagedSource):
+class OneByOne(LoadedSeries, PagedSource):
     """Has a page for each series."""
 
     sent = 0

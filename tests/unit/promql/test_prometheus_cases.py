@@ -18,7 +18,7 @@ from ingest.promql.range_functions import OF_ONE_RANGE
 from ingest.promql.series import Labels, QueryError, Scalar, Series, Vector
 from ingest.promql.syntax import parse
 from tests.support.promql.histograms import Histogram, values_of
-from tests.support.promql.scripts import Case, Loaded, Point, cases, is_number, labelled, points
+from tests.support.promql.scripts import Case, LoadedSeries, Point, cases, is_number, labelled, points
 
 ROOT = Path(__file__).resolve().parents[3]
 CORPUS = Path(os.environ.get("PHLARE_CORPUS_DIR") or ROOT.parent / "shared" / "corpus")
@@ -87,7 +87,7 @@ def why_noted_wrong(case: Case, notes: Notes) -> str | None:
     return None
 
 
-def why_wrong(case: Case, loaded: Loaded) -> str | None:
+def why_wrong(case: Case, loaded: LoadedSeries) -> str | None:
     """Return how an answer differs from the one that is expected."""
     evaluator = Evaluator(loaded, case.when)
     try:
@@ -131,7 +131,7 @@ def test_no_query_waits_for_the_compiler() -> None:
         module.warm_up()
     kernels = [one for module in modules for one in vars(module).values() if isinstance(one, Dispatcher)]
     warm = {one.__name__: list(one.signatures) for one in kernels}
-    loaded = Loaded()
+    loaded = LoadedSeries()
     loaded.load(60_000, ["up{pod='a'} 1+1x9", "up{pod='b'} 1+2x9"])
     loaded.load(60_000, [f"up{{pod='{pod}'}} " + "{{count:1 buckets:[1]}}+{{count:2 buckets:[1 1]}}x9" for pod in "cd"])
     asked = [f"{name}(up[3m])" for name in OF_ONE_RANGE]

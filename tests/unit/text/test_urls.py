@@ -13,7 +13,7 @@ from ingest.adapters.files.debuginfod import download
 from ingest.cli.server import Server, ServerUnreachableError
 from ingest.demo.client import PushClient
 from ingest.text.urls import InvalidUrlError, parse_address
-from tests.support.clients.scripted_server import Answer, serving
+from tests.support.clients.scripted_server import ScriptedResponse, serving
 
 
 @pytest.mark.parametrize(
@@ -82,7 +82,7 @@ CALLERS: dict[str, Callable[[str], object]] = {
 
 @pytest.mark.parametrize("call", CALLERS.values(), ids=CALLERS)
 def test_whoever_talks_to_a_server_signs_in_and_never_repeats_the_password(call: Callable[[str], object]) -> None:
-    with serving(Answer(200)) as server:
+    with serving(ScriptedResponse(200)) as server:
         url = server.url.replace("//", "//root:p%40ssword@")
         call(url)
     ((_, headers, _),) = server.requests

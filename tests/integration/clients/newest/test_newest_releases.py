@@ -20,7 +20,7 @@ from pathlib import Path
 import pytest
 
 from tests.integration.clients.newest.desk import HERE, Desk
-from tests.support.clients.answers import Program
+from tests.support.clients.profiled_program import Program
 from tests.support.clients.toolchains import require
 from tests.support.cluster.cluster import ROOT, Cluster, wait_for
 

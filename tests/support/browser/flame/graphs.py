@@ -36,13 +36,13 @@ def recorded(pattern: str) -> StackProfile:
     return merge_profiles([read(path.read_bytes()) for path in sorted(RECORDINGS.glob(pattern))])
 
 
-def answer(profile: StackProfile) -> Answer:
+def graph_response(profile: StackProfile) -> Answer:
     """Return a profile as the server answers it, uncut."""
     graph = build_flamegraph(profile, 0)
     return {"names": graph.names, "levels": [level.tolist() for level in graph.levels]}
 
 
-def difference(left: StackProfile, right: StackProfile) -> Answer:
+def diff_response(left: StackProfile, right: StackProfile) -> Answer:
     """Return two profiles as the server compares them, uncut."""
     graph = build_diff(left, right, 0)
     return {"names": graph.names, "levels": [level.tolist() for level in graph.levels]}
@@ -65,12 +65,12 @@ def stacks_of(graph: Answer) -> Iterator[tuple[tuple[str, ...], int]]:
         above = here
 
 
-def crossed(nodes: int) -> Answer:
+def large_graph(nodes: int) -> Answer:
     """Return a graph of at least so many nodes, always the same: stacks of Go and Java with each other's ends.
 
     Names, depths and the branching at each level are those of the recordings; only what calls what is not.
     """
-    stacks = [one for pattern in ("go_cpu_*", "java_cpu_*") for one in stacks_of(answer(recorded(pattern)))]
+    stacks = [one for pattern in ("go_cpu_*", "java_cpu_*") for one in stacks_of(graph_response(recorded(pattern)))]
     seen: set[tuple[str, ...]] = set()
     lines = []
     for step in count():
@@ -82,7 +82,7 @@ def crossed(nodes: int) -> Answer:
         lines.append(f"{';'.join(path)} {value}")
         seen.update(path[:depth] for depth in range(1, len(path) + 1))
         if len(seen) >= nodes:
-            return answer(read("\n".join(lines).encode()))
+            return graph_response(read("\n".join(lines).encode()))
     raise AssertionError("not reached")
 
 

@@ -21,12 +21,12 @@ ROOT = HERE.parents[3]
 LARGE_NODES = 220_000
 
 GRAPHS: dict[str, Callable[[], graphs.Answer]] = {
-    "go": lambda: graphs.answer(graphs.recorded("go_cpu_*")),
-    "java": lambda: graphs.answer(graphs.recorded("java_cpu_*")),
-    "python": lambda: graphs.answer(graphs.recorded("python_cpu_*")),
-    "node": lambda: graphs.answer(graphs.recorded("node_wall_*")),
-    "diff": lambda: graphs.difference(graphs.recorded("go_cpu_[1-4]*"), graphs.recorded("go_cpu_[5-8]*")),
-    "large": lambda: graphs.crossed(LARGE_NODES),
+    "go": lambda: graphs.graph_response(graphs.recorded("go_cpu_*")),
+    "java": lambda: graphs.graph_response(graphs.recorded("java_cpu_*")),
+    "python": lambda: graphs.graph_response(graphs.recorded("python_cpu_*")),
+    "node": lambda: graphs.graph_response(graphs.recorded("node_wall_*")),
+    "diff": lambda: graphs.diff_response(graphs.recorded("go_cpu_[1-4]*"), graphs.recorded("go_cpu_[5-8]*")),
+    "large": lambda: graphs.large_graph(LARGE_NODES),
     "deep": lambda: graphs.deep(5000),
 }
 

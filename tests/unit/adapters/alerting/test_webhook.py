@@ -11,8 +11,7 @@ import pytest
 from ingest.adapters.alerting import webhook
 from ingest.adapters.alerting.webhook import DeliveryResult, post
 from ingest.text.urls import parse_address
-from tests.support.clients.scripted_server import Answer as Scripted
-from tests.support.clients.scripted_server import serving
+from tests.support.clients.scripted_server import ScriptedResponse, serving
 from tests.support.cluster.cluster import free_port
 
 
@@ -29,7 +28,7 @@ from tests.support.cluster.cluster import free_port
     ],
 )
 def test_a_message_arrived_when_the_other_side_says_so(status: int, problem: str, advice: str) -> None:
-    with serving(Scripted(status, "no /T0001x", (("Location", "/elsewhere"),))) as chat:
+    with serving(ScriptedResponse(status, "no /T0001x", (("Location", "/elsewhere"),))) as chat:
         address = parse_address(f"{chat.url}/T0001x")
         answer = post(address, "/alerts", {"text": "é"}, {"X-Scope-OrgID": "a"})
     ((path, headers, body),) = chat.requests

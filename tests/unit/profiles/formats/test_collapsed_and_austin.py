@@ -6,7 +6,7 @@ import pytest
 
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.reasons import Reason
-from tests.support.formats.importing import imported, only, refused
+from tests.support.formats.importing import imported, only, rejection_of
 from tests.support.formats.reading import folded, frames_of, types_of
 
 
@@ -145,7 +145,7 @@ def test_a_type_that_was_said_replaces_the_mode() -> None:
     ],
 )
 def test_what_is_no_stack_is_refused(data: bytes, named: str, says: str) -> None:
-    rejection = refused(data, named=named)
+    rejection = rejection_of(data, named=named)
     assert rejection.reason is Reason.MALFORMED_PROFILE
     assert says in rejection.message
 

@@ -14,7 +14,7 @@ from ingest.profiles.formats.errors import ConversionError
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.speedscope import SCHEMA
 from ingest.profiles.reasons import Reason
-from tests.support.formats.importing import HINTS, NOW_NS, imported, only, refused
+from tests.support.formats.importing import HINTS, NOW_NS, imported, only, rejection_of
 from tests.support.formats.otlp.requests import Request
 from tests.support.formats.reading import folded, profile_of, types_of
 from tests.support.profiles.pprof_model import Profile, Sample
@@ -118,8 +118,8 @@ def test_what_is_not_read_is_refused_with_a_sentence(data: bytes, says: str) -> 
 
 def test_a_format_may_be_named() -> None:
     assert folded(only(b"a 1\n# b 2\n", named="collapsed")) == {"a": 1}
-    assert "not known" in refused(b"a 1\n", named="svg").message
-    assert refused(b"a 1\n", named="pstats").reason is Reason.MALFORMED_PROFILE
+    assert "not known" in rejection_of(b"a 1\n", named="svg").message
+    assert rejection_of(b"a 1\n", named="pstats").reason is Reason.MALFORMED_PROFILE
 
 
 @pytest.mark.parametrize(
@@ -176,9 +176,9 @@ def test_of_a_request_with_a_profile_that_cannot_be_read_nothing_is_kept() -> No
     for stack in (request.stack(request.location("leaf")), 99):
         profile = request.profile(("off_cpu", "nanoseconds"))
         profile.samples.add(stack_index=stack, values=[5], timestamps_unix_nano=[9])
-    assert refused(request.message.SerializeToString(), named="otlp").reason is Reason.MALFORMED_PROFILE
+    assert rejection_of(request.message.SerializeToString(), named="otlp").reason is Reason.MALFORMED_PROFILE
 
 
 @pytest.mark.timeout(20)
 def test_a_bracket_before_many_blanks_is_refused_soon() -> None:
-    assert refused(b"{a" + b"\t" * 60_000 + b"b\n").reason is Reason.MALFORMED_PROFILE
+    assert rejection_of(b"{a" + b"\t" * 60_000 + b"b\n").reason is Reason.MALFORMED_PROFILE

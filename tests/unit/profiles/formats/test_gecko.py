@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from ingest.profiles.formats.detect import FileFormat
 from ingest.profiles.reasons import Reason
-from tests.support.formats.importing import imported, only, refused
+from tests.support.formats.importing import imported, only, rejection_of
 from tests.support.formats.reading import folded, frames_of, profile_of, types_of
 
 Stack = tuple[tuple[str, int], ...]
@@ -112,10 +112,10 @@ def test_versions_differ_in_where_things_stand(version: int) -> None:
 
 
 def test_a_later_version_with_other_tables_is_refused_by_name() -> None:
-    message = refused(of_version(900).replace(b"prefixOffset", b"callers")).message
+    message = rejection_of(of_version(900).replace(b"prefixOffset", b"callers")).message
     assert "version 900" in message
     assert "stacks differ in length" in message
-    assert "version" not in refused(of_version(70).replace(b"prefixOffset", b"callers")).message
+    assert "version" not in rejection_of(of_version(70).replace(b"prefixOffset", b"callers")).message
 
 
 @pytest.mark.parametrize(
@@ -171,6 +171,6 @@ MAIN: Stack = (("main", 1), ("work", 2))
     ],
 )
 def test_damaged_tables_are_refused_with_the_place(data: bytes, says: str) -> None:
-    rejection = refused(data)
+    rejection = rejection_of(data)
     assert rejection.reason is Reason.MALFORMED_PROFILE
     assert says in rejection.message

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from ingest.profiles.formats.hints import ImportHints
-from tests.support.formats.importing import imported, only, refused
+from tests.support.formats.importing import imported, only, rejection_of
 from tests.support.formats.reading import folded, frames_of, types_of
 
 SAMPLE = """shop  4711 [002]    81.250000:     250000 cpu-clock:u:
@@ -90,14 +90,14 @@ def test_a_rate_makes_time_of_samples() -> None:
 
 
 def test_another_line_is_refused_with_its_number() -> None:
-    assert "line 3" in refused(b"shop 1 5.25: cycles: \n\t1f f (/a)\nsomething else\n").message
+    assert "line 3" in rejection_of(b"shop 1 5.25: cycles: \n\t1f f (/a)\nsomething else\n").message
 
 
 @pytest.mark.timeout(20)
 @pytest.mark.parametrize("unread", [b" (", b"\t "], ids=["brackets", "blanks"])
 def test_a_line_that_is_no_frame_is_refused_soon_however_long(unread: bytes) -> None:
     line = b"1f f" + unread * 100_000 + b"x\n"
-    assert "line 3" in refused(b"shop 1 5.25: cycles: \n\t1f f (/a)\n" + line).message
+    assert "line 3" in rejection_of(b"shop 1 5.25: cycles: \n\t1f f (/a)\n" + line).message
 
 
 def test_a_frame_without_a_function_is_one_of_its_binary() -> None:

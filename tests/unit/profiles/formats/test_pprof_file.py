@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from ingest.api.proto import profile_pb2
-from tests.support.formats.importing import only, refused
+from tests.support.formats.importing import only, rejection_of
 from tests.support.formats.reading import folded, frames_of, profile_of, types_of
 from tests.support.profiles.pprof_model import Profile, Sample
 
@@ -35,7 +35,7 @@ def test_times_become_nanoseconds(unit: str, factor: int) -> None:
 
 
 def test_a_time_beyond_64_bits_is_rejected() -> None:
-    assert "64 bits" in refused(Profile([sample("main", 1 << 40)], (("cpu", "seconds"),)).encode()).message
+    assert "64 bits" in rejection_of(Profile([sample("main", 1 << 40)], (("cpu", "seconds"),)).encode()).message
 
 
 def with_filters(stacks: list[str], drop: str, keep: str = "") -> profile_pb2.Profile:
@@ -70,7 +70,7 @@ def test_an_inlined_function_is_dropped_without_the_function_around_it() -> None
 
 
 def test_an_invalid_expression_is_rejected() -> None:
-    assert "not a regular expression" in refused(with_filters(["main"], "(").SerializeToString()).message
+    assert "not a regular expression" in rejection_of(with_filters(["main"], "(").SerializeToString()).message
 
 
 @pytest.mark.parametrize(

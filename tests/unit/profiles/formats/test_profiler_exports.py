@@ -10,7 +10,7 @@ import pytest
 from ingest.profiles.formats.memray import CSV_HEADER
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason
-from tests.support.formats.importing import only, refused
+from tests.support.formats.importing import only, rejection_of
 from tests.support.formats.reading import folded, frames_of, profile_of, types_of
 
 HEAD = ",".join(CSV_HEADER)
@@ -90,7 +90,7 @@ def test_a_table_of_memray_may_have_been_in_a_spreadsheet(data: bytes) -> None:
     ],
 )
 def test_damaged_files_are_refused_with_the_place(data: bytes, says: str) -> None:
-    rejection = refused(data)
+    rejection = rejection_of(data)
     assert rejection.reason is Reason.MALFORMED_PROFILE
     assert says in rejection.message
 
@@ -104,8 +104,8 @@ def test_damaged_files_are_refused_with_the_place(data: bytes, says: str) -> Non
     ],
 )
 def test_limits_hold_for_every_format(data: bytes) -> None:
-    assert refused(data, limits=Limits(max_profile_stacktrace_samples=10)).reason is Reason.SAMPLES_LIMIT
-    assert refused(data, limits=Limits(max_profile_size_bytes=20)).reason in (
+    assert rejection_of(data, limits=Limits(max_profile_stacktrace_samples=10)).reason is Reason.SAMPLES_LIMIT
+    assert rejection_of(data, limits=Limits(max_profile_size_bytes=20)).reason in (
         Reason.PROFILE_SIZE_LIMIT,
         Reason.DECOMPRESSED_TOO_LARGE,
     )

@@ -19,7 +19,7 @@ from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.marshal_reader import MarshalReader
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
-from tests.support.formats.importing import only, refused
+from tests.support.formats.importing import only, rejection_of
 from tests.support.formats.reading import folded, frames_of, self_and_total, types_of
 
 F, G, H = ("a.py", 1, "f"), ("b.py", 2, "g"), ("~", 0, "<built-in method x>")
@@ -236,7 +236,7 @@ def test_the_type_says_which_clock_was_used() -> None:
     assert (dict(one.labels)["__name__"], types_of(one)[1]) == ("process_cpu", ("cpu", "nanoseconds"))
     assert not any("clock" in note for note in one.notes)
     assert any("clock" in note for note in only(data).notes)
-    assert "wall or cpu" in refused(data, ImportHints("alloc_space")).message
+    assert "wall or cpu" in rejection_of(data, ImportHints("alloc_space")).message
 
 
 def stats(**rows: Any) -> bytes:
@@ -302,7 +302,7 @@ def test_functions_that_are_not_python_have_no_file() -> None:
     ],
 )
 def test_what_is_no_statistics_is_refused(data: bytes, says: str) -> None:
-    rejection = refused(data, named="pstats")
+    rejection = rejection_of(data, named="pstats")
     assert rejection.reason is Reason.MALFORMED_PROFILE
     assert says in rejection.message
 
@@ -311,4 +311,4 @@ def test_references_cannot_make_many_pairs_of_few_bytes() -> None:
     callers = {("a", number, "x"): 1 for number in range(1000)}
     data = marshal.dumps({("f", number, "f"): (1, 1, 0.0, 0.0, callers) for number in range(1000)})
     assert len(data) < 200_000
-    assert refused(data).reason is Reason.PROFILE_SIZE_LIMIT
+    assert rejection_of(data).reason is Reason.PROFILE_SIZE_LIMIT

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from ingest.profiles.formats.import_file import import_file
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import Rejection
-from tests.support.formats.importing import HINTS, imported, only, refused
+from tests.support.formats.importing import HINTS, imported, only, rejection_of
 from tests.support.formats.reading import folded, frames_of, types_of
 
 STRINGS = ["shop.py", "lib/_sync_coordinator.py", "main", "view", "query", "wait", "launch"]
@@ -116,4 +116,4 @@ def test_jsonl_gives_self_time_and_says_so(mode: str) -> None:
     ids=lambda value: value if isinstance(value, str) else "",
 )
 def test_what_cannot_be_read_is_named(data: bytes, says: str) -> None:
-    assert says in refused(data).message
+    assert says in rejection_of(data).message

@@ -8,7 +8,7 @@ import pytest
 
 from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.reasons import Reason
-from tests.support.formats.importing import NOW_NS, imported, recording, refused
+from tests.support.formats.importing import NOW_NS, imported, recording, rejection_of
 from tests.support.formats.reading import folded, frames_of, profile_of, types_of
 from tests.support.profiles.pprof_model import ANY_TIME, SERIES
 
@@ -109,6 +109,6 @@ def test_what_the_file_says_of_time_is_kept() -> None:
 
 
 def test_a_summary_without_stacks_is_refused_with_what_to_do() -> None:
-    rejection = refused(recording("memray.stats.json"))
+    rejection = rejection_of(recording("memray.stats.json"))
     assert rejection.reason is Reason.MALFORMED_PROFILE
     assert "memray transform csv" in rejection.message

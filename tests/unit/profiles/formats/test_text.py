@@ -10,7 +10,7 @@ import pytest
 from ingest.profiles.formats.detect import FileFormat
 from ingest.profiles.formats.speedscope import SCHEMA
 from ingest.profiles.reasons import Reason
-from tests.support.formats.importing import only, refused
+from tests.support.formats.importing import only, rejection_of
 from tests.support.formats.reading import folded
 
 TEXT = "main;größe 5\nmain;grüße 7\n"
@@ -52,7 +52,7 @@ def test_documents_have_encodings_as_well(encoding: str) -> None:
     ],
 )
 def test_text_that_does_not_say_its_encoding_is_refused(text: str, encoding: str) -> None:
-    rejection = refused(text.encode(encoding))
+    rejection = rejection_of(text.encode(encoding))
     assert rejection.reason is Reason.MALFORMED_PROFILE
     assert "not UTF-8" in rejection.message
 
@@ -60,7 +60,7 @@ def test_text_that_does_not_say_its_encoding_is_refused(text: str, encoding: str
 @pytest.mark.parametrize("named", FileFormat)
 def test_a_picture_is_refused_whatever_it_is_called(named: str) -> None:
     picture = b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR\0\0\0\x01\0\0\0\x01\b\0\0\0\0:~\x9bU\0\0\0\nIDATx\x9cc`\0\0\0\x02\0\x01"
-    assert refused(picture, named=named).reason is Reason.MALFORMED_PROFILE
+    assert rejection_of(picture, named=named).reason is Reason.MALFORMED_PROFILE
 
 
 def test_names_that_were_cut_inside_a_character_stay_apart() -> None:
@@ -70,4 +70,4 @@ def test_names_that_were_cut_inside_a_character_stay_apart() -> None:
 
 
 def test_a_file_that_ends_inside_a_character_is_damaged() -> None:
-    assert "UTF-16" in refused("a 1\n".encode("utf-16") + b"\n").message
+    assert "UTF-16" in rejection_of("a 1\n".encode("utf-16") + b"\n").message

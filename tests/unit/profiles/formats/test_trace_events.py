@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.support.formats.importing import only, refused
+from tests.support.formats.importing import only, rejection_of
 from tests.support.formats.reading import folded, frames_of, self_and_total
 
 
@@ -93,7 +93,7 @@ def test_a_sample_of_hermes_lasts_until_the_next() -> None:
     ],
 )
 def test_what_is_refused(data: bytes, says: str) -> None:
-    assert says in refused(data).message
+    assert says in rejection_of(data).message
 
 
 @pytest.mark.parametrize(
@@ -140,7 +140,7 @@ def test_every_span_keeps_its_duration_however_spans_overlap(spans: list[tuple[i
 
 def test_spans_that_all_overlap_are_rejected() -> None:
     events = [event("X", "f", 10 * at, dur=100_000) for at in range(1000)]
-    assert "overlap without nesting" in refused(json.dumps(events).encode()).message
+    assert "overlap without nesting" in rejection_of(json.dumps(events).encode()).message
 
 
 @pytest.mark.parametrize(

@@ -17,7 +17,7 @@ from ingest.storage.merge.bounds import BOUNDS, Bounds
 from ingest.storage.merge.compact import compact
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.profiles.stack_model import plain
-from tests.support.storage.merging import block_of, everything, ulids
+from tests.support.storage.merging import all_rows, block_of, ulids
 from tests.support.storage.pushes import Group, Sample, by_names, read_stacks
 
 SMALL = replace(BOUNDS, rows=6, rows_read=9, nodes=40)
@@ -63,8 +63,8 @@ def test_replicas_that_differ_become_blocks_with_every_profile_once(
 ) -> None:
     with tempfile.TemporaryDirectory() as folder:
         sources, outputs = merged(replicas, window_ns, bounds, Path(folder))
-        wanted = {key: row for source in sources for key, row in everything(source).items()}
-        contents = [everything(output) for output in outputs]
+        wanted = {key: row for source in sources for key, row in all_rows(source).items()}
+        contents = [all_rows(output) for output in outputs]
         assert sum(map(len, contents)) == len(wanted)
         assert {key: row for content in contents for key, row in content.items()} == wanted
         for output in outputs:
@@ -76,7 +76,7 @@ def test_three_equal_replicas_become_one_block_that_says_where_it_is_from(tmp_pa
     numbers = [number for number in range(60) if number % 7 in (2, 3, 4) and number % 4 != 1]
     sources, [output] = merged([numbers, numbers, numbers], NS_PER_HOUR, BOUNDS, tmp_path)
     meta = output.meta
-    assert everything(output) == everything(sources[0])
+    assert all_rows(output) == all_rows(sources[0])
     assert (meta.level, meta.owner, meta.tenant, meta.version) == (2, COMPACTED, "team-a", 1)
     assert meta.formats == FORMATS, "no sample has a trace: readers of before know the block"
     assert meta.sources == tuple(source.part_id for source in sources)
@@ -87,8 +87,8 @@ def test_an_output_is_merged_again_with_what_came_later(tmp_path: Path) -> None:
     late = block_of([group(11), group(3), group(4)], tmp_path, "01K9")
     [day] = compact([*outputs, late], NS_PER_DAY, tmp_path, ulids(50))
     assert (day.level, day.sources) == (3, (*(source.part_id for source in sources), "01K9"))
-    wanted = {key: row for block in (*sources, late) for key, row in everything(block).items()}
-    assert everything(Block.open(tmp_path / day.ulid)) == wanted
+    wanted = {key: row for block in (*sources, late) for key, row in all_rows(block).items()}
+    assert all_rows(Block.open(tmp_path / day.ulid)) == wanted
 
 
 def test_a_stack_that_services_share_is_one_in_an_answer_over_all(tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from ingest.storage.block.reader import Block
 from ingest.storage.merge.compact import compact
 from ingest.storage.parts.deletions import Deletion
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
-from tests.support.storage.merging import block_of, everything, ulids
+from tests.support.storage.merging import all_rows, block_of, ulids
 from tests.support.storage.pushes import Group, samples
 
 LEAKY = matchers_to_json([Matcher("service_name", "=", "leaky")])
@@ -25,7 +25,7 @@ def group(number: int) -> Group:
 def test_deleted_profiles_and_their_function_names_are_gone(tmp_path: Path) -> None:
     new_ulid = ulids()
     sources = [block_of(map(group, numbers), tmp_path, new_ulid()) for numbers in (range(12), range(4, 20))]
-    everywhere = {key: row for source in sources for key, row in everything(source).items()}
+    everywhere = {key: row for source in sources for key, row in all_rows(source).items()}
     deletion = Deletion(LEAKY, 3 * NS_PER_HOUR // 8, 9 * NS_PER_HOUR // 8)
     metas = compact(sources, NS_PER_DAY, tmp_path / "out", new_ulid, deletions=[deletion])
     [output] = [Block.open(tmp_path / "out" / meta.ulid) for meta in metas]
@@ -35,7 +35,7 @@ def test_deleted_profiles_and_their_function_names_are_gone(tmp_path: Path) -> N
         if ("service_name", "sound") in key[0] or not deletion.start_ns <= row.time_ns < deletion.end_ns
     }
     assert len(everywhere) - len(wanted) == 6
-    assert everything(output) == wanted
+    assert all_rows(output) == wanted
     names = set(pq.read_table(tmp_path / "out" / output.part_id / "functions.parquet")["name"].to_pylist())
     assert {f"secret{number}" for number in range(20)} - names == {"secret3", "secret5", "secret7"}
 

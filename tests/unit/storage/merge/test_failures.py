@@ -19,7 +19,7 @@ from ingest.storage.merge.merged import MergedContent
 from ingest.time_units import NS_PER_HOUR
 from tests.support.profiles.stack_model import plain
 from tests.support.storage.faulty_files import FaultyFiles
-from tests.support.storage.merging import block_of, everything, ulids
+from tests.support.storage.merging import all_rows, block_of, ulids
 from tests.support.storage.pushes import Group, Sample, samples
 
 SMALL, LARGE = "01J0000000000000000000SMAL", "01J0000000000000000000LARG"
@@ -89,7 +89,7 @@ def test_what_is_too_large_for_one_output_is_divided_by_service_first(
     metas = compact(sources, NS_PER_HOUR, tmp_path, ulids(), bounds=bounds)
     outputs = [Block.open(tmp_path / meta.ulid) for meta in metas]
     assert [output.series.label_values("service_name") for output in outputs] == [["service-0"], ["service-1"]]
-    assert [everything(output) for output in outputs] == [everything(source) for source in sources]
+    assert [all_rows(output) for output in outputs] == [all_rows(source) for source in sources]
 
 
 @pytest.mark.parametrize("file", ["profiles", "series", "stacks", "locations", "functions", "mappings"])

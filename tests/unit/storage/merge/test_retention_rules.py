@@ -14,7 +14,7 @@ from ingest.storage.block.meta import BlockMeta
 from ingest.storage.block.reader import Block
 from ingest.storage.merge.compact import compact
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
-from tests.support.storage.merging import block_of, everything, ulids
+from tests.support.storage.merging import all_rows, block_of, ulids
 from tests.support.storage.pushes import Group, samples
 
 STAGING, CPU = '{env="staging"}', '{__type__="cpu"}'
@@ -30,7 +30,7 @@ def group(number: int) -> Group:
 def test_each_rule_has_blocks_of_its_own_and_nothing_is_lost(tmp_path: Path) -> None:
     new_ulid = ulids()
     sources = [block_of(map(group, numbers), tmp_path, new_ulid()) for numbers in (range(12), range(4, 20))]
-    wanted = {key: row for source in sources for key, row in everything(source).items()}
+    wanted = {key: row for source in sources for key, row in all_rows(source).items()}
     hours = compact(sources, NS_PER_HOUR, tmp_path / "hours", new_ulid, rule_for=RULES.selector_for)
     days = compact(
         [Block.open(tmp_path / "hours" / meta.ulid) for meta in hours],
@@ -42,7 +42,7 @@ def test_each_rule_has_blocks_of_its_own_and_nothing_is_lost(tmp_path: Path) -> 
     assert len(hours) == 9
     assert sorted(meta.retention_rule for meta in days) == ["", CPU, STAGING]
     for folder, metas in ((tmp_path / "hours", hours), (tmp_path / "days", days)):
-        found = [(meta, everything(Block.open(folder / meta.ulid))) for meta in metas]
+        found = [(meta, all_rows(Block.open(folder / meta.ulid))) for meta in metas]
         assert {key: row for _, content in found for key, row in content.items()} == wanted
         assert sum(len(content) for _, content in found) == len(wanted)
         assert {(meta.retention_rule, RULES.selector_for(key[0])) for meta, content in found for key in content} == {

@@ -19,7 +19,7 @@ from ingest.storage.metrics.samples import merged
 from ingest.storage.parts.deletions import Deletion
 from ingest.time_units import NS_PER_HOUR
 from tests.support.storage.merging import ulids
-from tests.support.writing.remote_write import Spelled, named, spelled
+from tests.support.writing.remote_write import Spelled, decoded_samples, named
 
 #: Never regenerated: buckets outlive the version that wrote their blocks.
 GOLDEN = Path(__file__).parent / "golden"
@@ -34,7 +34,7 @@ def block_of(samples: Spelled, number: int, folder: Path) -> Block:
 
 
 def content(*parts: Block) -> Spelled:
-    return spelled(merged(one for part in parts for one in SampleBlock(part).read((), *EVER)))
+    return decoded_samples(merged(one for part in parts for one in SampleBlock(part).read((), *EVER)))
 
 
 def test_whatever_the_sources_hold_is_there_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -30,7 +30,7 @@ from ingest.storage.parts.deletions import Deletion
 from ingest.time_units import NS_PER_HOUR
 from tests.support.promql.histograms import Histogram
 from tests.support.storage.merging import ulids
-from tests.support.writing.native_histograms import SpelledHistograms, named_histograms, spelled_kinds
+from tests.support.writing.native_histograms import SpelledHistograms, decoded_samples_by_kind, named_histograms
 from tests.support.writing.remote_write import named
 
 #: Never regenerated: buckets outlive the version that wrote their blocks.
@@ -58,7 +58,7 @@ def block_of(number: int, folder: Path, *parts: Samples[Any]) -> Block:
 
 
 def content(*parts: Block) -> dict[str, list[tuple[int, Any]]]:
-    return spelled_kinds(one for part in parts for one in SampleBlock(part).read((), *EVER))
+    return decoded_samples_by_kind(one for part in parts for one in SampleBlock(part).read((), *EVER))
 
 
 def test_heads_and_blocks_have_each_once_by_selector_and_range(tmp_path: Path) -> None:
@@ -66,8 +66,10 @@ def test_heads_and_blocks_have_each_once_by_selector_and_range(tmp_path: Path) -
     block = SampleBlock(block_of(1, tmp_path, *head.read((), *EVER)))
     block.check()
     for part in (head, block, SampleBlock(Block.open(GOLDEN))):
-        assert spelled_kinds(part.read((), *EVER)) == ALL
-        assert spelled_kinds(part.read([Matcher("pod", "=", "a")], 2, 8)) == {"wait;pod=a": [(2, Histogram())]}
+        assert decoded_samples_by_kind(part.read((), *EVER)) == ALL
+        assert decoded_samples_by_kind(part.read([Matcher("pod", "=", "a")], 2, 8)) == {
+            "wait;pod=a": [(2, Histogram())]
+        }
         assert not any(one.are_histograms for one in part.read([Matcher("__name__", "=", "up")], *EVER))
         assert len(set(part.label_sets(()))) == 3
         assert (part.min_time_ns, part.max_time_ns) == (10**6, 9 * 10**6)
@@ -76,8 +78,8 @@ def test_heads_and_blocks_have_each_once_by_selector_and_range(tmp_path: Path) -
 def test_of_two_for_one_moment_the_same_is_kept_whatever_came_first() -> None:
     twins = [Histogram.parse(f"{{{{count:3 sum:5 buckets:[{counts}]}}}}") for counts in ("1 2", "2 1")]
     parts = [named_histograms({"wait": [(1, one)]}) for one in twins]
-    heads = [spelled_kinds(head_of(*some).read((), *EVER)) for some in (parts, parts[::-1])]
-    assert heads[0] == heads[1] == spelled_kinds(parts) == spelled_kinds(parts[::-1])
+    heads = [decoded_samples_by_kind(head_of(*some).read((), *EVER)) for some in (parts, parts[::-1])]
+    assert heads[0] == heads[1] == decoded_samples_by_kind(parts) == decoded_samples_by_kind(parts[::-1])
     assert heads[0] in [{"wait": [(1, one)]} for one in twins]
 
 
@@ -96,13 +98,17 @@ def test_an_asker_that_knows_none_gets_floats_or_an_error_and_buckets_count_as_s
     old = ReadRequest(ReadOp.SAMPLES, "team-a", matchers_to_json([Matcher("__name__", "!=", "")]), 0, 10**9)
     new = msgspec.structs.replace(old, takes_histograms=True, takes_packed=True)
     assert (
-        spelled_kinds(map(decoded, decode_reply(encode_reply(execute_sample_read(new, [head, head], []))).samples))
+        decoded_samples_by_kind(
+            map(decoded, decode_reply(encode_reply(execute_sample_read(new, [head, head], []))).samples)
+        )
         == ALL
     )
     with pytest.raises(CallerTooOldError):
         execute_sample_read(old, [head], [])
     of_floats = msgspec.structs.replace(old, matchers=matchers_to_json([Matcher("__name__", "=", "up")]))
-    assert spelled_kinds(map(decoded, execute_sample_read(of_floats, [head], []).samples)) == {"up": FLOATS["up"]}
+    assert decoded_samples_by_kind(map(decoded, execute_sample_read(of_floats, [head], []).samples)) == {
+        "up": FLOATS["up"]
+    }
     monkeypatch.setattr(reading, "MAX_SAMPLES", 10)
     reply = execute_sample_read(new, [head], [])
     assert (reply.rows, reply.samples) == (6, [])

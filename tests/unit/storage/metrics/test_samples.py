@@ -24,7 +24,7 @@ from ingest.storage.metrics.block import SampleBlock, write_samples
 from ingest.storage.metrics.head import SampleHead
 from ingest.storage.metrics.record import SampleRecord, decode_samples, encode_samples
 from ingest.storage.metrics.samples import in_order, merged
-from tests.support.writing.remote_write import Spelled, named, spelled
+from tests.support.writing.remote_write import Spelled, decoded_samples, named
 
 ULID = "01" + "0" * 24
 STALE = float(np.uint64(0x7FF0_0000_0000_0002).view(np.float64))
@@ -44,7 +44,7 @@ def written(head: SampleHead, folder: Path) -> SampleBlock:
 
 
 def read(part: SampleHead | SampleBlock, *matchers: Matcher, range_ms: tuple[int, int] = EVER) -> Spelled:
-    return spelled(merged(part.read(matchers, *range_ms)))
+    return decoded_samples(merged(part.read(matchers, *range_ms)))
 
 
 def test_whatever_comes_a_head_and_its_block_hold_each_sample_once(
@@ -126,7 +126,9 @@ def test_of_two_values_for_one_moment_the_same_stays_whoever_comes_first() -> No
             known.update({time: max(value, known.get(time, 0.0)) for time, value in points})
     for _ in range(5):
         chance.shuffle(parts)
-        assert spelled(merged(map(named, parts))) == {name: sorted(one.items()) for name, one in expected.items()}
+        assert decoded_samples(merged(map(named, parts))) == {
+            name: sorted(one.items()) for name, one in expected.items()
+        }
 
 
 def test_times_are_packed_only_for_those_who_read_that() -> None:
@@ -136,7 +138,7 @@ def test_times_are_packed_only_for_those_who_read_that() -> None:
     [packed] = execute_sample_read(msgspec.structs.replace(request, takes_packed=True), [filled(samples)], []).samples
     assert np.frombuffer(plain.time_ms, "<i8").tolist() == [1, 5, 1]
     assert packed.time_ms != plain.time_ms
-    assert spelled(decoded(plain)) == spelled(decoded(packed)) == samples
+    assert decoded_samples(decoded(plain)) == decoded_samples(decoded(packed)) == samples
 
 
 def test_samples_of_many_series_may_lie_as_far_apart_as_times_can() -> None:
@@ -176,7 +178,7 @@ def test_a_record_comes_back_and_a_damaged_one_is_told_apart() -> None:
     samples = {"a;pod=ü": [(-5, 1.0), (7, 2.0)], "b": [(7, 0.5)]}
     data = encode_samples("team-a", named(samples))
     found = decode_samples(data)
-    assert (found.tenant, spelled(found.samples), len(data) % 8) == ("team-a", samples, 0)
+    assert (found.tenant, decoded_samples(found.samples), len(data) % 8) == ("team-a", samples, 0)
     for place in range(len(data)):
         spoiled = bytearray(data)
         spoiled[place] ^= 0x55

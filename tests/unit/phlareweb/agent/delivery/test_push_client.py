@@ -15,7 +15,7 @@ import pytest
 from phlareweb.agent.delivery.protocol import Destination
 from phlareweb.agent.delivery.push_client import PushClient, PushError, PushRejectedError
 from phlareweb.agent.delivery.upload_queue import MAX_REQUESTS, UploadQueue
-from tests.support.clients.scripted_server import Answer, serving
+from tests.support.clients.scripted_server import ScriptedResponse, serving
 
 
 def client(url: str, token: str = "", tenant: str = "") -> PushClient:
@@ -23,7 +23,7 @@ def client(url: str, token: str = "", tenant: str = "") -> PushClient:
 
 
 def test_token_tenant_and_base_path_are_sent() -> None:
-    with serving(Answer(200)) as server:
+    with serving(ScriptedResponse(200)) as server:
         client(f"{server.url}/phlare/", "secret", "team-a").push(b"body")
 
     [(path, headers, body)] = server.requests
@@ -32,7 +32,10 @@ def test_token_tenant_and_base_path_are_sent() -> None:
 
 
 def test_credentials_in_the_url_are_sent_and_hidden_if_the_server_repeats_them() -> None:
-    with serving(Answer(401, {"message": "p@ss word is wrong"})) as server, pytest.raises(PushRejectedError) as raised:
+    with (
+        serving(ScriptedResponse(401, {"message": "p@ss word is wrong"})) as server,
+        pytest.raises(PushRejectedError) as raised,
+    ):
         client(server.url.replace("//", "//ann:p%40ss%20word@")).push(b"")
 
     assert server.requests[0][1]["Authorization"] == "Basic " + base64.b64encode(b"ann:p@ss word").decode()
@@ -40,9 +43,12 @@ def test_credentials_in_the_url_are_sent_and_hidden_if_the_server_repeats_them()
 
 
 def test_a_redirect_is_named_and_not_followed() -> None:
-    with serving(Answer(200)) as target:
+    with serving(ScriptedResponse(200)) as target:
         location = target.url.replace("//", "//ann:secret@") + "/push.v1.PusherService/Push?key=secret"
-        with serving(Answer(308, headers=(("Location", location),))) as server, pytest.raises(PushError) as raised:
+        with (
+            serving(ScriptedResponse(308, headers=(("Location", location),))) as server,
+            pytest.raises(PushError) as raised,
+        ):
             client(server.url).push(b"")
 
     assert f"HTTP 308 redirect to {target.url}," in str(raised.value)
@@ -50,7 +56,7 @@ def test_a_redirect_is_named_and_not_followed() -> None:
 
 
 def test_a_login_page_is_no_success() -> None:
-    page = Answer(200, "sign in", (("Content-Type", "text/html; charset=utf-8"),))
+    page = ScriptedResponse(200, "sign in", (("Content-Type", "text/html; charset=utf-8"),))
     with serving(page) as server, pytest.raises(PushRejectedError, match="web page"):
         client(server.url).push(b"")
 
@@ -89,7 +95,7 @@ def test_an_untrusted_certificate_is_named(tmp_path: Path) -> None:
 
 def test_a_busy_server_gets_the_same_bytes_again_in_order_without_a_report() -> None:
     results: list[PushError | None] = []
-    with serving(Answer(503), Answer(429), Answer(200)) as server:
+    with serving(ScriptedResponse(503), ScriptedResponse(429), ScriptedResponse(200)) as server:
         queue = UploadQueue(client(server.url).push, results.append)
         queue.put(b"first")
         queue.put(b"second")
@@ -101,7 +107,7 @@ def test_a_busy_server_gets_the_same_bytes_again_in_order_without_a_report() -> 
 
 def test_a_rejected_request_is_reported_and_not_retried() -> None:
     results: list[PushError | None] = []
-    with serving(Answer(400, {"message": "Too old."}), Answer(200)) as server:
+    with serving(ScriptedResponse(400, {"message": "Too old."}), ScriptedResponse(200)) as server:
         queue = UploadQueue(client(server.url).push, results.append)
         queue.put(b"first")
         queue.put(b"second")

@@ -9,7 +9,7 @@ import pytest
 
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason
-from tests.support.formats.importing import only, refused
+from tests.support.formats.importing import only, rejection_of
 from tests.support.formats.reading import folded, frames_of, profile_of, types_of
 
 Nodes = list[tuple[int, str, list[int]]]
@@ -162,7 +162,7 @@ def test_threads_of_a_recording_are_frames_when_there_are_several() -> None:
     ],
 )
 def test_damaged_profiles_are_refused_with_the_place(data: bytes, says: str) -> None:
-    rejection = refused(data)
+    rejection = rejection_of(data)
     assert rejection.reason is Reason.MALFORMED_PROFILE
     assert says in rejection.message
 
@@ -170,4 +170,4 @@ def test_damaged_profiles_are_refused_with_the_place(data: bytes, says: str) -> 
 def test_limits_hold() -> None:
     nodes = [(0, "(root)", list(range(1, 12))), *((n, f"f{n}", []) for n in range(1, 12))]
     data = v8(nodes, [*range(1, 12), 1], [1] * 12)
-    assert refused(data, limits=Limits(max_profile_stacktrace_samples=10)).reason is Reason.SAMPLES_LIMIT
+    assert rejection_of(data, limits=Limits(max_profile_stacktrace_samples=10)).reason is Reason.SAMPLES_LIMIT

@@ -27,14 +27,14 @@ from ring.core.states import InstanceState
 TIMEOUT_SECONDS = 120.0
 
 
-class Log:
+class NullLog:
     """Takes everything."""
 
     def commit(self, payloads: Sequence[bytes]) -> list[bytes]:
         return [bytes([AckCode.STORED])] * len(payloads)
 
 
-class Lanes:
+class ShardedWritePath:
     """Senders and readers, which end with ``stack``. ``placed`` names the Redis of each ingester, ``urls`` theirs."""
 
     def __init__(self, stack: ExitStack, urls: Mapping[str, str], placed: Mapping[str, str]) -> None:
@@ -73,7 +73,7 @@ class Lanes:
         """Start ingesters."""
         queues = []
         for one in instances:
-            committer = Committer(one, Log(), lambda codes: None, lambda error: None)
+            committer = Committer(one, NullLog(), lambda codes: None, lambda error: None)
             line = PinnedConnection(self.client(self.redises.name_for(one)))
             queues.append(PushQueue(line, write_queue(one), committer.commit))
             queues[-1].start()

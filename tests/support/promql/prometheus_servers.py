@@ -124,14 +124,14 @@ def prometheus(
 
 
 @contextmanager
-def reading_prometheus(folder: Path, remote_read: str) -> Iterator[Api]:
+def remote_read_prometheus(folder: Path, remote_read: str) -> Iterator[Api]:
     """Run a Prometheus without samples of its own, which reads those of another server."""
     with _running(folder, {"remote_read": [{"url": remote_read, "read_recent": True}]}, free_port()) as api:
         yield api
 
 
 @contextmanager
-def keeping_prometheus(folder: Path, *more: str) -> Iterator[Api]:
+def storing_prometheus(folder: Path, *more: str) -> Iterator[Api]:
     """Run a Prometheus on the blocks in ``folder / "data"``, which takes remote write, deletes and makes snapshots."""
     options = ("--web.enable-admin-api", "--web.enable-remote-write-receiver", "--enable-feature=native-histograms")
     with _running(folder, {}, free_port(), *options, *more) as api:

@@ -129,7 +129,7 @@ def _become(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
 
 
 def _become_up(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
-    waiting = WaitingForkServer.fork()
+    waiting = PreloadedForkServer.fork()
     if waiting is None:
         return
     sys.argv = [*arguments]
@@ -141,11 +141,11 @@ def _become_up(arguments: Sequence[str], environment: Mapping[str, str]) -> None
     from phlareweb.management.commands.up import Command  # it reads the settings
 
     command = Command()
-    command.forks = lambda: ForksOfOneWaiting(waiting)
+    command.forks = lambda: PreloadedForkClient(waiting)
     command.run_from_argv(sys.argv)
 
 
-class WaitingForkServer:
+class PreloadedForkServer:
     """A fork server that has loaded everything and waits for its part."""
 
     def __init__(self, pid: int, control: socket.socket) -> None:
@@ -153,7 +153,7 @@ class WaitingForkServer:
         self._control = control
 
     @classmethod
-    def fork(cls) -> WaitingForkServer | None:
+    def fork(cls) -> PreloadedForkServer | None:
         """Fork one; returns None in itself, once it has ended."""
         parent = os.getpid()
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
@@ -180,12 +180,12 @@ class WaitingForkServer:
             socket.send_fds(self._control, [json.dumps(dict(environment)).encode()], [output, requests.fileno()])
 
 
-class ForksOfOneWaiting(Forks):
+class PreloadedForkClient(Forks):
     """Uses a fork server that waits; the next one, after that was killed, is started as for everybody."""
 
-    def __init__(self, waiting: WaitingForkServer) -> None:
+    def __init__(self, waiting: PreloadedForkServer) -> None:
         super().__init__()
-        self._waiting: WaitingForkServer | None = waiting
+        self._waiting: PreloadedForkServer | None = waiting
 
     def start(self, command: Sequence[str], environment: Mapping[str, str]) -> ForkedProcess | None:
         """Start the fork server, or have it fork a process."""

@@ -109,7 +109,7 @@ class MemoryAudit:
 
 
 @dataclass
-class Office:
+class RingAdminSetup:
     """The actions and everything around them."""
 
     ring: MemoryRing
@@ -122,6 +122,6 @@ class Office:
         return RingActions(self.ring, self.ingesters, self.queues, self.audit, Timeouts(1.0, 60.0))
 
 
-def office(**entries: RingEntry) -> Office:
+def office(**entries: RingEntry) -> RingAdminSetup:
     """Return an office over these entries; ``a`` is alive unless given."""
-    return Office(MemoryRing({"a": ALIVE, **entries}))
+    return RingAdminSetup(MemoryRing({"a": ALIVE, **entries}))

@@ -9,7 +9,7 @@ from pathlib import Path
 from tests.support.cluster.cluster import Cluster
 
 
-class OneCluster:
+class SharedCluster:
     """What the processes know of it, in a folder that they share."""
 
     def __init__(self, folder: Path, make: Callable[[Path], Cluster]) -> None:

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from dataclasses import asdict, dataclass
 
 from tests.support.cluster.cluster import Cluster, wait_for
-from tests.support.cluster.pushers import Book, Pushers, audit
+from tests.support.cluster.pushers import Pushers, PushLedger, audit
 
 #: ``make chaos`` harms for longer than the tests do.
 IS_LONG = os.environ.get("PHLARE_CHAOS_LONG") == "1"
@@ -32,13 +32,13 @@ QUICK = {
 }
 
 
-def lasting(short_seconds: float, long_seconds: float) -> float:
+def fault_seconds(short_seconds: float, long_seconds: float) -> float:
     """Return how long a harm lasts in this run."""
     return long_seconds if IS_LONG else short_seconds
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class FaultOutcome:
     """The count of one run."""
 
     harm: str
@@ -50,16 +50,16 @@ class Outcome:
     recovered_after_seconds: float
 
 
-def suffer(
+def run_fault(
     cluster: Cluster,
     harm: str,
     inject: Callable[[], object],
     heal: Callable[[], object],
     lasting_seconds: float,
     ingesters: int,
-) -> Outcome:
+) -> FaultOutcome:
     """Push, harm the cluster for so long, heal it, wait until it is whole again, and audit. Prints the outcome."""
-    book = Book(service=harm)
+    book = PushLedger(service=harm)
     started_ms = time.time_ns() // 1_000_000 - 1000
     cluster.wait_until_whole(ingesters)
     with Pushers(cluster, book, "harmed", pushers=8) as pushers:
@@ -74,7 +74,7 @@ def suffer(
         wait_for(lambda: has_caught_up(cluster), RECOVERY_SECONDS, "every queue is drained")
         recovered = time.monotonic()
     found = audit(cluster, book, started_ms)
-    outcome = Outcome(
+    outcome = FaultOutcome(
         harm=harm,
         lasted_seconds=round(healed - harmed, 1),
         acknowledged=len(book.acknowledged),
