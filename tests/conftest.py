@@ -1,11 +1,11 @@
-"""What every test shares.
+"""Fixtures and hooks shared by all tests.
 
-With ``NO_SKIPS=1``, as continuous integration sets it, a skipped test counts as failed. The profiles that are
-not part of the repository are the exception: they are named by ``PHLARE_CORPUS_DIR`` and not everybody has them.
+With ``NO_SKIPS=1``, which CI sets, a skipped test fails. Tests of the external profiles in ``PHLARE_CORPUS_DIR`` are
+exempt, because those profiles are not in the repository.
 
-``make test`` runs several tests at once with pytest-xdist. A file stays with one worker, so that its fixtures are made
-once; so do files that share a cluster. Tests that measure the machine, or bring it to its limits, are
-marked ``alone`` and run by ``make test-alone``, with few others beside them.
+``make test`` runs tests in parallel with pytest-xdist. Each file runs on one worker, so that its fixtures are created
+once. Files that share a cluster also run on one worker. Tests that measure or saturate the machine are marked
+``alone``, and ``make test-alone`` runs them with little else in parallel.
 """
 
 from __future__ import annotations
@@ -21,16 +21,16 @@ from hypothesis import HealthCheck, settings
 
 NO_SKIPS = os.environ.get("NO_SKIPS") == "1"
 ROOT = Path(__file__).resolve().parents[1]
-#: Folders with a cluster for all of their files.
+#: Folders whose files all share one cluster.
 WITH_A_CLUSTER = tuple(f"tests/integration/{folder}/" for folder in ("api", "cli", "clients", "otlp"))
-#: Fixtures with a cluster for whichever files ask for them.
+#: Cluster fixtures that files in any folder may share.
 CLUSTERS = ("shared_cluster", "harmed_cluster")
 
-# In the background of a script Ctrl-C is ignored, also by every program that a test starts and ends that way.
+# A script's background jobs ignore SIGINT. The programs that tests start and stop with SIGINT would inherit that.
 if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
-# No test may use the credentials of whoever runs it, nor look for some at the address where clouds give them out.
+# No test may use the developer's credentials, or fetch credentials from a cloud metadata endpoint.
 for _name in [name for name in os.environ if name.startswith("AWS_")]:
     del os.environ[_name]
 os.environ |= {
@@ -39,7 +39,7 @@ os.environ |= {
     "AWS_SHARED_CREDENTIALS_FILE": os.devnull,
 }
 
-# The same examples in every run, so that a change fails for what it does; `make fuzz` looks for new ones.
+# Use the same examples in every run, so that a failure is caused by the change. `make fuzz` looks for new examples.
 settings.register_profile(
     "default", max_examples=25, deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True
 )
@@ -58,7 +58,7 @@ def corpus_dir() -> Path:
 
 @pytest.fixture(scope="session")
 def cases_dir(corpus_dir: Path) -> Path:
-    """The folder beside the recorded profiles with small files that are easily misread, and their right values."""
+    """The folder, next to the corpus, of small files that are easily misread and their correct values."""
     folder = corpus_dir.parent / "cases"
     if not folder.is_dir():
         pytest.skip(f"no cases beside {corpus_dir}; set PHLARE_CORPUS_DIR")
@@ -67,7 +67,9 @@ def cases_dir(corpus_dir: Path) -> Path:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Iterator[None]:
-    """Collecting makes a million objects that stay: to look for garbage among them takes a quarter of the time."""
+    """Disable garbage collection meanwhile. Collection creates a million long-lived objects, and scanning them takes a
+    quarter of the time.
+    """
     gc.disable()
     try:
         return (yield)
@@ -77,12 +79,12 @@ def pytest_collection() -> Iterator[None]:
 
 
 def pytest_unconfigure() -> None:
-    """Let the interpreter take down all that it holds, as libraries expect at its end."""
+    """Unfreeze all objects, so that the interpreter finalizes them at exit as libraries expect."""
     gc.unfreeze()
 
 
 def pytest_make_parametrize_id(val: object) -> str | None:
-    """gzip writes the time into its header, and tests that run at once must have the same names in each process."""
+    """Give gzip data a fixed id. Its header has a timestamp, and pytest-xdist needs equal test ids in every worker."""
     return "gzip" if isinstance(val, bytes) and val.startswith(b"\x1f\x8b") else None
 
 
@@ -93,13 +95,13 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Say which tests one worker runs together, and begin with what takes long, so that all workers end together."""
+    """Group the tests that must share a worker. Start slow tests first, so that all workers finish together."""
     if "PYTEST_XDIST_WORKER" not in os.environ:
         return
     groups = {item: _group(item) for item in items}
     for item, group in groups.items():
         item.add_marker(pytest.mark.xdist_group(group))
-    # A folder with a cluster takes one worker for minutes.
+    # A folder with a cluster occupies one worker for minutes.
     items.sort(
         key=lambda item: (not _has(item, "integration"), groups[item] not in WITH_A_CLUSTER, not _has(item, "slow"))
     )

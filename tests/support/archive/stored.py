@@ -1,4 +1,4 @@
-"""A bucket as ingesters and compaction leave it, and what is in it."""
+"""Builds a bucket as ingesters and compaction leave it, with known contents."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ DOCUMENT = Path(__file__).resolve().parents[3] / "docs" / "duckdb.md"
 
 
 def profile(number: int) -> Group:
-    """Return one of an endless row of CPU profiles: one a minute, by each service in turn, an hour of each version."""
+    """Return one profile of an endless CPU sequence: one per minute, services in rotation, one hour per version."""
     labels = (
         ("__name__", "process_cpu"),
         ("service_name", SERVICES[number % 3]),
@@ -42,7 +42,7 @@ def milliseconds(number: int, stack: int) -> int:
 
 
 def upload(folder: Path, groups: Iterable[Group], first_ulid: int, replicas: int = 3) -> list[Path]:
-    """Write the same profiles as the blocks of so many ingesters; return the folders of these."""
+    """Write the same profiles as blocks of several ingesters, and return the block folders."""
     name = ulids(first_ulid)
     folder.mkdir(parents=True, exist_ok=True)
     some = list(groups)
@@ -52,9 +52,10 @@ def upload(folder: Path, groups: Iterable[Group], first_ulid: int, replicas: int
 def merge(
     folder: Path, sources: Sequence[Path], first_ulid: int, with_sources: bool = False, rule: str = ""
 ) -> list[Path]:
-    """Compact blocks into ones of an hour each; ``with_sources`` leaves these in the bucket, as a grace does.
+    """Compact blocks into hourly blocks. ``with_sources`` leaves the source blocks in the bucket, as during the grace
+    period.
 
-    ``rule``: selector of the retention rule of all series.
+    ``rule`` is the selector of the retention rule that applies to all series.
     """
     blocks = [Block.open(source) for source in sources]
     done = compact(blocks, NS_PER_HOUR, folder, ulids(first_ulid), rule_for=lambda _: rule)
@@ -71,6 +72,6 @@ def damage(path: Path) -> None:
 
 
 def queries() -> dict[str, str]:
-    """Return the SQL of the documentation by the heading above it."""
+    """Return the documentation's SQL queries, keyed by the heading above each."""
     sections = re.split(r"^## ", DOCUMENT.read_text(), flags=re.MULTILINE)[1:]
     return {section.splitlines()[0]: re.findall(r"```sql\n(.*?)```", section, re.DOTALL)[0] for section in sections}

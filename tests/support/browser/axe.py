@@ -1,4 +1,4 @@
-"""Accessibility as axe-core sees it."""
+"""Accessibility checks with axe-core."""
 
 from __future__ import annotations
 
@@ -7,18 +7,18 @@ from typing import Any
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Page, expect
 
-#: Of its four weights the two that keep somebody from using a page.
+#: The two of axe-core's four impact levels that prevent a user from using a page.
 _SERIOUS = frozenset({"serious", "critical"})
 
-#: Ends when nothing fades or moves any more, but for what does so for ever: colours on their way are nobody's choice.
+#: Resolves when all finite animations have ended, because colours in mid-transition must not be checked.
 _SETTLED = """() => Promise.allSettled(document.getAnimations()
   .filter((one) => one.effect.getComputedTiming().endTime !== Infinity).map((one) => one.finished)).then(() => true)"""
 
-#: The rule for what differs between a page in two themes; looking for the rest twice takes as long again.
+#: The only rule whose result depends on the theme. Running the other rules again would double the time.
 COLOURS = "color-contrast"
 
-#: One element for each look that a text has: its kind, colour and size, and the colours that its ancestors lay behind
-#: it. The contrast of one row of a table is that of all, and to tell it takes longer than all other rules for the page.
+#: Selects one element per text style (tag, colour, size and the ancestors' background colours). All rows of a table
+#: have the same contrast, and checking every row takes longer than all other rules together.
 _LOOKS = """() => {
   const numbers = new Map(), numberOf = (look) => numbers.get(look) ?? numbers.set(look, numbers.size + 1).get(look);
   const grounds = new WeakMap();
@@ -53,15 +53,15 @@ _RUN = f"""async (all) => {{
 
 
 def in_light_colours(page: Page) -> None:
-    """Show a page as a system with light colours does."""
+    """Render a page with the light colour scheme."""
     page.emulate_media(color_scheme="light")
     expect(page.locator("html")).to_have_attribute("data-theme", "light")
 
 
 def violations(page: Page, only: str = "") -> list[str]:
-    """Return what is seriously wrong with a page for whoever cannot see it well or uses no pointer, one line each.
+    """Return a page's serious accessibility violations, one line each.
 
-    All rules of axe-core are asked, or ``only`` :data:`COLOURS`.
+    Runs all axe-core rules, unless ``only`` restricts them, for example to :data:`COLOURS`.
     """
     page.evaluate(_SETTLED)
     if not page.evaluate("'axe' in window"):

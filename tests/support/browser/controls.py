@@ -1,4 +1,4 @@
-"""Names of the pages' controls, in one place: tests find a control by its role and one of these."""
+"""Accessible names of the pages' controls. Tests find a control by its role and its name."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The explore page as a test sees it."""
+"""Helpers that drive and inspect the explore page."""
 
 from __future__ import annotations
 
@@ -17,35 +17,37 @@ from tests.support.cluster.cluster import Cluster
 
 CHECKOUT = '{service_name="checkout"}'
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
-#: What the header of every page asks, whatever the page does.
+#: Requests that the header of every page sends.
 _OF_THE_HEADER = ("/api/v1/whoami", "/api/v1/health")
 
 
 def explore(page: Page, **state: str) -> None:
-    """Go to the page with this state in its address, and wait until it has loaded."""
+    """Open the page with this state in its URL, and wait until it has loaded."""
     page.goto(f"/explore?{urlencode(state)}" if state else "/explore")
     loaded(page)
 
 
 def loaded(page: Page) -> None:
-    """Wait until the page shows what its address says."""
+    """Wait until the page shows the state in its URL."""
     has_status(page, "loaded")
 
 
 def api_path(url: str) -> str:
-    """Return the path below ``/api/v1/`` that a page asks, empty for what is none of its questions."""
+    """Return a request's path below ``/api/v1/``, or an empty string if the request is not one of the
+    page's queries.
+    """
     path = urlsplit(url).path
     return path.removeprefix("/api/v1/") if path.startswith("/api/v1/") and path not in _OF_THE_HEADER else ""
 
 
 def has_state(page: Page, **state: str) -> None:
-    """Expect each of these in the address."""
+    """Expect each of these parameters in the URL."""
     for name, value in state.items():
         expect(page).to_have_url(re.compile(rf"[?&]{name}=[^&]*{re.escape(urlencode({'': value})[1:])}"))
 
 
 def api(cluster: Cluster, path: str, **parameters: object) -> dict[str, Any]:
-    """Ask the API what the page asks it."""
+    """Send the API the same query as the page."""
     status, body, _ = cluster.request("GET", f"/api/v1/{path}?{urlencode(parameters)}")
     assert status == 200, body
     answer: dict[str, Any] = json.loads(body)
@@ -53,7 +55,7 @@ def api(cluster: Cluster, path: str, **parameters: object) -> dict[str, Any]:
 
 
 def formatted(folder: Path, expressions: list[str]) -> list[str]:
-    """Return what the page's own ``format.js`` makes of numbers, in one run of the script engine."""
+    """Format numbers with the page's own ``format.js``, in one run of the script engine."""
     assert NODE is not None
     (folder / "package.json").write_text('{"type": "module"}', "utf-8")
     module = (ROOT / "static" / "phlare" / "format.js").read_text("utf-8")
@@ -65,7 +67,7 @@ def formatted(folder: Path, expressions: list[str]) -> list[str]:
 
 
 def expect_functions(page: Page, top: dict[str, Any], folder: Path) -> None:
-    """Expect the table of the page to have the numbers of an answer of ``/api/v1/top``: its total, its functions."""
+    """Expect the page's table to show the total and the functions of an ``/api/v1/top`` response."""
     unit = json.dumps(top["unit"])
     expressions = [f"quantity({top['total']}, {unit})"]
     for row in top["functions"]:
@@ -80,11 +82,11 @@ def expect_functions(page: Page, top: dict[str, Any], folder: Path) -> None:
         cells = rows.nth(number).locator("[role=gridcell]")
         if cells.count():
             name, own, total = (cells.nth(at) for at in range(3))
-            shown[(name.get_attribute("title") or "").partition("\n")[0]] = [  # its place in the source follows
+            shown[(name.get_attribute("title") or "").partition("\n")[0]] = [  # followed by its source location
                 text for cell in (own, total) for text in cell.locator("span, small").all_inner_texts()
             ]
     expected = {row["name"]: texts[1 + 4 * at : 5 + 4 * at] for at, row in enumerate(top["functions"])}
-    # Functions of the same value may stand in any order, so those of the tenth value may be left out of what is shown.
+    # Functions with equal values may be in any order, so those that tie for tenth place may not be shown.
     last = top["functions"][-1]["self"]
     certain = [row["name"] for row in top["functions"] if row["self"] > last]
     assert certain or last == 0 or len({row["self"] for row in top["functions"]}) == 1

@@ -1,4 +1,4 @@
-"""Pages that go from test to test: to open another address in one costs a third of a new page."""
+"""A pool of browser pages. Navigating an existing page costs a third as much as opening a new page."""
 
 from __future__ import annotations
 
@@ -8,24 +8,24 @@ from urllib.parse import urlsplit
 
 from playwright.sync_api import Browser, Page, ViewportSize
 
-#: How long a page is given for what a test waits for: a busy machine may need it, and what is there costs no time.
+#: Timeout for a test's expectations. A busy machine may need this long, and a met expectation returns at once.
 PATIENCE_MS = 60_000
 
 
 def in_pixels(size: tuple[int, int]) -> ViewportSize:
-    """Return a width and a height as the browser takes them."""
+    """Return a viewport size in the browser's format."""
     return {"width": size[0], "height": size[1]}
 
 
 @dataclass
 class TrackedPage:
-    """A page and what it did that it should not."""
+    """A page, and the errors and external requests that it has made."""
 
     page: Page
     address: str
     complaints: list[str] = field(default_factory=list)
     strangers: list[str] = field(default_factory=list)
-    #: Texts of complaints that the test is about, such as the browser's line on an answer of 503.
+    #: Errors that the test expects, such as the browser's console message for a 503 response.
     expected: tuple[str, ...] = ()
     is_own: bool = False
 
@@ -36,7 +36,7 @@ class TrackedPage:
         self.page.on("request", lambda one: self._look_at(one.url))
 
     def forget(self) -> None:
-        """Leave for an empty page of the same server, whether that runs or not, with nothing that a browser keeps."""
+        """Navigate to an empty page of the same origin, even if the server is down, and clear the browser's storage."""
         self.page.unroute_all(behavior="ignoreErrors")
         self.page.route("**", lambda route: route.fulfill(body="", content_type="text/html"))
         self.page.goto(self.address)
@@ -47,7 +47,7 @@ class TrackedPage:
         self.page.mouse.move(0, 0)
 
     def verdict(self) -> None:
-        """Fail for complaints that were not expected and for requests to anybody else, and begin anew."""
+        """Fail on unexpected errors and on requests to other origins, then reset the records."""
         unexpected = [one for one in self.complaints if not any(text in one for text in self.expected)]
         strangers = self.strangers[:]
         self.complaints.clear()
@@ -62,11 +62,12 @@ class TrackedPage:
 
 
 class PagePool:
-    """Gives a test as many pages as it wants, each with cookies of its own, and takes them back."""
+    """Lends pages to a test, each with its own cookies, and takes them back afterwards."""
 
     def __init__(self, browser: Browser) -> None:
         self._browser = browser
-        #: Addresses of servers that many tests share. The pages of any other end with their test, as it does soon.
+        #: URLs of servers that many tests share. Pages of other servers are closed after their test, as those servers
+        #: stop.
         self.shared: set[str] = set()
         self._given: list[TrackedPage] = []
         self._kept: list[TrackedPage] = []
@@ -74,9 +75,9 @@ class PagePool:
     def open(
         self, address: str, size: tuple[int, int], expected: tuple[str, ...] = (), is_own: bool = False, **media: Any
     ) -> Page:
-        """Return a page for a server, in a window of this size. ``media`` is what ``Page.emulate_media`` takes.
+        """Return a page for a server, with this window size. ``media`` is passed to ``Page.emulate_media``.
 
-        One that a test changes beyond its visit has to be ``is_own``: by a clock, an initial script, a slow network.
+        Set ``is_own`` if the test changes the page permanently, with a fake clock, an init script or a slow network.
         """
         is_own = is_own or address not in self.shared
         one = None if is_own else next((one for one in self._kept if one.address == address), None)
@@ -93,7 +94,7 @@ class PagePool:
         return one.page
 
     def take_back(self) -> None:
-        """End the visits of a test; fails if a page did what it should not."""
+        """Take back a test's pages. Fails if a page had unexpected errors or requests."""
         given, self._given = self._given, []
         for one in given:
             if one.is_own:

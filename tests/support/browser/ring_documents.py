@@ -1,4 +1,4 @@
-"""Documents of the ring as the server would make them, for rings too large, too small or too broken to start."""
+"""Ring API responses for rings that are too large, too small or too broken to start."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ SERVING = {
 def ring_document(
     snapshot: Snapshot, stale_seconds: float = 0.0, said: Mapping[str, Mapping[str, Any]] | None = None
 ) -> dict[str, Any]:
-    """Return the document with tokens; ``said`` is what single ingesters say of themselves."""
+    """Return the ring response with tokens. ``said`` holds the status that individual ingesters report."""
     document = ring_status(snapshot, NOW_MS, "ingesters", 7, stale_seconds).as_json()
     missing = {Service.REDIS: NOW_MS - round(1000 * stale_seconds)} if stale_seconds else {}
     verdict = judge(HealthFacts(snapshot, NOW_MS, snapshot.rules.heartbeat_timeout_ms, away=missing))
@@ -50,7 +50,7 @@ def ring_document(
 
 
 def show_ring(page: Page, document: Mapping[str, Any], changes: Sequence[Mapping[str, Any]] = ()) -> None:
-    """Answer the page's requests for the ring and its history with these."""
+    """Respond to the page's requests for the ring and its history with these documents."""
 
     def answer(route: Route) -> None:
         if "/history" in route.request.url:

@@ -1,4 +1,6 @@
-"""One cluster for all processes of a test run: who needs it first starts it, and ends it when the others are done."""
+"""One cluster shared by all pytest workers. The first worker that needs the cluster starts it, and stops it when the
+other workers are done.
+"""
 
 from __future__ import annotations
 
@@ -10,10 +12,12 @@ from tests.support.cluster.cluster import Cluster
 
 
 class SharedCluster:
-    """What the processes know of it, in a folder that they share."""
+    """Coordinates the workers through a shared folder."""
 
     def __init__(self, folder: Path, make: Callable[[Path], Cluster]) -> None:
-        """``make`` describes the cluster with this data directory. Until :meth:`leave` this process may need it."""
+        """``make`` builds the cluster object for a data directory. This process counts as a user until
+        :meth:`leave`.
+        """
         folder.mkdir(exist_ok=True)
         self._folder = folder
         self._cluster = make(folder / "data")
@@ -35,7 +39,7 @@ class SharedCluster:
         return self._cluster
 
     def leave(self) -> None:
-        """End the cluster if it is this process's, once no other may need it."""
+        """If this process started the cluster, stop it once no other process needs it."""
         if self._is_ours:
             fcntl.flock(self._users, fcntl.LOCK_EX)
             self._cluster.kill_everything()

@@ -16,19 +16,19 @@ if TYPE_CHECKING:
     from mcp import Client
 
 T = TypeVar("T")
-#: What a test does with a client that is connected.
+#: A test's actions on a connected client.
 Script = Callable[["Client"], Awaitable[T]]
 
 
 class SiteTransport(httpx2.AsyncBaseTransport):
-    """Takes requests to the site in this process."""
+    """Passes requests to the Django site in this process."""
 
     def __init__(self, headers: dict[str, str]) -> None:
         self._headers = headers
         self.statuses: list[int] = []
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
-        """Answer one request."""
+        """Handle one request."""
         body = await request.aread()
         headers = {**dict(request.headers), **self._headers}
         kind = headers.pop("content-type", "")
@@ -65,7 +65,7 @@ def run_against_server(script: Script[T], url: str) -> T:
 
 
 async def text_of(client: Client, tool: str, **arguments: Any) -> str:
-    """Call a tool and return its answer; an error of the tool fails the test."""
+    """Call a tool and return its text. A tool error fails the test."""
     result = await client.call_tool(tool, arguments)
     [content] = result.content
     assert not result.is_error, content.text  # type: ignore[union-attr]

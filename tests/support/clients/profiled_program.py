@@ -1,4 +1,4 @@
-"""Asks a cluster what a client's program did, by Connect with JSON as Grafana's pages do."""
+"""Runs a program under a profiling client and queries its profiles by Connect with JSON, as Grafana does."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 
 @dataclass(frozen=True)
 class Program:
-    """A program that ran under a profiler and sent what it did."""
+    """A program that ran under a profiler and uploaded its profiles."""
 
     cluster: Cluster
     service: str
@@ -29,7 +29,7 @@ class Program:
         return "{" + ", ".join(f"{name}={json.dumps(value)}" for name, value in pairs.items()) + "}"
 
     def ask(self, method: str, question: dict[str, Any]) -> dict[str, Any]:
-        """Ask about the time in which the program ran."""
+        """Query the time range in which the program ran."""
         status, answer, _ = self.cluster.request(
             "POST",
             f"/querier.v1.QuerierService/{method}",
@@ -57,7 +57,7 @@ class Program:
 
 
 def run_program(cluster: Cluster, service: str, command: Sequence[str], seconds: float) -> Program:
-    """Run ``command <server> <service> <seconds>`` and wait until its service is known."""
+    """Run ``command <server> <service> <seconds>`` and wait until the server lists its service."""
     start_ms = time.time_ns() // 1_000_000 - 60_000
     done = subprocess.run(
         [*command, f"http://127.0.0.1:{cluster.port}", service, str(seconds)],

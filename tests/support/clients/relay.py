@@ -1,4 +1,4 @@
-"""A server between a client and a cluster, which hands on what is asked and answered, and keeps the requests."""
+"""A proxy between a client and a cluster that records the requests."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from typing import BinaryIO
 
 from tests.support.cluster.cluster import Cluster
 
-#: Headers that are about one connection, or written anew.
+#: Hop-by-hop headers, and headers that the proxy sets itself.
 _OF_THE_CONNECTION = frozenset({"connection", "content-length", "date", "host", "server", "transfer-encoding"})
 
 
 @dataclass(frozen=True)
 class RelayedRequest:
-    """One request and how it was answered."""
+    """One request and its response status."""
 
     method: str
     path: str
@@ -80,7 +80,7 @@ def relaying(cluster: Cluster) -> Iterator[Relay]:
 
 
 def _chunks(stream: BinaryIO) -> Iterator[bytes]:
-    """Read a body in chunks: the length of each in hexadecimal on a line of its own, the last 0."""
+    """Read a chunked body: each chunk follows a line with its length in hexadecimal, and the last length is 0."""
     while length := int(stream.readline().partition(b";")[0], 16):
         yield stream.read(length)
         stream.readline()

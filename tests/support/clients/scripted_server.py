@@ -1,4 +1,4 @@
-"""A real HTTP server that answers from a script and notes what it was asked."""
+"""A real HTTP server that sends scripted responses and records the requests."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ STORED = ScriptedResponse(200, {"push_id": "p", "stored": [{"profile_ids": ["a"]
 
 @dataclass
 class Script:
-    """The last answer repeats."""
+    """Responses in order. The last response repeats."""
 
     answers: list[ScriptedResponse]
     requests: list[tuple[str, dict[str, str], bytes]] = field(default_factory=list)
@@ -37,7 +37,7 @@ class Script:
 
 @contextmanager
 def serving(*answers: ScriptedResponse) -> Iterator[Script]:
-    """Serve the answers in turn on a free port."""
+    """Serve the responses in order on a free port."""
     script = Script(list(answers))
 
     class Handler(BaseHTTPRequestHandler):

@@ -1,6 +1,6 @@
-"""Clients that are built or installed for the tests, once, in a folder of the user's cache.
+"""Builds or installs clients for the tests, once, in the user's cache folder.
 
-What a machine lacks, a toolchain or the registry to download from, skips the test with the reason.
+If a toolchain is missing or a registry is unreachable, the test is skipped with the reason.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ import pytest
 
 #: A slow machine that shares its cores compiles for minutes.
 _TIMEOUT_SECONDS = 900
-#: Variables with which Go compiles in half the time what need not be quick. A program built with others would have the
-#: whole library compiled again.
+#: Variables that halve Go's compile time at the cost of slower code. Building a program with other values would
+#: recompile the whole library.
 QUICK_GO = {
     "CGO_ENABLED": "0",
     "GOFLAGS": "-trimpath -buildvcs=false '-gcflags=all=-N -l -dwarf=false' '-ldflags=-s -w'",
@@ -35,7 +35,7 @@ def cache_dir() -> Path:
 
 
 def require(tool: str) -> str:
-    """Return the path of a tool; skips when the machine has none."""
+    """Return the path of a tool, or skip the test if the tool is not installed."""
     path = shutil.which(tool)
     if path is None:
         pytest.skip(f"{tool} is not installed")
@@ -43,7 +43,7 @@ def require(tool: str) -> str:
 
 
 def cached_build(name: str, content: bytes, make: Callable[[Path], None]) -> Path:
-    """Return a folder that ``make`` filled, now or before; ``content`` is all that the result depends on."""
+    """Return a cached folder, calling ``make`` to fill it if necessary. ``content`` is the cache key."""
     folder = cache_dir() / f"{name}-{hashlib.sha256(content).hexdigest()[:16]}"
     stamp = folder / ".complete"
     folder.parent.mkdir(parents=True, exist_ok=True)
@@ -58,7 +58,7 @@ def cached_build(name: str, content: bytes, make: Callable[[Path], None]) -> Pat
 
 
 def run(command: Sequence[str], folder: Path, **variables: str) -> None:
-    """Run a step of a build; skips with the end of its output when it fails: mostly there is no registry to reach."""
+    """Run a build step. On failure, usually an unreachable registry, skip the test with the end of the output."""
     environment = {**os.environ, **variables}
     done = subprocess.run(
         command, cwd=folder, env=environment, capture_output=True, text=True, timeout=_TIMEOUT_SECONDS, check=False
@@ -81,7 +81,7 @@ def python_with(*requirements: str) -> Path:
 
 
 def maven_jar(artifact: str, sha256: str) -> Path:
-    """Return a file of Maven's repository, ``group:name:version``: the very one that a test was written for."""
+    """Return the Maven artifact ``group:name:version``, exactly the file that the test was written for."""
     maven = require("mvn")
 
     def fetch(folder: Path) -> None:

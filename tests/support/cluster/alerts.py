@@ -1,7 +1,7 @@
-"""Whether a shipped alert fires if a cluster goes on for hours as it does now, and the commands of its runbook.
+"""Checks whether a shipped alert would fire if a cluster stayed in its current state, and runs runbook commands.
 
-Alerts wait for minutes or hours. So two readings of ``/metrics`` are continued in a straight line, and ``promtool``
-evaluates the rules over that, unchanged.
+Alerts are pending for minutes or hours. Two scrapes of ``/metrics`` are therefore extrapolated linearly, and
+``promtool`` evaluates the unchanged rules on the result.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _PROGRAMS = {("python", "manage.py"): ["manage.py"], ("phlare",): ["-m", "ingest
 
 
 def reading(cluster: Cluster) -> dict[str, float]:
-    """Return the series that rules ask for; none while the server is away."""
+    """Scrape the series that the rules use. The result is empty while the server is down."""
     try:
         page = cluster.request("GET", "/metrics")[1].decode()
     except (OSError, http.client.HTTPException):
@@ -40,7 +40,7 @@ def reading(cluster: Cluster) -> dict[str, float]:
 
 
 def would_fire(alert: str, first: Mapping[str, float], second: Mapping[str, float]) -> bool:
-    """Return whether an alert fires after hours in which every minute is as the time between two readings."""
+    """Return whether an alert fires if the change between two scrapes repeats every minute for hours."""
     series = [{"series": name, "values": _continued(name, first.get(name, 0.0), now)} for name, now in second.items()]
     asked = {"expr": f'ALERTS{{alertname="{alert}",alertstate="firing"}}', "eval_time": f"{_MINUTES}m"}
     test = {"interval": "1m", "input_series": series, "promql_expr_test": [{**asked, "exp_samples": []}]}
@@ -63,13 +63,13 @@ def _continued(name: str, before: float, now: float) -> str:
 
 
 def commands_of(alert: str) -> list[str]:
-    """Return the lines of commands in the section of an alert, with their comments."""
+    """Return the command lines, with their comments, from an alert's runbook section."""
     section = (ROOT / "docs" / "runbook.md").read_text("utf-8").partition(f"### {alert}\n")[2]
     return re.findall(r"```sh\n(.*?)```", section, re.DOTALL)[0].splitlines()
 
 
 def run_shell_line(cluster: Cluster, line: str) -> str:
-    """Run a line in the folder above the data directory; returns what it printed, which may be why it failed."""
+    """Run a shell line in the parent of the data directory. Returns its output, also if it failed."""
     words = shlex.split(line, comments=True)
     own = {"PHLARE_DATA_DIR": str(cluster.data_dir), "PHLARE_URL": f"http://127.0.0.1:{cluster.port}"}
     for typed, meant in _PROGRAMS.items():

@@ -1,4 +1,4 @@
-"""What the catalogue of a cluster on SQLite says."""
+"""Reads the SQLite catalogue of a cluster."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from tests.support.cluster.cluster import Cluster
 
 
 def levels(cluster: Cluster) -> list[int]:
-    """Return the levels of the blocks that queries read; 1 is an ingester's."""
+    """Return the compaction levels of the blocks that queries read. Ingesters write level 1."""
     connection = sqlite3.connect(f"file:{cluster.data_dir / 'phlareweb.sqlite3'}?mode=ro", uri=True, timeout=30)
     try:
         found = connection.execute("SELECT level FROM ingest_blockrecord WHERE state = 'kept' ORDER BY level")

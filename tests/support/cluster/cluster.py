@@ -1,7 +1,7 @@
-"""A real cluster for tests: ``manage.py up`` in a data directory of its own, with every process within reach of a kill.
+"""A real cluster for tests: ``manage.py up`` in its own data directory. Tests can kill any of its processes.
 
-Nothing is replaced: Redis, the web server, the ingesters, the worker and the scheduler are the ones a user runs. Only
-the loading of their code is shared by the clusters of one run, see :mod:`tests.support.cluster.launcher`.
+Nothing is faked: Redis, the web server, the ingesters, the worker and the scheduler are those that a user runs. The
+clusters of a test run share only preloaded code; see :mod:`tests.support.cluster.launcher`.
 """
 
 from __future__ import annotations
@@ -26,23 +26,23 @@ import psutil
 from tests.support.cluster.launcher import ROOT, LaunchedProcess, clean_environment, launch, manage
 from tests.support.cluster.prepared import prepare
 
-#: What a process is, by its command line or the title that it has given itself.
+#: Identifies a process's role by its command line or process title.
 _ROLE = re.compile(r"\b(ingester-\d+(?=@)|worker(?=@)|beat(?= --pidfile)|granian|fork_server|file_reader)")
 #: A cold start compiles every kernel; a warm one takes seconds.
 START_SECONDS = 240.0
 
 
 def free_port() -> int:
-    """Return a port that nobody has now, and that no other call in any process of the tests has returned."""
+    """Return a free port that no other call in any test process has returned."""
     with _CHOOSES_PORT:
         return next(port for port in _OWN_PORTS if _is_free(port))
 
 
 def _claim_ports() -> Iterator[int]:
-    """Yield ports from ranges that this process holds for as long as it lives.
+    """Yield ports from ranges that this process reserves for its lifetime.
 
-    A server binds its port seconds after it was chosen, and again after each restart. So the ports are below those that
-    the kernel gives to connections, and a range belongs to whoever has the abstract socket of its name.
+    A server binds its port seconds after the port was chosen, and again after each restart. The ports are therefore
+    below the ephemeral range. A process reserves a range by binding the abstract socket that is named after it.
     """
     with ExitStack() as claims:
         for first in range(10_000, 32_768 - _PORTS_A_RANGE, _PORTS_A_RANGE):
@@ -71,9 +71,9 @@ _CHOOSES_PORT = threading.Lock()
 
 
 def wait_for(condition: Callable[[], bool], timeout_seconds: float, what: str) -> None:
-    """Wait until ``condition`` holds; fails the test naming ``what`` after the timeout.
+    """Wait until ``condition`` is true. On timeout, fail the test with the description ``what``.
 
-    Looks less often the longer a look takes, because it takes time from what is waited for.
+    A slow condition is polled less often, because polling takes CPU time from the awaited work.
     """
     deadline = time.monotonic() + timeout_seconds
     began = time.monotonic()
@@ -85,7 +85,7 @@ def wait_for(condition: Callable[[], bool], timeout_seconds: float, what: str) -
         began = time.monotonic()
 
 
-#: Settings of a cluster that takes and shows profiles of any time, such as recordings of years ago.
+#: Settings of a cluster that accepts and queries profiles of any age, such as old recordings.
 OF_ANY_TIME = {
     "PHLARE_LIMIT_REJECT_OLDER_THAN": "0",
     "PHLARE_LIMIT_REJECT_NEWER_THAN": "0",
@@ -105,12 +105,12 @@ class Cluster:
     grpc_port: int = 0  #: 0 = not served
     arguments: tuple[str, ...] = ()
     environment: Mapping[str, str] = field(default_factory=dict)
-    #: Whether it loads its code itself, as a user's does: for tests of how it starts and of the memory that it takes.
+    #: Whether to skip the preloader, as a user's cluster does. For tests of start-up and memory use.
     loads_itself: bool = False
     _supervisor: subprocess.Popen[bytes] | LaunchedProcess | None = None
 
     def start(self, timeout_seconds: float = START_SECONDS) -> float:
-        """Start and wait until it takes pushes; returns the seconds that took."""
+        """Start the cluster and wait until it accepts pushes. Returns the elapsed seconds."""
         self.data_dir.mkdir(parents=True, exist_ok=True)
         prepare(self.data_dir, clean_environment())
         started = time.monotonic()
@@ -127,7 +127,7 @@ class Cluster:
         arguments = ["manage.py", "up", *options, "--web-workers=1", *self.arguments]
         environment = {**clean_environment(), **self.environment}
         with (self.data_dir / "up.log").open("ab") as log:
-            # Other variables than ours may be for the interpreter or a library, which read them when they are loaded.
+            # Variables that are not our settings may be read by the interpreter or a library at import time.
             if not self.loads_itself and all(name.startswith(("PHLARE_", "DJANGO_")) for name in self.environment):
                 return launch(arguments, environment, log)
             return subprocess.Popen(
@@ -140,7 +140,7 @@ class Cluster:
             )
 
     def wait_until_ready(self, timeout_seconds: float = START_SECONDS) -> None:
-        """Wait until ``/ready`` says so with every ingester in the ring."""
+        """Wait until ``/ready`` succeeds and every ingester is in the ring."""
         wait_for(self._is_ready_or_dead, timeout_seconds, f"no cluster is ready (see {self.data_dir / 'up.log'})")
         assert self._supervisor is not None
         if self._supervisor.poll() is not None:
@@ -157,7 +157,7 @@ class Cluster:
             except (OSError, http.client.HTTPException):
                 return False
             members = json.loads(body)["instances"] if status == 200 else []
-            # What a killed process last said of itself is shown for a while: only the living ones count.
+            # The last status of a killed process is still shown for a while, so count only live processes.
             living = {pid for pids in self.processes().values() for pid in pids}
             serving = [
                 one
@@ -202,7 +202,7 @@ class Cluster:
         return found
 
     def pids(self, role: str) -> list[int]:
-        """Return the process ids of a role, waiting for the first: ``/ready`` does not wait for the worker."""
+        """Return the process ids of a role. Waits until one exists, because ``/ready`` does not wait for the worker."""
         wait_for(lambda: role in self.processes(), START_SECONDS, f"{role} runs")
         return self.processes()[role]
 
@@ -219,7 +219,7 @@ class Cluster:
 
     @contextmanager
     def halted(self, *roles: str) -> Iterator[None]:
-        """Halt all processes of these roles, and let them go on at the end."""
+        """Suspend all processes of these roles for the duration of the block."""
         pids = [pid for role in roles for pid in self.pids(role)]
         for pid in pids:
             os.kill(pid, signal.SIGSTOP)
@@ -237,7 +237,7 @@ class Cluster:
         headers: Mapping[str, str] | None = None,
         timeout_seconds: float = 40.0,
     ) -> tuple[int, bytes, dict[str, str]]:
-        """Make one HTTP request; raises OSError or http.client.HTTPException when the server is not there."""
+        """Make one HTTP request; raises OSError or http.client.HTTPException when the server is unreachable."""
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=timeout_seconds)
         try:
             connection.request(method, path, body=body, headers=dict(headers or {}))
@@ -247,7 +247,7 @@ class Cluster:
             connection.close()
 
     def log(self) -> str:
-        """Return what all processes said."""
+        """Return the output of all processes."""
         return (self.data_dir / "up.log").read_text(errors="replace")
 
     def _is_ready_or_dead(self) -> bool:
@@ -261,7 +261,9 @@ class Cluster:
 
     @property
     def _looks(self) -> int:
-        """How often to ask for readiness: several web processes share the port, and each answers for itself."""
+        """Return how many readiness probes to send. Several web processes share the port, and each reports only on
+        itself.
+        """
         return 16 if any(one.startswith("--web-workers") for one in self.arguments) else 1
 
     def _below(self) -> list[psutil.Process]:
@@ -282,9 +284,10 @@ def _role(process: psutil.Process) -> str:
 
 
 def is_running(process: psutil.Process) -> bool:
-    """Whether a process has not ended, whoever has its number now or has yet to hear of the end.
+    """Return whether a process is still running, even if its id was reused or it has not been reaped.
 
-    It is a zombie from the end of its first thread, and has its connections and locks until that of the last.
+    A process shows as a zombie once its main thread ends, but keeps its connections and locks until its last thread
+    ends.
     """
     try:
         return process.is_running() and (process.status() != psutil.STATUS_ZOMBIE or process.num_threads() > 1)

@@ -1,6 +1,6 @@
-"""What docs/deployment.md describes, on the loopback address: the commands of the units, behind the nginx of deploy/.
+"""The deployment of docs/deployment.md on loopback: the units' commands behind the nginx configuration of deploy/.
 
-Each process has folders of its own, as if it had a host. Only addresses and paths differ from the shipped files.
+Each process has its own folders, as if on its own host. Only addresses and paths differ from the shipped files.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ class Deployment:
             self._running[name] = launcher.launch(command, {**self._environment(name), **changed}, log)
 
     def start_redis(self) -> None:
-        """Start a Redis that holds nothing."""
+        """Start an empty Redis."""
         address = ["--bind", _LOOPBACK, "--port", str(self.ports["redis"])]
         self._start_program("redis", [str(server_binary()), *address, "--save", "", "--dir", str(self.folder)])
 
@@ -102,15 +102,15 @@ class Deployment:
         self.database.shut()
 
     def wait_until_ready(self, *names: str) -> None:
-        """Wait until the probes of these processes succeed, and no push waits for those that are ingesters."""
+        """Wait until the probes of these processes succeed and the ingesters among them have empty queues."""
         for name in names:
             wait_for(lambda name=name: self.probe(name) == 200, START_SECONDS, f"{self.log(name)} is ready")
         for name in set(names) & set(INGESTERS):
-            empty = re.compile(rf"^{name} +0 ", re.MULTILINE)  # as deploy/kubernetes/upgrade.sh looks
+            empty = re.compile(rf"^{name} +0 ", re.MULTILINE)  # the same check as in deploy/kubernetes/upgrade.sh
             wait_for(lambda empty=empty: bool(empty.search(self.manage("queues"))), 60, f"{name} has caught up")
 
     def probe(self, name: str, path: str = "/ready") -> int:
-        """Return the status with which a process answers; 0 for none."""
+        """Return the HTTP status of a process's probe, or 0 if there is no response."""
         assert self._running[name].poll() is None, self.log(name).read_text()[-4000:]
         try:
             return self.ask(name, "GET", path)[0]
@@ -181,7 +181,7 @@ def _exchange(
 
 @contextmanager
 def deployed(folder: Path) -> Iterator[Deployment]:
-    """Start everything in the order of the manual; ``web-1`` has another stylesheet than ``web-0``."""
+    """Start everything in the documented order. ``web-1`` has a different stylesheet from ``web-0``."""
     if (why := postgresql.skip_reason()) or NGINX is None or not shutil.which("openssl"):
         pytest.skip(why or "the test needs nginx and openssl (Debian: nginx, openssl)")
     with ExitStack() as stack:

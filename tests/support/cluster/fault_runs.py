@@ -1,4 +1,4 @@
-"""One way to harm a cluster under load, and what that came to: refused, lost, doubled, and how long recovery took."""
+"""Injects a fault into a cluster under load. Counts rejected, lost and duplicated pushes, and times the recovery."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ from dataclasses import asdict, dataclass
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.cluster.pushers import Pushers, PushLedger, audit
 
-#: ``make chaos`` harms for longer than the tests do.
+#: Faults last longer under ``make chaos`` than in the test suite.
 IS_LONG = os.environ.get("PHLARE_CHAOS_LONG") == "1"
 RECOVERY_SECONDS = 180.0
-#: Messages that may wait for an ingester that has caught up: some are always on their way under load.
+#: The backlog allowed for an ingester that has caught up. Under load some messages are always in flight.
 QUEUE_OF_ONE_THAT_KEEPS_UP = 20
 _PUSHES_BEFORE = 50
 _PUSHES_AFTER = 50
 
-#: What makes a small cluster do in seconds what a real one does in an hour.
+#: Settings that make a small cluster do an hour's background work in seconds.
 QUICK = {
     "PHLARE_HEAD_MAX_AGE_SECONDS": "6",
     "PHLARE_TICK_SECONDS": "2",
@@ -33,13 +33,13 @@ QUICK = {
 
 
 def fault_seconds(short_seconds: float, long_seconds: float) -> float:
-    """Return how long a harm lasts in this run."""
+    """Return how long a fault lasts in this run."""
     return long_seconds if IS_LONG else short_seconds
 
 
 @dataclass(frozen=True, slots=True)
 class FaultOutcome:
-    """The count of one run."""
+    """The counts of one run."""
 
     harm: str
     lasted_seconds: float
@@ -58,7 +58,7 @@ def run_fault(
     lasting_seconds: float,
     ingesters: int,
 ) -> FaultOutcome:
-    """Push, harm the cluster for so long, heal it, wait until it is whole again, and audit. Prints the outcome."""
+    """Push, inject the fault for the given time, wait for recovery, and audit. Prints the outcome."""
     book = PushLedger(service=harm)
     started_ms = time.time_ns() // 1_000_000 - 1000
     cluster.wait_until_whole(ingesters)
@@ -90,7 +90,7 @@ def run_fault(
 
 
 def has_caught_up(cluster: Cluster) -> bool:
-    """Whether no ingester has more messages waiting than are always on their way."""
+    """Return whether every ingester's backlog is within the normal number of in-flight messages."""
     try:
         status, body, _ = cluster.request("GET", "/ring", headers={"Accept": "application/json"}, timeout_seconds=5)
     except (OSError, http.client.HTTPException):

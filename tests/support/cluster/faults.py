@@ -11,7 +11,7 @@ from tests.support.cluster.cluster import Cluster
 
 @contextmanager
 def two_read_only(cluster: Cluster) -> Iterator[None]:
-    """Keep pushes away from two of three ingesters."""
+    """Make two of three ingesters read-only."""
     for name in ("ingester-0", "ingester-1"):
         cluster.manage("ring", "read-only", name)
     try:
@@ -23,7 +23,7 @@ def two_read_only(cluster: Cluster) -> Iterator[None]:
 
 @contextmanager
 def disks_nearly_full(cluster: Cluster) -> Iterator[None]:
-    """Leave ingesters less room than they need."""
+    """Leave ingesters less free disk space than they need."""
     mark = cluster.data_dir / "full"
     mark.touch()
     try:
@@ -34,7 +34,7 @@ def disks_nearly_full(cluster: Cluster) -> Iterator[None]:
 
 @contextmanager
 def displaced(cluster: Cluster, name: str, stand_in: Callable[[Path], object]) -> Iterator[None]:
-    """Put something useless where a file or folder of the cluster is."""
+    """Replace a file or folder of the cluster with an unusable one."""
     path = cluster.data_dir / name
     kept = path.rename(path.with_name("displaced"))
     stand_in(path)

@@ -1,4 +1,4 @@
-"""What one ingester of a cluster holds by itself, whatever the others say: asked through its own read queue."""
+"""Reads the data of a single ingester through its own read queue, bypassing the other replicas."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def client_of(cluster: Cluster) -> redis.Redis:
 
 
 def push_numbered(cluster: Cluster, service: str, numbers: Iterable[int], series: int = 17) -> set[UUID]:
-    """Push a profile for each number, over this many series; returns their identities. Each push must succeed."""
+    """Push one profile per number, spread over several series, and return the profile ids. Each push must succeed."""
     identities: set[UUID] = set()
     for number in numbers:
         query = urlencode({"__name__": "process_cpu", "service_name": service, "number": str(number % series)})
@@ -55,12 +55,12 @@ def held_by(client: redis.Redis, ingester: str, service: str) -> Counter[UUID]:
 
 
 def wait_until_drained(client: redis.Redis, *ingesters: str, timeout_seconds: float = 60.0) -> None:
-    """Wait until nothing waits in the queues of these ingesters."""
+    """Wait until the queues of these ingesters are empty."""
     wait_for(lambda: not any(client.llen(write_queue(one)) for one in ingesters), timeout_seconds, "queues are empty")
 
 
 def shown_states(cluster: Cluster) -> dict[str, str]:
-    """Return the state of every instance as the ring page has it, UNHEALTHY included."""
+    """Return the state of every instance as the ring page shows it, including UNHEALTHY."""
     status, body, _ = cluster.request("GET", "/ring", headers={"Accept": "application/json"})
     assert status == 200, body
     return {one["id"]: one["shown_state"] for one in json.loads(body)["instances"]}

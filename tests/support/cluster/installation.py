@@ -1,4 +1,4 @@
-"""The project installed with pip, away from any checkout, and the server it starts."""
+"""The project installed with pip outside any checkout, and the server that it starts."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ from tests.support.clients.toolchains import cached_build
 from tests.support.cluster.cluster import ROOT, clean_environment, free_port, wait_for
 
 START_SECONDS = 900.0
-#: Packages with more than this are not installed again.
+#: Packages larger than this are not reinstalled.
 LINKED_BYTES = 100_000
 
 
 def copy_of_the_checkout(folder: Path) -> Path:
-    """Copy what git would commit into a repository of its own: built there, nothing is left in the checkout."""
+    """Copy the files that git would commit into a new repository, so that a build leaves nothing in the checkout."""
     listing = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
     names = subprocess.run(listing, cwd=ROOT, capture_output=True, check=True).stdout
     present = b"".join(name + b"\0" for name in names.split(b"\0") if name and (ROOT / os.fsdecode(name)).exists())
@@ -46,7 +46,7 @@ def copy_of_the_checkout(folder: Path) -> Path:
 
 
 def build_backend() -> Path:
-    """Return the folder of what builds the package. pip would install that anew for each build."""
+    """Return the folder of the build backend, which pip would otherwise reinstall for each build."""
     requires = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["build-system"]["requires"]
 
     def install(folder: Path) -> None:
@@ -66,14 +66,14 @@ def wheel(checkout: Path, target: Path) -> Path:
 
 @dataclass
 class Installation:
-    """A virtual environment and the user who has it: folders of a home that nobody else uses."""
+    """A virtual environment with a private home directory."""
 
     folder: Path
     port: int = field(default_factory=free_port)
 
     @property
     def environment(self) -> dict[str, str]:
-        """The variables of every command."""
+        """The environment variables for every command."""
         return {
             **clean_environment(),
             "PATH": f"{self.bin}{os.pathsep}{os.environ['PATH']}",
@@ -89,25 +89,25 @@ class Installation:
 
     @property
     def bin(self) -> Path:
-        """Where the commands are."""
+        """The folder of the commands."""
         return self.folder / "env" / "bin"
 
     @property
     def packages(self) -> Path:
-        """Where the modules are."""
+        """The site-packages folder."""
         (found,) = (self.folder / "env" / "lib").glob("python*/site-packages")
         return found
 
     @property
     def url(self) -> str:
-        """Address of the server."""
+        """The server's URL."""
         return f"http://127.0.0.1:{self.port}"
 
     def install(self, source: str) -> None:
-        """Make the environment anew, with ``source`` and the largest packages that the server needs.
+        """Recreate the environment with ``source`` and the server's largest dependencies.
 
-        These are linked to where the tests have them, as is pip, because unpacking them again takes minutes. The first
-        start finds and installs the others.
+        Those dependencies and pip are linked from the tests' environment, because unpacking them takes minutes. The
+        first start installs the remaining dependencies.
         """
         options = ["--clear", "--without-pip"]
         subprocess.run([sys.executable, "-m", "venv", *options, str(self.folder / "env")], check=True)
@@ -117,7 +117,7 @@ class Installation:
         self.run("python", "-m", "pip", "install", "--quiet", source)
 
     def install_again(self, source: str, *options: str, **variables: str) -> None:
-        """Replace the project by that of another source, which has to need the same packages."""
+        """Reinstall the project from another source, which must have the same dependencies."""
         needed = self._requirements()
         options = ("--quiet", "--no-deps", "--force-reinstall", *options)
         self.run("python", "-m", "pip", "install", *options, source, **variables)
@@ -151,7 +151,7 @@ class Installation:
 
     @contextmanager
     def up(self, *arguments: str) -> Iterator[None]:
-        """Run ``phlareweb up`` for as long as this lasts."""
+        """Run ``phlareweb up`` for the duration of the block."""
         log = self.folder / "up.log"
         with log.open("wb") as output:
             process = subprocess.Popen(
@@ -170,7 +170,7 @@ class Installation:
             process.wait(120)
 
     def is_ready(self) -> bool:
-        """Whether the server takes pushes."""
+        """Whether the server accepts pushes."""
         try:
             return self.get("/ready")[0] == 200
         except OSError:
@@ -200,7 +200,7 @@ class Installation:
 
 
 def _top_level(larger_than: int) -> set[str]:
-    """Return what belongs to pip and the server's larger packages in the folder of packages."""
+    """Return the site-packages entries of pip and of the server's larger dependencies."""
     pins = read_pins((ROOT / "requirements.txt").read_text(encoding="utf-8"))
     packages = [distribution(pin.name).files or [] for pin in pins if pin.is_for_all]
     large = [files for files in packages if sum(file.size or 0 for file in files) > larger_than]
@@ -210,6 +210,6 @@ def _top_level(larger_than: int) -> set[str]:
 
 @cache
 def _pip_cache() -> str:
-    """Return where pip keeps what it downloaded, whatever the folders of the user are said to be."""
+    """Return pip's real cache folder, regardless of the overridden home directory."""
     asked = subprocess.run([sys.executable, "-m", "pip", "cache", "dir"], capture_output=True, text=True)
     return asked.stdout.strip()

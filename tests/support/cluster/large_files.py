@@ -1,4 +1,4 @@
-"""What others notice of large files: how long small pushes take meanwhile, and the memory of the web process."""
+"""Measures the impact of large uploads on the latency of small pushes and on the web process's memory."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ _PUSHERS, _PAUSE_SECONDS = 8, 0.05
 
 
 def speedscope_file(samples: int, seed: int) -> bytes:
-    """Return a file with so many samples of 20 000 different stacks, some 130 bytes each."""
+    """Return a file with the given number of samples, about 130 bytes each, over 20 000 distinct stacks."""
     chance = random.Random(seed)
     stacks: list[list[int]] = []
     for _ in range(_STACKS):
-        # Most stacks begin like another one, as those of programs do.
+        # Most stacks share a prefix with another stack, as in real programs.
         begin = chance.choice(stacks)[: chance.randrange(_DEPTH)] if stacks else []
         stacks.append(begin + chance.choices(range(_FRAMES), k=min(8, _DEPTH - len(begin))))
     frames = [{"name": f"package.module_{number % 97}.function_{number}"} for number in range(_FRAMES)]
@@ -44,27 +44,27 @@ def speedscope_file(samples: int, seed: int) -> bytes:
 
 
 def repetitive_file(size: int) -> bytes:
-    """Return collapsed stacks of about so many bytes that are read at once: a few stacks with long names, repeated."""
+    """Return collapsed stacks of about the given size that parse quickly: a few stacks with long names, repeated."""
     lines = b"".join(b"main;%s 1\n" % (letter * 4_000) for letter in (b"a", b"b", b"c"))
     return lines * (size // len(lines))
 
 
 @dataclass
 class UploadImpact:
-    """What was measured."""
+    """The measurements."""
 
     seconds: list[float] = field(default_factory=list)  #: of each push
     statuses: set[int] = field(default_factory=set)
     most_bytes: int = 0  #: resident memory of the web process
 
     def percentile(self, percent: float) -> float:
-        """Return the seconds that so many percent of the pushes took at most."""
+        """Return a percentile of the push latency, in seconds."""
         return sorted(self.seconds)[min(len(self.seconds) - 1, int(len(self.seconds) * percent / 100))]
 
 
 @contextmanager
 def measured_impact(cluster: Cluster) -> Iterator[UploadImpact]:
-    """Push small profiles all the time, and watch."""
+    """Push small profiles continuously, and measure latency and memory."""
     found, stop = UploadImpact(), threading.Event()
     with ThreadPoolExecutor(_PUSHERS + 1) as pool:
         running = [pool.submit(_push, cluster.port, number, found, stop) for number in range(_PUSHERS)]

@@ -1,7 +1,7 @@
-"""Runs ``python`` in a process that has loaded our code: the tests' side of :mod:`tests.support.cluster.preloader`.
+"""Runs ``python`` in a process with preloaded code. This is the client of :mod:`tests.support.cluster.preloader`.
 
-Loading the code is most of the work of starting a cluster, and nearly all of other commands. A run of the tests has a
-hundred of each, and one such process, whoever of pytest-xdist's workers asks.
+Imports take most of the time of starting a cluster, and nearly all the time of other commands. A test run has about a
+hundred of each, and all pytest-xdist workers share one preloader.
 """
 
 from __future__ import annotations
@@ -23,47 +23,47 @@ from typing import IO
 from phlareweb.up.forks import WHILE_LOADING
 
 ROOT = Path(__file__).resolve().parents[3]
-#: The first has to wait until the code is loaded, on a machine that may be busy.
+#: The first launch waits for the imports, possibly on a busy machine.
 _PATIENCE_SECONDS = 240.0
-#: Settings of whoever runs the tests, and what tells a process that it runs them for pytest-xdist.
+#: The developer's own settings, and the variables that identify a pytest-xdist worker.
 _OF_THE_RUN = ("PHLARE_", "DJANGO_", "PYTEST_XDIST_")
 
 
 def clean_environment() -> dict[str, str]:
-    """The environment without settings of whoever runs the tests."""
+    """Return the environment without the developer's own settings."""
     kept = {name: value for name, value in os.environ.items() if not name.startswith(_OF_THE_RUN)}
     return {**kept, "PYTHONWARNINGS": "", "PHLARE_LOG_FORMAT": "json"}
 
 
 class LaunchedProcess:
-    """A running command: what a test needs of ``subprocess.Popen``."""
+    """A running command, with the part of the ``subprocess.Popen`` interface that tests need."""
 
     def __init__(self, report: IO[bytes]) -> None:
-        """``report`` has a line with the process id, and at the end one with the exit code."""
+        """``report`` delivers a line with the process id, and later a line with the exit code."""
         self._report = report
         self.returncode: int | None = None
         self.pid = self._next_number(_PATIENCE_SECONDS)
 
     def poll(self) -> int | None:
-        """Return the exit code, minus the signal's number for one that was killed, or None while it runs."""
+        """Return the exit code, the negated signal number if the process was killed, or None while it runs."""
         if self.returncode is None and select.select([self._report], [], [], 0)[0]:
             self.wait()
         return self.returncode
 
     def wait(self, timeout: float = _PATIENCE_SECONDS) -> int:
-        """Wait for the end, and return the exit code."""
+        """Wait for the process to exit, and return the exit code."""
         if self.returncode is None:
             self.returncode = self._next_number(timeout)
             self._report.close()
         return self.returncode
 
     def send_signal(self, number: int) -> None:
-        """Send a signal, unless it has ended."""
+        """Send a signal, unless the process has exited."""
         if self.poll() is None:
             os.kill(self.pid, number)
 
     def kill(self) -> None:
-        """kill -9, unless it has ended."""
+        """Send SIGKILL, unless the process has exited."""
         self.send_signal(signal.SIGKILL)
 
     def _next_number(self, timeout: float) -> int:
@@ -73,12 +73,12 @@ class LaunchedProcess:
 
 
 def manage(arguments: Sequence[str], environment: Mapping[str, str]) -> subprocess.CompletedProcess[str]:
-    """Run a command of ``manage.py`` to its end."""
+    """Run a ``manage.py`` command to completion."""
     return run(["manage.py", *arguments], environment)
 
 
 def run(arguments: Sequence[str], environment: Mapping[str, str]) -> subprocess.CompletedProcess[str]:
-    """Run ``python`` with these arguments to its end, as ``subprocess.run`` does."""
+    """Run ``python`` with these arguments to completion, as ``subprocess.run`` does."""
     with tempfile.TemporaryFile() as output, tempfile.TemporaryFile() as errors:
         code = launch(arguments, environment, output, errors).wait()
         output.seek(0)
@@ -89,9 +89,10 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> subprocess.
 def launch(
     arguments: Sequence[str], environment: Mapping[str, str], output: IO[bytes], errors: IO[bytes] | None = None
 ) -> LaunchedProcess:
-    """Run ``python`` with these arguments and variables: ``manage.py``, ``-m MODULE`` or ``-c CODE``, and what follows.
+    """Start ``python`` with these variables and arguments, which begin with ``manage.py``, ``-m MODULE`` or ``-c
+    CODE``.
 
-    ``errors`` go to ``output`` unless there is a file.
+    Standard error goes to ``output`` unless ``errors`` is given.
     """
     reader, writer = os.pipe()
     request = json.dumps({"arguments": arguments, "environment": environment}).encode()
@@ -104,7 +105,7 @@ def launch(
 
 @cache
 def _loaded() -> socket.socket:
-    """Return a connection to the process that has loaded the code. What is started over it ends with this process."""
+    """Return a connection to the preloader. Programs started through the connection end when this process ends."""
     run = os.getppid() if "PYTEST_XDIST_WORKER" in os.environ else os.getpid()
     address = f"\0phlareweb-tests-{run}"
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
@@ -113,12 +114,12 @@ def _loaded() -> socket.socket:
     return connection
 
 
-#: Python warns of a process that runs while nobody knows it any more.
+#: Python warns if a running subprocess is garbage-collected.
 _started: list[subprocess.Popen[bytes]] = []
 
 
 def _load(address: str, run: int) -> None:
-    """Start the process that loads the code, unless another has just done so; it ends with process ``run``."""
+    """Start the preloader, unless another worker just has. The preloader exits when process ``run`` exits."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
         try:
             listener.bind(address)

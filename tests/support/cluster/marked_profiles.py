@@ -1,4 +1,4 @@
-"""Profiles that can be counted: each has one function of its own whose value is 1, so a flame graph counts pushes."""
+"""Countable profiles. Each has a unique function (its mark) with the value 1, so a flame graph counts the pushes."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ PROFILE_TYPE = "process_cpu:samples:count:cpu:nanoseconds"
 
 
 class Endpoint(Protocol):
-    """What can be asked over HTTP: a cluster on this machine, or one on hosts of its own."""
+    """An HTTP endpoint: a cluster on this machine, or a cluster on separate hosts."""
 
     def request(
         self,
@@ -24,7 +24,7 @@ class Endpoint(Protocol):
         headers: Mapping[str, str] | None = None,
         timeout_seconds: float = 40.0,
     ) -> tuple[int, bytes, dict[str, str]]:
-        """Return status, body and headers; raises OSError or http.client.HTTPException without an answer."""
+        """Return status, body and headers; raises OSError or http.client.HTTPException if there is no response."""
         ...
 
 
@@ -52,8 +52,8 @@ def push(cluster: Endpoint, raw: bytes, labels: Mapping[str, str], timeout_secon
 
 
 def counted_marks(cluster: Endpoint, service: str, start_ms: int, end_ms: int) -> tuple[dict[str, int], bool]:
-    """Return how often each mark is in the flame graph of a service, and whether there was an answer: there is none
-    while sources are away that it needs.
+    """Return the count of each mark in a service's flame graph, and whether the query succeeded. The query fails while
+    required sources are unavailable.
     """
     body = json.dumps(
         {

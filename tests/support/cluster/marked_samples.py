@@ -1,4 +1,4 @@
-"""Samples of metrics that can be counted: a series of each pusher, whose values number its pushes."""
+"""Countable metric samples: one series per pusher, whose values are the sequence numbers of its pushes."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ def marked_sample(book: str, pusher: str, sequence: int, time_ms: int) -> bytes:
 
 
 def counted_samples(cluster: Endpoint, book: str, start_ms: int, end_ms: int) -> tuple[dict[str, int], bool]:
-    """Return how often each ``sample-<pusher>-<sequence>`` is there, and whether there was an answer: there is none
-    while sources are away that it needs.
+    """Return the count of each ``sample-<pusher>-<sequence>``, and whether the query succeeded. The query fails while
+    required sources are unavailable.
     """
     query = f'marked{{book="{book}"}}[{end_ms - start_ms}ms]'
     address = f"/prometheus/api/v1/query?{urlencode({'query': query, 'time': end_ms / 1000})}"

@@ -1,4 +1,4 @@
-"""What the processes of a cluster occupy, as the kernel counts it."""
+"""Memory use of a cluster's processes, as the kernel reports it."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class Memory:
 
     pss: int  #: resident pages, each divided by the number of processes that share it: adds up over processes
     rss: int  #: resident pages
-    peak_rss: int  #: the most ``rss`` ever was
+    peak_rss: int  #: peak ``rss``
 
 
 def memory_of(pid: int) -> Memory:
@@ -34,7 +34,7 @@ def cluster_memory(cluster: Cluster) -> dict[str, Memory]:
             try:
                 found[role if number == 1 else f"{role}.{number}"] = memory_of(pid)
             except OSError:
-                continue  # it has just ended
+                continue  # the process has just exited
     found["up"] = memory_of(cluster.supervisor_pid)
     return found
 

@@ -1,11 +1,11 @@
-"""Gives ingesters of a cluster a nearly full disk, as they see it."""
+"""Simulates a nearly full disk for the ingesters of a cluster."""
 
 from __future__ import annotations
 
 from pathlib import Path
 
-#: Python runs a module of this name at its start. While the file exists, the ingesters that it names, or all, have 400
-#: MiB left.
+#: Python imports a module of this name at start-up. While the trigger file exists, the ingesters that it names (by
+#: default all) see 400 MiB free.
 _MODULE = """
 import os
 def look(path, real=os.statvfs):
@@ -18,6 +18,8 @@ os.statvfs = look
 
 
 def may_fill_up(folder: Path, mark: Path) -> dict[str, str]:
-    """Return the environment of a cluster with nearly full disks while there is a file; ``folder`` stays for it."""
+    """Return the environment of a cluster whose disks look nearly full while a trigger file exists. ``folder`` must
+    outlive the cluster.
+    """
     (folder / "sitecustomize.py").write_text(_MODULE)
     return {"PYTHONPATH": str(folder), "FULL_WHILE": str(mark)}

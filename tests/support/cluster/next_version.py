@@ -1,4 +1,4 @@
-"""Settings of a web process whose static files differ: those in ``changed/`` of its data directory take precedence."""
+"""Settings of a web process with different static files: ``changed/`` in its data directory takes precedence."""
 
 from phlareweb.settings import *  # noqa: F403
 from phlareweb.settings import DATA_DIR, STATICFILES_DIRS

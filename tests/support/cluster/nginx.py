@@ -40,7 +40,7 @@ def configure_nginx(folder: Path, ports: Mapping[str, int], with_sso: bool = Fal
         (folder / "nginx").mkdir()
         (folder / "nginx" / "sso.conf").write_text(localised("sso.conf"))
     paths = "".join(f"{kind}_temp_path {folder};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
-    # One process, which stays the user of the test and can use its folder.
+    # A single process, which keeps the test's user and so can use the test's folder.
     (folder / "nginx.conf").write_text(
         f"daemon off; master_process off; pid {folder}/nginx.pid; events {{}}\n"
         f"http {{ access_log off; {paths}\n{localised('phlareweb.conf')}}}\n"

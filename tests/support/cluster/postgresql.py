@@ -1,4 +1,4 @@
-"""A PostgreSQL with few connections, and a PgBouncer in transaction mode before it, for one test."""
+"""A PostgreSQL with a low connection limit, behind a PgBouncer in transaction mode."""
 
 from __future__ import annotations
 
@@ -19,33 +19,33 @@ import psycopg
 
 from tests.support.cluster.cluster import free_port, wait_for
 
-#: Connections that each of the two takes in all.
+#: The connection limit of each server.
 MAX_CONNECTIONS = 40
 USER = "phlare"
 
 
 @dataclass(frozen=True)
 class Databases:
-    """A running pair."""
+    """A running PostgreSQL and PgBouncer."""
 
     direct: str  #: URL of PostgreSQL's empty database
-    pooled: str  #: of the same by way of PgBouncer
-    console: str  #: URL of PgBouncer's own
+    pooled: str  #: URL of the same database through PgBouncer
+    console: str  #: URL of PgBouncer's admin console
 
     def value(self, query: str) -> Any:
-        """Ask PostgreSQL for one value."""
+        """Query PostgreSQL for one value."""
         with psycopg.connect(self.direct) as connection:
             found = connection.execute(query).fetchone()  # type: ignore[call-overload]
         return found[0]
 
     def clients(self) -> int:
-        """Return how many connections PgBouncer's clients have, besides this one. Those that are idle are kept."""
+        """Return the number of PgBouncer's client connections, including idle ones and excluding this one."""
         with psycopg.connect(self.console, autocommit=True, cursor_factory=psycopg.ClientCursor) as connection:
             return int(dict(connection.execute("SHOW LISTS").fetchall())["used_clients"]) - 1
 
 
 def skip_reason() -> str | None:
-    """Return what this machine lacks, in a sentence; None when it has all."""
+    """Return a message that names the missing prerequisite, or None if the test can run."""
     if _programs() is None:
         return "the test needs PostgreSQL (Debian: postgresql)"
     return None if shutil.which("pgbouncer", path=_PATH) else "the test needs PgBouncer (Debian: pgbouncer)"
@@ -60,13 +60,13 @@ def _programs() -> Path | None:
 
 
 def _as_postgres() -> list[str]:
-    """The beginning of a command: both servers refuse to run as root."""
+    """Return the command prefix that changes the user, because neither server runs as root."""
     return ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups", "--"] if os.getuid() == 0 else []
 
 
 @contextmanager
 def running() -> Iterator[Databases]:
-    """Start both servers; they are gone at the end with all that is in them."""
+    """Start both servers. They and their data are removed afterwards."""
     programs = _programs()
     assert programs is not None
     folder = Path(tempfile.mkdtemp(prefix="postgresql-"))

@@ -1,8 +1,8 @@
-"""A process that has loaded what ``up`` and its fork server do, and forks into both for each cluster of a test, or into
-another program in Python.
+"""Preloads the code of ``up`` and its fork server, then forks both for each test cluster, or forks another Python
+program.
 
-What runs then is the product's own code with settings of its own; only loading it is not done again. The fork server
-has to be there before ``up`` reads its settings, because each role reads others, so it is forked first and waits.
+The forked process runs the product's own code with its own settings; only the imports are saved. Each role reads
+different settings, so the fork server is forked before ``up`` reads its settings, and then waits.
 """
 
 from __future__ import annotations
@@ -30,19 +30,20 @@ from phlareweb.up.fork_exit import run_and_end
 from phlareweb.up.forks import FORK_SERVER, ForkedProcess, Forks, bury_strangers
 from phlareweb.up.launch import die_with_parent
 
-#: Bytes of a request, most of them the environment.
+#: Maximum size of a request, which is mostly the environment.
 _MAX_BYTES = 128 * 1024
 
 
 def main(listener: socket.socket, run: int) -> None:
-    """Serve whoever connects, each in a process of its own, until process ``run`` has ended."""
+    """Serve each connection in its own process until process ``run`` exits."""
     ended = os.pidfd_open(run)
     fork_server.load()
     if not kernel_cache.missing(kernel_cache.core_kernel_modules()):
         warm_up_core_once()
     gc.collect()
     gc.freeze()
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # a terminal's comes to all; what was started decides for itself
+    # a terminal signals the whole group; each started program handles the signal itself
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
     while ended not in select.select([listener, ended], [], [])[0]:
         requests, _ = listener.accept()
         parent = os.getpid()
@@ -57,7 +58,7 @@ def main(listener: socket.socket, run: int) -> None:
 
 
 def _serve(requests: socket.socket) -> None:
-    """Run a program for each request, until who asks for them has ended."""
+    """Run a program for each request until the client disconnects."""
     while True:
         message, descriptors, _, _ = socket.recv_fds(requests, _MAX_BYTES, 3)
         if not message:
@@ -88,7 +89,7 @@ def _keep(request: bytes, output: int, errors: int, report: int) -> None:
     os.write(report, f"{pid}\n".encode())
     _, status = os.waitpid(pid, 0)
     os.write(report, f"{os.waitstatus_to_exitcode(status)}\n".encode())
-    os._exit(0)  # to take down all that was loaded would be work
+    os._exit(0)  # skip the slow interpreter shutdown
 
 
 def _write_to(output: int, errors: int) -> None:
@@ -99,7 +100,7 @@ def _write_to(output: int, errors: int) -> None:
 
 
 def _have(environment: Mapping[str, str]) -> None:
-    """Have these variables and no others."""
+    """Replace the environment with these variables."""
     os.environ.clear()
     os.environ.update(environment)
 
@@ -112,7 +113,7 @@ def _become(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
         return
     _have(environment)
     if data_dir := environment.get("PHLARE_DATA_DIR"):
-        # What was loaded writes its metrics into files, as servers do.
+        # The preloaded code writes its metrics to files, as servers do.
         metrics = Path(data_dir, "run", "metrics-of-commands")
         metrics.mkdir(parents=True, exist_ok=True)
         os.environ.setdefault("PROMETHEUS_MULTIPROC_DIR", str(metrics))
@@ -133,7 +134,7 @@ def _become_up(arguments: Sequence[str], environment: Mapping[str, str]) -> None
     if waiting is None:
         return
     sys.argv = [*arguments]
-    setproctitle(" ".join([sys.executable, *sys.argv]))  # finds its place by the environment it began with
+    setproctitle(" ".join([sys.executable, *sys.argv]))  # its location comes from the environment at start-up
     _have({"DJANGO_SETTINGS_MODULE": "phlareweb.settings", **environment})
     preload.prepare(sys.argv[1:])
     django.setup()
@@ -146,7 +147,7 @@ def _become_up(arguments: Sequence[str], environment: Mapping[str, str]) -> None
 
 
 class PreloadedForkServer:
-    """A fork server that has loaded everything and waits for its part."""
+    """A fork server that has imported everything and waits to be used."""
 
     def __init__(self, pid: int, control: socket.socket) -> None:
         self.pid = pid
@@ -154,7 +155,7 @@ class PreloadedForkServer:
 
     @classmethod
     def fork(cls) -> PreloadedForkServer | None:
-        """Fork one; returns None in itself, once it has ended."""
+        """Fork a server. In the child, returns None after the server has finished."""
         parent = os.getpid()
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         pid = os.fork()
@@ -175,13 +176,13 @@ class PreloadedForkServer:
         return None
 
     def begin(self, environment: Mapping[str, str], output: int, requests: socket.socket) -> None:
-        """Have it serve ``requests``."""
+        """Make the fork server serve ``requests``."""
         with self._control:
             socket.send_fds(self._control, [json.dumps(dict(environment)).encode()], [output, requests.fileno()])
 
 
 class PreloadedForkClient(Forks):
-    """Uses a fork server that waits; the next one, after that was killed, is started as for everybody."""
+    """Uses a preloaded fork server. If that server is killed, its replacement starts in the normal way."""
 
     def __init__(self, waiting: PreloadedForkServer) -> None:
         super().__init__()

@@ -1,6 +1,6 @@
-"""A data directory as the first start leaves it: with its tables and static files.
+"""A template data directory with the tables and static files of a first start.
 
-Making them costs more than anything else of a start, and forty clusters of one test run would make the same.
+Creating these is the slowest part of a start, and the forty clusters of a test run would all repeat it.
 """
 
 from __future__ import annotations
@@ -13,13 +13,15 @@ from pathlib import Path
 from tests.support.cluster.launcher import ROOT, manage
 
 _FOLDER = ROOT / "build" / "prepared-data"
-#: All processes of one test run have the same; without pytest-xdist there is one process.
+#: The same for all processes of a test run. Without pytest-xdist there is only one process.
 _RUN = os.environ.get("PYTEST_XDIST_TESTRUNUID", str(os.getpid()))
 _PARTS = ("phlareweb.sqlite3", "static")
 
 
 def prepare(data_dir: Path, environment: dict[str, str]) -> None:
-    """Put into a data directory what it lacks of both; one of an earlier release or a backup has its own tables."""
+    """Add missing tables and static files to a data directory. An earlier release's or a restored directory keeps its
+    own tables.
+    """
     missing = [part for part in _PARTS if not (data_dir / part).exists()]
     if not missing:
         return

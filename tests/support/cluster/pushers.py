@@ -1,5 +1,5 @@
-"""Load that can be counted: pushers send profiles and samples nobody else sends, retry refused ones unchanged and keep
-book.
+"""Countable load: pushers send unique profiles and samples, retry rejected pushes unchanged, and record them in a
+ledger.
 """
 
 from __future__ import annotations
@@ -15,19 +15,19 @@ from tests.support.cluster.marked_profiles import counted_marks, marked_profile,
 from tests.support.cluster.marked_samples import counted_samples, marked_sample
 
 _RETRY_SECONDS = 0.05
-#: Between two pushes of one pusher: enough load to do harm under, and cores left for what is harmed.
+#: Pause between two pushes of one pusher. It gives enough load for a fault test, and leaves CPU for the cluster.
 _PAUSE_SECONDS = 0.6
 
 
 @dataclass(slots=True)
 class PushLedger:
-    """What was sent and what was promised, over any number of rounds."""
+    """The pushes that were sent and acknowledged, over any number of runs."""
 
-    service: str = "chaos"  #: whose profiles and samples they are; another one for each book
+    service: str = "chaos"  #: service of the profiles and samples, unique per ledger
     attempted: set[str] = field(default_factory=set)
     acknowledged: set[str] = field(default_factory=set)
-    refused: int = 0  #: answers other than success, and connections without an answer
-    answers: dict[int, int] = field(default_factory=dict)  #: HTTP status -> how often; 0 = no answer
+    refused: int = 0  #: error responses and requests without a response
+    answers: dict[int, int] = field(default_factory=dict)  #: count per HTTP status; 0 = no response
 
 
 class Pushers:
@@ -55,7 +55,7 @@ class Pushers:
             thread.join()
 
     def wait_for_more(self, pushes: int, timeout_seconds: float) -> None:
-        """Wait until so many more pushes are acknowledged."""
+        """Wait until the given number of further pushes is acknowledged."""
         goal = len(self._book.acknowledged) + pushes
         wait_for(lambda: len(self._book.acknowledged) >= goal, timeout_seconds, "pushes are acknowledged")
 
@@ -71,7 +71,7 @@ class Pushers:
             self._stopping.wait(_PAUSE_SECONDS)
 
     def _next(self, number: int, sequence: int) -> tuple[str, Callable[[], int]]:
-        """Return a mark and what pushes it: profiles and samples take turns."""
+        """Return a mark and the function that pushes it. Profiles and samples alternate."""
         service, pusher = self._book.service, f"{self._name}-{number}"
         if sequence % 2:
             mark = f"mark-{pusher}-{sequence}"
@@ -99,15 +99,15 @@ class Pushers:
 
 @dataclass(frozen=True, slots=True)
 class Audit:
-    """What the database says beside what was promised."""
+    """Differences between the stored and the acknowledged pushes."""
 
-    lost: tuple[str, ...]  #: acknowledged and not there
-    doubled: tuple[str, ...]  #: there with another count than one
-    strange: tuple[str, ...]  #: there and never sent
+    lost: tuple[str, ...]  #: acknowledged but not stored
+    doubled: tuple[str, ...]  #: stored with a count other than 1
+    strange: tuple[str, ...]  #: stored but never sent
 
     @property
     def is_clean(self) -> bool:
-        """Whether everything promised is there exactly once."""
+        """Whether every acknowledged push is stored exactly once."""
         return not (self.lost or self.doubled or self.strange)
 
 
@@ -116,7 +116,7 @@ def _soon_ms() -> int:
 
 
 def audit(cluster: Cluster, book: PushLedger, started_ms: int, timeout_seconds: float = 120.0) -> Audit:
-    """Ask until the answer is complete, then hold it against the book."""
+    """Query until the result is complete, then compare the result with the ledger."""
     found: dict[str, int] = {}
 
     def is_complete() -> bool:
@@ -131,7 +131,7 @@ def audit(cluster: Cluster, book: PushLedger, started_ms: int, timeout_seconds: 
             found.update(marks)
         return all(is_complete for _, is_complete in answers)
 
-    wait_for(is_complete, timeout_seconds, "a query is answered completely")
+    wait_for(is_complete, timeout_seconds, "a query returns a complete result")
     return Audit(
         lost=tuple(sorted(book.acknowledged - found.keys())),
         doubled=tuple(sorted(mark for mark, count in found.items() if count != 1)),

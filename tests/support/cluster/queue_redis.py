@@ -1,4 +1,4 @@
-"""A Redis beside a cluster, over TCP and with a password, that can be killed, halted and started again empty."""
+"""An additional Redis, on TCP with a password, that tests can kill, suspend and restart empty."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class QueueRedis:
         return self._process.pid
 
     def start(self) -> None:
-        """Start with nothing in it, and wait until it answers."""
+        """Start an empty server and wait until it responds."""
         options = ["--bind", "127.0.0.1", "--port", str(self._port), "--save", "", "--requirepass", PASSWORD]
         self._process = subprocess.Popen([str(server_binary()), *options], stdout=subprocess.DEVNULL)
         eventually(self._answers, "Redis answers", 90)
@@ -48,7 +48,7 @@ class QueueRedis:
 
     @contextmanager
     def lost(self) -> Iterator[None]:
-        """Kill it, and start it again at the end."""
+        """Kill the server, and restart it after the block."""
         self.kill()
         try:
             yield
@@ -57,7 +57,7 @@ class QueueRedis:
 
     @contextmanager
     def halted(self) -> Iterator[None]:
-        """Let it hang: connections stay open and nothing is answered."""
+        """Suspend the server: connections stay open but get no replies."""
         self._process.send_signal(signal.SIGSTOP)
         try:
             yield

@@ -1,5 +1,5 @@
-"""An S3 server for tests, behind a gate that can be shut: closed, the address refuses connections as a server does that
-is away, while what is stored stays stored.
+"""An S3 server behind a TCP proxy (the gate). While the gate is shut, connections are refused as in an outage, and
+stored objects are preserved.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from tests.support.cluster.cluster import free_port, wait_for
 
 BUCKET = "profiles"
 KEY_ID, SECRET = "test-key", "test-secret"
-#: Keys in one answer to a listing; Amazon's have 1000.
+#: Keys per page of a listing. Amazon S3 returns 1000.
 PAGE_KEYS = 30
 _COPY_BYTES = 1 << 16
 
 
 class Gate:
-    """A TCP address that leads to another one while it is open."""
+    """A TCP proxy that forwards connections while it is open."""
 
     def __init__(self, target_port: int) -> None:
         self.port = free_port()
@@ -86,28 +86,28 @@ class S3Server:
 
     @property
     def endpoint(self) -> str:
-        """The address of the gate."""
+        """The URL of the gate."""
         return f"http://127.0.0.1:{self.gate.port}"
 
     def start(self) -> None:
-        """Start, wait until it answers, make the bucket and open the gate."""
+        """Start the server, wait until it responds, create the bucket and open the gate."""
         with self._log.open("wb") as log:
             command = [sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", str(self._port)]
             environment = {**os.environ, "MOTO_S3_DEFAULT_MAX_KEYS": str(PAGE_KEYS)}
             self._process = subprocess.Popen(command, env=environment, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
-        wait_for(self._answers, 60, "the S3 server answers")
+        wait_for(self._answers, 60, "the S3 server responds")
         self.gate.open()
         self.client.create_bucket(Bucket=BUCKET)
 
     def stop(self) -> None:
-        """End it; everything in it is gone."""
+        """Stop the server and discard its contents."""
         self.gate.shut()
         if self._process is not None:
             self._process.kill()
             self._process.wait()
 
     def options(self, prefix: str = "") -> dict[str, str]:
-        """Return the options of a django-storages backend for it."""
+        """Return the django-storages options for this server."""
         return {
             "bucket_name": BUCKET,
             "endpoint_url": self.endpoint,
@@ -119,7 +119,7 @@ class S3Server:
         }
 
     def environment(self, prefix: str = "") -> dict[str, str]:
-        """Return the variables that make a cluster use it."""
+        """Return the environment variables that make a cluster use this server."""
         return {
             "PHLARE_S3_BUCKET": BUCKET,
             "PHLARE_S3_PREFIX": prefix,
@@ -132,7 +132,7 @@ class S3Server:
 
     @cached_property
     def client(self) -> boto3.client:
-        """A client of Amazon's library, which knows nothing of ours."""
+        """A plain boto3 client, independent of the code under test."""
         return boto3.client(
             "s3",
             endpoint_url=self.endpoint,

@@ -1,4 +1,4 @@
-"""Somebody who sends the same headers with each request: a tenant, an agent with a token, a person who signed in."""
+"""A client that sends the same headers with each request: a tenant id, a token or a session cookie."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.support.cluster.marked_profiles import Endpoint
 
 @dataclass(frozen=True)
 class Sender:
-    """Asks an endpoint; is one for those who push and query."""
+    """Wraps an endpoint and is itself an endpoint, for the push and query helpers."""
 
     endpoint: Endpoint
     headers: Mapping[str, str]

@@ -1,4 +1,4 @@
-"""The way of pushes over several real Redis in one process: from a batcher to ingesters that store nothing."""
+"""The write path over several real Redis servers, in one process: from a batcher to ingesters that store nothing."""
 
 from __future__ import annotations
 
@@ -23,19 +23,21 @@ from ingest.profiles.record.acks import AckCode
 from ring.core.desc import Instance, RingDesc
 from ring.core.states import InstanceState
 
-#: Of every client: longer than any test waits for a push.
+#: Timeout of every client, longer than any test waits for a push.
 TIMEOUT_SECONDS = 120.0
 
 
 class NullLog:
-    """Takes everything."""
+    """A WAL that accepts and discards everything."""
 
     def commit(self, payloads: Sequence[bytes]) -> list[bytes]:
         return [bytes([AckCode.STORED])] * len(payloads)
 
 
 class ShardedWritePath:
-    """Senders and readers, which end with ``stack``. ``placed`` names the Redis of each ingester, ``urls`` theirs."""
+    """Publishers and queue readers, closed with ``stack``. ``placed`` names each ingester's Redis, and ``urls`` has the
+    URL of each Redis.
+    """
 
     def __init__(self, stack: ExitStack, urls: Mapping[str, str], placed: Mapping[str, str]) -> None:
         self._stack = stack
@@ -50,7 +52,7 @@ class ShardedWritePath:
         return self._stack.enter_context(redis_client(self._urls[name], TIMEOUT_SECONDS, TIMEOUT_SECONDS))
 
     def batcher(self, max_waiting_bytes: int = MAX_WAITING_BYTES) -> Batcher:
-        """Start what a web process has."""
+        """Start the write path of a web process."""
         memories = self.redises.memories
         publishers = {
             name: RedisPublisher(self.client(name), acks_key(new_name()), 600, 1000, memory)
@@ -82,7 +84,7 @@ class ShardedWritePath:
 
 
 def push(batcher: Batcher, replicas: ReplicaSet, record: bytes = b"record") -> Write:
-    """Return a write once it has its verdict."""
+    """Submit a write and return it once its outcome is known."""
     wait = PushWait(1)
     write = Write(record, replicas, wait)
     assert batcher.submit([write])

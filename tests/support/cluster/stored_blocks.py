@@ -1,4 +1,4 @@
-"""Blocks put into the bucket of a cluster as if ingesters had uploaded them, for questions that take a while."""
+"""Writes blocks directly to a cluster's bucket, as if ingesters had uploaded them, to make queries slow."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ PROFILE_TYPE = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 HOUR_NS = 3600 * 10**9
 _SERVICES, _PROFILES, _NODES = 20, 30, 6000
 
-#: Settings of a cluster with several tenants whose blocks stay as they are put there.
+#: Settings of a multi-tenant cluster that leaves these blocks unchanged.
 OF_TENANTS = {**OF_ANY_TIME, "PHLARE_MULTITENANCY_ENABLED": "1", "PHLARE_COMPACTION_ENABLED": "0"}
 
 
 def put_hours(cluster: Cluster, tenant: str, hours: int) -> list[BlockRef]:
-    """Store a block for each of the last ``hours``, with CPU profiles of several services; the catalogue learns of them
-    with the next ``catalogue rebuild``.
+    """Store a block for each of the last ``hours``, with CPU profiles of several services; the catalogue picks them up
+    at the next ``catalogue rebuild``.
     """
     folder = cluster.data_dir / "bucket" / escape_component(tenant)
     folder.mkdir(parents=True, exist_ok=True)

@@ -1,7 +1,7 @@
-"""An S3 and STS over HTTPS in the test's own process, as particular as those outside of Amazon.
+"""An in-process S3 and STS server over HTTPS, as strict as S3-compatible stores other than Amazon's.
 
-It refuses checksums in trailers and keys whose session token is missing, and answers 403 for a missing object to those
-who may not list the bucket.
+It rejects trailing checksums and keys without their session token. For a missing object it returns 403 to clients that
+may not list the bucket.
 """
 
 from __future__ import annotations
@@ -23,21 +23,21 @@ from cryptography.hazmat.primitives.asymmetric import ec
 BUCKET = "profiles"
 KEY_ID, SECRET, TOKEN = "temporary-key", "temporary-secret", "temporary-token"
 _CREDENTIAL = re.compile(r"Credential=([^/]+)/")
-#: What a client sends for checksums that only Amazon is sure to know.
+#: Checksum headers that only Amazon S3 is certain to support.
 _AMAZON_ONLY = ("x-amz-trailer", "x-amz-sdk-checksum-algorithm", "x-amz-checksum-mode")
 
 
 @dataclass
 class StrictS3:
-    """One bucket, opened by one temporary key."""
+    """One bucket, accessible with one temporary key."""
 
     folder: Path  #: for the certificate
     may_list: bool = True
     may_read: bool = True
     objects: dict[str, bytes] = field(default_factory=dict)
-    assumed: list[dict[str, str]] = field(default_factory=list)  #: requests for the keys of a role
+    assumed: list[dict[str, str]] = field(default_factory=list)  #: requests for a role's credentials
     refused: list[str] = field(default_factory=list)
-    parts: dict[str, dict[int, bytes]] = field(default_factory=dict)  #: of uploads that are not complete
+    parts: dict[str, dict[int, bytes]] = field(default_factory=dict)  #: of incomplete multipart uploads
 
     def __post_init__(self) -> None:
         certificate, key = self._certificate()
@@ -51,7 +51,7 @@ class StrictS3:
         self.ca_file = certificate
 
     def start(self) -> None:
-        """Answer from now on."""
+        """Start serving."""
         threading.Thread(target=self._server.serve_forever, args=(0.05,), daemon=True).start()
 
     def stop(self) -> None:
@@ -60,7 +60,7 @@ class StrictS3:
         self._server.server_close()
 
     def environment(self) -> dict[str, str]:
-        """Return the variables of a process that uses it, without credentials."""
+        """Return the environment of a process that uses this server, without credentials."""
         return {
             "PHLARE_S3_BUCKET": BUCKET,
             "PHLARE_S3_ENDPOINT_URL": self.endpoint,
@@ -100,7 +100,7 @@ class _Handler(BaseHTTPRequestHandler):
         return self.server.store  # type: ignore[attr-defined, no-any-return]
 
     def log_message(self, format: str, *args: object) -> None:
-        """Say nothing."""
+        """Suppress the request log."""
 
     def do_HEAD(self) -> None:
         self._serve()

@@ -1,4 +1,4 @@
-"""Requests of Datadog's profilers, recorded and made."""
+"""Recorded and synthetic requests of Datadog's profilers."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ BLOCKED, BLOCK_DELAY = "block:contentions:count:contentions:count", "block:delay
 EXCEPTIONS = "exceptions:exceptions:count::"
 HEAP = {"alloc_objects": ALLOCATIONS, "alloc_space": ALLOCATED, "inuse_objects": OBJECTS, "inuse_space": IN_USE}
 
-#: For each profiler the files it sends, and the type here of each sample type in them that has a value.
+#: Per profiler: the files that it sends, and our profile type for each of their non-empty sample types.
 TYPES: dict[str, dict[str, dict[str, str]]] = {
     "python": {
         "profile.pprof": {

@@ -1,4 +1,4 @@
-"""Imports files as tests do, and the recordings that tests read."""
+"""File import helpers, and the recordings that tests read."""
 
 from __future__ import annotations
 

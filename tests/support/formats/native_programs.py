@@ -1,4 +1,4 @@
-"""Programs of C++ and Rust, compiled for a test, and what binutils says lies in them."""
+"""C++ and Rust programs compiled for tests, and their symbols according to binutils."""
 
 from __future__ import annotations
 
@@ -19,19 +19,19 @@ _COMPILERS = {
 
 @dataclass(frozen=True)
 class Program:
-    """A program with debug information beside a copy without any, as it would run in production."""
+    """A program with debug information, and a stripped copy as it would run in production."""
 
     whole: Path
     stripped: Path
-    debug: Path  #: what was split off
+    debug: Path  #: the separate debug file
     build_id: str
     address: int  #: of an instruction of ``add`` inside ``load_prices``
-    lines: tuple[int, ...]  #: of the functions there, the innermost first
+    lines: tuple[int, ...]  #: of the functions at that address, innermost first
 
 
 @cache
 def program(source: str) -> Program:
-    """Return a program of this folder's sources."""
+    """Return a program built from the sources in this folder."""
     compiler, *options = _COMPILERS[source]
     tools = [require(tool) for tool in (compiler, "strip", "objcopy", "readelf", "nm", "addr2line")]
 
@@ -50,7 +50,7 @@ def program(source: str) -> Program:
 
 
 def _inlined(path: Path) -> tuple[int, tuple[int, ...]]:
-    """Return an address where two functions of the source are one in the other, and their lines."""
+    """Return an address at which one function is inlined into another, and the lines of both."""
     (row,) = [row for row in _told("nm", "-S", str(path)).splitlines() if "load_prices" in row and " t " in row.lower()]
     start, size = (int(text, 16) for text in row.split()[:2])
     addresses = [hex(address) for address in range(start, start + size)]

@@ -1,4 +1,4 @@
-"""Reads what converters made, with google.protobuf and nothing of the project's own decoder."""
+"""Reads the output of converters with google.protobuf, independently of the project's decoder."""
 
 from __future__ import annotations
 

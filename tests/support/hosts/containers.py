@@ -63,7 +63,7 @@ class Container:
     """A container that was started."""
 
     image: Image
-    folder: Path  #: has its ``log``, and in ``upper`` all that it wrote outside volumes
+    folder: Path  #: holds the ``log``, and in ``upper`` everything written outside volumes
     environment: Mapping[str, str]
     process: subprocess.Popen[bytes]
 
@@ -79,7 +79,7 @@ class Container:
         return self.process.wait(seconds)
 
     def log(self) -> str:
-        """Return the end of its output."""
+        """Return the end of the container's output."""
         return (self.folder / "log").read_text(errors="replace")[-6000:]
 
     def _init(self) -> psutil.Process:
@@ -165,5 +165,5 @@ def _ip(namespace: str, *commands: str) -> None:
 
 def _remove(container: Container) -> None:
     with suppress(ProcessLookupError):
-        container.process.kill()  # unshare passes it on, and the PID namespace ends with its first process
+        container.process.kill()  # unshare forwards the signal, and the PID namespace ends with its first process
     container.process.wait()

@@ -1,9 +1,8 @@
-"""A cluster on hosts of its own: one for Redis, one for PostgreSQL and the bucket, one for web, worker and beat, and
-one for each of three ingesters in three zones. A seventh is where clients push from.
+"""A cluster on separate hosts: one for Redis, one for PostgreSQL and the bucket, one for web, worker and beat, and one
+for each of three ingesters in three zones. Clients push from a seventh host.
 
-Processes are started by the commands of ``deploy/systemd`` and share nothing but the network: each host sees its own
-disk below ``/mnt`` and nobody else's, and everything but that disk and the cache of compiled kernels is read-only, as
-the unit files have it.
+Processes start with the commands in ``deploy/systemd`` and share only the network. Each host sees only its own disk,
+below ``/mnt``. As in the unit files, everything except that disk and the kernel cache is read-only.
 """
 
 from __future__ import annotations
@@ -52,8 +51,8 @@ _KERNELS = ROOT / "ingest" / "jit" / "__pycache__" / "kernels"
 _REDIS_PORT, _POSTGRESQL_PORT, _S3_PORT, _WEB_PORT = 6379, 5432, 9000, 4040
 START_SECONDS = 240.0
 
-#: The mounts of one host: its own disk and the kernels can be written, other disks are out of sight. $1 its disk,
-#: $2 the folder of all disks, $3 the kernels.
+#: A host's mounts: its own disk and the kernel cache are writable, and other disks are hidden. $1 is its disk, $2 the
+#: folder of all disks, $3 the kernel cache.
 _MOUNTS = f"""
 set -e
 mount --bind "$1" {_DISK}
@@ -66,7 +65,7 @@ exec "$@"
 
 
 def skip_reason() -> str | None:
-    """Return what this machine lacks, in a sentence; None when it has all."""
+    """Return a message that names the missing prerequisite, or None if the test can run."""
     if _postgresql_programs() is None:
         return "hosts need PostgreSQL (Debian: postgresql)"
     if shutil.which("setpriv") is None or shutil.which("mount") is None:
@@ -86,7 +85,7 @@ class Fleet:
     # -------------------------------------------------------------------------------------------- as a whole
 
     def start(self) -> None:
-        """Build the network and start everything; returns when pushes are taken by all ingesters."""
+        """Build the network and start everything. Returns when all ingesters accept pushes."""
         for host in HOSTS:
             for name in ("tmp", "metrics"):
                 (self._disk(host) / name).mkdir(parents=True)
@@ -111,24 +110,24 @@ class Fleet:
             process.wait(30)
 
     def wait_until_ready(self) -> None:
-        """Wait until the web server says that it takes pushes; fails at once when a process has ended."""
+        """Wait until the web server reports ready. Fails immediately if a process has exited."""
         wait_for(self._takes_pushes, START_SECONDS, f"/ready is 200 (see {self.folder})")
 
     def wait_until_whole(self, timeout_seconds: float = START_SECONDS) -> None:
-        """Wait until every ingester serves, has a fresh heartbeat and has taken all messages that waited for it."""
+        """Wait until every ingester serves, has a fresh heartbeat and has drained its queue."""
         wait_for(lambda: all(map(self.is_caught_up, INGESTERS)), timeout_seconds, "every ingester has caught up")
 
     # ------------------------------------------------------------------------------------------- single processes
 
     def start_redis(self) -> None:
-        """Start a Redis that holds nothing."""
+        """Start an empty Redis."""
         program = find_server()
         assert program is not None
         options = ["--bind", "0.0.0.0", "--port", str(_REDIS_PORT), "--protected-mode", "no", "--save", "",
                    "--appendonly", "no", "--maxmemory", "268435456", "--maxmemory-policy", "noeviction",
                    "--dir", _DISK, "--loglevel", "warning"]  # fmt: skip
         self._start("redis", "redis", [str(program), *options], {})
-        wait_for(self._redis_answers, 90, "Redis answers")
+        wait_for(self._redis_answers, 90, "Redis responds")
 
     def start_ingester(self, ingester: str, environment: Mapping[str, str] | None = None) -> None:
         """Start an ingester on its host."""
@@ -151,7 +150,7 @@ class Fleet:
         return process.wait(timeout_seconds)
 
     def power_off(self, host: str) -> None:
-        """Cut a host's power: off the network first, so that nobody hears of the end of its processes."""
+        """Simulate a power cut. The host is unplugged first, so that peers do not see its connections close."""
         self.network.unplug(host)
         self.network.kill_all(host)
         for process in self._processes.values():
@@ -171,7 +170,7 @@ class Fleet:
         headers: Mapping[str, str] | None = None,
         timeout_seconds: float = 40.0,
     ) -> tuple[int, bytes, dict[str, str]]:
-        """Make one HTTP request from the clients' host; raises OSError or HTTPException without an answer."""
+        """Make one HTTP request from the clients' host; raises OSError or HTTPException if there is no response."""
         connection = http.client.HTTPConnection(self.network.address("web"), _WEB_PORT, timeout=timeout_seconds)
         try:
             with self.network.seen_from("clients"):
@@ -183,7 +182,7 @@ class Fleet:
             connection.close()
 
     def is_caught_up(self, ingester: str) -> bool:
-        """Whether an ingester is ACTIVE and has just been heard of, and no message waits for it. Asks Redis itself."""
+        """Return whether an ingester is ACTIVE with a recent heartbeat and an empty queue. Reads Redis directly."""
         fresh_ms = 2000 * float(parse_duration(self.settings["PHLARE_RING_HEARTBEAT_PERIOD_SECONDS"]) or 0)
         try:
             with self.redis() as client:
@@ -199,13 +198,13 @@ class Fleet:
         return max(view.ring_ms - entry.heartbeat_ms, silent_ms - PERIOD_SECONDS * 1000) <= fresh_ms
 
     def queue_length(self, ingester: str) -> int:
-        """Return how many messages wait for an ingester."""
+        """Return the length of an ingester's queue."""
         with self.redis() as client:
             return int(client.llen(write_queue(ingester)))
 
     @contextmanager
     def redis(self) -> Iterator[redis.Redis]:
-        """Lend a client of Redis whose connection comes from the clients' host."""
+        """Yield a Redis client that connects from the clients' host."""
         client = redis.Redis(
             self.network.address("redis"), _REDIS_PORT, socket_timeout=5, single_connection_client=False
         )
@@ -217,11 +216,11 @@ class Fleet:
             client.close()
 
     def log(self, name: str) -> str:
-        """Return what a process said."""
+        """Return the output of a process."""
         return (self.folder / f"{name}.log").read_text(errors="replace")
 
     def clock_offset_seconds(self, name: str) -> float:
-        """Return by how much a process's clock is ahead: the time in its last line against the time of its writing."""
+        """Return how far a process's clock is ahead, by comparing its last log timestamp with the time of the write."""
         path = self.folder / f"{name}.log"
         stamps = [json.loads(line)["time"] for line in self.log(name).splitlines() if line.startswith('{"event')]
         return datetime.fromisoformat(stamps[-1]).timestamp() - path.stat().st_mtime
@@ -232,7 +231,7 @@ class Fleet:
         return self.folder / "disks" / host
 
     def _environment(self, host: str) -> dict[str, str]:
-        """The variables of the environment files, with the addresses of these hosts and the test's own wishes."""
+        """Return the variables of the environment files, with these hosts' addresses and the test's overrides."""
         data, redis_host = self.network.address("data"), self.network.address("redis")
         return {
             **environment_file("phlareweb.env"),
@@ -248,7 +247,7 @@ class Fleet:
         }
 
     def _moved(self) -> dict[str, str]:
-        """Where the places of the unit files lie on a test's host. The kernels' cache is the machine's."""
+        """Map the paths in the unit files to paths on a test host. All hosts share the machine's kernel cache."""
         return {
             "PHLARE_DATA_DIR": f"{_DISK}/data",
             "PROMETHEUS_MULTIPROC_DIR": f"{_DISK}/metrics",
@@ -271,7 +270,7 @@ class Fleet:
             )
 
     def _enter(self, host: str, user: str = "") -> list[str]:
-        """The beginning of a command that runs on a host; it ends with the test, however that ends."""
+        """Return the prefix that runs a command on a host. The command ends with the test, even if the test crashes."""
         disk = self._disk(host)
         mounts = ["sh", "-c", _MOUNTS, "sh", str(disk), str(disk.parent), str(_KERNELS)]
         switch = [f"--reuid={user}", f"--regid={user}", "--clear-groups"] if user else []
@@ -316,7 +315,7 @@ class Fleet:
         self._run("data", create, {}, "postgres")
         command = [sys.executable, "-m", "moto.server", "-H", "0.0.0.0", "-p", str(_S3_PORT)]
         self._start("s3", "data", command, {})
-        wait_for(self._s3_answers, 60, "the S3 server answers")
+        wait_for(self._s3_answers, 60, "the S3 server responds")
         with self.network.seen_from("clients"):
             client = boto3.client(
                 "s3",

@@ -27,7 +27,7 @@ from tests.support.cluster.cluster import wait_for
 _PREFIX = "phlare"
 _NAMESPACES = Path("/run/netns")
 _CLONE_NEWNET = 0x40000000
-#: Rules of the router about one way, by number of source and destination: cuts come before delays.
+#: Router rules for one link, numbered by source and destination. Cuts take precedence over delays.
 _CUT, _DELAY = 10_000, 20_000
 _MAX_HOSTS = 99
 
@@ -35,7 +35,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def skip_reason() -> str | None:
-    """Return what this machine lacks for hosts of its own, in a sentence; None when it has all."""
+    """Return a message that names the missing prerequisite for simulated hosts, or None if the test can run."""
     if sys.platform != "linux" or os.geteuid() != 0:
         return "hosts need root on Linux, for network namespaces"
     if shutil.which("ip") is None:
@@ -50,7 +50,7 @@ def skip_reason() -> str | None:
 
 
 class Network:
-    """Named hosts with an address each, and the ways between them."""
+    """Named hosts with one address each, and the links between them."""
 
     def __init__(self, hosts: Sequence[str]) -> None:
         assert len(hosts) <= _MAX_HOSTS
@@ -58,11 +58,11 @@ class Network:
         self._slow_links: dict[tuple[str, str], subprocess.Popen[bytes]] = {}
 
     def build(self) -> None:
-        """Make the router and all hosts, with every way open."""
+        """Create the router and all hosts, with every link up."""
         remove_left_over()
         self._ip("netns", "add", self._router)
         self._ip("-n", self._router, "link", "set", "lo", "up")
-        # A delayed packet comes back into the router by another endpoint than the one its sender is behind.
+        # A delayed packet re-enters the router through a different interface from its sender's.
         for setting in ("ip_forward=1", "conf.all.rp_filter=0", "conf.default.rp_filter=0"):
             self._ip("netns", "exec", self._router, "sysctl", "-qw", f"net.ipv4.{setting}")
         for host, number in self._numbers.items():
@@ -77,7 +77,7 @@ class Network:
             self._ip("-n", namespace, "route", "add", "default", "via", f"10.99.{number}.1")
 
     def destroy(self) -> None:
-        """End every process in the hosts and remove them; whatever was built so far."""
+        """Kill all processes on the hosts and remove the hosts, also after a partial build."""
         for process in self._slow_links.values():
             process.kill()
             process.wait()
@@ -95,17 +95,17 @@ class Network:
         return f"10.99.{self._numbers[host]}.2"
 
     def cut(self, source: str, destination: str) -> None:
-        """Let every packet from one host to another vanish without a word, until ``mend``. The way back stays open."""
+        """Silently drop every packet from one host to another until ``mend``. The reverse direction stays up."""
         self._on_router("rule", "add", "pref", self._preference(_CUT, source, destination),
                         "from", self.address(source), "to", self.address(destination), "blackhole")  # fmt: skip
 
     def mend(self, source: str, destination: str) -> None:
-        """Open a way that was cut."""
+        """Restore a link that was cut."""
         self._on_router("rule", "delete", "pref", self._preference(_CUT, source, destination))
 
     @contextmanager
     def cuts(self, *ways: tuple[str, str]) -> Iterator[None]:
-        """Cut several ways, each from a source to a destination, for as long as the block lasts."""
+        """Cut several links, each from a source to a destination, for the duration of the block."""
         for source, destination in ways:
             self.cut(source, destination)
         try:
@@ -116,7 +116,7 @@ class Network:
 
     @contextmanager
     def slow(self, source: str, destination: str, delay_ms: int, jitter_ms: int) -> Iterator[None]:
-        """Hold every packet of one way for ``delay_ms`` and up to ``jitter_ms`` more while the block lasts."""
+        """Delay every packet on one link by ``delay_ms`` plus up to ``jitter_ms``, for the duration of the block."""
         number = self._preference(_DELAY, source, destination)
         device = f"slow{int(number) - _DELAY}"
         command = [sys.executable, str(Path(__file__).with_name("slow_link.py")), device, str(delay_ms), str(jitter_ms)]
@@ -131,7 +131,7 @@ class Network:
             assert process.stdout.readline() == b"ready\n", f"{device} carries nothing"
             self._on_router("link", "set", device, "up")
             self._on_router("route", "add", "default", "dev", device, "table", number)
-            # By the endpoint they come in, or a packet that was held would be held again and again.
+            # Match on the incoming interface, or a delayed packet would be delayed forever.
             self._on_router("rule", "add", "pref", number, "iif", f"host{self._numbers[source]}",
                             "to", self.address(destination), "lookup", number)  # fmt: skip
             try:
@@ -145,7 +145,7 @@ class Network:
             del self._slow_links[source, destination]
 
     def unplug(self, host: str) -> None:
-        """Take a host off the network: nothing reaches it, nothing leaves it, and nobody is told."""
+        """Disconnect a host from the network in both directions, without notifying its peers."""
         self._on_router("link", "set", f"host{self._numbers[host]}", "down")
 
     def plug(self, host: str) -> None:
@@ -153,12 +153,12 @@ class Network:
         self._on_router("link", "set", f"host{self._numbers[host]}", "up")
 
     def kill_all(self, host: str) -> None:
-        """kill -9 of every process on a host, as a power cut does it."""
+        """Send SIGKILL to every process on a host, as in a power cut."""
         _kill_all(self.namespace(host))
 
     @contextmanager
     def seen_from(self, host: str) -> Iterator[None]:
-        """Let the calling thread make its sockets on a host. Sockets stay where they were made."""
+        """Make the calling thread create its sockets on a host. A socket stays on the host where it was created."""
         own = os.open(f"/proc/self/task/{threading.get_native_id()}/ns/net", os.O_RDONLY)
         there = os.open(_NAMESPACES / self.namespace(host), os.O_RDONLY)
         try:
@@ -188,7 +188,7 @@ class Network:
 
 
 def remove_left_over() -> None:
-    """Remove what runs left behind whose process is gone."""
+    """Remove the leftovers of runs whose process has exited."""
     for path in _NAMESPACES.glob(f"{_PREFIX}-*-*"):
         maker = path.name.split("-")[1]
         if maker.isdigit() and not Path("/proc", maker).exists():
@@ -215,7 +215,7 @@ def _kill_all(namespace: str) -> None:
 
 
 def _is_running(pid: int) -> bool:
-    """Whether a process exists and is not merely waiting for its parent to take note of its end."""
+    """Return whether a process exists and is not a zombie."""
     try:
         return Path("/proc", str(pid), "stat").read_text().rpartition(")")[2].split()[0] not in "ZX"
     except OSError:

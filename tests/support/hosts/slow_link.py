@@ -1,8 +1,8 @@
-"""Holds packets: a TUN device into which the router sends one way's packets, and out of which they come later.
+"""Delays packets with a TUN device, through which the router sends one link's traffic.
 
-Run as ``python slow_link.py <device> <delay in ms> <jitter in ms>`` in the router's namespace; says ``ready`` when the
-device is there. What netem does, without a kernel that has it. Each packet waits the delay and a random part of the
-jitter; none overtakes another, as on a line. Imports the standard library only.
+Run as ``python slow_link.py <device> <delay in ms> <jitter in ms>`` in the router's namespace. Prints ``ready`` once
+the device exists. This replaces netem on kernels that lack it. Each packet waits for the delay plus a random part of
+the jitter, and packets are never reordered. Imports only the standard library.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ import time
 _TUNSETIFF = 0x400454CA
 _IFF_TUN, _IFF_NO_PI = 0x0001, 0x1000
 _PACKET_BYTES = 65_536
-#: Packets held at once; more are lost, as by any router.
+#: Queue capacity in packets. Further packets are dropped, as by any router.
 _MAX_HELD = 20_000
 
 
 def run(device: str, delay_seconds: float, jitter_seconds: float) -> None:
-    """Carry packets until killed."""
+    """Forward packets until killed."""
     tun = os.open("/dev/net/tun", os.O_RDWR)
     fcntl.ioctl(tun, _TUNSETIFF, struct.pack("16sH22x", device.encode(), _IFF_TUN | _IFF_NO_PI))
     print("ready", flush=True)

@@ -1,4 +1,4 @@
-"""Pushes that are counted: what was acknowledged, refused, lost or doubled while something was wrong."""
+"""Counts the pushes that are acknowledged, rejected, lost or duplicated during a fault."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ from tests.support.hosts.durations import IS_LONG
 from tests.support.hosts.fleet import INGESTERS, Fleet, seconds_until
 
 PUSHERS = 6
-#: Between two pushes of one pusher: two cores carry seven hosts, and what is counted needs time, not numbers.
+#: Pause between two pushes of one pusher. Two cores run seven hosts, and the scenarios need duration, not volume.
 _PAUSE_SECONDS = 0.15 if IS_LONG else 0.5
 _RETRY_SECONDS = 0.2
-#: A connection that is dead is given up after 20 s, and its worker tries again after pauses of up to 30 s. The rest is
-#: for the machine, which carries seven hosts.
+#: A dead connection is dropped after 20 s, and its worker retries after up to 30 s. The remainder allows for a machine
+#: that runs seven hosts.
 RECOVERY_SECONDS = 120.0
-#: More than a push may take to be answered, whatever is wrong.
+#: Longer than any push may wait for its response, under any fault.
 _ANSWER_SECONDS = 20.0
 
 
@@ -32,15 +32,17 @@ _ANSWER_SECONDS = 20.0
 class RejectedPush:
     """One push that was not acknowledged."""
 
-    status: int  #: HTTP status; 0 when there was no answer
+    status: int  #: HTTP status; 0 when there was no response
     text: str
     retry_after: str
-    seconds: float  #: from the request to the refusal
+    seconds: float  #: from the request to the rejection
 
 
 @dataclass
 class Traffic:
-    """Threads that push marked profiles from the clients' host, retry refused ones unchanged, and take notes."""
+    """Threads that push marked profiles from the clients' host, retry rejected pushes unchanged, and record the
+    outcomes.
+    """
 
     fleet: Fleet
     service: str
@@ -55,7 +57,7 @@ class Traffic:
 
     @contextmanager
     def flowing(self) -> Iterator[None]:
-        """Push for as long as the block lasts; a push under way at its end is still finished."""
+        """Push for the duration of the block. A push that is in flight at the end still completes."""
         threads = [threading.Thread(target=self._run, args=(number,)) for number in range(PUSHERS)]
         for thread in threads:
             thread.start()
@@ -67,19 +69,19 @@ class Traffic:
                 thread.join()
 
     def wait_for_more(self, profiles: int, timeout_seconds: float = 60.0) -> None:
-        """Wait until so many more profiles are acknowledged."""
+        """Wait until the given number of further profiles is acknowledged."""
         wanted = len(self.acknowledged) + profiles
         wait_for(lambda: len(self.acknowledged) >= wanted, timeout_seconds, f"{profiles} more pushes are acknowledged")
 
     def goes_on(self, seconds: float) -> None:
-        """Let time pass in which pushes have to be acknowledged: more than were under way already."""
+        """Wait, and require that more pushes are acknowledged meanwhile than were already in flight."""
         before = len(self.acknowledged)
         time.sleep(seconds)
         more = len(self.acknowledged) - before
         assert more > 2 * PUSHERS, f"{more} pushes were acknowledged in {seconds} s"
 
     def verdict(self, skew_ms: int = 0) -> TrafficAudit:
-        """Ask until an answer is complete, and hold it against what was acknowledged."""
+        """Query until the result is complete, then compare the result with the acknowledged pushes."""
         found: dict[str, int] = {}
 
         def is_complete() -> bool:
@@ -92,7 +94,7 @@ class Traffic:
             found.update(marks)
             return complete
 
-        wait_for(is_complete, 120, "a query is answered completely")
+        wait_for(is_complete, 120, "a query returns a complete result")
         return TrafficAudit(
             acknowledged=len(self.acknowledged),
             refused=len(self.refusals),
@@ -136,13 +138,13 @@ class Traffic:
 
 @dataclass(frozen=True, slots=True)
 class TrafficAudit:
-    """What a scenario cost."""
+    """The outcome of a scenario."""
 
     acknowledged: int
     refused: int
     lost: int  #: acknowledged and not found
-    doubled: int  #: found, and counted other than once
-    strange: int  #: found, and pushed by nobody
+    doubled: int  #: found with a count other than 1
+    strange: int  #: found but never pushed
     slowest_seconds: float  #: of the acknowledged pushes
 
     def told(self, scenario: str, **seconds: float) -> None:
@@ -151,13 +153,15 @@ class TrafficAudit:
         print(json.dumps({"scenario": scenario, **figures, **{k: round(v, 1) for k, v in seconds.items()}}), flush=True)
 
     def assert_nothing_lost_or_doubled(self) -> None:
-        """Hold the promise that no scenario may break."""
+        """Assert the guarantee that applies in every scenario."""
         assert self.acknowledged > 0
         assert (self.lost, self.doubled, self.strange) == (0, 0, 0), self
 
 
 def assert_pushes_unaffected(fleet: Fleet, trouble: Callable[[Fleet, Traffic], None]) -> None:
-    """Push while a fleet has trouble and until every ingester has caught up: nothing is refused, lost or doubled."""
+    """Push during a fault and until every ingester has caught up. Assert that no push is rejected, lost or
+    duplicated.
+    """
     traffic = Traffic(fleet, f"one-{trouble.__name__}")
     with traffic.flowing():
         traffic.wait_for_more(10)

@@ -1,4 +1,6 @@
-"""The unit files of ``deploy/systemd``, read as far as starting a process by hand needs: what is deployed is tested."""
+"""Parses enough of the unit files in ``deploy/systemd`` to start their processes, so that tests run what is
+deployed.
+"""
 
 from __future__ import annotations
 
@@ -15,15 +17,15 @@ _INSTALLED = "/opt/phlareweb"
 
 @dataclass(frozen=True, slots=True)
 class Unit:
-    """What a unit file says about its process."""
+    """A unit file's settings for its process."""
 
     command: tuple[str, ...]  #: with this interpreter in place of the installed one
     environment: dict[str, str]
-    stop_seconds: float | None  #: None where the unit does not say
+    stop_seconds: float | None  #: None if the unit does not set it
 
 
 def read_unit(name: str, instance: str = "", host: str = "localhost") -> Unit:
-    """Return a unit; ``instance`` is what stands behind the @ of a template."""
+    """Return a unit; ``instance`` is the part after the @ in a template unit's name."""
     lines = settings_of(FOLDER / name)
     (start,) = lines["ExecStart"]
     environment: dict[str, str] = {}

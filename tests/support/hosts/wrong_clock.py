@@ -1,4 +1,4 @@
-"""Programs that believe in a wrong date."""
+"""Runs programs with a skewed clock."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ _SOURCE = Path(__file__).with_suffix(".c")
 
 
 def wrong_clock(folder: Path, seconds_ahead: int) -> dict[str, str]:
-    """Return the variables that move the date for a program, by a library that is compiled into ``folder``.
+    """Return the variables that shift a program's clock, using a library that is compiled into ``folder``.
 
-    libfaketime is not used: the one of Debian 12 makes ``time.sleep`` fail, and programs under it miss signals.
+    Debian 12's libfaketime is not used, because it makes ``time.sleep`` fail and programs miss signals.
     """
     library = folder / "wrong_clock.so"
     if not library.exists():

@@ -43,7 +43,7 @@ class Deployment(Protocol):
         """Run the compaction jobs that are due."""
 
     def wait_until_due(self, time_ms: int) -> None:
-        """Wait until compaction applies all deletions and takes all hours up to ``time_ms``."""
+        """Wait until compaction applies all deletions and covers all hours up to ``time_ms``."""
 
     def expire(self, before_ms: int) -> None:
         """Have retention delete the compacted blocks before a time."""

@@ -99,9 +99,9 @@ class Readers:
             self._compare("compare", half, {**found, "": result[side]["total"]}, {**expected, "": total}, tolerance)
 
     def history(self, query: Query, unflushed_hours: Set[int], *, is_compacted: bool) -> None:
-        """Hours that the history reports as missing are skipped. Once all is compacted, none with data may be.
+        """Skips the hours that the history reports as missing. After full compaction, no hour with data may be missing.
 
-        So are ``unflushed_hours``: the history cannot know of old profiles that only ingesters have.
+        Also skips ``unflushed_hours``, because the history cannot know of old profiles that only ingesters have.
         """
         query = replace(query, conditions=tuple(one for one in query.conditions if one.name in ROLLUP_LABELS))
         function = self._rng.choice(FUNCTIONS)
@@ -176,7 +176,7 @@ class Readers:
             self._compare("profile_value", (query, end_ms), {"": value}, {"": expected}, tolerance)
 
     def profile_function_total(self, query: Query) -> None:
-        """A value is that of its five minutes, or that of its hour if the hour has a roll-up."""
+        """Each value covers five minutes, or its whole hour if the hour has a roll-up."""
         query = replace(query, conditions=tuple(one for one in query.conditions if one.name in ROLLUP_LABELS))
         function, step_ms = self._rng.choice(FUNCTIONS), 5 * MINUTE_MS
         selection = self._model.select(query, with_expired=True)
@@ -275,7 +275,7 @@ def _has_label(name: str, value: str) -> Any:
 
 
 def _merged(selection: Selection, query: Query) -> Stacks:
-    """Return the stacks of a range. One without a profile of its own is empty."""
+    """Return the stacks of a range. A range that contains no profile is empty."""
     is_gauge = query.profile_type in GAUGES and selection.within(*_range(query))
     return (selection.average if is_gauge else selection.sum)(*_range(query))
 

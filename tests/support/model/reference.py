@@ -150,9 +150,9 @@ class Selection:
 
 
 def holds(durations: Mapping[int, int]) -> dict[int, int]:
-    """Return for how long each gauge profile of a process holds, given the declared duration at each timestamp.
+    """Return how long each gauge profile of a process is valid, given the declared duration at each timestamp.
 
-    The rules are those of "Memory in use" in docs/explore.md.
+    Follows the rules of "Memory in use" in docs/explore.md.
     """
     times = sorted(durations)
     gaps = {n: b - a for n, (a, b) in enumerate(pairwise(times)) if b - a <= 75 * MINUTE_MS}

@@ -53,7 +53,7 @@ class Scenario:
         mixed += [self._flush_one, self._flush_one, self._compact, self._delete]
         mixed += [self._stop_or_restart, self._stop_or_restart]
         self._rng.shuffle(mixed)
-        # What arrives after its hours were compacted meets roll-ups that exist already.
+        # Late data must be handled although its hours already have roll-ups.
         afterwards = [self._delete, *self._rng.sample([self._push_late, self._push_again], 2)]
         ending = [self._idle, self._settle, self._upload_late_replica, self._expire]
         for operation in (self._run_fleet, *mixed, self._settle, *afterwards, *ending):
@@ -147,7 +147,9 @@ class Scenario:
         return f"idle for {days} days"
 
     def _expire(self) -> str:
-        """Expire the oldest day with profiles. No compacted block crosses midnight, so the model knows what goes."""
+        """Expire the oldest day with profiles. No compacted block crosses midnight, so the model knows what
+        is deleted.
+        """
         before_ms = (min(row.time_ms for row in self._retained()) // DAY_MS + 1) * DAY_MS
         self._deployment.expire(before_ms)
         self._model.retained_from_ms = before_ms
@@ -190,7 +192,7 @@ class Scenario:
             self._check_rollups()
 
     def _check_rollups(self) -> None:
-        """Ask for a range so long that flame graphs come from roll-ups."""
+        """Query a range so long that flame graphs come from roll-ups."""
         for types in (COUNTERS, GAUGES):
             query = self._query(types)
             conditions = tuple(one for one in query.conditions if one.name in ROLLUP_LABELS)

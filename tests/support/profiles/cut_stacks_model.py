@@ -1,4 +1,4 @@
-"""The repair of stacks that Go has cut, in plain Python, to hold the kernel against."""
+"""A plain Python reference for the kernel that repairs Go's truncated stacks."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ Stack = tuple[str, ...]
 
 
 def repaired(stacks: Sequence[Stack]) -> list[Stack]:
-    """Return the stacks with the frames at the root that others show to be missing."""
+    """Return the stacks with the missing root frames restored from other stacks."""
     groups = {stack[:24] for stack in stacks if len(stack) > 24}
     farthest: dict[Stack, int] = {}
     holders: dict[Stack, set[Stack]] = {}

@@ -1,4 +1,4 @@
-"""A small profile, where it comes from, and names that try to be more than names."""
+"""A small profile, its origin, and function names that attempt injection."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Flame graphs the slow way: nested dictionaries, recursion, one node at a time."""
+"""A naive reference implementation of flame graphs, with nested dictionaries and recursion."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 
-#: Name of what was cut off until the tree is laid out: no function has it.
+#: Placeholder name for truncated nodes until the tree is laid out. No function has this name.
 REST = "other\0"
 
 
@@ -137,7 +137,7 @@ def _shown(names: list[str]) -> list[str]:
 
 
 def paths(node: Node, path: tuple[str, ...] = ()) -> dict[tuple[str, ...], int]:
-    """Return the total of each node below ``node`` by its names from there on."""
+    """Return the total of each node below ``node``, keyed by its path from ``node``."""
     found = {}
     for child in node.children.values():
         found[*path, child.name] = child.total
@@ -146,7 +146,7 @@ def paths(node: Node, path: tuple[str, ...] = ()) -> dict[tuple[str, ...], int]:
 
 
 def cut_to(node: Node, keep: set[tuple[str, ...]], path: tuple[str, ...] = ()) -> Node:
-    """Return the tree with only these nodes; what the others hold is summed into a leaf of their parent."""
+    """Return the tree with only these nodes. The other nodes are summed into a leaf of their parent."""
     kept = Node(node.name, node.value)
     rest = 0
     for child in node.children.values():

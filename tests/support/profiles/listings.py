@@ -1,4 +1,4 @@
-"""What a profile holds, as tests compare it."""
+"""The contents of a profile in forms that tests can compare."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def encode_groups(symbols: Symbols, group: ProfileGroup) -> bytes:
 
 
 def stacks_of_tree(data: bytes) -> dict[tuple[str, ...], int]:
-    """Return the values of an encoded tree by the names from the root on; those of equal stacks are one."""
+    """Return the values of an encoded tree, keyed by path from the root. Equal stacks are summed."""
     found: dict[tuple[str, ...], int] = {}
     position = 0
 

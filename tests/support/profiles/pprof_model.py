@@ -1,4 +1,4 @@
-"""A naive writer and reader of pprof, one Python object per record, to hold the kernels against."""
+"""A naive writer and reader of pprof, one Python object per record, as a reference for the kernels."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ class Profile:
     strings: list[str] = field(default_factory=list)
 
     def encode(self, rng: Random | None = None) -> bytes:
-        """Return the message; with ``rng`` in another order, with other ids and another string table."""
+        """Return the message. ``rng`` randomizes the order, the ids and the string table."""
         texts = {"": 0}
         frames = sorted({frame for sample in self.samples for frame in sample.stack})
         used = [text for frame in frames for text in frame[:2]]
@@ -106,7 +106,7 @@ class Profile:
 
     @staticmethod
     def _sample(sample: Sample, location_of: dict[Frame, int], texts: dict[str, int], rng: Random | None) -> bytes:
-        """Return a sample; repeated numbers are packed, or not when ``rng`` says so."""
+        """Return a sample. Repeated numbers are packed, unless ``rng`` decides otherwise."""
         refs = [location_of[frame] for frame in reversed(sample.stack)]
         fields = []
         for field_number, values in ((1, refs), (2, list(sample.values))):

@@ -1,4 +1,4 @@
-"""Stacks of a Python program, whose packages are known by their files alone."""
+"""Stacks of a Python program whose packages can be identified only by file name."""
 
 from __future__ import annotations
 

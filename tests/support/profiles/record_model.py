@@ -1,4 +1,4 @@
-"""Records for tests: generated groups over generated symbols, and comparing what went in with what came out."""
+"""Generated push records, and assertions that compare encoded with decoded records."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def counts_of(record: bytes) -> Counts:
 
 
 def sealed(record: bytes | bytearray) -> bytes:
-    """Return the record with a checksum that is right, so that a forgery gets as far as the checks behind it."""
+    """Return the record with a valid checksum, so that a forged record reaches the later checks."""
     forged = bytearray(record)
     crc = zlib.crc32(forged[CRC_AT + 4 :], zlib.crc32(forged[:CRC_AT]))
     struct.pack_into("<I", forged, CRC_AT, crc)
@@ -82,7 +82,7 @@ def sealed(record: bytes | bytearray) -> bytes:
 
 
 def with_counts(record: bytes, **changed: int) -> bytes:
-    """Return the record with other counts in its header and a right checksum."""
+    """Return the record with different header counts and a valid checksum."""
     forged = bytearray(record)
     COUNTS.pack_into(forged, COUNTS_AT, *counts_of(record)._replace(**changed).header)
     return sealed(forged)
@@ -96,14 +96,14 @@ def uncompressed(record: bytes) -> bytes:
 
 
 def with_body(record: bytes, body: bytes) -> bytes:
-    """Return the record with another uncompressed body and a right checksum."""
+    """Return the record with a different uncompressed body and a valid checksum."""
     forged = bytearray(record[:HEADER_BYTES]) + body + bytes(-len(body) % 8)
     struct.pack_into("<HI", forged, STORED_BYTES_AT - 2, 0, len(body))
     return sealed(forged)
 
 
 def assert_same_array(found: np.ndarray, expected: np.ndarray) -> None:
-    """Assert equal content, type and shape, and that kernels can take what was decoded."""
+    """Assert equal content, type and shape, and that kernels accept the decoded array."""
     assert found.dtype == expected.dtype
     assert found.shape == expected.shape
     assert np.array_equal(found, expected)

@@ -13,7 +13,9 @@ from ingest.profiles.stacks.columns import StackProfile, Symbols
 
 @dataclass(frozen=True)
 class Location:
-    """A location spelled out; ``functions`` run from the innermost to the outermost, as (name, file, line number)."""
+    """A location as plain values; ``functions`` run from the innermost to the outermost, as (name, file,
+    line number).
+    """
 
     functions: tuple[tuple[str, str, int], ...]
     address: int = 0
@@ -118,7 +120,7 @@ def with_build_id(symbols: Symbols, build_id: str) -> Symbols:
 
 
 def location_of(symbols: Symbols, row: int) -> Location:
-    """Return location ``row`` spelled out."""
+    """Return location ``row`` as plain values."""
     lines = range(int(symbols.location_line_offsets[row]), int(symbols.location_line_offsets[row + 1]))
     functions = [int(symbols.line_function[line]) for line in lines]
     mapping = int(symbols.location_mapping[row])
@@ -166,7 +168,9 @@ def read_profile(profile: StackProfile) -> dict[tuple[Location, ...], int]:
 
 
 def frame_names(location: Location) -> tuple[str, ...]:
-    """Return the names of a location's lines, the outermost first; without any, of its place in its file."""
+    """Return the names of a location's lines, outermost first. A location without lines is named by its position in its
+    file.
+    """
     names = tuple(name for name, _, _ in reversed(location.functions))
     file = location.mapping[1]
     if any(names) or (names and not location.address and not file):
@@ -177,7 +181,7 @@ def frame_names(location: Location) -> tuple[str, ...]:
 
 
 def named_sums(stacks: Iterable[Stack]) -> dict[tuple[str, ...], int]:
-    """Return the summed value of each stack of function names, inlined lines spelled out."""
+    """Return the summed value of each stack of function names, with inlined frames expanded."""
     sums: dict[tuple[str, ...], int] = {}
     for stack, value in stacks:
         names = tuple(name for location in stack for name in frame_names(location))

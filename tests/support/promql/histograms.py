@@ -1,4 +1,6 @@
-"""Native histograms one by one, written as in Prometheus' scripts: ``{{schema:0 count:3 sum:5 buckets:[1 2]}}``."""
+"""Individual native histograms in the notation of Prometheus' test scripts: ``{{schema:0 count:3 sum:5 buckets:[1
+2]}}``.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +53,7 @@ class Histogram:
         return cls(schema, _HINTS[hint or "unknown"], *head, buckets, hint is not None)  # type: ignore[call-arg]
 
     def plus(self, other: Histogram, sign: float) -> Histogram:
-        """The sum or difference with one that has the same kind of buckets."""
+        """Return the sum or difference with a histogram that has the same bucket layout."""
         assert other.schema == self.schema or not other.buckets
         buckets = {
             key: self.buckets.get(key, 0) + sign * other.buckets.get(key, 0) for key in self.buckets | other.buckets
@@ -62,7 +64,9 @@ class Histogram:
         )
 
     def is_like(self, wanted: Histogram, tolerance: float) -> bool:
-        """Whether it is the one that is wanted, whose hint counts if it names one."""
+        """Return whether this histogram equals the expected one. The reset hint is compared only if the expected
+        histogram has one.
+        """
         if self.buckets.keys() != wanted.buckets.keys() or (wanted.names_hint and self.hint != wanted.hint):
             return False
         found, expected = (

@@ -1,4 +1,4 @@
-"""A program with native histograms, which only Prometheus' format in protobuf has and its client for Python has not."""
+"""An exporter of native histograms. They need Prometheus' protobuf format, which the Python client does not support."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.support.writing.remote_write import field, varint
 _TYPE = "application/vnd.google.protobuf; proto=io.prometheus.client.MetricFamily; encoding=delimited"
 _HISTOGRAM = 4
 _THRESHOLD = 2.0**-128
-#: Scrapes at which one histogram begins anew, one halves its resolution, and one ends.
+#: The scrapes at which one histogram resets, another halves its resolution, and a third ends.
 _RESET, _COARSER, _END = 6, 7, 8
 #: Versions of Prometheus differ in how they extrapolate a counter that was near zero a moment ago.
 _ROUNDS_BEFORE = 100
@@ -40,7 +40,7 @@ class NativeExporter:
                 self.wfile.write(body)
 
             def log_message(self, format: str, *args: object) -> None:
-                """Scrapes are no news."""
+                """Suppress the request log."""
 
         self._server = HTTPServer(("127.0.0.1", port), Handler)
         self._thread = threading.Thread(target=self._server.serve_forever)
@@ -58,7 +58,7 @@ class NativeExporter:
         if self._scrapes == _END:
             del self._values["ends"]
         self._observe()
-        # A metric of their own: in a range, Prometheus 2.42 shows floats in the place of the series that follow them.
+        # A separate metric, because in a range Prometheus 2.42 shows floats in place of the series that follow them.
         integers = [name for name in self._values if name != "floats"]
         return self._family(b"native_wait_seconds", integers) + self._family(b"native_wait_seconds_floats", ["floats"])
 

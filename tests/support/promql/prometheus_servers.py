@@ -1,4 +1,6 @@
-"""A real Prometheus that scrapes itself and two exporters, and sends what it scrapes to a server of ours."""
+"""Real Prometheus servers for tests, such as one that scrapes itself and two exporters and remote-writes to
+our server.
+"""
 
 from __future__ import annotations
 
@@ -28,12 +30,12 @@ PROMETHEUS = os.environ.get("PHLARE_PROMETHEUS") or shutil.which("prometheus")
 
 @dataclass(frozen=True)
 class Api:
-    """The HTTP API of Prometheus, at whoever's address."""
+    """A client of the Prometheus HTTP API, for Prometheus or for our server."""
 
     url: str
 
     def ask(self, address: str, parameters: Mapping[str, object]) -> tuple[int, dict[str, Any]]:
-        """Return the status and the answer of a request."""
+        """Return the status and body of the response."""
         try:
             with urlopen(f"{self.url}/api/v1/{address}?{urlencode(parameters, doseq=True)}", timeout=30) as answer:
                 return answer.status, json.load(answer)
@@ -41,7 +43,7 @@ class Api:
             return refusal.code, json.load(refusal)
 
     def value(self, expression: str) -> float:
-        """Return the one number that an expression is now, 0 for nothing."""
+        """Return the current value of a single-valued expression, or 0 if the result is empty."""
         status, answer = self.ask("query", {"query": expression})
         found = answer["data"]["result"] if status == 200 else ()
         return float(found[0]["value"][1]) if found else 0.0
@@ -55,7 +57,7 @@ class Shop(Collector):
         self.start()
 
     def start(self) -> None:
-        """Begin with new counters."""
+        """Start with new counters."""
         registry = CollectorRegistry()
         registry.register(self)
         self._days = 0
@@ -70,13 +72,13 @@ class Shop(Collector):
         self._server, self._thread = start_http_server(self._port, "127.0.0.1", registry)
 
     def close(self) -> None:
-        """End, and take no connections any more."""
+        """Stop, and accept no more connections."""
         self._server.shutdown()
         self._server.server_close()
         self._thread.join()
 
     def collect(self) -> Iterator[Any]:
-        """Work; the registry asks this collector before all others."""
+        """Do the work. The registry calls this collector before all others."""
         self._work()
         return iter(())
 
@@ -94,13 +96,13 @@ class Shop(Collector):
 def prometheus(
     folder: Path, targets: Mapping[str, int], remote_write: str, *, are_native: bool = False
 ) -> Iterator[Api]:
-    """Run a Prometheus that scrapes itself and the ports of these jobs every second, and sends it all there.
+    """Run a Prometheus that scrapes itself and these jobs' ports every second, and remote-writes the samples.
 
     With ``are_native`` it sends the native histograms of these jobs, and nothing that other tests would find.
     """
     port = free_port()
     jobs = targets if are_native else {"prometheus": port, **targets}
-    # Of one shard samples arrive in the order in which they were scraped.
+    # With one shard, samples arrive in scrape order.
     queue = {
         "min_shards": 1,
         "max_shards": 1,
@@ -125,14 +127,14 @@ def prometheus(
 
 @contextmanager
 def remote_read_prometheus(folder: Path, remote_read: str) -> Iterator[Api]:
-    """Run a Prometheus without samples of its own, which reads those of another server."""
+    """Run a Prometheus that has no samples of its own and remote-reads from another server."""
     with _running(folder, {"remote_read": [{"url": remote_read, "read_recent": True}]}, free_port()) as api:
         yield api
 
 
 @contextmanager
 def storing_prometheus(folder: Path, *more: str) -> Iterator[Api]:
-    """Run a Prometheus on the blocks in ``folder / "data"``, which takes remote write, deletes and makes snapshots."""
+    """Run a Prometheus on the blocks in ``folder / "data"``, with remote write, deletion and snapshots enabled."""
     options = ("--web.enable-admin-api", "--web.enable-remote-write-receiver", "--enable-feature=native-histograms")
     with _running(folder, {}, free_port(), *options, *more) as api:
         yield api
@@ -142,7 +144,9 @@ def storing_prometheus(folder: Path, *more: str) -> Iterator[Api]:
 def alerting_prometheus(
     folder: Path, target: int, group: object, alertmanager: str, remote_write: str, labels: Mapping[str, str]
 ) -> Iterator[Api]:
-    """Run a Prometheus that scrapes a port every second, sends that on, and gives the alerts of a group ``labels``."""
+    """Run a Prometheus that scrapes a port every second, forwards the samples, and adds ``labels`` to a
+    group's alerts.
+    """
     (folder / "rules.yml").write_text(yaml.safe_dump({"groups": [group]}))
     document = {
         "global": {"scrape_interval": "1s"},
@@ -184,7 +188,7 @@ def _running(folder: Path, document: Mapping[str, object], port: int, *options: 
 
 
 def is_ready(url: str) -> bool:
-    """Return whether a Prometheus or an Alertmanager says so."""
+    """Return whether a Prometheus or an Alertmanager reports ready."""
     try:
         with urlopen(f"{url}/-/ready", timeout=5):
             return True

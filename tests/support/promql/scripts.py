@@ -1,4 +1,4 @@
-"""Reads the test scripts of the Prometheus project: series to load, questions, and the answers that they have."""
+"""Reads the Prometheus project's test scripts: series to load, queries, and expected results."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ class LoadedSeries:
     series: dict[Labels, dict[int, Point]] = field(default_factory=dict)
 
     def load(self, step_ms: int, lines: Sequence[str], *, with_native: bool = False) -> None:
-        """Add series; ``with_native``: also the histograms with custom buckets that classic ones amount to."""
+        """Add series. ``with_native`` also adds the custom-bucket native equivalents of classic histograms."""
         classic: dict[tuple[Labels, int], dict[str, float]] = {}
         for line in lines:
             labels, text = labelled(line)
@@ -126,7 +126,7 @@ class LoadedSeries:
 
 @dataclass(frozen=True)
 class Case:
-    """One question."""
+    """One query and its expected result."""
 
     place: str  #: file and line
     query: str
@@ -135,12 +135,12 @@ class Case:
 
     @property
     def fails(self) -> bool:
-        """Whether there is to be no answer."""
+        """Whether the query is expected to fail."""
         return any(line.startswith("expect fail") for line in self.lines)
 
     @property
     def is_ordered(self) -> bool:
-        """Whether the order of series counts."""
+        """Whether the order of series matters."""
         return "expect ordered" in self.lines
 
     @property
@@ -155,12 +155,12 @@ class Case:
 
     @property
     def is_of_samples(self) -> bool:
-        """Whether the answer are the samples of a range."""
+        """Whether the result is a range vector."""
         return any(line.startswith("expect range vector") for line in self.lines)
 
     @property
     def times(self) -> Sequence[int]:
-        """When there are values, in milliseconds."""
+        """The timestamps of the values, in milliseconds."""
         found = next((line.split() for line in self.lines if line.startswith("expect range vector")), None)
         if found is None:
             return [int(time) for time in self.when.steps]
@@ -169,12 +169,12 @@ class Case:
 
 
 def is_number(line: str) -> bool:
-    """Whether an answer is a number and no series."""
+    """Return whether a result is a scalar."""
     return re.fullmatch(_NUMBER, line) is not None
 
 
 def cases(path: Path) -> Iterator[tuple[Case, LoadedSeries]]:
-    """Yield the questions of a script, each with the series that are loaded then."""
+    """Yield each query of a script with the series that are loaded at that point."""
     loaded = LoadedSeries()
     for number, head, lines in _blocks(path.read_text("utf-8").splitlines()):
         words = head.split()

@@ -1,6 +1,6 @@
-"""Three ingesters, a bucket and its catalogue in memory, with blocks that move and are compacted at any moment.
+"""Three ingesters, a bucket and a catalogue in memory. Blocks can be uploaded and compacted in the middle of a query.
 
-Every profile has a stack of its own, so that an answer tells how often each was counted.
+Every profile has a unique stack, so a result shows how often each profile was counted.
 """
 
 from __future__ import annotations
@@ -45,7 +45,9 @@ class HeldPart:
 
 @dataclass
 class CompactingCluster:
-    """Membership, sources and catalogue in one. ``between`` runs after each question to ingesters and catalogue."""
+    """Membership, sources and catalogue in one. ``between`` runs after each request to the ingesters or the
+    catalogue.
+    """
 
     parts: dict[str, list[HeldPart]] = field(default_factory=lambda: {owner: [] for owner in OWNERS})
     bucket: dict[str, HeldPart] = field(default_factory=dict)  #: replaced blocks stay readable for a while
@@ -71,18 +73,18 @@ class CompactingCluster:
         self.parts[owner][-1].add(group)
 
     def upload(self, owner: str) -> None:
-        """Seal the ingester's head and upload it; the ingester keeps its copy."""
+        """Seal the ingester's head and upload it; the ingester retains its local copy."""
         for held in self.parts[owner]:
             if held.part.part_id not in self.bucket:
                 self.bucket[held.part.part_id] = held
                 self.kept.add(held.part.part_id)
 
     def evict(self, owner: str) -> None:
-        """Delete the ingester's copies of what is in the bucket."""
+        """Delete the ingester's local copies of uploaded blocks."""
         self.parts[owner] = [held for held in self.parts[owner] if held.part.part_id not in self.bucket]
 
     def compact(self, part_ids: Collection[str], window_ns: int) -> None:
-        """Replace these blocks by one for each window, each profile once."""
+        """Replace these blocks with one deduplicated block per window."""
         sources = sorted(part_ids)
         groups = {(one.labels, one.number): one for name in sources for one in self.bucket[name].groups}
         windows: dict[int, list[Group]] = {}

@@ -1,4 +1,4 @@
-"""Sources in memory for tests of the querier: real heads answer real requests."""
+"""In-memory sources for querier tests. Real heads serve real requests."""
 
 from __future__ import annotations
 
@@ -33,9 +33,7 @@ class MemorySources:
 
     heads: dict[str, Head] = field(default_factory=dict)
     asked: int = 0
-    stored: BlockTotals = field(
-        default_factory=BlockTotals
-    )  #: what the bucket holds, for questions that do not read it
+    stored: BlockTotals = field(default_factory=BlockTotals)  #: the bucket's blocks, for queries that do not read them
 
     def add(self, owner: str, *groups: Group) -> None:
         head = self.heads.setdefault(owner, Head(f"head-{owner}", TENANT, owner, 0))
@@ -61,7 +59,7 @@ class MemorySources:
         return {source: self._travelled(request, self.heads[source]) for source, request in requests.items()}
 
     def _travelled(self, request: ReadRequest, head: Head) -> ReadReply:
-        """Ask and answer in the bytes that would travel."""
+        """Serve a request, passing both the request and the response through their wire encoding."""
         return decode_reply(encode_reply(execute_read(decode_request(encode_request(request)), [head.snapshot()])))
 
     def querier(self, limits: Limits | None = None) -> Querier:

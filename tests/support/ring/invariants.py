@@ -1,4 +1,4 @@
-"""What holds for a member of the ring after each step."""
+"""Invariants of a ring member, checked after each step."""
 
 from __future__ import annotations
 

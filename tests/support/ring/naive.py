@@ -1,4 +1,4 @@
-"""Models of the ring's algorithms as one would write them down without any index, every rule on its own line."""
+"""Naive reference implementations of the ring's algorithms, without indexes and with one rule per line."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def clockwise(instances: Iterable[Instance], key: int) -> list[Instance]:
 
 
 def naive_walk(instances: Sequence[Instance], key: int, operation: Operation, wanted: int, aware: bool) -> list[str]:
-    """Return the ids of the instances whom a walk from ``key`` on meets."""
+    """Return the ids of the instances on a walk that starts at ``key``."""
     found: list[str] = []
     supplied: Counter[str] = Counter()
     for one in clockwise(instances, key):

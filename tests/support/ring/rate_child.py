@@ -1,8 +1,8 @@
-"""One of several distributors that take all that a tenant's rate gives, from one moment to another.
+"""One of several distributors that consume a tenant's whole rate limit during an interval.
 
-``python -m tests.support.ring.rate_child <socket> <rate> <burst> <push bytes>`` says ``ready`` and reads two
-moments of the monotonic clock, which all processes of a machine share. Prints the bytes taken, pushes tried and
-questions asked.
+``python -m tests.support.ring.rate_child <socket> <rate> <burst> <push bytes>`` prints ``ready`` and reads the start
+and end as times of the machine-wide monotonic clock. It then prints the bytes accepted, the pushes attempted and the
+requests made.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from ingest.profiles.limits import DEFAULT_LIMITS
 
 
 class CountingLimits(RedisLimits):
-    """Counts its questions."""
+    """Counts its requests."""
 
     asked = 0
 
@@ -29,7 +29,7 @@ class CountingLimits(RedisLimits):
 
 
 def main() -> None:
-    """Take until the end."""
+    """Consume the rate limit until the end time."""
     rate, burst, size = map(int, sys.argv[2:5])
     limits = replace(DEFAULT_LIMITS, ingestion_rate_bytes_per_second=rate, ingestion_burst_bytes=burst)
     shared = CountingLimits(redis.Redis(unix_socket_path=sys.argv[1]))
@@ -43,7 +43,7 @@ def main() -> None:
         if limiter.take("team-a", size, limits) is None:
             taken += size
         else:
-            time.sleep(0.002)  # as a sender that comes again
+            time.sleep(0.002)  # like a client that retries
     print(taken, tried, shared.asked)
 
 

@@ -1,4 +1,4 @@
-"""Rings for tests, in as few words as a table row has room for."""
+"""Concise ring builders for table-driven tests."""
 
 from __future__ import annotations
 
@@ -54,14 +54,14 @@ def healthy_instances(ring: Snapshot, operation: Operation, now_ms: int) -> list
 
 
 def walked(ring: Snapshot, key: int, operation: Operation) -> list[str]:
-    """Return the ids of the instances that the walk from ``key`` on meets, whatever their health."""
+    """Return the ids of the instances on a walk that starts at ``key``, healthy or not."""
     walks = ring._walks_for(operation)
     (number,) = walks.numbers(ring.topology.search_all(np.array([key], np.uint32)))
     return [ring.topology.ids[index] for index in walks.found[number]]
 
 
 def spaced(states: str, zones: Sequence[str] = ("",), gap: int = 100) -> list[Instance]:
-    """Return one instance a letter, with one token each at 100, 200, ...; zones take turns."""
+    """Return one instance per letter, with one token each at 100, 200, ... Zones are assigned round-robin."""
     return [
         instance(f"i{number}", (gap * (number + 1),), state, zones[number % len(zones)])
         for number, state in enumerate(states)
@@ -71,7 +71,9 @@ def spaced(states: str, zones: Sequence[str] = ("",), gap: int = 100) -> list[In
 def random_ring(
     count: int, zones: Sequence[str] = ("",), tokens: int = 32, seed: int = 1, states: str = "A", first: int = 0
 ) -> list[Instance]:
-    """Return ``count`` instances with random tokens; zones take turns, states are drawn from ``states``."""
+    """Return ``count`` instances with random tokens; zones are assigned round-robin, and states are drawn from
+    ``states``.
+    """
     rng = random.Random(seed)
     taken: set[int] = set()
     made = []

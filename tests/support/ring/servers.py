@@ -1,4 +1,4 @@
-"""Real servers that copy one another, and a name that leads to one of them and can be moved."""
+"""A real primary and replica, and a movable name that points to one of them."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ PASSWORD = "s/cret"
 
 
 class Replicated:
-    """A primary with a replica. ``url`` leads to the primary; connections that exist stay where they are."""
+    """A primary with a replica. ``url`` points to the primary. A switch-over does not move existing connections."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -34,7 +34,7 @@ class Replicated:
         return f"unix://:{quote(PASSWORD, safe='')}@{self._name}"
 
     def start(self) -> None:
-        """Start both and wait until one copies the other."""
+        """Start both servers and wait until replication is running."""
         for number, port in enumerate(self._ports):
             command = [str(server_binary()), "--bind", "127.0.0.1", "--port", str(port), "--save", "", "--appendonly"]
             command += ["no", "--repl-diskless-sync-delay", "0", "--unixsocket", str(self._socket(number))]
@@ -50,7 +50,7 @@ class Replicated:
         return redis.Redis(unix_socket_path=str(self._socket(number)), password=PASSWORD, socket_timeout=2.0)
 
     def switch_over(self) -> None:
-        """Swap primary and replica, as an operator or Sentinel does, and move the name. Nobody is disconnected."""
+        """Swap primary and replica, as an operator or Sentinel does, and move the name. No client is disconnected."""
         old, new = self._primary, 1 - self._primary
         self.client(new).replicaof("NO", "ONE")
         self.client(old).replicaof("127.0.0.1", str(self._ports[new]))
@@ -60,7 +60,7 @@ class Replicated:
         self._primary = new
 
     def close(self) -> None:
-        """End both at once."""
+        """Stop both servers immediately."""
         for process in self._processes:
             process.kill()
             process.wait()
@@ -80,7 +80,7 @@ class Replicated:
 
 @contextmanager
 def replicated() -> Iterator[Replicated]:
-    """Run a primary with a replica; the path of a socket must be short, so they have no folder of the test's."""
+    """Run a primary with a replica. They do not use the test's folder, because a socket path must be short."""
     with tempfile.TemporaryDirectory(prefix="pair-") as folder:
         made = Replicated(Path(folder))
         try:

@@ -1,4 +1,4 @@
-"""A web process that knows how the installation does without looking at one."""
+"""A fake health source that needs no installation."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ SILENCE_MS = 15_000
 
 
 class FixedHealth:
-    """What a watch knows that found these facts, by default those of three ingesters in three zones."""
+    """Reports fixed facts, by default those of three ingesters in three zones."""
 
     def __init__(self, ring: Snapshot | None = None, now_ms: int = NOW_MS, **more: object) -> None:
         """``more`` are fields of :class:`ingest.administration.facts.HealthFacts`."""

@@ -1,4 +1,4 @@
-"""The site in front of a database in memory, for a real web server to serve."""
+"""The Django site with an in-memory database, for a real web server to serve."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whether answers of the site are as ``/api/v1/openapi.json`` describes them, to the last field."""
+"""Validates responses against ``/api/v1/openapi.json``, field by field."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ from django.urls import Resolver404
 
 from ingest.api.documentation import document
 
-#: Routes by the address that a description gives them.
+#: Routes, keyed by their OpenAPI path.
 _PARAMETER = re.compile(r"<(?:\w+:)?(\w+)>")
 
 
 def described_path(route: str) -> str:
-    """Return the address of a route as the description has it."""
+    """Return the OpenAPI path of a route."""
     return "/" + _PARAMETER.sub(r"{\1}", route)
 
 
 def problems_of(method: str, response: HttpResponse) -> list[str]:
-    """Return what an answer has that its description does not say, or lacks; nothing for a route without one."""
+    """Return the differences between a response and its schema. Returns nothing for an undocumented route."""
     try:
         path = described_path(response.resolver_match.route)  # type: ignore[attr-defined]
     except Resolver404:
@@ -52,7 +52,7 @@ def _validator(path: str, method: str, status: str) -> jsonschema_rs.Validator:
 
 
 def strict(schema: Any) -> Any:
-    """Return a schema of OpenAPI 3.0 as one of JSON Schema that allows no field beside those it names."""
+    """Convert an OpenAPI 3.0 schema to a JSON Schema that forbids additional properties."""
     if isinstance(schema, list):
         return [strict(one) for one in schema]
     if not isinstance(schema, dict):

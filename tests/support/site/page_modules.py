@@ -1,4 +1,4 @@
-"""Runs modules of the pages in node, where there is one: what they compute needs no browser."""
+"""Runs the pages' JavaScript modules in Node.js, for logic that needs no browser."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ NODE = shutil.which("node")
 
 
 def in_node(module: str, expression: str, data: object = None) -> Any:
-    """Return what an expression comes to, in which the module is ``m``, its exports have their names, ``data`` is a
-    value and ``load`` gives another module; skips aloud without node.
+    """Evaluate an expression in Node.js, or skip the test if Node.js is missing. In the expression, ``m`` is the
+    module, its exports are in scope, ``data`` is the given value, and ``load`` imports another module.
     """
     if NODE is None:
         pytest.skip("node is not installed")
@@ -35,8 +35,8 @@ def in_node(module: str, expression: str, data: object = None) -> Any:
 
 @cache
 def _engine(node: str) -> subprocess.Popen[str]:
-    """Start the process that answers for all tests: to start node takes longer than any of them."""
-    # Node takes a .js file for a module only where a package file says so.
+    """Start one process for all tests, because starting Node.js takes longer than any of the tests."""
+    # Node.js treats a .js file as a module only if a package.json says so.
     folder = tempfile.TemporaryDirectory(prefix="phlareweb-pages-")
     shutil.copytree(FOLDER, folder.name, dirs_exist_ok=True)
     shutil.copy(Path(__file__).with_name("script_engine.js"), folder.name)

@@ -1,8 +1,7 @@
-"""Every reason once: what leads to it, and what is answered, counted and told.
+"""One row per rejection reason: the input that triggers it, and the expected response, metric and inbox entry.
 
-Columns: the reason; its Connect code; the number of its gRPC status; the HTTP status of each endpoint that can meet it;
-how much of it the metric counts for the tenant, by pushed profile or request; the verdict of the push inbox, if any;
-and the input.
+Columns: the reason; its Connect code; its gRPC status number; the HTTP status of each endpoint that can return it; the
+tenant's metric increase, by pushed profile or request; the push inbox's verdict, if any; and the input.
 """
 
 from __future__ import annotations
@@ -43,8 +42,8 @@ class Row:
     code: str
     grpc: int
     statuses: Mapping[str, int]  #: by endpoint
-    counted: int  #: by the metric of discarded profiles, over all endpoints together
-    inbox: str  #: verdict there; empty when it is no push of a known tenant
+    counted: int  #: increase of the discarded-profiles metric, summed over all endpoints
+    inbox: str  #: the inbox's verdict; empty unless this is a push by a known tenant
     send: Callable[[Scene], Answers]
     input: str
 
@@ -62,7 +61,7 @@ def pushed(labels: Labels, *profiles: bytes, **limits: object) -> Callable[[Scen
 
 
 def queried(start_ms: int, end_ms: int, more: str = "", rest: str = "", **limits: object) -> Callable[[Scene], Answers]:
-    """Ask for a flame graph; ``rest`` are further parameters of its address, ``-`` where REST cannot ask so."""
+    """Query a flame graph. ``rest`` holds extra URL parameters, or ``-`` if REST cannot express the query."""
     type_id = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
     body = f'{{"profileTypeID": "{type_id}", "labelSelector": "{{}}", "start": "{start_ms}", "end": "{end_ms}"{more}}}'
     path = f"/api/v1/flamegraph?query={type_id}{{}}&from={start_ms}&until={end_ms}{rest}"
@@ -170,7 +169,7 @@ def with_unknown_tokens(scene: Scene) -> Answers:
 
 
 class UnreadTokens:
-    """A table of tokens that nobody could read yet."""
+    """A token table that has not been loaded yet."""
 
     is_known = False
 
@@ -179,7 +178,7 @@ class UnreadTokens:
 
 
 def ring_command(path: str, answer: ActionResult | None = None) -> Callable[[Scene], Answers]:
-    """Have the ring obey with the token of the administration."""
+    """Send a ring command with the admin token."""
 
     def send(scene: Scene) -> Answers:
         scene.settings.ADMIN_TOKEN = "a token for tests"
@@ -192,13 +191,13 @@ def ring_command(path: str, answer: ActionResult | None = None) -> Callable[[Sce
 
 
 def forbidden(scene: Scene) -> Answers:
-    """Ask as somebody who is signed in and has no part in the tenant."""
+    """Send a request as a signed-in user who has no role in the tenant."""
     User.objects.create_user("joe", password="right")
     scene.client.login(username="joe", password="right")
     return {"rest": scene.post(f"{RING}/alive/flush", b"", "application/json")}
 
 
-BOMB = gzip.compress(bytes(10 << 20), 1) * 30  # members that follow each other are one file
+BOMB = gzip.compress(bytes(10 << 20), 1) * 30  # concatenated gzip members form one file
 ROWS = (
     Row(
         Reason.UNKNOWN, "unknown", 2, everywhere(500), 3, "failed",

@@ -1,6 +1,4 @@
-"""The endpoints with everything real behind them but the ingesters and the store: what is rejected is rejected by the
-code that rejects it in a running server.
-"""
+"""The endpoints with only the ingesters and the store faked, so that rejections come from the production code."""
 
 from __future__ import annotations
 
@@ -62,7 +60,7 @@ class Scene:
     def set_limits(self, **changes: Any) -> None:
         self.limits = replace(self.limits, **changes)
 
-    # What tenants' settings are asked for.
+    # The source of the tenants' settings.
 
     def limits_of(self, tenant: str) -> Limits:
         return self.limits
@@ -91,7 +89,7 @@ class Scene:
         }
 
     def query(self, method: str, json_body: bytes, rest_path: str = "") -> Answers:
-        """Ask through Connect and gRPC-Web, and by REST where it can ask the same."""
+        """Query through Connect and gRPC-Web, and through REST if it supports the query."""
         path = f"/querier.v1.QuerierService/{method}"
         answers = {
             "connect": self.post(path, json_body, "application/json"),
@@ -101,7 +99,7 @@ class Scene:
 
 
 def trailers(response: HttpResponse) -> Mapping[str, str]:
-    """Return the trailers of an answer of gRPC-Web."""
+    """Return the trailers of a gRPC-Web response."""
     body, found = response.content, {}
     while body:
         flags, length = struct.unpack_from(">BI", body)
@@ -112,5 +110,5 @@ def trailers(response: HttpResponse) -> Mapping[str, str]:
 
 
 def discarded(reason: str, what: str) -> float:
-    """Return the metric of what was not stored: ``samples`` or ``bytes``."""
+    """Return the discard metric for ``samples`` or ``bytes``."""
     return counted(f"pyroscope_discarded_{what}_total", reason=reason, tenant=TENANT)

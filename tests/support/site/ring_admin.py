@@ -1,4 +1,4 @@
-"""The ports of the administration in memory: a ring of entries, ingesters that answer as scripted, a list as log."""
+"""In-memory ports for ring administration: ring entries, scripted ingesters and an audit log."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from ingest.administration.types import (
 ALIVE = RingEntry(is_alive=True, read_only=False, read_only_updated_ms=0)
 SILENT = replace(ALIVE, is_alive=False)
 AS_YOU_WISH = ActionResult(ActionOutcome.DONE, "As you wish.", {"state": "set", "unregister": True})
-#: What ingesters tell beside the outcome, and after which orders.
+#: The extra details that ingesters report with an outcome, and the commands for which they do.
 _TOLD = {
     "state": {IngesterCommand.GET_PREPARED, IngesterCommand.PREPARE_SHUTDOWN, IngesterCommand.CANCEL_SHUTDOWN},
     "unregister": {
@@ -32,7 +32,7 @@ _TOLD = {
 
 @dataclass
 class MemoryRing:
-    """Entries by id. The clock stands at ``now_ms``."""
+    """Entries by id. The clock is fixed at ``now_ms``."""
 
     entries: dict[str, RingEntry]
     now_ms: int = 5000
@@ -65,7 +65,7 @@ class MemoryRing:
 
 @dataclass
 class ScriptedIngesters:
-    """Answer every order with ``answer`` and remember it."""
+    """Record every command and respond with ``answer``."""
 
     answer: ActionResult = field(default=AS_YOU_WISH)
     heard: set[str] = field(default_factory=set)
@@ -82,7 +82,7 @@ class ScriptedIngesters:
 
 @dataclass
 class RecordedQueues:
-    """Say what would be done."""
+    """Report the queue operations without performing them."""
 
     settled: list[tuple[str, QueueAction]] = field(default_factory=list)
 
@@ -110,7 +110,7 @@ class MemoryAudit:
 
 @dataclass
 class RingAdminSetup:
-    """The actions and everything around them."""
+    """The ring actions and their fake dependencies."""
 
     ring: MemoryRing
     ingesters: ScriptedIngesters = field(default_factory=ScriptedIngesters)
@@ -123,5 +123,5 @@ class RingAdminSetup:
 
 
 def office(**entries: RingEntry) -> RingAdminSetup:
-    """Return an office over these entries; ``a`` is alive unless given."""
+    """Return a setup with these ring entries. By default ``a`` is alive."""
     return RingAdminSetup(MemoryRing({"a": ALIVE, **entries}))

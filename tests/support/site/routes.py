@@ -1,4 +1,4 @@
-"""Every address of the site, and whom it answers while access control is on.
+"""Every route of the site, and who may use it while access control is on.
 
 A route without a row here fails ``tests/unit/phlareweb/test_route_audiences.py``.
 """
@@ -16,12 +16,12 @@ from ingest.api.datadog.view import UNWANTED
 
 
 class Persona(StrEnum):
-    """Who calls. All but the stranger are of the tenant ``ours``, in whose name everybody asks."""
+    """The caller. Every request names the tenant ``ours``, to which all personas except the stranger belong."""
 
     ANONYMOUS = "anonymous"
     STRANGER = "stranger"  #: a token of the tenant ``theirs`` that may do everything there
     MEMBER = "member"  #: a user's session
-    ADMIN = "admin"  #: the same, of an administrator of the tenant
+    ADMIN = "admin"  #: the session of a tenant administrator
     PUSH_TOKEN = "push token"
     QUERY_TOKEN = "query token"
     EXPIRED_TOKEN = "expired token"
@@ -31,7 +31,7 @@ IN, UNKNOWN, FORBIDDEN, SIGN_IN = "let in", "401", "403", "led to the sign-in"
 
 
 class Kind(StrEnum):
-    """Whom a route is for."""
+    """The audience of a route."""
 
     OPEN = "open"
     PUSH = "push"
@@ -46,7 +46,7 @@ class Kind(StrEnum):
 
     @property
     def is_administration(self) -> bool:
-        """Whether it asks even while access control is off."""
+        """Whether the route requires authentication even while access control is off."""
         return self in (Kind.STAFF, Kind.STAFF_PAGE, Kind.ADMIN_SITE)
 
 
@@ -75,7 +75,7 @@ def _verdicts(kind: Kind) -> tuple[str, ...]:
 
 
 def expected(kind: Kind) -> Mapping[Persona, str]:
-    """Return what each persona meets."""
+    """Return the expected outcome for each persona."""
     return dict(zip(Persona, _verdicts(kind), strict=True))
 
 
@@ -91,7 +91,7 @@ class Row:
 
     @property
     def path(self) -> str:
-        """An address of the route."""
+        """An example URL of the route."""
         path = self.route
         for part, value in (
             ("<str:name>", "x"),
@@ -313,7 +313,7 @@ ROWS = [
 
 
 def routes(resolver: URLResolver | None = None, before: str = "") -> Iterator[tuple[str, URLPattern]]:
-    """Yield every route of the site with its pattern, but those of the admin, which Django guards as one."""
+    """Yield every route of the site with its pattern, except the admin's routes, which Django protects as a whole."""
     for entry in (resolver or get_resolver()).url_patterns:
         route = before + str(entry.pattern)
         if isinstance(entry, URLPattern):
@@ -323,7 +323,7 @@ def routes(resolver: URLResolver | None = None, before: str = "") -> Iterator[tu
 
 
 def admin_paths() -> list[str]:
-    """Return an address of every route of the admin."""
+    """Return an example URL of every route of the admin."""
     (admin,) = [entry for entry in get_resolver().url_patterns if getattr(entry, "app_name", "") == "admin"]
     found = []
     for route, _ in routes(admin, "/admin/"):
@@ -333,7 +333,7 @@ def admin_paths() -> list[str]:
 
 
 def methods_of(pattern: URLPattern) -> set[str]:
-    """Return the methods that a class of views serves by itself; nothing for a plain function."""
+    """Return the HTTP methods that a class-based view implements, or nothing for a function view."""
     view = getattr(pattern.callback, "cls", None)
     served = {"get", "post", "put", "patch", "delete"}
     return set() if view is None else {name.upper() for name in served if callable(getattr(view, name, None))}

@@ -1,4 +1,4 @@
-"""A process that ends between two calls of the disk."""
+"""Simulates a crash between two file system calls."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ from tests.support.storage.faulty_files import FaultyFiles
 
 
 class Crash(BaseException):
-    """Nothing runs after it: no handler may catch it."""
+    """A simulated crash. No handler may catch it."""
 
 
 class CrashingFiles(FaultyFiles):
-    """Makes the call after so many of the changing ones the last: it is not made."""
+    """Crashes after a given number of mutating calls, before making the next call."""
 
     def __init__(self, calls: int) -> None:
         super().__init__()

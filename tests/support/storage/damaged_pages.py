@@ -1,4 +1,4 @@
-"""Blocks of which some pages cannot be read, to show that nobody reads them."""
+"""Corrupts pages of a block, to prove that a query does not read them."""
 
 from __future__ import annotations
 

@@ -11,11 +11,11 @@ from ingest.storage.files.fs import Buffer, OsFiles
 
 
 class FaultyFiles(OsFiles):
-    """Real files with faults that a test switches on.
+    """Real files with injectable faults.
 
-    ``room_bytes`` is what the disk still takes (None: without end), ``failing`` maps the name of a method to the errno
-    of all its calls, ``short_bytes`` is the most one writev takes, ``bad_sectors`` are offsets whose reading fails,
-    ``free`` is what the disk says is free (None: the truth).
+    ``room_bytes`` is the remaining capacity (None: unlimited). ``failing`` maps a method name to the errno that all its
+    calls raise. ``short_bytes`` is the most that one writev writes. ``bad_sectors`` are offsets that cannot be read.
+    ``free`` is the reported free space (None: the real value).
     """
 
     def __init__(self) -> None:

@@ -1,4 +1,4 @@
-"""An ingester that is not allowed to write files for a while, in a process that then ends without closing anything."""
+"""An ingester whose file writes fail for a while, in a process that then exits without closing anything."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ TENANT = "team-a"
 
 
 class NullCatalogue:
-    """A catalogue that forgets."""
+    """A catalogue that stores nothing."""
 
     def add_all(self, blocks: Sequence[tuple[Meta, str]]) -> None:
         """Do nothing."""
 
 
 def allow_writes(may: bool) -> None:
-    """Let this process write files, or none. A pipe is not a file: what it says still arrives."""
+    """Allow or forbid file writes in this process. Writes to pipes still work."""
     hard = resource.getrlimit(resource.RLIMIT_FSIZE)[1]
     resource.setrlimit(resource.RLIMIT_FSIZE, (hard if may else 0, hard))
 

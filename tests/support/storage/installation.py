@@ -1,7 +1,7 @@
-"""Three ingesters, a bucket, its catalogue, and all that merges and deletes blocks, by a clock that tests move.
+"""Three ingesters, a bucket, its catalogue, compaction and retention, on a clock that tests control.
 
-All of it is real but for messages, which are calls here. A new one over the same folder is what a kill of every process
-leaves.
+Everything is real except the messages, which are direct calls. A new installation on the same folder simulates a
+restart after all processes were killed.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ MIB = 1 << 20
 
 
 class CallSpy:
-    """Tells the name of each method of an object before it is called."""
+    """Reports the name of each method of an object before the method is called."""
 
     def __init__(self, watched: object, called: Callable[[str], None]) -> None:
         self._watched = watched
@@ -83,7 +83,7 @@ class Installation:
             self.start(owner)
 
     def start(self, owner: str) -> None:
-        """Open the store of an ingester. One that was open goes without a word: all it has is in its log."""
+        """Open an ingester's store. A store that was already open is abandoned, so only its WAL survives."""
         if owner in self.stores:
             self.stores[owner].close()
         config = StoreConfig(owner, self.folder / owner, 64 * MIB, 512 * MIB, NS_PER_HOUR, MIB, 256 * MIB, 0)
@@ -100,14 +100,14 @@ class Installation:
         return sum(code in (AckCode.STORED, AckCode.DUPLICATE) for code in codes) >= 2
 
     def maintain(self, owner: str, flush: bool = True, evict: bool = False) -> bool:
-        """Run a round of an ingester's maintenance; ``evict`` ends the time that it keeps what is in the bucket."""
+        """Run one maintenance cycle of an ingester. ``evict`` expires its local copies of uploaded blocks."""
         config = MaintenanceConfig(1, 1, -60 if evict else 10**9, 60)
         ports = self._watched(self.bucket), self._watched(OrmCatalogue())
         committer = Committer(owner, self.stores[owner], lambda codes: None, lambda error: None)
         return Maintenance(self.stores[owner], committer, *ports, config, lambda _: None).round(flush)
 
     def compact(self) -> list[str]:
-        """Plan and merge until nothing is due; returns the outcomes."""
+        """Plan and compact until nothing is due; returns the outcomes."""
         jobs, bucket = self._watched(self._clocked(OrmCompaction)), self._watched(self.bucket)
         compactor = Compactor(
             jobs,
@@ -123,7 +123,7 @@ class Installation:
         return outcomes
 
     def retain(self) -> None:
-        """Run a round of retention."""
+        """Run one retention cycle."""
         for records, folder_of in ((OrmRetention, escape_component), (OrmRollupRetention, rollups_folder)):
             ports = self._watched(self._clocked(records)), self._watched(self.bucket)
             Retention(*ports, HELD_NS, DELAY_NS, lambda: self.now_ns, GRACE_NS, folder_of).round(10**12)
@@ -135,7 +135,7 @@ class Installation:
         self._watched(row).save()
 
     def querier(self) -> Querier:
-        """Return what answers queries of all sources."""
+        """Return a querier over all sources."""
         catalogue = OrmCatalogue()
         gatherer = QueryFanout(self, self, catalogue, 1.0, max_blocks=10_000, deletions=catalogue.deletions)
         return Querier(gatherer, lambda _: Limits(), lambda: self.now_ns // 10**6)
@@ -165,5 +165,5 @@ class Installation:
         return CallSpy(port, lambda name: self.called(name))
 
     def _clocked(self, records: type) -> object:
-        """Return records of a kind by the clock of the installation."""
+        """Return records of the given kind that use the installation's clock."""
         return type("Clocked", (records,), {"now_ns": lambda _: self.now_ns})()

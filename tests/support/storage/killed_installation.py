@@ -1,9 +1,8 @@
-"""Kills an installation before each change that it makes. Runs in a process of its own, which forks all others.
+"""Kills an installation before each change that it makes. Runs as a separate process, which forks all others.
 
-One process is forked for each kill, and this one goes on from what is left: a new installation over the same folder has
-nothing of the killed one but its files. What it finds is a line of JSON in the file ``found``: the step, the change,
-how often each profile counts at its start and in the end, and the folders of the bucket that belong to no visible block
-or lack one.
+One process is forked per kill. This process then opens a new installation on the files that remain, and writes a JSON
+line to the file ``found``. The line has the step, the change, each profile's count right after the kill and at the end,
+and the bucket folders that are orphaned or missing.
 """
 
 from __future__ import annotations
@@ -32,15 +31,17 @@ from tests.support.storage.pushes import Group, read_names, samples
 
 TENANT = "team-a"
 RULES = "compactor_retention_rules"
-#: Methods of the bucket, the database and the disk before which a process is killed. All others only read, or write
-#: what nobody looks at before one of these.
+#: A process is killed before these bucket, database and disk methods. All other methods only read, or write data that
+#: stays invisible until one of these methods runs.
 CHANGES = frozenset({
     "put", "delete", "replace", "add_all", "save", "next", "take", "register", "commit", "move", "forget",
 })  # fmt: skip
 
 
 def push(one: Installation) -> None:
-    """Store two copies of a profile that is to stay, one that will be deleted, and one that expires after a day."""
+    """Store two replicas each of three profiles: one that stays, one that will be deleted, and one that expires after a
+    day.
+    """
     for number, service in enumerate(("kept", "deleted", "brief")):
         labels = (("__name__", "process_cpu"), ("service_name", service))
         assert one.push(TENANT, Group(samples(**{service: (1, 0)}), number, START_NS + number, labels), OWNERS[:2])
@@ -48,7 +49,7 @@ def push(one: Installation) -> None:
 
 
 def upload(one: Installation) -> None:
-    """Have an ingester upload what another one has uploaded already."""
+    """Make an ingester upload replicas that another ingester has already uploaded."""
     one.maintain(OWNERS[1])
 
 
@@ -57,7 +58,7 @@ def delete(one: Installation) -> None:
 
 
 def retain(one: Installation) -> None:
-    """Mark what is too old and delete what was replaced, then delete what was marked. No ingester holds any of it."""
+    """Mark expired blocks and delete replaced blocks, then delete the marked blocks. No ingester holds any of them."""
     for owner in OWNERS:
         one.maintain(owner, evict=True)
     one.retain()
@@ -65,7 +66,7 @@ def retain(one: Installation) -> None:
     one.retain()
 
 
-#: What is done to the profiles, with the hours after their push.
+#: The steps, each with its time in hours after the push.
 STEPS: tuple[tuple[int, Callable[[Installation], object]], ...] = (
     (0, upload),
     (1, delete),
@@ -75,7 +76,7 @@ STEPS: tuple[tuple[int, Callable[[Installation], object]], ...] = (
 
 
 def opened(folder: Path, hours: int, called: Callable[[str], None] = lambda _: None) -> Installation:
-    """Return the installation that lies in a folder, so long after the push."""
+    """Open the installation in a folder, with its clock at the given time after the push."""
     connection.close()
     connection.settings_dict["NAME"] = folder / "catalogue.sqlite"
     files = CallSpy(DISK, called)
@@ -108,7 +109,7 @@ def profiles(one: Installation) -> dict[str, int]:
 
 
 def recover(folder: Path, number: int, change: int) -> None:
-    """Look at what is left after a kill, do all that is due for some days, and look again."""
+    """Inspect the state after a kill, run several days of background work, and inspect the state again."""
     one = opened(folder, STEPS[number][0])
     first = profiles(one)
     for owner in OWNERS:
@@ -128,7 +129,7 @@ def recover(folder: Path, number: int, change: int) -> None:
 
 
 def killed(folder: Path, number: int, change: int) -> None:
-    """Take a step until so many changes are made."""
+    """Run a step until it has made the given number of changes."""
     left = change
 
     def burn(name: str) -> None:
@@ -143,7 +144,7 @@ def killed(folder: Path, number: int, change: int) -> None:
 
 
 def forked(folder: Path, number: int, change: int) -> int:
-    """Take a step in a process of its own; returns its exit code, that of a killed one being -9."""
+    """Run a step in a forked process. Returns the exit code, which is -9 if the process was killed."""
     pid = os.fork()
     if not pid:
         code = 1
@@ -160,7 +161,7 @@ def forked(folder: Path, number: int, change: int) -> int:
 def kill_at_every_change(folder: Path) -> None:
     prepare(folder / "whole")
     gc.collect()
-    gc.freeze()  # what is never looked at again is never copied for a fork
+    gc.freeze()  # objects that are never touched again are not copied after a fork
     for number in range(len(STEPS)):
         for change in count():
             left = folder / "left"

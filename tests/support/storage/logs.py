@@ -1,4 +1,4 @@
-"""Small logs whose bytes the tests of the log damage."""
+"""Small WALs for the corruption tests."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ PAYLOADS = (b"one" * 9, b"", b"three" * 50, b"four" * 11, b"five")
 
 
 def write_log(directory: Path, payloads: Iterable[bytes] = PAYLOADS) -> list[int]:
-    """Write one segment and return where each record begins, with the end of the segment last."""
+    """Write one segment. Returns the offset of each record, followed by the end of the segment."""
     writer = WalWriter(directory)
     offsets = [SEGMENT_HEADER_BYTES]
     for kind, payload in enumerate(payloads):

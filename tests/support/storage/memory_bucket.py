@@ -1,4 +1,4 @@
-"""A bucket that keeps its objects in memory and plays faults."""
+"""An in-memory bucket with fault injection."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from ingest.storage.files.bucket import ObjectNotFoundError, check_key
 
 
 class MemoryBucket:
-    """A dictionary. ``before`` and ``after`` see (operation, key) and may raise to play a fault.
+    """A dictionary. ``before`` and ``after`` see (operation, key) and may raise to inject a fault.
 
-    A fault raised by ``after`` is an answer that got lost: the operation has happened.
+    A fault raised by ``after`` simulates a lost response: the operation has taken effect.
     """
 
     def __init__(

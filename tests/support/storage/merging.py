@@ -1,4 +1,4 @@
-"""Blocks to merge, and what is in blocks as plain dictionaries."""
+"""Builds blocks for compaction, and reads blocks into plain dictionaries."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.support.storage.pushes import Group, push
 
 @dataclass(frozen=True)
 class StoredRow:
-    """One row, whole."""
+    """The complete contents of one row."""
 
     fingerprint: int
     time_ns: int
@@ -29,7 +29,7 @@ class StoredRow:
 
 
 def ulids(start: int = 1) -> Callable[[], str]:
-    """Return what gives one ULID after the other."""
+    """Return a function that generates successive ULIDs."""
     numbers = count(start)
     return lambda: f"01K{next(numbers):023d}"
 

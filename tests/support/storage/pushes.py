@@ -1,4 +1,4 @@
-"""Pushes for tests, spelled out as plain values, and a naive model of what a part must answer."""
+"""Pushes as plain values, and a naive model of a part's query results."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Group:
     """One profile to push."""
 
     samples: tuple[Sample, ...]
-    number: int = 1  #: stands for the content in the identity
+    number: int = 1  #: represents the content in the profile id
     time_ns: int = 1_000
     labels: Labels = (("__name__", "process_cpu"), ("service_name", "checkout"))
     sample_types: tuple[SampleType, ...] = CPU
@@ -46,7 +46,9 @@ class Group:
 
     @property
     def profile_id(self) -> bytes:
-        """An identity whose halves do not fit a signed number: a hash, as digests add identities and rely on that."""
+        """A profile id whose halves overflow a signed integer. It is a hash, because digests sum the ids and rely on
+        that.
+        """
         halves = hashlib.blake2b(self.number.to_bytes(8, "big"), digest_size=16).digest()
         return bytes([halves[0] | 0x80, *halves[1:8], halves[8] | 0x80, *halves[9:]])
 
@@ -88,7 +90,7 @@ def _columns(group: Group, nodes: Mapping[tuple[Location, ...], int]) -> Profile
 
 @dataclass(frozen=True)
 class Row:
-    """One row, spelled out."""
+    """One row as plain values."""
 
     labels: Labels
     time_ns: int
@@ -98,13 +100,13 @@ class Row:
 
 @dataclass
 class Model:
-    """What a part must answer: a dictionary of rows, each with its samples."""
+    """The expected contents of a part: a dictionary of rows, each with its samples."""
 
     rows: dict[Row, tuple[Sample, ...]] = field(default_factory=dict)
     identities: set[bytes] = field(default_factory=set)
 
     def append(self, groups: Iterable[Group]) -> list[bool]:
-        """Take the groups; say of each whether it was new."""
+        """Add the groups, and return for each whether it was new."""
         return [self._append(group) for group in groups]
 
     def _append(self, group: Group) -> bool:
@@ -142,7 +144,7 @@ class Model:
         return sums
 
     def chosen(self, row: Row, choice: SampleFilter) -> list[Sample]:
-        """Return the samples of a row that a choice picks."""
+        """Return the selected samples of a row."""
         return [
             sample
             for sample in self.rows[row]
@@ -153,14 +155,14 @@ class Model:
 
 
 def view_of(part: Part | Head) -> Part:
-    """Return what readers get of a head; other parts are read as they are."""
+    """Return the read view of a head. Other parts are returned unchanged."""
     return part.snapshot() if isinstance(part, Head) else part
 
 
 def read_rows(
     part: Part | Head, matchers: Sequence[Matcher] = (), start_ns: int = ALWAYS[0], end_ns: int = ALWAYS[1]
 ) -> list[Row]:
-    """Return the rows of a part spelled out, in the order the part gives them."""
+    """Return the rows of a part as plain values, in the order the part gives them."""
     part = view_of(part)
     rows = part.rows(part.select_series(matchers), start_ns, end_ns)
     return [
@@ -187,7 +189,7 @@ def read_stacks(
 
 
 def frames(stack: tuple[Location, ...]) -> tuple[str, ...]:
-    """Return the names on a stack from the root down, inlined ones spelled out."""
+    """Return the names on a stack from the root down, with inlined frames expanded."""
     return tuple(name for location in stack for name, _, _ in reversed(location.functions))
 
 

@@ -1,4 +1,4 @@
-"""Stores of ingesters over directories of a test, the payloads they are given, and what can be read from them."""
+"""Helpers that open ingester stores, build payloads and read the stored profiles."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _ULIDS = (f"01{number:024d}" for number in itertools.count())
 
 
 class Ingesters:
-    """Opens stores over one directory; a new one without closing the old is what a kill -9 leaves."""
+    """Opens stores on one directory. Opening a store without closing the previous one simulates kill -9."""
 
     def __init__(self, directory: Path, instance: str = "ingester-1") -> None:
         self.directory = directory
@@ -50,7 +50,7 @@ class Ingesters:
 
 
 def payload(*numbers: int, tenant: str = TENANT) -> bytes:
-    """One record for each number, which is the profile's time in nanoseconds and stands for its content."""
+    """Return one record per number. The number is the profile's time in nanoseconds and also identifies its content."""
     records = []
     for number in numbers:
         record = push(Group(samples(**{f"main__work{number % 3}": 1}), number=number, time_ns=number), tenant=tenant)
@@ -59,7 +59,7 @@ def payload(*numbers: int, tenant: str = TENANT) -> bytes:
 
 
 def held(store: IngesterStore, tenant: str = TENANT) -> Counter[int]:
-    """How often each profile, by its time, can be read from all parts together."""
+    """Return the count of each profile over all parts, keyed by the profile's time."""
     counted: Counter[int] = Counter()
     for part in store.parts(tenant):
         counted.update({row.time_ns for row in read_rows(part)})

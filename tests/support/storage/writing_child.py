@@ -1,4 +1,5 @@
-"""A process that appends until it is killed and says what is synced: ``writing_child.py <directory> <first number>``.
+"""A process that appends until it is killed and reports its synced records: ``writing_child.py <directory> <first
+number>``.
 
 After each sync it writes the number of the newest synced record as a line to standard output.
 """

@@ -1,4 +1,4 @@
-"""A token bucket and a registry of series in memory: what Redis keeps, written down as plainly as can be."""
+"""Simple in-memory versions of the token bucket and the series registry that Redis holds."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from ingest.distributor.series import WINDOW_SECONDS, GroupSeries, Registration
 
 @dataclass
 class Clock:
-    """Time that passes when it is told to."""
+    """A clock that the test advances."""
 
     seconds: float = 1000.0
 
@@ -26,7 +26,8 @@ class MemoryTokenBucketStore:
     clock: Clock
     away: bool = False
     asked: int = 0
-    levels: dict[str, tuple[float, float]] = field(default_factory=dict)  #: level, and when it was right
+    #: token count, and the time of its last update
+    levels: dict[str, tuple[float, float]] = field(default_factory=dict)
 
     def lend(
         self, tenant: str, need_bytes: int, want_bytes: int, rate_bytes_per_second: int, burst_bytes: int
@@ -47,7 +48,7 @@ class MemoryRegistry:
 
     clock: Clock
     away: bool = False
-    asked: list[int] = field(default_factory=list)  #: groups asked about, one entry a question
+    asked: list[int] = field(default_factory=list)  #: the groups in each request
     last_window: dict[tuple[str, int], int] = field(default_factory=dict)
 
     def active(self, tenant: str) -> int:

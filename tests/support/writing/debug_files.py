@@ -1,4 +1,4 @@
-"""Debug files remembered in a dictionary, for tests of what happens to them."""
+"""An in-memory store of debug files."""
 
 from __future__ import annotations
 

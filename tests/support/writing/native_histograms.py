@@ -1,4 +1,4 @@
-"""Native histograms as senders write them and as they are stored, spelled out."""
+"""Native histograms as plain values, in their wire form and their stored form."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ def named_histograms(given: Mapping[str, Sequence[tuple[int, Histogram]]]) -> Sa
 
 
 def decoded_samples_by_kind(parts: Iterable[Samples[Any]]) -> dict[str, list[tuple[int, Any]]]:
-    """The samples of all parts, each once: of a series its floats, then its histograms."""
+    """Return the deduplicated samples of all parts. Each series lists its floats, then its histograms."""
     floats, *others = merged_by_kind(parts)
     found: dict[str, list[tuple[int, Any]]] = dict(decoded_samples(floats))
     for one in others:

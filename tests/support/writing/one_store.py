@@ -1,4 +1,4 @@
-"""A real store behind a distributor, which answers for all ingesters, and totals of deltas in memory."""
+"""A distributor backed by one real store, which stands in for all ingesters, and in-memory totals of delta metrics."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ WINDOW_MS = 600_000
 
 
 class OneStore(ScriptedIngesters):
-    """Takes samples of ten minutes before its newest one."""
+    """Accepts samples up to ten minutes older than its newest sample."""
 
     def __init__(self, folder: Path) -> None:
         super().__init__(always())
@@ -35,7 +35,7 @@ class OneStore(ScriptedIngesters):
         return {}
 
     def held(self) -> dict[str, list[tuple[int, Any]]]:
-        """The samples of its tenant, without what metrics are."""
+        """Return the tenant's samples, without metric metadata."""
         found = decoded_samples_by_kind(
             one for part in self.store.sample_parts(TENANT) for one in part.read((), 0, 2**62)
         )

@@ -1,4 +1,4 @@
-"""Requests of Prometheus' remote write, and the samples in them, spelled out."""
+"""Builds Prometheus remote write requests, and converts their samples to plain values."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pyarrow as pa
 
 from ingest.storage.metrics.samples import Samples, identity_of, labels_of
 
-#: As Prometheus 2.42 sent it about itself: 500 series with a sample each.
+#: A request in which Prometheus 2.42 sent its own metrics: 500 series with one sample each.
 RECORDED = Path(__file__).resolve().parents[2] / "recordings" / "prometheus.snappy"
 Spelled = dict[str, list[tuple[int, float]]]
 
@@ -46,7 +46,7 @@ def _points(samples: Sequence[tuple[int, float]]) -> list[bytes]:
 
 
 class Request2:
-    """A request of remote write 2.0, whose texts are in a table."""
+    """A remote write 2.0 request, whose strings are in a symbol table."""
 
     def __init__(self) -> None:
         self.symbols = {"": 0}
@@ -63,7 +63,9 @@ class Request2:
         told: str = "",
         more: bytes = b"",
     ) -> Request2:
-        """Add a series; ``kind`` and ``told`` say what its metric is, ``more`` are further fields of it."""
+        """Add a series. ``kind`` and ``told`` are the metric's metadata, and ``more`` are further fields of
+        the series.
+        """
         refs = b"".join(varint(self.symbol(text)) for pair in labels.items() for text in pair)
         about = field(5, b"\x08" + varint(kind) + b"\x18" + varint(self.symbol(told))) if kind or told else b""
         self.series.append(field(5, field(1, refs) + b"".join(_points(samples)) + more + about))

@@ -1,4 +1,4 @@
-"""Ingesters that answer as a test says, behind the two ports of a distributor; everything else is the real thing."""
+"""Scripted ingesters behind the two ports of a real distributor."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ THREE = ReplicaSet(("a", "b", "c"), 1)
 
 
 def always(*codes: AckCode) -> Callable[[Batch, str], AckCode | None]:
-    """Ingesters a, b, c, ... that always answer with these codes."""
+    """Ingesters a, b, c, ... that always ack with these codes."""
     return lambda batch, instance: codes["abcdefgh".index(instance)]
 
 
 @dataclass
 class ScriptedIngesters:
-    """A ring and a wire. ``answer`` says what an ingester makes of a batch; None is silence."""
+    """A fake ring and transport. ``answer`` returns an ingester's ack for a batch, or None for no ack."""
 
     answer: Callable[[Batch, str], AckCode | None]
     place: Callable[[str], ReplicaSet | NoReplicaSet] = lambda placement: THREE
@@ -59,7 +59,7 @@ class ScriptedIngesters:
         return {}
 
     def say(self, batch: Batch, instance: str, code: AckCode) -> None:
-        """Let one ingester answer."""
+        """Deliver one ingester's ack."""
         self.batcher.deliver(Ack(batch.batch_id, instance, dict.fromkeys(batch.messages[instance], bytes([code]))))
 
     def discard(self, payload_names: Sequence[str]) -> None:

@@ -1,4 +1,4 @@
-"""Answers of a server for the flame graph to show: from the demo's recordings, and one as large as they come."""
+"""Server responses for the flame graph to render: the demo's recordings, and a very large graph."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ Answer = dict[str, Any]
 
 
 def read(data: bytes) -> StackProfile:
-    """Return the last type of value of a file: of processor profiles, time."""
+    """Return the last sample type of a file, which is time for CPU profiles."""
     limits = replace(Limits(), max_profile_stacktrace_samples=1 << 20, max_profile_size_bytes=1 << 30)
     profiles = read_upload(data, limits, time.time_ns())
     assert not isinstance(profiles, Rejection), profiles
@@ -32,18 +32,18 @@ def read(data: bytes) -> StackProfile:
 
 
 def recorded(pattern: str) -> StackProfile:
-    """Return the recordings of a pattern, merged."""
+    """Return the merged recordings that match a pattern."""
     return merge_profiles([read(path.read_bytes()) for path in sorted(RECORDINGS.glob(pattern))])
 
 
 def graph_response(profile: StackProfile) -> Answer:
-    """Return a profile as the server answers it, uncut."""
+    """Return the server's untruncated flame graph response for a profile."""
     graph = build_flamegraph(profile, 0)
     return {"names": graph.names, "levels": [level.tolist() for level in graph.levels]}
 
 
 def diff_response(left: StackProfile, right: StackProfile) -> Answer:
-    """Return two profiles as the server compares them, uncut."""
+    """Return the server's untruncated diff response for two profiles."""
     graph = build_diff(left, right, 0)
     return {"names": graph.names, "levels": [level.tolist() for level in graph.levels]}
 
@@ -66,9 +66,9 @@ def stacks_of(graph: Answer) -> Iterator[tuple[tuple[str, ...], int]]:
 
 
 def large_graph(nodes: int) -> Answer:
-    """Return a graph of at least so many nodes, always the same: stacks of Go and Java with each other's ends.
+    """Return a deterministic graph of at least the given size, made by splicing Go and Java stacks.
 
-    Names, depths and the branching at each level are those of the recordings; only what calls what is not.
+    Names, depths and branching come from the recordings. Only the caller-callee pairs are artificial.
     """
     stacks = [one for pattern in ("go_cpu_*", "java_cpu_*") for one in stacks_of(graph_response(recorded(pattern)))]
     seen: set[tuple[str, ...]] = set()
@@ -87,7 +87,7 @@ def large_graph(nodes: int) -> Answer:
 
 
 def deep(levels: int) -> Answer:
-    """Return one stack of so many frames, each with a value of its own; the last has half of the whole."""
+    """Return one stack of the given depth. Each frame has a self value, and the leaf has half of the total."""
     names = ["total", *(f"frame_{depth}" for depth in range(1, levels + 1))]
     rows = [[depth, 2 * levels - depth, levels if depth == levels else 1, depth] for depth in range(levels + 1)]
     return {"names": names, "levels": rows}

@@ -1,4 +1,4 @@
-"""A server of the static files and of one page that mounts the flame graph, with answers for it; needs no cluster."""
+"""Serves the static files, a page that mounts the flame graph, and graph responses. Needs no cluster."""
 
 from __future__ import annotations
 
@@ -33,13 +33,13 @@ GRAPHS: dict[str, Callable[[], graphs.Answer]] = {
 
 @cache
 def graph(name: str) -> graphs.Answer:
-    """Return an answer by its name."""
+    """Return a graph response by name."""
     return GRAPHS[name]()
 
 
 @cache
 def frame_menu() -> bytes:
-    """Return the menu as the explore page has it."""
+    """Return the explore page's frame menu."""
     template = Engine().from_string((ROOT / "templates" / "ingest" / "frame_menu.html").read_text("utf-8"))
     return template.render(Context({"can_compare": True, "has_address": True})).encode()
 
@@ -66,12 +66,12 @@ class _Handler(SimpleHTTPRequestHandler):
         super().end_headers()
 
     def log_message(self, format: str, *args: Any) -> None:
-        """Say nothing: requests are not what is tested."""
+        """Suppress the request log."""
 
 
 @contextmanager
 def serving() -> Iterator[str]:
-    """Serve the stage on a free port; gives its address."""
+    """Serve the test page on a free port and yield its URL."""
     server = ThreadingHTTPServer(("127.0.0.1", 0), lambda *args: _Handler(*args, directory=str(ROOT)))
     thread = threading.Thread(target=server.serve_forever, daemon=True)
     thread.start()
@@ -82,7 +82,7 @@ def serving() -> Iterator[str]:
 
 
 def show(page: Page, address: str, name: str) -> None:
-    """Open the stage with an answer on it."""
+    """Open the test page with a graph."""
     if not page.url.startswith(address):
         page.goto(address)
         page.wait_for_function("window.stage")

@@ -1,4 +1,4 @@
-"""What is in pprof messages, spelled out: read by google.protobuf, so that nothing here is the code under test."""
+"""Decodes pprof messages into plain values with google.protobuf, independently of the code under test."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ FROM_S, UNTIL_S = 1_700_000_000, 1_700_000_010
 
 
 def parameters(sample_rate: int = 100) -> IngestParameters:
-    """Return those of a request for ten seconds."""
+    """Return the parameters of a request that covers ten seconds."""
     query = {"name": "billing", "from": str(FROM_S), "until": str(UNTIL_S), "sampleRate": str(sample_rate)}
     parsed = parse_parameters(query, 0)
     assert isinstance(parsed, IngestParameters)
@@ -32,7 +32,7 @@ def parameters(sample_rate: int = 100) -> IngestParameters:
 
 
 def convert(data: bytes, labels: bytes = b"", sample_rate: int = 100, limits: Limits = LIMITS) -> Answer:
-    """Return the profiles of a recording, or why it is refused."""
+    """Return the profiles of a recording, or the rejection."""
     try:
         return convert_jfr(data, labels, parameters(sample_rate), limits)
     except ConversionError as refused:
@@ -44,7 +44,7 @@ def message_of(pprof: bytes) -> profile_pb2.Profile:
 
 
 def sums_of(result: Answer) -> Sums:
-    """Return the values of all profiles of a recording; those of 0 are left out, and profiles without any."""
+    """Return the values of all profiles of a recording, omitting zeros and empty profiles."""
     assert isinstance(result, list), result
     sums: Sums = {}
     for converted in result:

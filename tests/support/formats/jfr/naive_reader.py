@@ -1,6 +1,6 @@
-"""A reader of recordings as one would write it first: every value an object, no layouts, no columns.
+"""A naive JFR reader: one Python object per value, with no layouts or columns.
 
-It reads what is whole and raises whatever it raises on what is not.
+It expects valid input, and may raise any exception otherwise.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ _WITH_LABELS = {
 
 @dataclass(frozen=True)
 class Ref:
-    """A value that is in a pool."""
+    """A reference into a constant pool."""
 
     type_id: int
     key: int
@@ -52,7 +52,7 @@ class Ref:
 
 @dataclass
 class Bytes:
-    """A place in the bytes of a chunk."""
+    """A cursor over the bytes of a chunk."""
 
     data: bytes
     plain: bool
@@ -199,7 +199,7 @@ def _classes(source: Bytes, at: int) -> dict[int, Class]:
 def sums_of_recording(
     recording: bytes, contexts: dict[int, dict[str, str]], names: dict[int, str], sample_rate: int
 ) -> Sums:
-    """Return what the events of a recording add up to; ``names`` are those of spans."""
+    """Return the sums of a recording's events. ``names`` are the span names."""
     sums: Sums = {}
     period = 10**9 // sample_rate if sample_rate else 0
     mode = ""

@@ -1,4 +1,4 @@
-"""Writes recordings for tests: any events, any encoding of numbers and strings, as a JVM might and as none would."""
+"""Writes JFR recordings with any events and any number or string encoding, including some that no JVM would write."""
 
 from __future__ import annotations
 
@@ -14,7 +14,8 @@ Stack = tuple[tuple[str, str, int], ...]
 _CORRELATION = [(name, "long") for name in ("contextId", "spanId", "spanName", "traceIdHi", "traceIdLo")]
 _SAMPLE = [("startTime", "long"), ("eventThread", "&java.lang.Thread"), ("stackTrace", "&jdk.types.StackTrace")]
 
-#: Fields of each class: ``&`` is a reference into a pool, ``[]`` an array. What is odd is there to be gone past.
+#: Fields of each class: ``&`` is a reference into a pool, ``[]`` an array. The unusual fields test that readers skip
+#: them.
 CLASSES: dict[str, list[tuple[str, str]]] = {
     **{name: [] for name in ("boolean", "byte", "char", "short", "int", "long", "float", "double", "java.lang.String")},
     "java.lang.Thread": [("osName", "java.lang.String"), ("osThreadId", "long"), ("group", "&test.Odd")],
@@ -82,8 +83,8 @@ class Event:
     """One event; fields that are not named are 0."""
 
     name: str
-    stack: int = 0  #: index of the stacks of the chunk, NO_STACK: a key that is in no pool
-    state: int = 0  #: index of STATES; above them: a key that is in no pool
+    stack: int = 0  #: index into the chunk's stacks; NO_STACK writes a key that is in no pool
+    state: int = 0  #: index into STATES; a larger value writes a key that is in no pool
     numbers: dict[str, float] = field(default_factory=dict)
     texts: dict[str, str] = field(default_factory=dict)
 
@@ -175,7 +176,7 @@ class Writer:
 
 
 def run_of(event: str, **settings: int) -> list[Event]:
-    """Return the settings that async-profiler writes at the begin of a run, intervals in nanoseconds."""
+    """Return the settings that async-profiler writes at the start of a run, with intervals in nanoseconds."""
     said = [("event", event, 0), *((name, str(value), IDS["jdk.ExecutionSample"]) for name, value in settings.items())]
     return [
         Event("jdk.ActiveSetting", numbers={"id": type_id}, texts={"name": name, "value": value})
@@ -204,7 +205,7 @@ def write_chunk(events: Sequence[Event], stacks: Sequence[Stack] = (), encoding:
 
 
 def assemble(content: bytes, metadata: Writer, encoding: Encoding) -> bytes:
-    """Return a chunk of events and the content of its metadata, which come last."""
+    """Return a chunk that holds the events, followed by the metadata."""
     tail = Writer(encoding)
     tail.event(0, metadata)
     at = 68 + len(content)
@@ -234,13 +235,13 @@ def _write_event(writer: Writer, event: Event, stacks: int) -> None:
 
 
 def _checkpoint(encoding: Encoding, stacks: Sequence[Stack], index: int, stack_count: int, pooled: list[str]) -> Writer:
-    """One of several checkpoints: its share of the stacks, and in the first one everything else."""
+    """Write one of several checkpoints with its share of the stacks. The first also has all other constants."""
     writer = Writer(encoding, pooled=pooled)
     first = encoding.first_key
     symbols: dict[str, int] = {}
     classes: dict[str, int] = {}
     methods: dict[tuple[str, str], int] = {}
-    # Each checkpoint has keys of its own for what its stacks lead to.
+    # Each checkpoint has its own keys for the constants that its stacks refer to.
     base = first + index * 1000
     frames = Writer(encoding)
     frames.number(len(stacks), 4)
@@ -320,7 +321,7 @@ Element = tuple[str, dict[str, str], list["Element"]]
 
 
 def described(classes: dict[str, list[tuple[str, str]]]) -> Element:
-    """Return the element that describes classes; a field may be of a class that is not there."""
+    """Return the element that describes classes; a field may be of a class that is not defined."""
     elements: list[Element] = []
     for name, fields in classes.items():
         inside: list[Element] = [("annotation", {"class": "7", "value": name}, [])]

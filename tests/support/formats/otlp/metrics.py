@@ -8,12 +8,12 @@ from typing import Any
 
 from ingest.api.proto.otlp_metrics_pb2 import ExportMetricsServiceRequest
 
-#: As the SDK for Python 1.46 sent counters, gauges and a histogram of a service.
+#: Counters, gauges and a histogram of a service, as sent by the Python SDK 1.46.
 RECORDED = Path(__file__).resolve().parents[3] / "recordings" / "opentelemetry-metrics.pb"
 
 
 def request(*metrics: Mapping[str, Any]) -> bytes:
-    """A request of no named resource."""
+    """Return a request whose resource has no name."""
     message = ExportMetricsServiceRequest(resource_metrics=[{"scope_metrics": [{"metrics": metrics}]}])
     return message.SerializeToString()
 

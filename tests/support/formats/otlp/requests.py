@@ -1,4 +1,6 @@
-"""Requests for tests: a builder that interns like a sender does, and what a plain reading of pprof makes of them."""
+"""OTLP requests for tests: a builder that interns values as a sender does, and a naive reader of the
+resulting pprof.
+"""
 
 from __future__ import annotations
 
@@ -64,7 +66,7 @@ class Request:
         time_ns: int = 0,
         duration_ns: int = 0,
     ) -> Any:
-        """Add a profile of a resource of its own; returns its message, for samples."""
+        """Add a profile with its own resource. Returns the message, so that the caller can add samples."""
         added = self.message.resource_profiles.add()
         for key, value in (resource or {}).items():
             added.resource.attributes.add(key=key, value=any_value(self.kinds, value))
@@ -83,7 +85,7 @@ class Request:
 
 
 def any_value(kinds: Any, value: object) -> Any:
-    """Return a value of an attribute: text, truth, numbers, bytes, a list or a map of these."""
+    """Return an attribute value: a string, boolean, number or bytes, or a list or map of these."""
     match value:
         case bool():
             return kinds.AnyValue(bool_value=value)

@@ -1,4 +1,4 @@
-"""OpenTelemetry's messages in each revision, by the protobuf runtime and the numbers of the public proto files."""
+"""OpenTelemetry's message classes for each revision, built with the protobuf runtime from the public field numbers."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
 from ingest.api.proto import otlp_pb2
 
-#: Fields whose numbers OTLP 1.9 has otherwise.
+#: Fields that have different numbers in OTLP 1.9.
 PREVIOUS_NUMBERS = {"Sample": {"values": 2, "attribute_indices": 3, "link_index": 4}}
-#: And those of OTLP 1.8 beside them.
+#: Further differences in OTLP 1.8.
 OLDER_NUMBERS = {
     **PREVIOUS_NUMBERS,
     "Profile": {
@@ -32,7 +32,7 @@ NEVER_PACKED = {_FIELD.TYPE_MESSAGE, _FIELD.TYPE_STRING, _FIELD.TYPE_BYTES}
 def messages(revision: str) -> Any:
     """Return the classes of ``current`` (1.10), ``previous`` (1.9) or ``older`` (1.8) messages by their names.
 
-    With `` unpacked`` behind it repeated numbers are written one by one.
+    With the suffix `` unpacked``, repeated numbers are written one by one.
     """
     revision, _, unpacked = revision.partition(" ")
     numbers = {"current": {}, "previous": PREVIOUS_NUMBERS, "older": OLDER_NUMBERS}[revision]
