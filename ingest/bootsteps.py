@@ -70,7 +70,8 @@ class IngesterStep(bootsteps.StartStopStep):
         self._process: IngesterProcess | None = None
         self._pushes: list[PushQueue] = []
         self._tasks: TaskQueue | None = None
-        # An ingester consumes its own queues, so Celery must not, even if they are given on the command line.
+        # An ingester consumes its queues itself, so Celery must not consume them, even if they are given on the command
+        # line.
         for queue in (write_queue(settings.INGEST.instance_id), read_queue(settings.INGEST.instance_id)):
             parent.app.amqp.queues.deselect(queue.removeprefix(settings.RING.key_prefix))
 
@@ -110,7 +111,7 @@ class IngesterStep(bootsteps.StartStopStep):
             self._process = None
 
     def terminate(self, parent: Any) -> None:
-        """Treat a cold shutdown like a warm one, since the WAL must be closed either way."""
+        """Treat a cold shutdown like a warm shutdown, because the WAL must be closed in either case."""
         self.stop(parent)
 
 

@@ -56,8 +56,9 @@ class IngestConfig:
     """Age of a head at which it is sealed even when it is small."""
 
     heads_max_bytes: int = 512 * MIB
-    """Maximum memory of all heads of an ingester, including sealed ones. Above it, writes are rejected as overload.
-    Writing a block takes about 300 MiB more.
+    """Maximum memory of all heads of an ingester, including sealed heads.
+
+    Above this limit, writes are rejected because of overload. Writing a block takes about 300 MiB more.
     """
 
     wal_segment_bytes: int = 32 * MIB
@@ -81,8 +82,9 @@ class IngestConfig:
     """How long an uploaded block stays on the ingester's disk, so that running queries can finish."""
 
     flush_on_shutdown: bool = True
-    """Whether an ingester writes its heads as blocks and uploads them at shutdown. An ingester with data that is not
-    uploaded never unregisters, regardless of the ring's setting.
+    """Whether an ingester writes its heads as blocks and uploads them at shutdown.
+
+    An ingester that still has data to upload never unregisters, regardless of the ring's setting.
     """
 
     leave_timeout_seconds: float = 60.0
@@ -99,8 +101,9 @@ class IngestConfig:
     """How long a query waits for its sources. Sources that respond later are reported as missing."""
 
     query_max_blocks: int = 5_000
-    """Maximum blocks that a query may read from the bucket; larger queries are rejected. A month of hourly blocks from
-    three ingesters is 2 160 before compaction.
+    """Maximum number of blocks that a query may read from the bucket. Larger queries are rejected.
+
+    For comparison, three ingesters write 2,160 hourly blocks per month, before compaction.
     """
 
     core_hour_price: float = 0.0
@@ -110,8 +113,10 @@ class IngestConfig:
     """Currency shown after amounts of money."""
 
     query_hedge_seconds: float = 1.0
-    """Hedging delay. A query is first sent to only as many ingesters as it needs. If the result is still incomplete
-    after this delay, it is sent to one more zone or ingester. 0 queries all ingesters at once.
+    """The delay before a hedged request. 0 queries all ingesters at once.
+
+    A query is first sent to only as many ingesters as it needs. If the result is still incomplete after this delay, the
+    query is sent to one more zone or ingester.
     """
 
     shard_lookback_seconds: float = 43_200.0
@@ -192,7 +197,7 @@ class IngestConfig:
     # -------------------------------------------------------------------------------------------------------- roll-ups
 
     rollup_retention_seconds: float = 365 * 86_400.0
-    """Retention period of the hourly per-function roll-ups, for tenants whose blocks expire sooner."""
+    """Retention period of the hourly per-function roll-ups. A tenant's longer block retention takes precedence."""
 
     rollup_labels: tuple[str, ...] = (
         "version", "service_version", "env", "environment", "deployment_environment", "deployment_environment_name",

@@ -31,7 +31,7 @@ def otlp_request(pprof: bytes, service_name: str) -> bytes:
 
 
 def _write_dictionary(dictionary: otlp_pb2.ProfilesDictionary, source: profile_pb2.Profile) -> None:
-    """Copy the lookup tables. OTLP reserves index 0 of each for "none", which matches pprof ids that start at 1."""
+    """Copy the lookup tables. OTLP reserves index 0 of each table for "none", just as pprof ids start at 1."""
     dictionary.string_table.extend(source.string_table)
     dictionary.link_table.add()
     dictionary.attribute_table.add()

@@ -24,8 +24,9 @@ Application = Callable[[dict[str, Any], Callable[..., object]], Iterable[bytes]]
 
 
 class PlainRequest:
-    """The part of a request that Connect methods need. Building a Django request would take a tenth of a
-    push's time.
+    """The parts of a request that Connect methods need.
+
+    A full Django request is not used, because building it would take a tenth of the time of a push.
     """
 
     __slots__ = ("META", "environ", "method")
@@ -75,7 +76,7 @@ class PushApplication:
         view, request = found
         response = view(request(environ))
         content = response.content
-        # Normally set by middleware. Without it, the connection could not be reused.
+        # Middleware normally sets this header. Without the header, the connection could not be reused.
         response["Content-Length"] = str(len(content))
         start_response(f"{response.status_code} {response.reason_phrase}", list(response.items()))
         return [content]

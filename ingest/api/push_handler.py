@@ -104,7 +104,7 @@ def log_push(tenant: str, result: PushResult) -> None:
 
 
 def log_unread_push(tenant: str, rejection: Rejection, push_id: str = "") -> None:
-    """Log a push that was rejected as a whole. ``push_id`` is empty if it was rejected before parsing."""
+    """Log a push that was rejected as a whole. ``push_id`` is empty if the push was rejected before parsing."""
     log.info(
         "push_refused",
         tenant=tenant,

@@ -13,7 +13,7 @@ _MAX_REASON_CHARS = 200
 
 
 def check_complete(sources: SourceReport, accepts_partial: bool = False) -> None:
-    """Raise UnavailableError if acknowledged data may be missing, because a partial total looks like a complete one.
+    """Raise UnavailableError if acknowledged data may be missing, because clients cannot recognize a partial total.
 
     With ``accepts_partial``, raise only if no source responded at all.
     """
@@ -33,7 +33,7 @@ def gap_sentence(sources: SourceReport) -> str:
 
 
 def source_headers(sources: SourceReport) -> list[tuple[str, str]]:
-    """Return response headers that describe the query's sources, for response formats that have no field for sources.
+    """Return headers that describe the query's sources, for response formats that have no field for them.
 
     ``Phlare-Complete`` is ``true`` if no acknowledged data can be missing. A result can be complete although a source
     is missing, if another replica responded. ``Phlare-Sources-Missing`` has the form ``name=reason, ...``.

@@ -1,13 +1,11 @@
 """The folder of a backup.
 
-| path | holds |
-| --- | --- |
-| ``backup.json`` | see :mod:`ingest.backup.manifest` |
-| ``generations/<number>/`` | see :mod:`ingest.backup.generations` |
-| ``bucket/``, ``retired/`` | see :mod:`ingest.backup.objects` |
-| the database, ``secret_key``, ``admin_token``, ``settings.env`` | copies of the last generation's files |
+| path | holds | | --- | --- | | ``backup.json`` | see :mod:`ingest.backup.manifest` | | ``generations/<number>/`` | see
+:mod:`ingest.backup.generations` | | ``bucket/``, ``retired/`` | see :mod:`ingest.backup.objects` | | the database,
+``secret_key``, ``admin_token``, ``settings.env`` | copies of the last generation's files |
 
-With these copies the folder is laid out like a data directory. Versions without generations wrote only that layout.
+The top-level copies give the folder the layout of a data directory. Earlier versions, which had no generations, wrote
+only that layout.
 """
 
 from __future__ import annotations
@@ -27,7 +25,7 @@ from ingest.backup.manifest import Manifest, read_manifest
 SECRET_KEY: Final = "secret_key"
 KEY_FILES: Final = (SECRET_KEY, "admin_token")
 SETTINGS_FILE: Final = "settings.env"
-#: The name of the database's copy by the kind of database.
+#: The file name of the database copy, for each kind of database.
 DATABASE_FILES: Final = {"sqlite": "phlareweb.sqlite3", "postgresql": "database.pgdump"}
 
 
@@ -40,7 +38,7 @@ class BackupContents:
 
     @property
     def unindexed(self) -> Manifest | None:
-        """The manifest of the last complete backup run if that run has no generation, and otherwise None.
+        """The manifest of the last complete backup run, or None if that run has a generation.
 
         A run has no generation if an earlier version made the backup, or if the generation's index is damaged.
         """
@@ -63,7 +61,7 @@ def read_contents(folder: Path) -> BackupContents:
 
 @contextmanager
 def locked(folder: Path) -> Iterator[None]:
-    """Keep other backups and restores out of a folder. The kernel releases the lock however the process ends."""
+    """Lock a folder against concurrent backups and restores. The kernel releases the lock when the process exits."""
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:
         try:

@@ -20,7 +20,8 @@ from ingest.storage.files.fs import rename_durably, write_file_durably
 
 GENERATIONS_FOLDER: Final = "generations"
 _INDEX_FILE: Final = "generation.json"
-#: Retained are the newest runs, and the last run of each of the newest days that had one.
+#: How many generations are retained: the most recent runs, plus the last run of each of the most recent days with a
+#: backup.
 RETAINED_RUNS: Final = 3
 RETAINED_DAYS: Final = 7
 
@@ -29,7 +30,7 @@ RETAINED_DAYS: Final = 7
 class Generation:
     """The index of one generation, which is the result of one complete backup run."""
 
-    number: int  #: ascending, whatever the clock does
+    number: int  #: increases with each run, even if the clock is set back
     manifest: Manifest
     bucket_id: str  #: empty if the server had no identities yet
     database_id: str
@@ -69,8 +70,8 @@ def commit(backup: Path, generation: Generation, draft: Path) -> None:
 def retained(generations: Sequence[Generation]) -> list[Generation]:
     """Return the generations to retain. Both the argument and the result are ordered oldest first.
 
-    If the installation's database was replaced, the last generation with the old database never expires. No later
-    generation has that database's tenants, tokens and rules.
+    If the installation's database was replaced, the last generation with the old database never expires. It is retained
+    because no later generation has that database's tenants, tokens and rules.
     """
     last_of_day = {datetime.fromisoformat(one.manifest.began_at).date(): one.number for one in generations}
     numbers = {

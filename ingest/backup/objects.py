@@ -32,20 +32,21 @@ MIRROR_FOLDER: Final = "bucket"
 _RETIRED_FOLDER: Final = "retired"
 #: Concurrent transfers. Small objects mostly wait for the object store.
 _THREADS: Final = 8
-#: How often the bucket is listed. Blocks that are compacted during one pass are in their outputs by the next.
+#: Maximum number of passes over the bucket. If blocks are compacted during one pass, the next pass copies the compacted
+#: output.
 _PASSES: Final = 4
 
-#: Passes on the results of a given number of work items, to show progress.
+#: Wraps an iterator over the results of a given number of work items, and displays progress.
 Progress = Callable[[Iterator[object], int], Iterable[object]]
 
 
 @dataclass(slots=True)
 class ObjectIndex:
-    """The objects of a backup that passed verification, and the problem with each object that failed."""
+    """The objects of a backup that passed verification, and the reason for each object that failed."""
 
     checksums: dict[str, str] = field(default_factory=dict)  #: by key
     problems: dict[str, str] = field(default_factory=dict)  #: why the backup lacks a block or an object, by its path
-    #: Blocks that the backup has although they are missing or damaged in the bucket, with the reason.
+    #: Blocks that are in the backup but are missing or damaged in the bucket, each with a description of the problem.
     only_in_backup: dict[str, str] = field(default_factory=dict)
     has_vanished: bool = False  #: whether objects were deleted from the bucket between listing and copying
 
@@ -76,9 +77,7 @@ class ObjectStore:
         return dict(zip(checksums, _run(find, list(checksums), progress), strict=True))
 
     def index_mirror(self, progress: Progress) -> ObjectIndex:
-        """Build the index for a bucket mirror that has none. Each object is verified with the checksums in its file
-        format.
-        """
+        """Build an index for a bucket mirror that lacks one, verifying each object with its file format's checksums."""
 
         def verify(item: tuple[str, Collection[str]]) -> ObjectIndex:
             folder, names = item
@@ -96,8 +95,9 @@ class MirrorUpdate:
     """Updates the backup's mirror of the bucket during one backup run. All methods raise BucketError and OSError."""
 
     def __init__(self, store: ObjectStore, bucket: Bucket, indexes: Sequence[Mapping[str, str]], scratch: Path) -> None:
-        """``indexes`` has the object index of every generation, oldest first. ``scratch`` is a folder within the
-        backup.
+        """Prepare an update of the mirror.
+
+        ``indexes`` holds the object index of every generation, oldest first. ``scratch`` is a folder within the backup.
         """
         self._store = store
         self._bucket = bucket
@@ -105,7 +105,7 @@ class MirrorUpdate:
         self._previous = indexes[-1] if indexes else {}
         self._previous_names = _by_folder(self._previous)
         self._needed = {value for index in indexes for value in index.values()}
-        self._verified: dict[str, Mapping[str, str]] = {}  #: blocks of this run's earlier passes, by folder
+        self._verified: dict[str, Mapping[str, str]] = {}  #: blocks verified in earlier passes of this run, by folder
 
     def copy(self, catalogue: Callable[[], Mapping[str, bool]], progress: Progress) -> ObjectIndex:
         """Copy objects from the bucket to the mirror, and return the index of the new generation.
@@ -131,7 +131,7 @@ class MirrorUpdate:
         mirror = self._store.mirror
         for key in set(LocalBucket(mirror).list("")).difference(indexes[-1]):
             self._retire(mirror / key)
-            with suppress(OSError):  # until a folder is not empty
+            with suppress(OSError):  # stop at the first folder that is not empty
                 for parent in Path(key).parents[:-1]:
                     (mirror / parent).rmdir()
         for path in self._store.retired.glob("*"):
@@ -141,7 +141,7 @@ class MirrorUpdate:
     def _copy_folder(self, is_readable: Mapping[str, bool], item: tuple[str, Collection[str]]) -> ObjectIndex:
         folder, names = item
         if not (is_readable.get(folder) or META_FILE in names):
-            # The files of an unfinished upload or of a block that was set aside need not be valid.
+            # The files of an unfinished upload or of a quarantined block need not be valid.
             is_block = folder in is_readable or QUARANTINE_FILE in names
             return _merged(self._copy_object(_key(folder, name), may_be_damaged=is_block) for name in names)
         try:
@@ -151,7 +151,8 @@ class MirrorUpdate:
                 return ObjectIndex(problems={folder: f"{error.key} is not in the bucket"})
             return ObjectIndex(has_vanished=True)
         except BlockDamagedError as error:
-            # Without a row, the block may have been left out of a rebuilt catalogue for this very damage.
+            # If the block has no catalogue row, a catalogue rebuild may have omitted the block because of this same
+            # damage.
             return ObjectIndex(problems={folder: str(error)} if is_readable.get(folder, True) else {})
         missing = sorted(set(checksums).difference(names)) if is_readable.get(folder) else []
         only_here = {folder: f"{', '.join(missing)} is not in the bucket"} if missing else {}
@@ -179,7 +180,7 @@ class MirrorUpdate:
                 if existing:
                     return existing
                 raise
-            for name, value in checksums.items():  # meta.json is the last
+            for name, value in checksums.items():  # meta.json is moved last
                 self._replace(target / name, draft / name, value)
         return checksums
 
@@ -227,7 +228,7 @@ class MirrorUpdate:
         if target.exists() and not matches(target, draft_checksum):
             self._retire(target)
         elif target.exists() and target.stat().st_nlink == 1:
-            return  # the copy is flushed and the draft is not
+            return  # the existing copy is already flushed to disk, unlike the draft
         target.parent.mkdir(parents=True, exist_ok=True)
         draft.replace(target)
 

@@ -13,7 +13,8 @@ from pathlib import Path
 from ingest.cli.attach import processes
 from phlareweb.agent.delivery.program_name import program_name
 
-#: For each agent that does not restart after a fork: its library path, and the name prefix of a thread it always runs.
+#: The agents that do not restart after a fork. Each entry has the agent's library path, and the name prefix of a thread
+#: that the agent always runs.
 _AGENTS = ((re.compile(r"/pyroscope(?:_io)?/[^/\n]*\.so"), "reqwest-interna"),)
 #: Children with less CPU time are ignored, because some agents only start sampling on the first request.
 _LEAST_NS = 1_000_000_000
@@ -57,7 +58,7 @@ def profiled_processes() -> Iterator[ProfiledProcess]:
 
 
 def without_sampler(found: Iterable[ProfiledProcess]) -> list[UnprofiledForks]:
-    """Return the busy child processes that have no sampler thread although their parent does, grouped by parent."""
+    """Return the busy child processes that lack the sampler thread which their parent has, grouped by parent."""
     by_pid = {one.pid: one for one in found}
     forks: dict[int, list[ProfiledProcess]] = {}
     for one in by_pid.values():

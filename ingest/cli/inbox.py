@@ -25,7 +25,7 @@ _COLOURS = {"accepted": "green", "empty": "yellow", "clipped": "yellow", "reject
 def tail(context: Context, trouble: bool, service_name: str, once: bool) -> None:
     """Follow recent pushes and their status until Ctrl-C.
 
-    With --json each row is an object on a line of its own.
+    With --json, each row is printed as one JSON object per line.
     """
     wanted = [("trouble", "true")] if trouble else []
     wanted += [("service_name", service_name)] if service_name else []

@@ -21,8 +21,9 @@ from ingest.cli.tokens import tokens
 def cli() -> None:
     """Push and query profiles, and diagnose missing data.
 
-    Every command uses the server at --url (PHLARE_URL), with --token (PHLARE_TOKEN) if access control is on, and prints
-    JSON with --json; sql alone reads files. Exit codes: 0 success, 1 rejected, 2 usage error, 3 server unreachable.
+    Commands use the server at --url (PHLARE_URL), except sql, which reads files directly. Pass --token (PHLARE_TOKEN)
+    if access control is on, and --json for JSON output. Exit codes: 0 success, 1 rejected, 2 usage error, 3 server
+    unreachable.
     """
 
 

@@ -65,10 +65,11 @@ def push(
     sample_rate: int,
     moment: str,
 ) -> None:
-    """Store FILES of any known format: pprof, JFR, collapsed stacks, speedscope, pstats and more; - is standard input.
+    """Upload profile FILES to the server. Use - for standard input.
 
-    A rejected file does not affect the others. Retries never store a file twice, nor does pushing it again within 30
-    minutes. To store equal content as a new measurement, pass --time now.
+    Supported formats include pprof, JFR, collapsed stacks, speedscope and pstats. A rejected file does not affect the
+    other files. A file that is retried or pushed again within 30 minutes is stored only once. To store the same content
+    as a new measurement, pass --time now.
     """
     options = {"service_name": service_name, "format": format_name, "type": kind, "time": moment}
     parameters = [*[(name, value) for name, value in options.items() if value], *map(label, labels)]
@@ -92,7 +93,7 @@ def push_file(server: Server, path: Path, parameters: list[tuple[str, str]]) -> 
         body = sys.stdin.buffer.read() if path == Path("-") else path.read_bytes()
     except OSError as error:
         return FileResult(str(path), 0, 0, 0, reason="unreadable", message=str(error.strerror))
-    # The server re-evaluates a relative time for each request, unless an idempotency key marks it as a retry.
+    # The server re-evaluates a relative time for each request, unless an idempotency key marks the request as a retry.
     headers = {"Idempotency-Key": uuid.uuid4().hex} if "time" in dict(parameters) else {}
     return verdict(str(path), repeated(lambda: server.request("POST", "/api/v1/upload", parameters, body, headers)))
 

@@ -139,8 +139,9 @@ def diff(
 ) -> None:
     """List the functions that changed most between a baseline and SELECTOR.
 
-    The baseline is another selector (--against '{version="1.4"}'), another time (--before 1d), or both. Shares are
-    compared, in percentage points, so that more traffic alone changes nothing.
+    The baseline is another selector (--against '{version="1.4"}'), another time (--before 1d), or both. The command
+    compares each function's share of the total, in percentage points, so an increase in traffic alone does not count as
+    a change.
     """
     if not (against or before or against_from or against_until):
         raise click.UsageError("Choose a baseline: --against, --before, or --against-from and --against-until.")
@@ -238,9 +239,7 @@ def earlier(time_text: str, by: str) -> str:
 
 
 def _type_of(server: Server, chosen: QueryOptions) -> str:
-    """Return the default profile type for the selection: CPU if there are CPU profiles, or else the only type with
-    data.
-    """
+    """Return the default profile type: CPU if the selection has CPU profiles, otherwise the only type with data."""
     known = _types_of(server, chosen)
     if _PREFERRED in known:
         return _PREFERRED

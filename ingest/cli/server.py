@@ -52,7 +52,7 @@ class ServerResponse:
     body: bytes
 
     def document(self) -> dict[str, Any]:
-        """Parse the body as a JSON object. Return an empty dict if it is not one."""
+        """Parse the body as a JSON object. Return an empty dict if the body is not a JSON object."""
         try:
             read = json.loads(self.body)
         except ValueError:
@@ -71,7 +71,7 @@ class Server:
     """A client for one server, with a fixed token and tenant."""
 
     def __init__(self, url: str, token: str = "", tenant: str = "", timeout_seconds: float = TIMEOUT_SECONDS) -> None:
-        """Raises ``click.BadParameter`` if ``url`` is invalid."""
+        """Create a client. Raises ``click.BadParameter`` if ``url`` is invalid."""
         try:
             address = parse_address(url)
         except InvalidUrlError as error:

@@ -47,7 +47,7 @@ def _parse_time(context: click.Context, parameter: click.Parameter, text: str | 
     "-o", "--output", type=click.Path(dir_okay=False, path_type=Path), help="Output file for --format parquet."
 )
 def sql(query: str, address: str | None, format_name: str, output: Path | None, **wanted: Any) -> None:
-    """Run QUERY over the profiles in the bucket, by DuckDB and without a server.
+    """Run the SQL QUERY on the profiles in the bucket, using DuckDB. No server is needed.
 
     The views are profiles, samples, stacks, functions, series, blocks, metrics and histograms.
     """

@@ -1,4 +1,4 @@
-"""Waits for a local server to finish starting. That takes a few seconds, and longer on the first start."""
+"""Waits for a local server to finish starting. Startup takes a few seconds, and longer the first time."""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ class BlockMerger:
         limits_of: Callable[[str], Limits],
         compact: Callable[..., Sequence[BlockMeta]] = compact,
     ) -> None:
-        """``limits_of`` returns a tenant's current limits, including its retention rules.
+        """Create the merger. ``limits_of`` returns a tenant's current limits, including its retention rules.
 
         ``compact`` is :func:`~ingest.storage.merge.compact.compact` or its equivalent for metric blocks.
         """

@@ -13,19 +13,19 @@ Imported profiles may already be that old when they arrive. Such a day skips the
 Otherwise each hourly block would repeat the day's symbols and stacks, only to be compacted again immediately.
 
 A block that is already at the window's level joins a job only if the job's other blocks together are at least as large.
-So each time a profile is rewritten, its job is at least twice as large as the previous time. An out-of-order profile
-therefore causes a small job rather than a rewrite of the whole day, and a profile is rewritten at most about log2(size
-of the day / size of the late block) times. Planning terminates because each job consumes fresh blocks and produces no
-fresh blocks for its own level.
+The job size therefore at least doubles each time that a profile is rewritten. An out-of-order profile therefore causes
+a small job rather than a rewrite of the whole day, and a profile is rewritten at most about log2(size of the day / size
+of the late block) times. Planning terminates because each job consumes fresh blocks and produces no fresh blocks for
+its own level.
 
 No job is planned for a window while one of the window's blocks is in another job. A job also waits if its level-1
 blocks overlap in time with another job's level-1 blocks. These blocks may be replicas, and the second job needs the
 output of the first job to drop the duplicates.
 
 Out-of-order blocks can span more than a day. Such blocks belong to no window and get their own job. Without that job,
-they could retain replicas of profiles that are already compacted, and these would be counted twice once retention
-leaves only roll-ups. Blocks that span more than ``MAX_SPAN_NS`` are not compacted, because they would be split into too
-many small blocks.
+they could retain replicas of profiles that are already compacted, and those profiles would be counted twice once
+retention has left only the roll-ups. Blocks that span more than ``MAX_SPAN_NS`` are not compacted, because they would
+be split into too many small blocks.
 """
 
 from __future__ import annotations
@@ -44,7 +44,8 @@ MANY = 20
 HOURS_STAY_NS = 2 * NS_PER_DAY
 #: Maximum input for a daily block. This bounds the wasted reads of a query for a single hour.
 HOURS_BYTES = 128 << 20
-#: An old day skips the hourly level if its fresh blocks touch this many hours. A running ingester's touch two.
+#: An old day skips the hourly level if its fresh blocks overlap this many hours. The blocks of a normally running
+#: ingester overlap only two hours.
 MANY_HOURS = 3
 #: Blocks with a longer time span are not compacted.
 MAX_SPAN_NS = 62 * NS_PER_DAY
@@ -95,7 +96,9 @@ class PlanLimits:
 def plan_jobs(
     blocks: Iterable[CompactionCandidate], busy: Collection[str], now_ns: int, bounds: PlanLimits
 ) -> list[PlannedJob]:
-    """Return jobs with disjoint sources, smallest first. ``busy`` are the ULIDs of blocks that are already in a job."""
+    """Return jobs with disjoint sources, smallest first. ``busy`` holds the ULIDs of blocks that are
+    already in a job.
+    """
     every = [block for block in blocks if 0 <= block.max_time_ns - block.min_time_ns <= MAX_SPAN_NS]
     known = [block for block in every if block.max_time_ns - block.min_time_ns <= NS_PER_DAY]
     taken = set(busy)
@@ -106,11 +109,12 @@ def plan_jobs(
         if len(planned) < bounds.jobs and taken.isdisjoint(ulids) and not _may_share_rows(sources, every, taken):
             taken.update(ulids)
             planned.append(PlannedJob(3, start_ns, ulids, _size(sources)))
-    # Reserve the blocks of days that could not be planned because a neighbouring day uses one, or the plan is full.
+    # Reserve the blocks of days that could not be planned, either because a neighbouring day's job uses one of the
+    # blocks or because the plan is full.
     taken.update(block.ulid for sources in days.values() for block in sources)
     for level, length_ns in WINDOW_NS.items():
         windows = _by_window(known, length_ns)
-        for start_ns in sorted(windows, reverse=True):  # recent ones are read most
+        for start_ns in sorted(windows, reverse=True):  # recent windows are queried most
             inside = windows[start_ns]
             if len(planned) < bounds.jobs and taken.isdisjoint(_at_work(inside, level)):
                 is_over = now_ns - (start_ns + length_ns) >= bounds.settle_ns + (HOURS_STAY_NS if level == 3 else 0)
@@ -255,6 +259,7 @@ def turn_ns(now_ns: int, place: int, size_bytes: int) -> int:
     """Return a job's scheduling priority as a timestamp. Lower values run first.
 
     ``place`` is the job's position in its tenant's plan. Each position adds a minute to the timestamp, so that tenants
-    alternate. Each MiB of the job adds a second, so that small jobs run before large jobs but cannot starve them.
+    alternate. Each MiB of the job adds a second, so that small jobs run before large jobs but cannot starve the large
+    jobs.
     """
     return now_ns + place * 60 * 10**9 + size_bytes * 10**9 // (1 << 20)

@@ -1,7 +1,7 @@
-"""One planning run over all tenants: recovers lost jobs, plans new ones, and picks the jobs to start.
+"""One planning run over all tenants: recovers lost jobs, plans new jobs, and picks the jobs to start.
 
 Runs need no lock. Concurrent runs plan the same windows, and the database stores only one job per window. If a
-redundant job is stored anyway, it is dropped when the worker finds that its sources have been replaced.
+redundant job is stored anyway, the worker drops the job on finding that its sources have been replaced.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ class Planner:
     """Plans compaction jobs and schedules them."""
 
     def __init__(self, catalogue: CompactionCatalogue, bounds: PlanLimits, at_once: int) -> None:
-        """``at_once`` is the maximum number of concurrent jobs in the whole installation."""
+        """Create the planner. ``at_once`` is the maximum number of concurrent jobs in the whole installation."""
         self._catalogue = catalogue
         self._bounds = bounds
         self._at_once = at_once

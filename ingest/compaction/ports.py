@@ -17,7 +17,7 @@ from ingest.text.units import counted, quantity, shown_ns
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """A worker's claim on a job. A later claim gets a higher fencing token, which invalidates this one."""
+    """A worker's claim on a job. A later claim gets a higher fencing token, which invalidates the earlier claim."""
 
     job: int
     token: int
@@ -107,8 +107,7 @@ class CompactionCatalogue(Protocol):
     def recover(self) -> int:
         """Requeue the jobs whose worker or message was lost, and return how many were requeued.
 
-        This also releases the blocks of failed jobs that have been set aside for long enough, so that they can be
-        planned again.
+        This also releases the blocks of jobs whose quarantine has expired, so that those blocks can be planned again.
         """
 
     def tenants(self) -> Sequence[str]:
@@ -117,7 +116,7 @@ class CompactionCatalogue(Protocol):
     def candidates(self, tenant: str) -> tuple[Sequence[CompactionCandidate], Collection[str]]:
         """Return the blocks that are visible to queries, and the ULIDs of the blocks that are already in a job.
 
-        The blocks of jobs that were set aside after failing are excluded.
+        The blocks of quarantined jobs are excluded.
         """
 
     def to_rewrite(self) -> Mapping[str, Sequence[CompactionCandidate]]:
@@ -127,14 +126,14 @@ class CompactionCatalogue(Protocol):
         """
 
     def to_rebuild(self) -> Mapping[str, tuple[Sequence[RolledUpBlock], Collection[str]]]:
-        """Return two things for each tenant: the blocks with stale gauge roll-ups, and the ULIDs of the blocks in a
-        job.
+        """Return the blocks whose gauge roll-ups are stale, by tenant.
 
-        The blocks of jobs that were set aside after failing are excluded.
+        Each tenant's value is a pair: the stale blocks, and the ULIDs of the blocks that are already in a job. The
+        blocks of quarantined jobs are excluded.
         """
 
     def add(self, tenant: str, planned: Sequence[PlannedJob]) -> None:
-        """Store new jobs, skipping any whose window already has a job."""
+        """Store new jobs, skipping any job whose window already has a job."""
 
     def next(self, most_at_once: int) -> Sequence[int]:
         """Mark the next jobs as SENT and return them. At most ``most_at_once`` jobs are active at the same time."""

@@ -24,13 +24,13 @@ class RolledUpBlock:
 
     block: CompactionCandidate
     is_outdated: bool  #: an earlier version wrote the roll-up
-    committed_ms: int  #: equal for the outputs of one job
+    committed_ms: int  #: the same for all outputs of one job
 
 
 def plan_rebuilds(stale: Iterable[RolledUpBlock], busy: Collection[str], bounds: PlanLimits) -> list[PlannedJob]:
-    """Return rebuild jobs for the oldest blocks, because retention will delete those first.
+    """Return rebuild jobs, starting with the oldest blocks because retention will delete them first.
 
-    ``busy`` are the blocks that are already in a job.
+    ``busy`` holds the blocks that are already in a job.
     """
     due = [sources for group in _overlapping(stale) for sources in _jobs_for(group, bounds)]
     planned = []
@@ -60,8 +60,8 @@ def _overlapping(blocks: Iterable[RolledUpBlock]) -> Iterator[list[RolledUpBlock
 def _jobs_for(group: list[RolledUpBlock], bounds: PlanLimits) -> list[list[CompactionCandidate]]:
     """Return the source blocks of each job for a group of overlapping blocks.
 
-    The whole group becomes one job if it fits and its blocks were not all committed together. Otherwise each block with
-    an outdated roll-up gets its own job.
+    The whole group becomes one job if it fits within the job size limit and its blocks were not all committed together.
+    Otherwise each block with an outdated roll-up gets its own job.
     """
     blocks = [one.block for one in group]
     fits = len(blocks) <= MAX_SOURCES and sum(block.size_bytes for block in blocks) <= bounds.job_bytes

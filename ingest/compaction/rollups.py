@@ -45,7 +45,7 @@ class RollupBuilder:
     """Builds and uploads roll-ups."""
 
     def __init__(self, catalogue: RollupRegistry, bucket: Bucket, labels: Collection[str]) -> None:
-        """``labels`` are the names of the labels that roll-ups store."""
+        """Create the builder. ``labels`` holds the names of the labels that roll-ups preserve."""
         self._catalogue = catalogue
         self._bucket = bucket
         self._labels = labels

@@ -83,8 +83,9 @@ class Compactor:
         series_of: Callable[[Bucket, str, str], Iterable[ListedSeries]] = listed_series,
         duplicates_of: Callable[[Sequence[Block], Bucket, str, Sequence[str]], RowKeys] = find_duplicates,
     ) -> None:
-        """``renew_seconds`` is the interval between lease renewals, and must be much shorter than the lease.
+        """Create the compactor.
 
+        ``renew_seconds`` is the interval between lease renewals, and must be much shorter than the lease.
         ``make_rollups``, if given, uploads the roll-ups of the output blocks in a folder. ``series_of`` lists the
         series of a block in the bucket. ``duplicates_of`` returns the rows that other blocks already contain.
         """
@@ -205,7 +206,7 @@ class Compactor:
                 try:
                     self._catalogue.renew(claim)
                 except CompactionDatabaseError as error:
-                    # The lease survives a few failures, and losing it makes the job stale.
+                    # A few failed renewals do not lose the lease. If the lease is lost, the job becomes stale.
                     log.warning("compaction_lease_not_renewed", job=claim.job, problem=str(error))
 
         thread = threading.Thread(target=renew, name=f"compaction-{claim.folder}", daemon=True)

@@ -13,7 +13,8 @@ from ingest.storage.files.fs import escape_component
 #: A GNU build ID. It is usually a 20-byte SHA-1, but linkers accept other lengths.
 _BUILD_ID: Final = re.compile(r"(?:[0-9a-f]{2}){2,32}")
 
-#: Response header of an offer, with the state of the last upload. Clients can see it with only the push permission.
+#: The response header that gives the state of the last upload when a client offers a file. Reading it needs only the
+#: push permission.
 STATE_HEADER: Final = "Phlare-Debuginfo-State"
 #: An upload that has not finished after this long is considered abandoned.
 STALE_MS: Final = 7 * 60_000
@@ -56,7 +57,7 @@ class DebugFiles(Protocol):
         """Return the tenant's files, most recently changed first."""
 
     def put(self, tenant: str, file: DebugFile) -> None:
-        """Store a record, replacing any with the same build ID."""
+        """Store a record, replacing any record with the same build ID."""
 
     def remove(self, tenant: str, build_id: str) -> None: ...
 

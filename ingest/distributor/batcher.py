@@ -1,7 +1,7 @@
 """Group commit of pushes: the concurrent pushes of one process are sent to the ingesters in batches.
 
-The batcher has no thread of its own. A thread that submits writes while no batch is in flight sends them. Otherwise,
-the thread that delivers the ack which resolves a batch sends the next one.
+The batcher has no thread of its own. If no batch is in flight, the thread that submits writes also sends them.
+Otherwise the next batch is sent by the thread that delivers the deciding ack of the current batch.
 
 Invariants:
 
@@ -9,10 +9,10 @@ Invariants:
 * A batch is tracked until every ingester has acked it or it expires, because replicas beyond the quorum still need the
   payload after the push has returned.
 * While ``MAX_UNRESOLVED_BATCHES`` are in flight, writes accumulate for the next batch, so batches grow with the load. A
-  batch blocks others for at most ``MAX_LINGER_SECONDS``.
-* An unavailable ingester gets the message as a hint: its ack never counts for a quorum, and no push waits for it. Of a
-  batch that awaits only such acks, only the payload names are tracked, for at most ``MAX_HINTED_BATCHES`` batches and
-  no longer than the payload's TTL.
+  batch delays the next batch for at most ``MAX_LINGER_SECONDS``.
+* An unavailable ingester gets the message as a hint: its ack never counts for a quorum, and no push waits for it. If a
+  batch awaits only such acks, just its payload names are tracked. This applies to at most ``MAX_HINTED_BATCHES``
+  batches, and for no longer than the payload's TTL.
 * Tracked payloads never exceed ``max_outstanding_bytes``. The oldest resolved batches are dropped first; if that is not
   enough, new pushes are rejected.
 """
@@ -33,22 +33,22 @@ from ingest.profiles.record.acks import Ack, AckCode
 from ingest.profiles.record.record import SAMPLES_MAGIC
 from ring.core.quorum import KeyTracker, QuorumOutcome
 
-#: Bounds the size of a message, and the work that waits for one fsync.
+#: Maximum writes per batch. This bounds the size of a message, and the amount of work that waits for one fsync.
 MAX_WRITES_A_BATCH = 512
 #: Payload bytes after which a batch is closed.
 MAX_BYTES_A_BATCH = 8 << 20
 
-#: Unresolved batches in flight at once. Each batch costs an ingester about a millisecond whatever its size, so few
-#: large ones are better: one instead of two gave a third more pushes per second at two thirds of the latency (RF 3, two
-#: cores).
+#: Maximum number of unresolved batches in flight. A batch costs an ingester about a millisecond regardless of its size,
+#: so a few large batches are better than many small batches. With replication factor 3 on two cores, a limit of 1
+#: instead of 2 increased throughput by a third and reduced latency by a third.
 MAX_UNRESOLVED_BATCHES = 1
-#: An unresolved batch blocks the next one for at most this long, which bounds the cost of a lost ack.
+#: An unresolved batch blocks the next batch for at most this long, which bounds the cost of a lost ack.
 MAX_LINGER_SECONDS = 0.03
-#: After sending for this long, a thread leaves the next batch to others, so that one push does not absorb a Redis
-#: outage.
+#: After sending for this long, a thread leaves the next batch to other threads. This prevents a single push from being
+#: delayed for a whole Redis outage.
 MAX_SENDING_SECONDS = 1.0
-#: Batches tracked only for hints (about 600 bytes each), so that their payloads can be deleted once the ingester has
-#: caught up. Payloads of untracked batches remain until they expire.
+#: Maximum number of batches that are tracked only for their hints, at about 600 bytes each. Tracking allows their
+#: payloads to be deleted once the ingester has caught up. Payloads of untracked batches remain until they expire.
 MAX_HINTED_BATCHES = 20_000
 #: Magic and version of a record.
 _KIND_BYTES = 6
@@ -60,7 +60,8 @@ class PushWait:
     __slots__ = ("_signal", "open")
 
     def __init__(self, writes: int) -> None:
-        #: Unresolved writes. Set before they are submitted; the batcher then counts it down.
+        #: The number of unresolved writes. It is set before the writes are submitted, and the batcher then decrements
+        #: it.
         self.open = writes
         self._signal = threading.Lock()  # used as a signal; a tenth of the cost of an Event
         self._signal.acquire()
@@ -97,8 +98,8 @@ class Write:
 class _Payload:
     """Writes that go to the same replicas, and are sent as one payload.
 
-    The writes share one quorum tracker. They get separate trackers if an ingester's ack reports different results for
-    them.
+    The writes share one quorum tracker. If an ingester's ack reports different results for the writes, each write gets
+    its own tracker.
     """
 
     __slots__ = ("_alone", "_together", "writes")
@@ -201,8 +202,9 @@ class Batcher:
         return len(self._hinted)
 
     def submit(self, writes: Sequence[Write]) -> bool:
-        """Queue the writes and return True. If they would exceed the limit on outstanding bytes, queue nothing and
-        return False.
+        """Queue the writes and return True.
+
+        If the writes would exceed the limit on outstanding bytes, queue nothing and return False.
         """
         size = 0
         for write in writes:
@@ -230,7 +232,7 @@ class Batcher:
                 return False
             if wait.sleep(min(left_seconds, MAX_LINGER_SECONDS) if self._waiting else left_seconds):
                 return True
-            self._send()  # no other thread sends while the blocking batch has no ack
+            self._send()  # if the blocking batch gets no ack, no other thread will send
         return True
 
     def deliver(self, ack: Ack) -> None:
@@ -276,10 +278,10 @@ class Batcher:
             finally:
                 self._is_sending = False
             if self._clock_seconds() > now_seconds + MAX_SENDING_SECONDS:
-                return  # the threads waiting for the remaining writes send them
+                return  # the remaining writes are sent by the threads that wait for them
 
     def _is_blocked(self, now_seconds: float) -> bool:
-        """Return whether the next batch must wait for an unresolved batch. It waits for at most
+        """Return whether the next batch must wait for an unresolved batch. The wait is at most
         ``MAX_LINGER_SECONDS``.
         """
         if len(self._unresolved) < self._max_unresolved_batches:
@@ -364,8 +366,8 @@ class Batcher:
             if len(self._hinted) > MAX_HINTED_BATCHES:
                 self._hinted.popitem(last=False)
         elif not sent.undecided:
-            # Free the resolved writes: while an ingester is down, every batch stays here, and a write with its waiter
-            # is larger than a small payload.
+            # Free the resolved writes. While an ingester is down, every batch stays tracked here, and a write with its
+            # waiter takes more memory than a small payload.
             sent.payloads = dict.fromkeys(sent.payloads)
             self._unresolved.pop(ack.batch_id, None)
         return ()

@@ -24,8 +24,8 @@ from ingest.storage.metrics.union import F64
 
 #: A total expires after this long without a delta.
 TTL_SECONDS: Final = 3600
-#: Deltas per series that are recognised as retries: the Collector retries for five minutes, at one delta per ten
-#: seconds.
+#: How many recent deltas per series can be recognized as retries. The OpenTelemetry Collector retries for five minutes,
+#: and sends one delta every ten seconds.
 _MAX_RECENT_DELTAS: Final = 32
 _ATTEMPTS: Final = 5
 
@@ -53,7 +53,7 @@ class AccumulatedDeltas(NamedTuple):
 
     totals: list[NumberedSamples[Any]]  #: the samples to store
     repeated: int  #: deltas without a sample, because a later total already includes them
-    late: int  #: deltas that were not added, because a later one arrived first
+    late: int  #: deltas that were not added, because a later delta arrived first
 
 
 class _Total(msgspec.Struct, array_like=True):

@@ -17,13 +17,15 @@ from ingest.profiles.stacks.byte_strings import ByteStrings, Numbering
 from ingest.profiles.stacks.columns import I64
 from ingest.storage.metrics.samples import Flags, V, left_of
 
-#: Memory of a series besides its key and identity: one object and one row of the columns.
+#: Memory per series, excluding its key and identity. It covers one Python object and one row of the columns.
 _SERIES_BYTES: Final = 100
 _LEAST_ROWS: Final = 64
-#: Limit of a process's cache over all tenants, at about 600 bytes per series. Above it the cache is cleared.
+#: Size limit of a process's cache across all tenants. A series takes about 600 bytes. The cache is cleared when it
+#: exceeds the limit.
 MAX_KNOWN_BYTES: Final = 128 << 20
-#: Columns: whether the series is valid; its ring token; the number of the HA replica that sends it, or ``_NO_REPLICA``;
-#: the generation in which the series registry counted it (:meth:`ingest.distributor.series.SeriesLimiter.era`).
+#: The columns of a series: ``_IS_GOOD`` says whether it is valid, and ``_TOKEN`` is its ring token. ``_REPLICA`` is the
+#: number of the HA replica that sends it, or ``_NO_REPLICA``. The last column is the generation in which the series
+#: registry counted it (:meth:`ingest.distributor.series.SeriesLimiter.era`).
 _IS_GOOD, _TOKEN, _REPLICA, _GENERATION = range(4)
 _NO_REPLICA: Final = -1
 
@@ -40,7 +42,7 @@ class NumberedSamples(Generic[V]):
     """Samples whose series are identified by their numbers in a :class:`TenantMetricCache`."""
 
     numbers: I64  #: int64[series]
-    offsets: I64  #: int64[series + 1]: where the samples of each begin
+    offsets: I64  #: int64[series + 1]: the offset of each series' first sample
     times_ms: I64
     values: V
     periods: I64 | None = None  #: per sample: 0, or for a delta an identifier of its period
@@ -74,8 +76,8 @@ class TenantMetricCache:
     def __init__(
         self, tenant: str, identify: Callable[[bytes], IdentifiedSeries | Rejection], hash_seed: int = 0
     ) -> None:
-        """``identify`` takes a series key and returns the validated series, or the reason why the series is
-        rejected.
+        """Create the cache. ``identify`` maps a series key to the validated series, or to the reason for
+        rejecting it.
         """
         self._tenant = tenant
         self._identify = identify

@@ -42,12 +42,16 @@ class Placement(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """One batch of writes: the payloads, shared by all replicas, and one message per ingester that refers to them."""
+    """One batch of writes. It has the payloads, which all replicas share, and one message per ingester.
+
+    Each message names the payloads that its ingester must store.
+    """
 
     batch_id: str
     payloads: Mapping[str, bytes]  #: payload name -> concatenated push records
     messages: Mapping[str, tuple[str, ...]]  #: instance id -> names of the payloads it is to store, in order
-    #: The same for unavailable instances: the message waits in their queue until they return.
+    #: Like ``messages``, but for unavailable instances. The message waits in the instance's queue until the instance
+    #: returns.
     hints: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
 

@@ -2,11 +2,11 @@
 
 Each profile is decoded, validated, normalised and split by sample labels (:mod:`ingest.profiles.fast_path`, or
 :mod:`ingest.profiles.prepare` as the slow path). The resulting series are placed on the ring and encoded as one record
-per replica set. An invalid profile does not affect the others.
+per replica set. An invalid profile does not affect the other profiles.
 
 Small pushes are prepared in batches. The first request thread that gets the lock prepares the queued pushes and submits
-them together; the other threads wait for their own result. This avoids a GIL hand-over at every step. A push that is
-large in any respect is prepared by its own thread, so that it delays no other.
+them together; the other threads wait for their own result. This avoids a GIL hand-over at every step. A large push is
+prepared by its own request thread, so that it does not delay other pushes.
 """
 
 from __future__ import annotations
@@ -47,7 +47,8 @@ from ring.core.quorum import QuorumOutcome
 
 #: Retry-After of a failed push: long enough for a restarted ingester to rejoin.
 RETRY_AFTER_SECONDS = 2
-#: Limits of a push that is prepared in a batch: its size as sent and decompressed, and its series and profiles.
+#: The limits up to which a push is prepared in a batch: its compressed size, its decompressed size, and its numbers of
+#: series and profiles.
 TAKES_TURNS_BYTES = 256 << 10
 MAX_BATCHED_INFLATED_BYTES = 2 << 20
 MAX_BATCHED_ITEMS = 64
@@ -98,17 +99,17 @@ class _Job:
     def __init__(self, tenant: str, series: Sequence[RawSeries], budget: RequestBudget) -> None:
         self.tenant = tenant
         self.series = series
-        self.budget = budget  #: of its request, which need not be the request of the thread that prepares it
-        self.is_deferred = False  #: it decompressed to more than it claimed, and is left to its own thread
+        self.budget = budget  #: the budget of this push's request; the preparing thread may belong to another request
+        self.is_deferred = False  #: the push decompressed to more than its declared size, so its own thread prepares it
         self.known: list[CachedSeries] = []  #: cache entry of each series
         self.read_ns = 0  #: when it was prepared
-        self.wait = PushWait(1)  # counts the preparation
+        self.wait = PushWait(1)  # the preparation counts as one unresolved write
         self.is_sent = False  #: whether all writes have been submitted
         self.items: list[_Item] = []  #: one per profile
-        #: Items with series that must be registered first. The push's own thread does that, so that others need not
-        #: wait.
+        #: Items whose series must be registered first. The push's own thread registers them, so that other pushes need
+        #: not wait.
         self.new_items: list[_Item] = []
-        self.writes: list[Write] = []  #: of all items
+        self.writes: list[Write] = []  #: the writes of all items
         self.refusal: Rejection | Exception | None = None  #: why the whole push is rejected
 
     def refuse(self, why: Rejection | Exception) -> None:
@@ -139,11 +140,13 @@ class Distributor:
         hash_seed: int = 0,
         totals: DeltaTotals | None = None,
     ) -> None:
-        """``admission`` returns why no push can be accepted now, or None. It is called before any work.
+        """Create the distributor.
+
+        ``admission`` is called before any work is done. It returns the reason why pushes cannot be accepted now, or
+        None. ``hash_seed`` must be unpredictable, so that a sender cannot choose colliding labels.
 
         Without ``rates`` and ``series``, the limits shared between distributors are not enforced. Without
         ``elections``, HA replicas of Prometheus are stored separately. Without ``totals``, delta metrics are rejected.
-        ``hash_seed`` must be unpredictable, so that a sender cannot choose colliding labels.
         """
         self._jobs: deque[_Job] = deque()  # waiting to be prepared
         self._prepares = threading.Lock()
@@ -259,7 +262,7 @@ class Distributor:
         writes: list[Write] = []
         sent: list[_Job] = []
         for job in jobs:
-            # Once ``open`` is 0, the push's own thread may continue with it.
+            # Once ``open`` is 0, the push's own request thread may resume processing the push.
             own = [] if job.new_items else job.writes
             job.is_sent = not (job.new_items or job.is_deferred)
             job.wait.open = len(own)
@@ -270,7 +273,7 @@ class Distributor:
                 job.wait.ring()
         if not writes or self._batcher.submit(writes):
             return
-        if len(sent) > 1:  # some may fit individually
+        if len(sent) > 1:  # some pushes may still fit if they are submitted one by one
             for job in sent:
                 self._submit([job])
             return
@@ -290,7 +293,7 @@ class Distributor:
         token = CURRENT_BUDGET.set(job.budget)
         try:
             self._read_all(job, is_batched)
-        except Exception as error:  # belongs to this push, not to the thread that prepares it
+        except Exception as error:  # the error belongs to this push, not to the request of the preparing thread
             job.refuse(error)
         finally:
             CURRENT_BUDGET.reset(token)
@@ -426,8 +429,8 @@ def _stored(groups: Sequence[FastPathGroup | PreparedGroup]) -> tuple[tuple[str,
 
 
 def _leave_out(item: _Item, rejections: Mapping[int, Rejection]) -> None:
-    """Remove the rejected groups from a profile. The others are still stored."""
-    prepared: Any = item.prepared  # either kind, with its own type of groups
+    """Remove the rejected groups from a profile. The remaining groups are still stored."""
+    prepared: Any = item.prepared  # from the fast path or the slow path, each of which has its own group type
     rejected = [about_series(why, prepared.groups[index].labels) for index, why in rejections.items()]
     groups = tuple([group for index, group in enumerate(prepared.groups) if index not in rejections])
     prepared = replace(prepared, groups=groups, rejected_groups=(*prepared.rejected_groups, *rejected))
@@ -510,7 +513,8 @@ def _without_ids(result: ItemResult) -> ItemResult:
     return result._replace(profile_ids=(), samples=0, series_count=0) if result.profile_ids else result
 
 
-#: Size of the series cache over all tenants, at about 4 kB per series. Above it the cache is cleared.
+#: Maximum number of cached series across all tenants, at about 4 kB each. The cache is cleared when it exceeds the
+#: limit.
 MAX_SERIES = 4096
 
 
@@ -522,7 +526,7 @@ class CachedSeries:
     limits: Limits
     labels: Labels | Rejection  #: before relabelling
     label_bytes: int  #: as they were sent
-    reader: FastPathDecoder | None = None  #: None where rules may drop sample types
+    reader: FastPathDecoder | None = None  #: None if relabelling rules may drop sample types
     #: Generation, types and placement hash of the last profile whose series were all registered.
     registered: tuple[object, ...] = ()
 

@@ -52,7 +52,7 @@ class Queues(Protocol):
         ...
 
     def payloads(self, names: Sequence[str]) -> list[bytes | None]:
-        """Return the payloads, None for those that have expired."""
+        """Return the payloads, with None in place of each expired payload."""
         ...
 
     def drop(self, instance: str) -> int:
@@ -60,9 +60,7 @@ class Queues(Protocol):
         ...
 
     def drop_reads(self, instance: str) -> int:
-        """Delete the queue of read requests, and return how many messages it had. Their callers have
-        already timed out.
-        """
+        """Delete the read queue and return the number of messages in it. Their senders have already timed out."""
         ...
 
 
@@ -73,7 +71,7 @@ class QueueOutcome:
     instance: str
     messages: int = 0  #: push messages removed
     records: int = 0  #: records stored by a quorum
-    refused: int = 0  #: records that a quorum rejected, such as those that are now too old
+    refused: int = 0  #: records that a quorum rejected, for example because they are now too old
     gone: int = 0  #: payloads that had expired
     damaged: int = 0  #: messages and records that cannot be read
     reads: int = 0  #: read messages deleted
@@ -105,7 +103,7 @@ class Rerouter:
         clock_seconds: Callable[[], float],
         deadline_seconds: float,
     ) -> None:
-        """``deadline_seconds`` is how long one message may take to reach its quorum."""
+        """Create the rerouter. ``deadline_seconds`` is how long one message may take to reach its quorum."""
         self._queues = queues
         self._placement = placement
         self._batcher = batcher
@@ -181,9 +179,7 @@ class Rerouter:
         return None
 
     def _placed(self, instance: str, raw: bytes, wait: PushWait) -> list[Write] | NoReplicaSet:
-        """Return one write for each replica set that owns some of the record's groups on the current ring. Raises
-        RecordError.
-        """
+        """Return one write per replica set that currently owns some of the record's groups. Raises RecordError."""
         if raw.startswith(SAMPLES_MAGIC):
             return self._placed_samples(instance, raw, wait)
         record = decode_record(raw)

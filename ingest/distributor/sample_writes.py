@@ -16,7 +16,7 @@ from ingest.storage.metrics.record import encode_samples
 from ingest.storage.metrics.samples import Samples
 from ring.core.quorum import QuorumOutcome
 
-#: Timestamps probed per round trip in the search for the oldest accepted one.
+#: How many timestamps are probed per round trip when searching for the oldest accepted timestamp.
 _PROBES: Final = 16
 
 
@@ -64,7 +64,8 @@ class SampleWriter:
         counted as stored.
         """
         timestamps, places = np.unique(samples.times_ms, return_index=True)
-        low, high = 1, len(timestamps)  # timestamps before low are rejected, those from high on accepted
+        # timestamps before index low are rejected; timestamps from index high are accepted
+        low, high = 1, len(timestamps)
         while low < high:
             tried = np.unique(np.linspace(low, high - 1, _PROBES).astype(np.int64))
             probes = [samples.where(np.arange(len(samples)) == one) for one in places[tried].tolist()]

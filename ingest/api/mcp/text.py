@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-#: Default, minimum and maximum size of a result. A token is about four bytes.
+#: Default, minimum and maximum size of a result. A model token is about four bytes.
 DEFAULT_BYTES, LEAST_BYTES, MOST_BYTES = 4000, 1000, 32_000
 #: Longer names are shortened in the middle with ``CUT``. Tools accept the shortened form as an argument.
 _NAME_CHARS = 200

@@ -31,7 +31,7 @@ _UNUSED = ("profileId", "profile_id", "originalPayload", "original_payload")
 
 
 def proto_of(body: bytes) -> bytes | Rejection:
-    """Convert a JSON profiles request to protobuf. Returns ``bad_request`` if it is malformed."""
+    """Convert a JSON profiles request to protobuf. Return a ``bad_request`` rejection if the request is malformed."""
     try:
         return _profiles_of(body)
     except ConnectError as error:
@@ -39,7 +39,7 @@ def proto_of(body: bytes) -> bytes | Rejection:
 
 
 def metrics_of(body: bytes) -> bytes | Rejection:
-    """Convert a JSON metrics request to protobuf. Returns ``bad_request`` if it is malformed."""
+    """Convert a JSON metrics request to protobuf. Return a ``bad_request`` rejection if the request is malformed."""
     try:
         document = _document(body)
         found = [document]

@@ -30,7 +30,8 @@ from ingest.wiring.alertmanager import config_of, delete_config, load_config, pr
 PREFIX: Final = "alertmanager/api/v2"
 _FILTERS: Final = ("filter", "receiver", "active", "silenced", "inhibited", "unprocessed", "muted")
 _WITHHELD: Final = BLANK.alertmanager_config.replace("No configuration is loaded", "Only admins see the configuration")
-#: Status of a tenant without a configuration. Grafana's data source test needs it before one can be loaded.
+#: The status that is returned for a tenant without a configuration. Grafana's data source test requests the status
+#: before the user can upload a configuration.
 _BLANK_STATUS: Final = {
     "cluster": {"status": "disabled", "peers": []},
     "config": {"original": BLANK.alertmanager_config},
@@ -57,7 +58,7 @@ class _AlertmanagerView(PrometheusView):
 
     def handle_exception(self, exc: Exception) -> HttpResponse:
         """Convert an exception into an error response."""
-        if isinstance(exc, _DisabledError):  # not 404, for which mimirtool hides the message
+        if isinstance(exc, _DisabledError):  # not 404, because mimirtool would hide the message
             return responses.failure(
                 412, "unavailable", "Tenants have no Alertmanager: set PHLARE_ALERTMANAGER_PROGRAM."
             )
@@ -106,7 +107,7 @@ class ConfigView(_AlertmanagerView):
         responses={201: None},
     )
     def post(self, request: Request) -> HttpResponse:
-        """Replace the configuration with `alertmanager_config` and `template_files`. Returns once it is in effect."""
+        """Replace the configuration with `alertmanager_config` and `template_files`. Waits until it is loaded."""
         text = settings_text(self.body(request))
         if isinstance(text, Rejection):
             raise InvalidConfigError(text.message)

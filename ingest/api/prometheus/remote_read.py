@@ -19,7 +19,7 @@ from ingest.querier.samples import StoredSamples
 
 #: Maximum request size. A request only contains selectors.
 _MAX_BYTES = 1 << 20
-#: Limit on all queries of a request together. The querier applies the same limit to each query.
+#: Limit on the total samples of all queries in a request. The querier also applies this limit to each query.
 MAX_SAMPLES = 3_000_000
 
 
@@ -43,7 +43,8 @@ class ReadView(PrometheusView):
 def _select(stored: StoredSamples, queries: Sequence[RemoteReadQuery]) -> list[Series]:
     """Return the result of each query.
 
-    The sample limit for one query applies to all results together. Raises TooManySamplesError if they exceed it.
+    The sample limit for one query applies to all results together. Raises TooManySamplesError if the total exceeds that
+    limit.
     """
     results: list[Series] = []
     samples = 0

@@ -30,7 +30,8 @@ PATHS = ("api/v1/push", "api/v1/write")
 
 _VERSION_1, _VERSION_2 = "prometheus.WriteRequest", "io.prometheus.write.v2.Request"
 _READERS = {_VERSION_1: read_version_1, _VERSION_2: read_version_2}
-#: Headers that report to a version 2 sender what was stored. Without them, it assumes a version 1 server.
+#: Headers that tell a remote write 2.0 sender how much was stored. Without these headers, the sender assumes a 1.0
+#: server.
 _WRITTEN = "X-Prometheus-Remote-Write-{}-Written"
 
 _RETRY_AFTER_SECONDS = 2
@@ -117,7 +118,7 @@ def _result_response(result: PushResult) -> HttpResponse:
         return _error_response(Rejection(first.reason or Reason.UNKNOWN, first.message))
     message = "; ".join(f"{sum(one.dropped.values())} samples {one.reason}: {one.message}" for one in bad)
     response = _error_response(Rejection(first.reason or Reason.UNKNOWN, message))
-    response.status_code = 400  # also for the series limit: the rest of the request is stored
+    response.status_code = 400  # even for the series limit, because the rest of the request was stored
     return response
 
 

@@ -115,7 +115,7 @@ class TokensView(TenantAdminView):
         responses={201: shapes.NewTokenResponse, **_ERRORS},
     )
     def post(self, request: Request) -> HttpResponse:
-        """Create a token. It is returned only in this response, and becomes valid within seconds."""
+        """Create a token. The token is shown only in this response, and becomes valid within seconds."""
         tenant = self.tenant()
         query = self.read_query(shapes.CreateTokenQuery, reject_others=True)
         lifetime_ms = query["expires_in"]
@@ -164,7 +164,7 @@ class AccessLogView(AdministrationView):
 
 
 def _novelty(tenant: str) -> dict[str, object]:
-    """Return the response fields that warn if the tenant does not exist yet, in case its name is misspelt."""
+    """Return response fields with a warning if the tenant does not exist yet, because its name may be misspelt."""
     found = new_tenant(tenant)
     return {"tenant_is_new": found is not None, "similar_tenant": found.similar if found else ""}
 

@@ -77,7 +77,7 @@ class GrantResponse(serializers.Serializer):
 
 
 class WhoResponse(serializers.Serializer):
-    """Sender of the request, and its rights."""
+    """The user or token that sent the request, and its permissions."""
 
     access_enabled = serializers.BooleanField(
         help_text="Whether access control is on. If it is off, every request may do everything."

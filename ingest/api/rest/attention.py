@@ -41,8 +41,9 @@ class AttentionView(ApiView):
 
     @extend_schema(operation_id="attention", responses={200: AttentionResponse, 400: ErrorResponse, 503: ErrorResponse})
     def get(self, request: Request) -> HttpResponse:
-        """List findings that need attention: firing alerts, slower releases, unusual load, memory growth, rejected
-        pushes and server problems.
+        """List the findings that need attention.
+
+        Findings cover firing alerts, slower releases, unusual load, memory growth, rejected pushes and server problems.
         """
         found = get_attention(self.tenant(), caller_of(request._request).name)
         return self.shown(

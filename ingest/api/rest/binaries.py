@@ -47,5 +47,5 @@ class BinariesView(ApiView):
 
     @extend_schema(operation_id="binaries", responses={200: BinariesResponse, 400: ErrorResponse, 503: ErrorResponse})
     def get(self, request: Request) -> HttpResponse:
-        """List the native binaries whose debug information was uploaded, or is missing in flame graphs."""
+        """List the native binaries that have uploaded debug information, or that appear in flame graphs without it."""
         return json_response({"binaries": [asdict(one) for one in get_uploads().all(self.tenant())]})

@@ -36,7 +36,8 @@ _ERRORS = {400: ErrorResponse, 503: ErrorResponse}
 #: Largest merged pprof that is converted to OTLP. The conversion loops over samples in Python.
 _OTLP_SOURCE_BYTES = 1 << 26
 
-#: Media types of exports. The binary type comes first, because generated clients use the first for all formats.
+#: Media types of exports. The binary type comes first, because generated clients use the first media type for every
+#: format.
 _CONTENT_TYPES = sorted(
     {one.content_type.partition(";")[0] for one in EXPORTERS.values()}, key=lambda kind: (kind != _BYTES, kind)
 )
@@ -128,7 +129,7 @@ class DiffView(ApiView):
         operation_id="diff", parameters=[shapes.GraphDiffQuery], responses={200: shapes.DiffResponse, **_ERRORS}
     )
     def get(self, request: Request) -> HttpResponse:
-        """Merge two selections into one flame graph with the values of both."""
+        """Merge two selections into one flame graph that has the values of both selections."""
         query = self.read_query(shapes.GraphDiffQuery)
         left, right = _sides(self.tenants(), query)
         result = processes.get_querier().diff(left, right, query["max_nodes"])
@@ -151,7 +152,7 @@ class TopDiffView(ApiView):
         operation_id="topDiff", parameters=[shapes.TopDiffQuery], responses={200: shapes.TopDiffResponse, **_ERRORS}
     )
     def get(self, request: Request) -> HttpResponse:
-        """List the functions of two selections side by side, the largest change of their share first."""
+        """List the functions of two selections side by side, sorted by the change in their share, largest first."""
         query = self.read_query(shapes.TopDiffQuery)
         querier = processes.get_querier()
         left, right = (querier.merge_by_name(side, None) for side in _sides(self.tenants(), query))

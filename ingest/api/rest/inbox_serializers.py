@@ -41,7 +41,7 @@ class InboxQuery(serializers.Serializer):
     limit = CountField(required=False, default=DEFAULT_ROWS, min_value=1, max_value=MAX_ROWS)
 
     def validate_verdict(self, value: str) -> frozenset[str]:
-        """Parse the comma-separated statuses, and reject unknown ones."""
+        """Parse the comma-separated statuses, and reject any unknown status."""
         words = frozenset(filter(None, value.split(",")))
         unknown = sorted(words - set(PushStatus))
         if unknown:

@@ -65,7 +65,8 @@ class PushView(ApiView):
         """Store one pprof profile, gzipped or not. The content type is ignored.
 
         Returns 200 once the profile is durable on a quorum of ingesters. A profile whose samples have labels is split
-        into series. If only some of the series are rejected, the status is still 200, and `rejected` lists them.
+        into series. If only some of the series are rejected, the status is still 200, and `rejected` lists the rejected
+        series.
 
         A 4xx status means that nothing was stored. Retry only after a 429 or a 503. A profile with a timestamp is never
         stored twice. Send profiles that have no timestamp to `/api/v1/upload`.

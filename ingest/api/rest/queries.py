@@ -78,7 +78,7 @@ class LabelNamesView(ApiView):
         operation_id="labelNames", parameters=[shapes.SelectorQuery], responses={200: shapes.NamesResponse, **_ERRORS}
     )
     def get(self, request: Request) -> HttpResponse:
-        """List the label names of the matching series, sorted, private ones included."""
+        """List the sorted label names of the matching series, including private labels."""
         query = self.read_query(shapes.SelectorQuery)
         result = processes.get_querier().label_names(_selection(self.tenants(), query))
         return self.answer(result, names=list(result.value))

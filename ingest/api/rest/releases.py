@@ -43,7 +43,9 @@ class ReleasesView(ApiView):
         responses={200: ReleasesResponse, 400: shapes.ErrorResponse, 503: shapes.ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """List the releases that began in the range. Releases that were already running at its start are excluded."""
+        """List the releases that began in the range. Releases that were already running at the start of the range are
+        excluded.
+        """
         query = self.read_query(shapes.ProfileQuery)
         tenants = self.tenants()
         label = processes.get_limits(tenants[0]).release_label

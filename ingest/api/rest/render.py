@@ -34,7 +34,7 @@ from ingest.text.units import no_time, parse_time_ns
 from ingest.time_units import NS_PER_MS
 from ingest.wiring import processes
 
-#: Maximum number of series in ``groups``. Those with the largest totals are returned.
+#: Maximum number of series in ``groups``. The series with the largest totals are returned.
 _MAX_GROUPS = 500
 #: Minimum node limit of the merged profile from which a call graph is drawn.
 _DOT_SOURCE_NODES = 512

@@ -74,7 +74,7 @@ class ReportQuery(RangeQuery):
 
 
 class ComparisonFileQuery(DiffQuery):
-    """Two queries to compare. The left one is the baseline."""
+    """Two queries to compare. The left query is the baseline."""
 
     partial = None  # reports are never partial
     format = ChoiceField(choices=FORMATS, default="html", help_text="Format of the file.")
@@ -118,8 +118,9 @@ class ComparisonFileView(ApiView):
 
     @extend_schema(operation_id="diffReport", parameters=[ComparisonFileQuery], responses={**_FILES, **_ERRORS})
     def get(self, request: Request) -> HttpResponse:
-        """Download a comparison. The file shows the functions that caused the difference, their source lines and both
-        flame graphs.
+        """Download a comparison as a file.
+
+        The file shows the functions that caused the difference, their source lines and both flame graphs.
         """
         query, tenants = self.read_query(ComparisonFileQuery), self.tenants()
         found = get_explanation(*sides_of(tenants, query))

@@ -79,7 +79,7 @@ class RingHistoryView(ApiView):
         responses={200: shapes.RingHistoryResponse, 503: ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """List the latest ring changes with their reasons, newest first. The last thousand are retained."""
+        """List the latest ring changes with their reasons, newest first. The last 1,000 changes are retained."""
         try:
             changes = ring_history(self.read_query(shapes.LinesQuery)["limit"])
         except redis.RedisError as error:

@@ -82,7 +82,7 @@ class ApiView(APIView):
         return self._tenants
 
     def tenant(self) -> str:
-        """Return the request's single tenant. Raises RequestRejectedError if it names several."""
+        """Return the request's single tenant. Raises RequestRejectedError if the request names several tenants."""
         tenant = only_one(self.tenants())
         if isinstance(tenant, Rejection):
             raise RequestRejectedError(tenant)

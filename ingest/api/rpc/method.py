@@ -38,7 +38,7 @@ class RpcCall(NamedTuple):
 
     @property
     def tenant(self) -> str:
-        """The call's single tenant. Raises ConnectError if it names several."""
+        """The call's single tenant. Raises ConnectError if the call names several tenants."""
         if len(self.tenants) == 1:
             return self.tenants[0]
         tenant = only_one(self.tenants)

@@ -21,8 +21,8 @@ class CpuLedger:
     """Divides the CPU time of each thread among the thread's samples.
 
     Samples of a running thread are proportional to CPU time. Samples of a thread that is waiting for a core are biased,
-    because long bursts of work are preempted more often than short bursts. They are therefore only used to make up for
-    missing samples of the running thread.
+    because long bursts of work are preempted more often than short bursts. Samples of a waiting thread are therefore
+    used only if there are too few samples of the running thread.
     """
 
     def __init__(self, period_ns: int) -> None:
@@ -57,7 +57,8 @@ class CpuLedger:
         times: Counter[Stack] = Counter()
         for account in self._accounts.values():
             times.update(self._divide(account))
-        # The total and the threads' counters are read at slightly different times; the next window makes up for it.
+        # The total and the per-thread counters are read at slightly different times. The next window corrects the
+        # difference.
         missing_ns = total_ns - times.total() - self._excess_ns
         self._excess_ns = min(max(-missing_ns, 0), 2 * self._period_ns)
         if missing_ns > 0:
@@ -71,6 +72,6 @@ class CpuLedger:
     def _divide(self, account: _Account) -> Counter[Stack]:
         if not account.waiting:
             return divided(account.cpu_ns, account.running or Counter([UNSEEN]))
-        # Half the expected number of samples is enough to explain all the time.
+        # If the running thread has at least half the expected number of samples, those samples get all of its time.
         running_ns = min(account.cpu_ns, 2 * self._period_ns * account.running.total())
         return divided(running_ns, account.running) + divided(account.cpu_ns - running_ns, account.waiting)

@@ -24,7 +24,7 @@ from ingest.cli.attach.stack_reader import SymbolCache, UnsupportedPythonError, 
 from ingest.cli.attach.windows import Window
 from ingest.time_units import NS_PER_SECOND
 
-#: The rate drops rather than the sampler using more than a quarter of a core.
+#: The sampler lowers its sampling rate if necessary, so that it uses at most a quarter of a core.
 _MIN_SLEEP_RATIO = 3
 _EXIT_CHECK_TICKS = 10
 
@@ -86,7 +86,7 @@ class CpuSampler:
         """Sample until the window ends; return the number of processes that were seen."""
         deadline, seen, busy_seconds = time.monotonic() + seconds, set(self._samplers), 0.0
         for tick in count():
-            # Random intervals cannot fall into step with a periodic program.
+            # Random intervals prevent the samples from synchronizing with a periodic program.
             time.sleep(max(jitter(0.5, 1.5) / self._rate_hz - busy_seconds, _MIN_SLEEP_RATIO * busy_seconds))
             switch_ms, began = last_switch_ms(), time.thread_time()
             self._tick(switch_ms)
@@ -103,7 +103,7 @@ class CpuSampler:
 
     def _tick(self, switch_ms: float | None) -> None:
         pids = list(self._samplers)
-        for pid in pids:  # grows by new children, which are sampled in the same tick
+        for pid in pids:  # new children are appended to the list, and sampled in the same tick
             sampler = self._samplers[pid]
             try:
                 sampler.sample(switch_ms)
@@ -116,7 +116,7 @@ class CpuSampler:
                     pids.append(child)
 
     def _total_ns(self) -> int:
-        """Return the CPU time of all sampled processes, including that of the exited children that they have reaped."""
+        """Return the CPU time of all sampled processes, including the time of exited children that have been reaped."""
         total_ns = 0
         for pid in self._samplers:
             with suppress(OSError):

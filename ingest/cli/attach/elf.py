@@ -7,7 +7,7 @@ import struct
 from collections.abc import Collection
 
 _MAGIC = b"\x7fELF\x02\x01"
-_HEADER = struct.Struct("<32xQQ8xH2xH")  # offsets of the program and section headers, and their numbers
+_HEADER = struct.Struct("<32xQQ8xH2xH")  # offsets and counts of the program headers and section headers
 _SEGMENT = struct.Struct("<I4xQQ32x")  # type, offset, address
 _SECTION = struct.Struct("<4xI16xQQI20x")  # type, offset, size, link
 _SYMBOL = struct.Struct("<I2xHQ8x")  # name, section, address

@@ -33,7 +33,7 @@ class Meter:
         return now
 
     def take(self) -> CpuInterval:
-        """Return what was measured since the last call, or since the beginning."""
+        """Return the measurements since the previous call, or since the meter was created."""
         now = self.look()
         spent = {pid: _since(self._before.get(pid, CpuTimes()), last) for pid, last in self._last.items()}
         lasting = _threads(self._before) & _threads(now)

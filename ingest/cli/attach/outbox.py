@@ -11,12 +11,13 @@ from functools import partial
 
 from ingest.cli.server import Server, ServerUnreachableError, repeated
 
-#: The oldest profiles beyond this number are dropped: ten minutes at the default interval.
+#: Maximum number of queued profiles, which is ten minutes at the default interval. The oldest profiles are dropped
+#: first.
 MAX_WAITING = 60
 
 
 class Outbox:
-    """The upload queue for one series. If an upload fails temporarily, it is retried when the next profile is added."""
+    """The upload queue for one series. After a temporary failure, the upload is retried with the next profile."""
 
     def __init__(self, server: Server, labels: list[tuple[str, str]]) -> None:
         self._server, self._labels = server, labels

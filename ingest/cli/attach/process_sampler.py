@@ -12,14 +12,17 @@ from ingest.cli.attach.samples import Frame, Stack
 from ingest.cli.attach.scheduler import RunState, ThreadCounters, ThreadProbe, ThreadStatus, run_state
 from ingest.cli.attach.stack_reader import StackReader, SymbolCache, UnsupportedPythonError, open_stack_reader
 
-#: The frame for a library's native threads. It is placed under the Python call that waits for them, if there is one.
+#: The frame that represents a library's native threads. If a Python call is waiting for those threads, the frame is
+#: placed under that call.
 NATIVE_THREADS = Frame("(native threads)")
 #: A thread that is blocked in one of these modules waits for another Python thread, not for a library.
 _SYNCHRONIZATION = ("/threading.py", "/queue.py", "/concurrent/futures/thread.py", "/multiprocessing/pool.py")
-#: A process without a readable Python is checked again after this many ticks: it may be starting, or call exec.
+#: A process without a readable Python interpreter is checked again after this many ticks, because the process may still
+#: be starting or may call exec.
 _RETRY_TICKS = 10
 _FULL_SCAN_TICKS = 100
-#: A call that had blocked longer than this before native threads began to work has not started that work.
+#: A call that was already blocked for more than this many ticks when native threads began to work is not considered the
+#: cause of that work.
 _CALL_TICKS = 20
 _RUNNING = (RunState.ON_CPU, RunState.DISPLACED)
 
@@ -31,7 +34,7 @@ class _Thread:
     status: ThreadStatus | None = None
     state: RunState = RunState.BLOCKED
     active_tick: int = -1  #: the latest tick at which it had run
-    call: Stack = ()  #: where it may be waiting for, or working with, native threads
+    call: Stack = ()  #: the stack at which the thread may be waiting for native threads or working with them
     last_sample: Stack = ()
 
 
@@ -39,7 +42,9 @@ class ProcessSampler:
     """The sampler of one process."""
 
     def __init__(self, pid: int, ledger: CpuLedger, blocking_lines: set[Frame], symbols: SymbolCache) -> None:
-        """``blocking_lines`` collects the source lines at which threads were seen blocked. Forked processes share this
+        """Create the sampler of one process.
+
+        ``blocking_lines`` collects the source lines at which threads were seen blocked. Forked processes share this
         set.
         """
         self._pid, self._ledger, self._blocking_lines, self._symbols = pid, ledger, blocking_lines, symbols
@@ -86,7 +91,7 @@ class ProcessSampler:
         states: dict[int, int] | None = None
         native: list[RunState] = []
         for tid, thread in self._threads.items():
-            with suppress(OSError):  # the thread has just ended, or its stack has changed under the reader
+            with suppress(OSError):  # the thread has just ended, or its stack changed during the read
                 if thread.probe.counters() == thread.counters:
                     continue
                 states = self._thread_states() if states is None else states
@@ -140,7 +145,8 @@ class ProcessSampler:
         """Return the address of the thread's ``PyThreadState``; 0 if it has none."""
         if thread.status is not None and thread.status.inner_tid in states:
             return states[thread.status.inner_tid]
-        # After a fork, the only thread may still have the id that it had in the parent. It is the oldest in the list.
+        # After a fork, the state of the only thread may still have the thread id from the parent. That state is the
+        # oldest in the list.
         return next(reversed(states.values()), 0) if tid == self._pid else 0
 
     def _sample_python(self, tid: int, thread: _Thread, thread_state: int) -> None:
@@ -152,7 +158,8 @@ class ProcessSampler:
                 frames, counters = self._reader.raw_frames(thread_state), thread.probe.counters()
         else:
             frames, counters = self._reader.raw_frames(thread_state), thread.probe.counters()
-        # With another timeslice, the state no longer applies: a running thread has gone to sleep, or another has woken.
+        # If the thread has had another timeslice, the observed state is stale: a running thread may have gone to sleep,
+        # or a sleeping thread may have woken.
         if counters.timeslices != thread.counters.timeslices or not (stack := self._reader.resolve(frames)):
             return
         if thread.state is RunState.BLOCKED:
@@ -160,10 +167,11 @@ class ProcessSampler:
             if not stack[-1].file.endswith(_SYNCHRONIZATION) and thread.probe.waits_on_futex():
                 thread.call = stack
         elif thread.state is RunState.RUNNABLE and stack[-1] in self._blocking_lines:
-            thread.call = call if call == stack else ()  # woken, and still inside that call
+            thread.call = call if call == stack else ()  # the thread has woken but is still inside that call
         else:
             self._ledger.sample(thread, stack, thread.state in _RUNNING)
-            # The caller of a BLAS routine does not wait: it does a share of the work, for many ticks in one place.
+            # The caller of a BLAS routine does not block. It does part of the work itself, and stays at the same stack
+            # for many ticks.
             thread.call, thread.last_sample = stack if stack == thread.last_sample else (), stack
 
     def _sample_native(self, states: list[RunState]) -> None:

@@ -45,7 +45,7 @@ def parent_of(pid: int) -> int:
 
 
 def owner_of(pid: int) -> int | None:
-    """Return the user a process runs as, or None when it is gone."""
+    """Return the user that a process runs as, or None if the process has exited."""
     try:
         return (_PROC / str(pid)).stat().st_uid
     except OSError:
@@ -53,7 +53,7 @@ def owner_of(pid: int) -> int | None:
 
 
 def all_pids() -> Iterator[int]:
-    """Yield the processes of this machine or container; none on systems without /proc."""
+    """Yield the pids of all processes on this machine or in this container. Yield nothing if there is no /proc."""
     return (int(entry) for entry in (os.listdir(_PROC) if _PROC.is_dir() else ()) if entry.isdecimal())
 
 
@@ -74,7 +74,7 @@ def running(command: tuple[str, ...], owner: int | None) -> set[int]:
 
 
 def spent_by(pid: int) -> CpuTimes | None:
-    """Return the CPU time of a process, or None when it is gone."""
+    """Return the CPU time of a process, or None if the process has exited."""
     total = _stat(_PROC / str(pid) / "stat")
     if not total or total[0] == "Z":
         return None
@@ -105,9 +105,9 @@ def _time_ns(fields: list[str]) -> int:
 
 
 def _stat(path: Path) -> list[str]:
-    """Return the fields of ``/proc/<pid>/stat`` that follow the process name, which may contain spaces and parentheses.
+    """Return the fields of ``/proc/<pid>/stat`` after the process name.
 
-    The result is empty if the process has exited.
+    The name may contain spaces and parentheses. The result is empty if the process has exited.
     """
     try:
         return path.read_text(encoding="utf-8", errors="replace").rpartition(")")[2].split()

@@ -1,4 +1,4 @@
-"""Pauses one thread of another process for some microseconds, so that its stack does not change while it is read."""
+"""Pauses a thread of another process for a few microseconds, so that its stack can be read consistently."""
 
 from __future__ import annotations
 
@@ -11,14 +11,15 @@ from functools import cache
 
 _DETACH, _SEIZE, _INTERRUPT = 17, 0x4206, 0x4207
 _WAIT_ALL = 0x40000000  # __WALL: also wait for threads
-#: A running thread stops within microseconds. Sleeping meanwhile could cost this process its core, and on a busy
-#: machine the thread would stay paused until this process is scheduled again.
+#: How long to busy-wait for a thread to stop. A running thread stops within microseconds. If this process slept
+#: instead, it could lose its core, and on a busy machine the thread would stay paused until this process is scheduled
+#: again.
 _SPIN_SECONDS = 0.0005
 
 
 @contextmanager
 def paused(tid: int) -> Iterator[None]:
-    """Pause a thread for the duration of the block. Raises OSError if it has ended or a debugger is attached.
+    """Pause a thread for the duration of the block. Raises OSError if the thread has ended or a debugger is attached.
 
     No signal is sent, and the kernel resumes the thread if this process is killed.
     """
@@ -33,11 +34,13 @@ def paused(tid: int) -> Iterator[None]:
     try:
         yield
     finally:
-        # If the thread stopped for a signal of its own rather than for the interrupt, it still has to receive it.
+        # If the thread stopped because of a signal rather than the interrupt, that signal must be delivered when the
+        # thread resumes.
         try:
             _ptrace(_DETACH, tid, 0 if status >> 16 else os.WSTOPSIG(status))
         except ProcessLookupError:
-            os.waitpid(tid, _WAIT_ALL)  # killed while paused; its parent is notified only after this
+            # the thread was killed while paused; its parent is notified only after this wait
+            os.waitpid(tid, _WAIT_ALL)
             raise
 
 

@@ -17,7 +17,7 @@ _END_SECONDS = 30
 
 
 class SamplerError(Exception):
-    """py-spy wrote no output. The message is py-spy's own."""
+    """py-spy wrote no output. The exception carries py-spy's error message."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,8 +28,8 @@ class Sampler:
     pid: int
     rate_hz: int
     with_children: bool
-    with_waiting: bool  #: also idle threads
-    with_native: bool = False  #: also frames of C, C++ and Cython
+    with_waiting: bool  #: whether to include idle threads
+    with_native: bool = False  #: whether to include C, C++ and Cython frames
 
     def command(self, seconds: int, output: Path) -> Sequence[str]:
         """Return the command line."""
@@ -42,7 +42,7 @@ class Sampler:
 
 
 def find_program() -> str | None:
-    """Return the path of py-spy: beside this Python, where pip installs it, or in PATH."""
+    """Return the path of py-spy. Look next to this Python executable, where pip installs it, and then in PATH."""
     here = os.path.dirname(sys.executable)
     return shutil.which("py-spy", path=os.pathsep.join([here, os.environ.get("PATH", os.defpath)]))
 

@@ -16,7 +16,7 @@ class Frame(NamedTuple):
     line: int = 0
 
 
-Stack: TypeAlias = tuple[Frame, ...]  #: from the outermost function
+Stack: TypeAlias = tuple[Frame, ...]  #: outermost function first
 Samples: TypeAlias = dict[tuple[int, int], Counter[Stack]]  #: by process and thread
 
 _THREAD = re.compile(r"(?:Process ([0-9]+) )?Thread ([0-9]+) ")

@@ -20,7 +20,7 @@ _SCHED_SETATTR_SYSCALLS = {"x86_64": 314, "aarch64": 274}
 _SCHED_ATTR = struct.Struct("=II8xi4xQ16x")  # size, policy, nice, timeslice
 _MIN_SLICE_NS = 100_000
 _CPU_CLOCK_SCHED = 2
-#: Two threads whose last switches are closer than this have switched with each other.
+#: If the last context switches of two threads are closer than this, one thread replaced the other on the same core.
 _SWITCH_MS = 0.1
 
 
@@ -28,7 +28,7 @@ class RunState(Enum):
     """A thread's scheduling state, which determines whether its stack counts as using the CPU."""
 
     ON_CPU = auto()
-    DISPLACED = auto()  #: ran until the sampler took its core for this tick
+    DISPLACED = auto()  #: was running until the sampler took its core for this tick
     PREEMPTED = auto()  #: lost its core earlier, in the middle of its work
     RUNNABLE = auto()  #: waits for a core; either preempted, or woken and still inside the call in which it slept
     BLOCKED = auto()
@@ -59,7 +59,7 @@ def run_state(counters: ThreadCounters, status: ThreadStatus, previous: ThreadSt
     if not status.is_runnable:
         return RunState.BLOCKED
     if counters.timeslices > status.voluntary_switches + status.involuntary_switches:
-        return RunState.ON_CPU  # it got a core once more than it left one
+        return RunState.ON_CPU  # the thread was scheduled in one more time than it was scheduled out
     if previous is not None and previous.voluntary_switches == status.voluntary_switches:
         return RunState.PREEMPTED
     return RunState.RUNNABLE
@@ -70,7 +70,8 @@ class ThreadProbe:
 
     def __init__(self, pid: int, tid: int) -> None:
         self._folder = f"/proc/{pid}/task/{tid}"
-        self._schedstat = os.open(f"{self._folder}/schedstat", os.O_RDONLY)  # read at every tick
+        # stays open, because it is read on every tick
+        self._schedstat = os.open(f"{self._folder}/schedstat", os.O_RDONLY)
 
     def close(self) -> None:
         """Close the open file."""

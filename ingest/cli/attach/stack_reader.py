@@ -22,12 +22,13 @@ _SYMBOLS = ("_PyRuntime", "Py_Version", "PyCode_Type")
 _POINTER, _INT = struct.Struct("<Q"), struct.Struct("<i")
 _OBJECT_TYPE, _OBJECT_LENGTH, _STRING_STATE, _BYTES_DATA = 8, 16, 32, 32
 _ENCODINGS = {1: "latin-1", 2: "utf-16-le", 4: "utf-32-le"}
-#: Frames with this owner or a higher one mark a call from C into the interpreter.
+#: A frame whose owner field has at least this value marks a call from C into the interpreter.
 _OWNED_BY_INTERPRETER = 3
 #: Since 3.14 the low bits of a reference in a frame are tags.
 _TAG_BITS = 3
 
-#: The offsets of the symbols by device, inode and path of a file. With it, a fork can be sampled at once.
+#: Symbol offsets, keyed by a file's device, inode and path. The cache allows a forked process to be sampled
+#: immediately.
 SymbolCache: TypeAlias = dict[tuple[str, str, str], dict[str, int]]
 
 
@@ -97,7 +98,7 @@ class StackReader:
             raise OSError("not a code object")
         name, file, table = (_field(code, at) for at in (layout.code_name, layout.code_file, layout.code_line_table))
         first_line = _INT.unpack_from(code, layout.code_first_line)[0]
-        # An address alone is no key: another code object may reuse it.
+        # The address alone is not a sufficient cache key, because another code object may reuse the address.
         key = (*frame, name, file, table, first_line)
         if key not in self._frames:
             if len(self._frames) >= _MAX_CACHED_FRAMES:
@@ -134,7 +135,10 @@ class StackReader:
 
 
 def open_stack_reader(pid: int, cache: SymbolCache) -> StackReader | None:
-    """Return a reader; None if the process has not loaded Python. Raises UnsupportedPythonError and OSError."""
+    """Return a stack reader, or None if the process has not loaded Python.
+
+    Raises UnsupportedPythonError and OSError.
+    """
     symbols = _python_symbols(pid, cache)
     if not symbols:
         return None

@@ -12,7 +12,8 @@ from collections.abc import Container, Mapping
 from ingest.cli.attach.processes import CpuTimes
 from ingest.cli.attach.samples import Frame, Samples, Stack
 
-#: The stack of CPU time without a sample: programs without Python, and short work.
+#: The placeholder stack for CPU time that has no samples, such as the time of non-Python programs and of very short
+#: work.
 UNSEEN: Stack = (Frame("(threads without samples)"),)
 
 
@@ -24,7 +25,8 @@ def processor_time(samples: Samples, spent: Mapping[int, CpuTimes], period_ns: i
     times: Counter[Stack] = Counter()
     left = {pid: one.total_ns for pid, one in spent.items()}
     is_known = {thread: thread[0] in spent and thread[1] in spent[thread[0]].threads for thread in samples}
-    # Measured threads come first: the remainder of their process bounds the estimates.
+    # Process the measured threads first. The CPU time that remains for their process then limits the estimates for its
+    # other threads.
     for thread, stacks in sorted(samples.items(), key=lambda item: not is_known[item[0]]):
         pid, number = thread
         had_ns = spent[pid].threads[number] if is_known[thread] else stacks.total() * period_ns

@@ -1,4 +1,4 @@
-"""Records consecutive profiles with py-spy. Together they cover all the CPU time that the kernel measured."""
+"""Records consecutive profiles with py-spy. Together the profiles cover all CPU time that the kernel measured."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def windows(sampler: Sampler, seconds: int, stop: threading.Event) -> Iterator[W
                 meter.look()
             spell, ended_ns, ended = meter.take(), time.time_ns(), recording
             has_ended = spent_by(sampler.pid) is None
-            # The next recording runs while this one is read and sent.
+            # Start the next recording first, so that it runs while the current recording is read and sent.
             recording = None if has_ended or stop.is_set() else Recording(sampler, seconds)
             elapsed_ns = ended_ns - began_ns
             times = _times(sampler, _samples(ended, sampler.pid, has_ended), spell, elapsed_ns)
