@@ -142,6 +142,9 @@ class Limits:
     release_label: str = "version"
     """The label that identifies a release; empty if the tenant has none."""
 
+    call_metrics: str = ""
+    """Counters of calls, one selector per line, for services whose profiler counts no calls."""
+
 
 DEFAULT_LIMITS = Limits()
 

@@ -133,6 +133,10 @@ class Querier:
         """Return a querier for the blocks of another catalogue, within the same limits."""
         return Querier(self._fanout.over(catalogue, deletions), self._limits_of, self._now_ms)
 
+    def bounds(self, sel: Selection) -> tuple[int, int]:
+        """Return the range that the tenant limits let a query read, both ends inclusive. Raises QueryRejectedError."""
+        return self._bounds(sel, required=True)
+
     def reads_all_of(self, sel: Selection) -> bool:
         """Return whether the tenant limits allow a query to read the whole range."""
         try:

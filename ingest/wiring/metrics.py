@@ -11,6 +11,7 @@ from ingest.distributor.types import PushResult
 from ingest.metrics.sent_samples import SentHistograms, SentSamples
 from ingest.profiles.labels.selector import names_metrics
 from ingest.promql.series import Series
+from ingest.querier.call_counts import CallCounts
 from ingest.querier.profile_metrics import ProfileMetrics
 from ingest.querier.results_cache import DataVersion, ResultsCache, Stored
 from ingest.querier.samples import AllMetrics, StoredSamples
@@ -30,6 +31,11 @@ def get_metrics(tenants: tuple[str, ...]) -> AllMetrics:
     """Return the metrics of these tenants, for one request."""
     profiles = ProfileMetrics(processes.get_querier(), processes.get_history(), tenants)
     return AllMetrics(profiles, StoredSamples(_querier, tenants))
+
+
+def get_call_counts() -> CallCounts:
+    """Return the reader of call counts."""
+    return CallCounts(processes.get_querier(), get_metrics, processes.get_limits)
 
 
 def get_results_cache() -> ResultsCache:

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from enum import Enum
 
+from ingest.profiles.calls import parse_call_metrics
 from ingest.profiles.formats.text import settings_argument
 from ingest.profiles.labels.relabel import DefaultRulesPosition
 from ingest.profiles.labels.relabel_text import parse_position, parse_rules, parse_sample_type_rules
@@ -257,6 +258,13 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
         _QUERIES,
         "Label whose values identify releases. The Explore page marks where a new release begins and "
         "compares that release with the previous release.",
+    ),
+    LimitInfo(
+        "call_metrics",
+        _QUERIES,
+        "Counters of requests or tasks, one selector per line, such as http_requests_total. Costs per call are "
+        "divided by the first counter that has series for a service, if its profiler counts no calls.",
+        check=lambda text: _error_message(parse_call_metrics(text)),
     ),
     LimitInfo(
         "source_repositories",

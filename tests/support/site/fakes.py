@@ -263,6 +263,9 @@ class MemoryQuerier:
     def count(self, sel: Selection) -> QueryResult[int]:
         return self._answer(len(list(self._rows("count", sel))))
 
+    def bounds(self, sel: Selection) -> tuple[int, int]:
+        return sel.start_ms, sel.end_ms
+
     def label_names(self, sel: Selection) -> QueryResult[tuple[str, ...]]:
         return self._answer(tuple(sorted({name for row in self._rows("label_names", sel) for name, _ in row.labels})))
 

@@ -1,0 +1,84 @@
+"""Decides in which steps the profiles and the call counts of a process cover the same time.
+
+A cost per call is true only over such steps. All arrays have one entry per step. If counting starts or stops within a
+step, that step has all of its cost but only some of its calls, so the steps next to a gap are excluded with the gap.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ingest.promql.series import F64
+
+Mask = NDArray[np.bool_]
+
+
+class HandlerSteps(NamedTuple):
+    """The totals of one handler in one process."""
+
+    has_samples: Mask
+    cpu_ns: F64  #: zeros if the profiles do not measure CPU time
+    calls: F64
+    duration_ns: F64  #: zeros if the sender reports none
+
+
+def covered_by_profile(handlers: Iterable[HandlerSteps], has_samples: Mask, step_ns: int) -> Mask:
+    """Return the steps that the ``calls`` profiles of a process cover. ``has_samples`` marks its steps with any cost.
+
+    A process sends no count for an interval in which no call ended. A step without counts is therefore a gap only if a
+    handler has samples in it, and these cannot belong to a call that was still running.
+    """
+    handlers = list(handlers)
+    has_calls = np.any([one.calls > 0 for one in handlers] or [np.zeros_like(has_samples)], axis=0)
+    if not (has_calls.any() and has_samples.any()):
+        return np.zeros_like(has_samples)
+    is_active = has_samples | has_calls
+    gaps = np.zeros_like(has_samples)
+    for one in handlers:
+        if (uncounted := one.has_samples & ~has_calls).any():
+            gaps |= uncounted & ~_in_flight(one, is_active, step_ns)
+    return ~_widened(gaps, is_active)
+
+
+def covered_by_metric(has_samples: Mask, has_rate: Mask) -> Mask:
+    """Return the steps in which a process has both profiles and samples of the counter.
+
+    The first and last step of a process's life are excluded too, because it is scraped and profiled from different
+    instants.
+    """
+    return ~_widened(~(has_samples & has_rate), np.ones_like(has_samples))
+
+
+def longest_run(mask: Mask) -> tuple[int, int]:
+    """Return the first index and the exclusive end of the longest run of true values. The latest run wins a tie."""
+    edges = np.flatnonzero(np.diff(np.concatenate(([False], mask, [False]))))
+    runs = edges.reshape(-1, 2).tolist()
+    return max(((first, end) for first, end in runs), key=lambda run: (run[1] - run[0], run[0]), default=(0, 0))
+
+
+def _in_flight(handler: HandlerSteps, is_active: Mask, step_ns: int) -> Mask:
+    """Return the steps whose samples fit into the mean duration of the handler's next completed calls."""
+    steps, ends = np.arange(len(is_active)), np.flatnonzero(handler.calls > 0)
+    if not len(ends):
+        return np.zeros_like(is_active)
+    end = ends[np.minimum(np.searchsorted(ends, steps), len(ends) - 1)]
+    # The call ran from the end of the step's last profile until the start of the profile that reported it.
+    last_before_end = np.maximum.accumulate(np.where(is_active, steps, 0))[np.maximum(end - 1, 0)]
+    needed_ns = np.maximum((last_before_end - steps) * step_ns, np.clip(handler.cpu_ns, 1, step_ns))
+    fits: Mask = (end > steps) & (handler.duration_ns[end] / handler.calls[end] >= needed_ns)
+    return fits
+
+
+def _widened(gaps: Mask, is_active: Mask) -> Mask:
+    """Return the gaps, together with the nearest active step on each side of them."""
+    inner = gaps[is_active]
+    near = inner.copy()
+    near[1:] |= inner[:-1]
+    near[:-1] |= inner[1:]
+    widened = gaps.copy()
+    widened[is_active] = near
+    return widened

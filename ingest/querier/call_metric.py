@@ -1,0 +1,83 @@
+"""Reads call counts from a counter metric, for services whose profiler counts no calls."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final, Protocol
+
+import numpy as np
+
+from ingest.profiles.calls import LABEL_ROUTE
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.labels.selector import Matcher, selector_text
+from ingest.profiles.reasons import Reason, Rejection
+from ingest.profiles.stacks.columns import Labels
+from ingest.promql.evaluate import Evaluator, Range
+from ingest.promql.series import F64, QueryError, SeriesSource, Vector
+from ingest.promql.syntax import parse
+from ingest.querier.types import QueryRejectedError
+from ingest.time_units import MS_PER_MINUTE, MS_PER_SECOND
+
+#: For a label of profiles, the label that stands in for it in a metric that lacks it.
+_ALIASES: Final = {LABEL_SERVICE_NAME: "job", LABEL_ROUTE: "http_route"}
+#: Shortest window of a rate. It contains two samples at OpenTelemetry's default export interval of one minute.
+_MIN_WINDOW_MS: Final = 2 * MS_PER_MINUTE
+
+
+class CounterSource(SeriesSource, Protocol):
+    """A source of samples that can also list its series."""
+
+    def label_sets(self, alternatives: Sequence[Sequence[Matcher]], start_ms: int, end_ms: int) -> Collection[Labels]:
+        """Return the labels of the matching series."""
+
+
+@dataclass(frozen=True, slots=True)
+class CallMetric:
+    """The series of a counter that belong to a selection of profiles."""
+
+    source: CounterSource
+    matchers: tuple[Matcher, ...]
+    names: Mapping[str, str]  #: for each label that profiles and counter share, its name in the counter
+
+    @classmethod
+    def find(
+        cls,
+        source: CounterSource,
+        counter: Sequence[Matcher],
+        matchers: Sequence[Matcher],
+        profile_labels: Collection[str],
+        range_ms: tuple[int, int],
+    ) -> CallMetric | None:
+        """Return the series of ``counter`` that satisfy those of ``matchers`` whose label the counter has.
+
+        Returns None if there are none, or if the counter has no label for the service.
+        """
+        label_sets = [dict(labels) for labels in source.label_sets([counter], *range_ms)]
+        present = {name for labels in label_sets for name in labels}
+        names = {
+            name: own
+            for name in profile_labels
+            if name.isidentifier() and (own := name if name in present else _ALIASES.get(name, "")) in present
+        }
+        own_matchers = [Matcher(names[one.name], one.op, one.value) for one in matchers if one.name in names]
+        has_series = any(all(one.matches(labels.get(one.name, "")) for one in own_matchers) for labels in label_sets)
+        return cls(source, (*counter, *own_matchers), names) if has_series and LABEL_SERVICE_NAME in names else None
+
+    def counts(self, steps: Range) -> Iterator[tuple[dict[str, str], F64]]:
+        """Yield the labels and the calls per step of each series. A step without a rate is NaN.
+
+        Raises QueryRejectedError if the query exceeds a limit.
+        """
+        by = ", ".join(sorted(set(self.names.values())))
+        query = f"sum by ({by}) (rate({selector_text(self.matchers)}[{max(steps.step_ms, _MIN_WINDOW_MS)}ms]))"
+        try:
+            rates = Evaluator(self.source, steps).evaluate(parse(query))
+        except QueryError as error:
+            message = f"The counter of the setting call_metrics cannot be read: {error}"
+            raise QueryRejectedError(Rejection(Reason.QUERY_LIMIT, message)) from error
+        assert isinstance(rates, Vector)
+        rates = rates.floats()
+        calls = np.where(rates.present, rates.values * steps.step_ms / MS_PER_SECOND, np.nan)
+        for labels, row in zip(map(dict, rates.labels), calls, strict=True):
+            yield {name: labels[own] for name, own in self.names.items() if own in labels}, row
