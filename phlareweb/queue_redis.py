@@ -44,7 +44,9 @@ def _listed(env: Environment) -> dict[str, str]:
             )
         elif entry[1] in (MAIN_REDIS, *listed):
             hint = f"Each name must be unique, and {MAIN_REDIS} is reserved for the Redis of PHLARE_REDIS_URL."
-            problem = Problem(ProblemId.CONFLICT, _URLS, f"{_URLS}: the name of entry {position} is taken.", hint)
+            problem = Problem(
+                ProblemId.CONFLICT, _URLS, f"{_URLS}: the name of entry {position} is already in use.", hint
+            )
         elif (problem := service_urls.redis(entry[2], _URLS)) is None:
             listed[entry[1]] = entry[2]
         if problem is not None:

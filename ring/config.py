@@ -94,8 +94,8 @@ class RingConfig:
         elif self.heartbeat_timeout_seconds <= self.heartbeat_period_seconds:
             problems.append(
                 f"The heartbeat timeout ({self.heartbeat_timeout_seconds:g} s) must be longer than the "
-                f"heartbeat period ({self.heartbeat_period_seconds:g} s), or live instances count as dead "
-                "between two heartbeats."
+                f"heartbeat period ({self.heartbeat_period_seconds:g} s), or live instances are considered "
+                "dead between two heartbeats."
             )
         problems += [f"{name} must not be negative." for name in _WAITS if getattr(self, name) < 0]
         if 0 < self.auto_forget_seconds <= self.heartbeat_timeout_seconds:

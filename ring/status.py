@@ -159,6 +159,6 @@ def _notices(rows: tuple[InstanceStatus, ...]) -> list[str]:
             "data that is not uploaded."
         )
     notices += [
-        f"{row.id} is read-only: it accepts no pushes but still answers queries." for row in rows if row.read_only
+        f"{row.id} is read-only: it accepts no pushes but still serves queries." for row in rows if row.read_only
     ]
     return notices

@@ -30,8 +30,8 @@ def resolve_tenants(principal: Principal, named: tuple[str, ...]) -> tuple[str, 
         return Rejection(Reason.FORBIDDEN, f"{principal.name} has access to no tenant.")
     return Rejection(
         Reason.MISSING_TENANT,
-        f"{principal.name} has access to several tenants: name one in the header X-Scope-OrgID. "
-        "A signed-in user can also choose one, with POST /api/v1/whoami/tenant?tenant=ID.",
+        f"{principal.name} has access to several tenants: select a tenant with the X-Scope-OrgID header. A "
+        "signed-in user can also select a tenant with POST /api/v1/whoami/tenant?tenant=ID.",
     )
 
 

@@ -88,7 +88,7 @@ class BlockRecordAdmin(ReadOnlyAdmin):
             case BlockState.GONE:
                 return f"deleted {shown_ns(block.state_since_ms * 1_000_000)}"
             case BlockState.SUPERSEDED:
-                return f"merged into others {shown_ns(block.state_since_ms * 1_000_000)}"
+                return f"compacted into other blocks {shown_ns(block.state_since_ms * 1_000_000)}"
             case BlockState.PENDING:
                 return "being uploaded"
 

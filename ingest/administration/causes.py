@@ -27,7 +27,7 @@ class HealthCause:
 
 
 #: Advice for an ingester that rejects pushes because its disk is full or broken.
-DISK_ADVICE = "Free space on that disk, or replace it; PHLARE_MIN_FREE_DISK_BYTES sets how much has to stay free."
+DISK_ADVICE = "Free up space on the disk, or replace the disk. PHLARE_MIN_FREE_DISK_BYTES sets the minimum free space."
 
 #: Singular text, plural text and advice for each condition. UNREACHED ingesters are reported with their Redis instead.
 _OF_INGESTERS = {
@@ -76,11 +76,11 @@ _OF_SERVICES = {
         "See /status for the error, and check the settings PHLARE_S3_* or PHLARE_BUCKET_DIR.",
     ),
     Service.WORKER: (
-        "No worker does the periodic work or reads blocks of the bucket.",
+        "No worker is available to run periodic tasks or read blocks from the bucket.",
         "Start a worker. If /status shows that the existing workers are busy, add more.",
     ),
     Service.BEAT: (
-        "Nothing triggers the periodic work, such as retention and alerts.",
+        "Periodic tasks, such as retention and alerts, are not being scheduled.",
         "Start beat, Celery's scheduler; see docs/operations.md.",
     ),
 }
@@ -96,7 +96,7 @@ _OF_REDISES = {
         "Run `manage.py queues` to find the ingester with a backlog.",
     ),
     RedisFaultKind.UNKNOWN: (
-        "This process does not know Redis {name}, so its pushes for {ingesters} go through the main one.",
+        "Redis {name} is not configured in this process, so pushes for {ingesters} go through the main Redis.",
         "Restart this process with {name} listed in {variable}.",
     ),
 }
@@ -156,7 +156,7 @@ def _of_storage(facts: HealthFacts) -> Iterator[HealthCause]:
     if failing := tuple(sorted(name for name, report in facts.words.items() if report.upload_problem)):
         yield HealthCause(
             "uploads",
-            f"Uploads of {_named(failing)} fail, so new data is only on their disks.",
+            f"Uploads of {_named(failing)} fail, so new data is stored only on local disk.",
             f"See /status for the error; after the repair, `manage.py ring flush {failing[0]} --wait` retries at once.",
             failing,
         )
@@ -196,7 +196,7 @@ def _of_redises(facts: HealthFacts) -> Iterator[HealthCause]:
             yield HealthCause(
                 f"redis-layout {name}",
                 f"Pushes fail if Redis {name} is lost: it has the queues of {_named(sorted(domains))}.",
-                "Give each zone a Redis of its own; see docs/scale.md.",
+                "Give each zone its own Redis; see docs/scale.md.",
             )
 
 

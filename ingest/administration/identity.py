@@ -73,7 +73,7 @@ class Incident(StrEnum):
 
 _MESSAGES: Final = {
     Incident.DATABASE_REPLACED: (
-        "The database is not the one that the bucket belongs to, so tenants' settings, users, tokens and rules may be "
+        "The database does not belong to this bucket, so tenants' settings, users, tokens and rules may be "
         "missing. Retention, compaction and backups are paused.",
         "Stop the server and run `manage.py restore --database-only BACKUP`, or continue with this database: "
         "`manage.py installation accept`.",
@@ -91,7 +91,7 @@ _MESSAGES: Final = {
         "accept`.",
     ),
     Incident.WRONG_BUCKET: (
-        "The bucket belongs to another installation than the database.",
+        "The bucket belongs to a different installation than the database.",
         "Correct PHLARE_DATABASE_URL, PHLARE_BUCKET_DIR or PHLARE_S3_*.",
     ),
 }

@@ -96,7 +96,9 @@ def files_of(config: AlertmanagerConfig) -> Mapping[str, str]:
     """
     sections = _document(config.alertmanager_config, "The configuration")
     if unknown := sections.keys() - _SECTIONS:
-        raise InvalidConfigError(f"The configuration has {min(unknown)[:100]!r}; there are {', '.join(_SECTIONS)}.")
+        raise InvalidConfigError(
+            f"The configuration has the unknown section {min(unknown)[:100]!r}. Valid sections: {', '.join(_SECTIONS)}."
+        )
     templates = {f"templates/{number}": one for number, one in enumerate(sorted(config.template_files.items()))}
     sections["templates"] = yaml.SequenceNode("tag:yaml.org,2002:seq", [_plain(f"{one}/*") for one in templates])
     root = yaml.MappingNode("tag:yaml.org,2002:map", [(_plain(name), node) for name, node in sections.items()])
@@ -139,8 +141,8 @@ def _reject_file_fields(root: yaml.Node) -> None:
             name = _name(key)
             if name.endswith(_FILE_SUFFIXES) and not _is_empty(value) and not _is_data(path, value):
                 raise InvalidConfigError(
-                    f"Line {key.start_mark.line + 1}: {name[:100]} is not allowed, because it reads a file of the "
-                    "server. Write the value itself into the configuration."
+                    f"Line {key.start_mark.line + 1}: {name[:100]} is not allowed, because it reads a file "
+                    "on the server. Write the value itself into the configuration."
                 )
             waiting.append((value, path if name == _MERGE_KEY else (*path, name)))
 

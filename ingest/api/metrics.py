@@ -157,7 +157,7 @@ def _write_de_amplification(families: list[Metric]) -> list[Metric]:
     return [
         GaugeMetricFamily(
             f"phlare_uploaded_{what}_per_profile",
-            f"Write de-amplification: {what} put into the bucket for each profile stored, since the start.",
+            f"Write de-amplification: {what} written to the bucket per stored profile since the process started.",
             value=totals.get(f"phlare_uploaded_{what}_total", 0.0) / profiles,
         )
         for what in ("objects", "bytes")

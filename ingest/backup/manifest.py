@@ -49,7 +49,7 @@ def read_manifest(folder: Path) -> Manifest | None:
     except FileNotFoundError:
         if folder.is_dir() and any(path.name not in _IGNORED for path in folder.iterdir()):
             raise BackupError(
-                f"{folder} has files but no {MANIFEST_FILE}, so it is not a backup. Name an empty folder."
+                f"{folder} has files but no {MANIFEST_FILE}, so it is not a backup. Choose an empty folder."
             ) from None
         return None
     except (OSError, ValueError, msgspec.ValidationError) as error:

@@ -83,8 +83,9 @@ def restore(
         present = {key for key in target.bucket.list("") if not key.startswith(f"{METADATA_FOLDER}/")}
         if present - files.keys() or not (mark.exists() or target.database.is_empty()):
             raise BackupError(
-                "This installation has data, which would be lost. Set PHLARE_DATA_DIR to an empty folder, or name an "
-                "empty database and bucket. To replace only the database, add --database-only."
+                "This installation has data, which would be lost. Set PHLARE_DATA_DIR to an empty folder, "
+                "or configure an empty database and bucket. To replace only the database, add "
+                "--database-only."
             )
         if not present:
             mark.write_text(_BUCKET_WAS_EMPTY)

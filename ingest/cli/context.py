@@ -14,7 +14,7 @@ from ingest.cli.startup_wait import wait_while_it_starts
 from ingest.text.token_text import clean_token, header_problem
 from phlareweb.local_servers import DEFAULT_URL, AmbiguousServerError, server_url
 
-WHICH_SERVER = f"Address of the server. Default: the one that runs on this machine, or else {DEFAULT_URL}."
+WHICH_SERVER = f"URL of the server. Default: the server running on this machine, otherwise {DEFAULT_URL}."
 
 
 class TokenType(click.ParamType):

@@ -27,7 +27,7 @@ _NUMBERS: Final = {
 @click.command()
 @click.argument("library", required=False)
 @click.argument("function", required=False)
-@click.option("--functions", is_flag=True, help="List all functions in place of all libraries.")
+@click.option("--functions", is_flag=True, help="List all functions instead of all libraries.")
 @click.option("--total", is_flag=True, help="Sort by total time (including callees), not by self time.")
 @click.option("--service", default="", help="Only this service.")
 @click.option("--from", "start", default="now-24h", show_default=True, help="Start of the time range.")

@@ -120,4 +120,4 @@ def _offer(server: Server, build_id: str, name: str) -> tuple[str, str]:
 def _message(one: dict[str, Any]) -> str:
     if one["problem"]:
         return str(one["problem"])
-    return "its functions have names now" if one["state"] == "ready" else "uploaded; a worker will read it"
+    return "its functions are now symbolized" if one["state"] == "ready" else "uploaded; a worker will read it"

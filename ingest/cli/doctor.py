@@ -252,7 +252,7 @@ def _push(server: Server, profile: _TestProfile) -> CheckResult:
         return CheckResult(
             "push", CheckStatus.FAILED, "accepted, but nothing was stored", "A relabelling rule may have dropped it."
         )
-    return CheckResult("push", CheckStatus.OK, "written to the logs of a quorum of ingesters")
+    return CheckResult("push", CheckStatus.OK, "written to the WALs of a quorum of ingesters")
 
 
 def _push_as_agents(server: Server, profile: _TestProfile) -> CheckResult:
@@ -303,7 +303,9 @@ def judge_reading(hop: str, graph: dict[str, object], value: int) -> CheckResult
 def _bucket(server: Server, profile: _TestProfile, admin_token: str) -> CheckResult:
     if not admin_token:
         return CheckResult(
-            "bucket", CheckStatus.SKIPPED, "skipped: use --flush, elsewhere with --admin-token, to check it"
+            "bucket",
+            CheckStatus.SKIPPED,
+            "skipped: use --flush to check the bucket (from another machine, also pass --admin-token)",
         )
     headers = {"Authorization": f"Bearer {admin_token}"}
     members = server.request("GET", "/api/v1/ring", headers=headers).document().get("instances", [])

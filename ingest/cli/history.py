@@ -100,7 +100,7 @@ def _selector(service: str) -> str:
 
 def _warn_missing(result: dict[str, Any]) -> None:
     for span in result["missing"]:
-        click.echo(f"Incomplete: {_span(span)}; not compacted yet, or older than all that is stored.", err=True)
+        click.echo(f"Incomplete: {_span(span)}; not compacted yet, or older than the oldest roll-up.", err=True)
 
 
 def _span(span: dict[str, Any]) -> str:

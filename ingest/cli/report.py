@@ -42,7 +42,7 @@ def report(context: Context, service: str, start: str, until: str, format_name: 
     parameters = [(name, value) for name, value in (("service", service), ("from", start), ("until", until)) if value]
     is_file = output != Path("-")
     if context.as_json and (is_file or format_name):
-        raise click.UsageError("--json prints the report for programs. Leave out --format and --output.")
+        raise click.UsageError("--json cannot be combined with --format or --output.")
     if context.as_json:
         print_json(context.server().get("/api/v1/report", [*parameters, ("format", "json")]))
         return

@@ -24,7 +24,7 @@ from phlareweb.agent.delivery import protocol
 from phlareweb.agent.delivery.program_name import is_python, program_name, unwrap
 from phlareweb.agent.delivery.validation import format_labels, is_server_url, parse_label, parse_labels
 
-SUMMARY = "Run a Python program and profile it and all it starts: phlare run -- python app.py"
+SUMMARY = "Run a Python program and profile it, including its child processes: phlare run -- python app.py"
 _DETAILS = (
     "COMMAND may be a script, a server, a worker, a test or a notebook: phlare run -- gunicorn shop.wsgi. At exit, a "
     "terminal shows the top functions and a link to this run. Without a server the profile is saved to a file."
@@ -95,7 +95,7 @@ def _parser() -> argparse.ArgumentParser:
     )
     add("--memory", action="store_true", help="Also profile allocations and memory in use.")
     add("-o", "--output", metavar="FILE", help="Also save the profile of the whole run, as pprof.")
-    add("--url", help="URL of the server (PHLARE_URL). Default: the one that runs on this machine.")
+    add("--url", help="URL of the server (PHLARE_URL). Default: the server running on this machine.")
     add("--token", help="API token, if access control is on (PHLARE_TOKEN).")
     add("--tenant", help="Tenant id, if multi-tenancy is on (PHLARE_TENANT).")
     add("--json", action="store_true", help=argparse.SUPPRESS)  # every command accepts it; the output is the program's

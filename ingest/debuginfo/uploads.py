@@ -69,8 +69,8 @@ class DebugUploads:
         if head is None:
             return Rejection(Reason.BAD_REQUEST, "The file is not an ELF binary.")
         if head.build_id != build_id:
-            found = f"is {head.build_id}" if head.build_id else "is missing; link it with -Wl,--build-id"
-            return Rejection(Reason.BAD_REQUEST, f"The build ID of the file {found}, not {build_id}.")
+            found = f"is {head.build_id}" if head.build_id else "is missing (link it with -Wl,--build-id)"
+            return Rejection(Reason.BAD_REQUEST, f"The build ID of the file {found}; expected {build_id}.")
         known = self._files.get(tenant, build_id) or DebugFile(build_id, "", DebugState.WANTED)
         try:
             size_bytes = self._bucket.put(object_key(tenant, build_id, "file"), path)

@@ -168,7 +168,7 @@ def _larger_than_burst(size_bytes: int, limits: Limits) -> Rejection:
 
 def _used_up(size_bytes: int, retry_after_seconds: int, limits: Limits) -> RateRejection:
     message = (
-        f"The tenant sends more than {format_bytes(limits.ingestion_rate_bytes_per_second)} a second with "
+        f"The tenant sends more than {format_bytes(limits.ingestion_rate_bytes_per_second)} per second with "
         f"bursts of {format_bytes(limits.ingestion_burst_bytes)} (ingestion_rate_bytes_per_second, "
         f"ingestion_burst_bytes). This request has {size_bytes} bytes of labels and uncompressed profiles. "
         f"Nothing was stored; try again in {retry_after_seconds} s."

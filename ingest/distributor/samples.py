@@ -64,8 +64,8 @@ _TOO_OLD: Final = Rejection(
 )
 _LATE_DELTA: Final = Rejection(
     Reason.OUT_OF_ORDER,
-    "Some deltas are not newer than the last one of their series, and were not added. Give each sender its own "
-    "service.instance.id.",
+    "Some deltas are not newer than the previous delta of their series, and were not added. Give each "
+    "sender its own service.instance.id.",
 )
 _NO_TOTALS: Final = Rejection(Reason.BAD_REQUEST, "This server does not sum deltas.")
 _LARGE_DELTAS: Final = Rejection(

@@ -47,7 +47,7 @@ class TsdbBlock:
         """Read ``meta.json``. Raises UnreadableSourceError and OSError."""
         self._folder = folder
         if not (folder / META).exists():
-            raise UnreadableSourceError(f"{folder / META} is missing: the block was not copied or uploaded to its end")
+            raise UnreadableSourceError(f"{folder / META} is missing: the block was not copied or uploaded completely")
         try:
             self._meta = msgspec.json.decode((folder / META).read_bytes(), type=_Meta)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:

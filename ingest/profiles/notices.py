@@ -3,5 +3,6 @@
 from typing import Final
 
 APPROXIMATE_NOTICE: Final = (
-    "The result is approximate: hourly sums of expired profiles may count some twice, or lack deleted hours."
+    "The result is approximate: it uses hourly totals of expired profiles, which may count some profiles "
+    "twice or omit deleted hours."
 )

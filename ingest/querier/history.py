@@ -261,7 +261,7 @@ class History:
         """Raise QueryRejectedError if one of the labels is not stored in roll-ups."""
         if unknown := sorted(set(names) - self._labels):
             available = ", ".join(sorted(self._labels - {LABEL_PRIVATE_SERVICE_NAME}))
-            message = f"The history of functions does not know the label {unknown[0]}. It keeps: {available}."
+            message = f"Function history does not store the label {unknown[0]}. Available labels: {available}."
             raise QueryRejectedError(Rejection(Reason.BAD_REQUEST, message))
 
     def _missing(self, tenant: str, requested: Span) -> Iterable[Span]:
@@ -282,7 +282,7 @@ class History:
         Raises UnavailableError after the deadline or if the bucket is unavailable.
         """
         if self._monotonic() > until:
-            raise UnavailableError("The history was not read in time. Choose a service or a shorter range.")
+            raise UnavailableError("Reading the history timed out. Choose a service or a shorter range.")
         try:
             return read(open_object(self._bucket, rollup.key, rollup.size_bytes))
         except (ObjectNotFoundError, ArrowException, OSError) as error:

@@ -107,11 +107,11 @@ def _warnings(report: Report, style: Style) -> Iterator[str]:
     period = report.period
     if report.period.length_ms < _NEARLY_ALL * report.asked.length_ms:
         when = span(period.from_ms, period.until_ms)
-        yield f"There are profiles of {length(period.length_ms)} only: {when}. All figures are of that time."
+        yield f"Profiles cover only {length(period.length_ms)}: {when}. All figures refer to that interval."
     if report.not_compared:
         advice = "Choose a shorter period." if report.service else "Choose one service or a shorter period."
         yield f"{counted(report.not_compared, 'more possible change')} could not be compared. {advice}"
-    yield from (f"A part is missing: {style.escape(one)}" for one in report.failures)
+    yield from (f"Some data is missing: {style.escape(one)}" for one in report.failures)
 
 
 def _figures(report: Report, style: Style) -> Iterator[Figure]:
@@ -139,7 +139,7 @@ def _title(event: Event, style: Style) -> str:
 
 def _cost(event: Event, style: Style) -> str:
     cores = event.added_cores or 0.0
-    money = f", which cost {style.money(cores, MS_PER_WEEK)} a week" if style.price else ""
+    money = f", which cost {style.money(cores, MS_PER_WEEK)} per week" if style.price else ""
     return f"At equal load that {'adds' if cores > 0 else 'saves'} {number(cores)} cores{money}."
 
 

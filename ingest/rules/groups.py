@@ -128,7 +128,7 @@ def parse_group(text: str) -> Group:
     """Parse a single rule group. Raises InvalidRulesError."""
     node = _composed(text)
     if node is None:
-        raise InvalidRulesError("There is no group of rules.")
+        raise InvalidRulesError("No rule group was found.")
     return _group(node)
 
 

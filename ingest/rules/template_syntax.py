@@ -295,8 +295,7 @@ class _Parser:
     def _known(self, variable: str) -> str:
         if variable not in self._variables:
             raise TemplateSyntaxError(
-                f"{variable!r} is not defined; there are only these variables: "
-                f"{', '.join(dict.fromkeys(self._variables))}"
+                f"{variable!r} is not defined; available variables: {', '.join(dict.fromkeys(self._variables))}"
             )
         return variable
 

@@ -191,7 +191,7 @@ class RuleWorker:
         def ask(expr: str, when: Range) -> Value:
             after_ms = round(1000 * (self.seconds() - started))
             if after_ms > _LONG_MS and not self.records.hold(stored, after_ms):
-                raise RetryLaterError("Another worker has taken the group.")
+                raise RetryLaterError("Another worker has claimed the group.")
             return self.ask(stored.tenant, expr, when)
 
         about = self.about(stored.tenant, group.every_ms)

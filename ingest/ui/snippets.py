@@ -23,7 +23,7 @@ SNIPPETS = (
     Snippet(
         "run",
         "Python",
-        "Start your program with the command phlare, which comes with the server. No code changes are required.",
+        "Start your program with the phlare command, which comes with the server. No code changes are required.",
         """export PHLARE_TOKEN=@TOKEN@
 export PHLARE_TENANT=@TENANT@
 phlare run --url @URL@ --service my-service -- python app.py

@@ -129,7 +129,9 @@ def push_queues() -> list[PushQueue]:
         return [main]
     own = PushQueue(PinnedConnection(named_redis(name, REDIS_TIMEOUT_SECONDS)), queue, ingester.write)
     own.probe()
-    ingester.queue_problem = lambda: own.last_error and f"Its queue on Redis {name} cannot be read: {own.last_error}"
+    ingester.queue_problem = lambda: (
+        own.last_error and f"The ingester's queue on Redis {name} cannot be read: {own.last_error}"
+    )
     return [main, own]
 
 

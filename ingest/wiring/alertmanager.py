@@ -16,7 +16,7 @@ from ingest.querier.types import UnavailableError
 #: How long to wait for Alertmanager to load a new configuration, and the polling interval.
 _TAKEN_SECONDS: Final = 20.0
 _LOOK_SECONDS: Final = 0.1
-_IS_IT_RUN: Final = "Check that `manage.py alertmanagers` runs, and read its log."
+_IS_IT_RUN: Final = "Check that `manage.py alertmanagers` is running, and read its log."
 
 # Re-exported for the API, which may not import adapters.
 config_of = alertmanager_records.config_of
@@ -41,7 +41,7 @@ def address_of(tenant: str) -> str | None:
     """Return the URL of a tenant's Alertmanager, or None if it has no configuration. Raises UnavailableError."""
     state = alertmanager_records.state_of(tenant)
     if state is not None and not state.address:
-        raise UnavailableError(f"The tenant's Alertmanager does not run. {_IS_IT_RUN}")
+        raise UnavailableError(f"The tenant's Alertmanager is not running. {_IS_IT_RUN}")
     return None if state is None else state.address
 
 

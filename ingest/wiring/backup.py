@@ -92,7 +92,7 @@ def flush_running(actor: Actor) -> None:
     if not flushed.is_complete:
         failed = [result.message for result in flushed.results if not result.is_good]
         why = " ".join(failed) or "Too many ingesters are unhealthy: see `manage.py ring status`."
-        raise BackupError(f"Not everything is uploaded, so the backup would lack it. {why}")
+        raise BackupError(f"Not everything is uploaded, so the backup would be incomplete. {why}")
 
 
 def is_running() -> bool:

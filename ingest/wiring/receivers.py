@@ -32,7 +32,7 @@ log = structlog.get_logger(__name__)
 
 #: Placeholder for each tenant's own Alertmanager. :func:`endpoint_for` resolves it.
 OF_TENANT = ReceiverEndpoint(
-    ReceiverInfo("own-alertmanager", ReceiverKind.ALERTMANAGER, "one for each tenant", "own"), ServerUrl("", "", "")
+    ReceiverInfo("own-alertmanager", ReceiverKind.ALERTMANAGER, "one per tenant", "own"), ServerUrl("", "", "")
 )
 
 

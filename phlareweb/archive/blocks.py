@@ -73,7 +73,7 @@ def _read(place: BucketLocation, path: str) -> StoredBlock | str | None:
         with place.files.open_input_stream(path) as stream:
             meta = json.loads(stream.read())
         if meta["version"] not in (*_VERSIONS, *_OF_METRICS):
-            return f"{path} is of version {meta['version']}: install a later phlareweb to read it."
+            return f"{path} has format version {meta['version']}: install a newer phlareweb to read it."
         return _block(meta, path.removesuffix(f"/{META}"))
     except FileNotFoundError:
         return None

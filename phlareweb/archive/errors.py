@@ -21,7 +21,7 @@ def library(name: str) -> Any:
         if error.name != package:
             raise
         command = f"{shlex.quote(sys.executable)} -m pip install {package}"
-        raise ArchiveError(f"This needs the package {package}. Install it: {command}") from error
+        raise ArchiveError(f"This feature needs the package {package}. Install it: {command}") from error
 
 
 def utf8(value: str) -> str:

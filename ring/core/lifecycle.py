@@ -230,7 +230,7 @@ def forget_silent(membership: Membership, view: View) -> Step:
     if limit <= 0:
         return Step(membership)
     expired = [
-        Remove(other.id, f"forgotten by {membership.plan.id}: silent too long", other.heartbeat_ms)
+        Remove(other.id, f"forgotten by {membership.plan.id}: no heartbeat for too long", other.heartbeat_ms)
         for other in view.ring
         if other.id != membership.plan.id and view.ring_ms - other.heartbeat_ms > limit
     ]

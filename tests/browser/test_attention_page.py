@@ -132,9 +132,9 @@ def test_a_refused_sender_leads_to_its_cause(first_page: Page) -> None:
 
 
 def test_a_nearly_full_disk_leads_to_what_to_do(first_page: Page) -> None:
-    expect(first_page.locator(".finding").first).to_contain_text("Free space on that disk, or replace it")
+    expect(first_page.locator(".finding").first).to_contain_text("Free up space on the disk, or replace the disk")
     first_page.get_by_role("link", name="ingester-1 stores no pushes").click()
-    expect(first_page.locator("main")).to_contain_text("Free space on that disk, or replace it")
+    expect(first_page.locator("main")).to_contain_text("Free up space on the disk, or replace the disk")
 
 
 def test_it_looks_right_for_everybody_and_without_scripts(first_page: Page) -> None:

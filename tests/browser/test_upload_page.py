@@ -171,7 +171,7 @@ def test_several_profiles_of_a_file_are_tabs(page: Page, files: dict[str, Path])
     ("name", "said"),
     [
         ("broken.folded", "this looks like collapsed, but line 2 ends in 'x', which is not a count"),
-        ("letter.txt", "these are read: pprof, collapsed"),
+        ("letter.txt", "supported formats: pprof, collapsed"),
     ],
 )
 def test_a_file_that_cannot_be_read_is_refused_in_words(

@@ -73,9 +73,7 @@ def check(program: str, config: AlertmanagerConfig) -> None:
     try:
         done = _run_check(tool, config)
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise UnavailableError(
-            f"amtool, which comes with Alertmanager, cannot check the configuration: {error}"
-        ) from error
+        raise UnavailableError(f"Alertmanager's amtool could not check the configuration: {error}") from error
     finally:
         _checking.release()
     if done.returncode < 0 or _OUT_OF_MEMORY.search(done.stderr):

@@ -56,7 +56,7 @@ def save_config(tenant: str, config: AlertmanagerConfig, actor: Actor) -> None:
     with database(UnavailableError), transaction.atomic():
         AlertmanagerRecord.objects.update_or_create(tenant=tenant, defaults=columns)
         if AlertmanagerRecord.objects.count() > MAX_ALERTMANAGERS:
-            raise InvalidConfigError(f"{MAX_ALERTMANAGERS} tenants have an Alertmanager already, which is the limit.")
+            raise InvalidConfigError(f"The limit of {MAX_ALERTMANAGERS} tenants with an Alertmanager has been reached.")
         record_access(actor, AccessAction.CHANGE_RULES, tenant, "the configuration of Alertmanager")
 
 

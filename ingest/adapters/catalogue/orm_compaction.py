@@ -244,7 +244,7 @@ class OrmCompaction:
         since_ms = self.now_ns() // NS_PER_MS
         with database(CompactionDatabaseError), transaction.atomic():
             if not _held(claim).delete()[0]:
-                raise StaleJobError("Another worker has taken the job.")
+                raise StaleJobError("Another worker has claimed the job.")
             replaced = step(BlockState.KEPT, RetentionAction.REPLACE)
             sources = self._sources(claim)
             if sources.update(state=replaced, state_since_ms=since_ms, is_superseded=True) != len(claim.sources):

@@ -98,7 +98,7 @@ class OrmRetention:
         first = shown_ns(min(block.min_time_ns for block in deleted))
         last = shown_ns(max(block.max_time_ns for block in deleted))
         blocks = counted(len(deleted), self._noun)
-        detail = f"deleted {blocks} of {size_bytes} bytes, with profiles from {first} UTC to {last} UTC"
+        detail = f"deleted {blocks} ({size_bytes} bytes) with profiles from {first} UTC to {last} UTC"
         with database(RetentionDatabaseError), transaction.atomic():
             record_access(RETENTION, AccessAction.DELETE_BLOCKS, tenant, detail)
 

@@ -85,7 +85,8 @@ def _write_script(source: Path, script: Path) -> Path:
         else:
             return folder
     raise BackupError(
-        f"{source} is damaged, or was made by a later pg_dump than the installed clients. {' '.join(problems)}"
+        f"{source} is damaged, or was written by a pg_dump that is newer than the installed PostgreSQL "
+        f"client. {' '.join(problems)}"
     )
 
 

@@ -57,7 +57,10 @@ class StorageBucket:
         if stored != key:
             with suppress(BucketError):
                 self.delete(stored)
-            raise BucketError(f"the storage renamed {key!r} to {stored!r}; let it overwrite", transient=False)
+            raise BucketError(
+                f"the storage renamed {key!r} to {stored!r}; configure the storage to overwrite existing objects",
+                transient=False,
+            )
         return size_bytes
 
     def get(self, key: str) -> bytes:

@@ -191,7 +191,7 @@ class IngesterProcess:
         """Upload everything and leave the ring, but do not exit. Safe to retry after a failure."""
         name = self._ingester.instance
         if self._ingester.phase is Phase.LEFT:
-            return ActionResult(ActionOutcome.UNCHANGED, f"{name} has left already and can be stopped.")
+            return ActionResult(ActionOutcome.UNCHANGED, f"{name} has already left the ring and can be stopped.")
         self.announce_leaving()
         self._ending.wait(NOTICE_SECONDS)
         if not self._ingester.leave(flush=True):

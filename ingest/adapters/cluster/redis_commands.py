@@ -88,7 +88,7 @@ class RedisIngesters:
         waited = f"{instance} did not respond within {time.monotonic() - began:.0f} s"
         if was_taken:
             return ActionResult(
-                ActionOutcome.NO_ANSWER, f"{waited}; it may still be working on it, and retrying is safe."
+                ActionOutcome.NO_ANSWER, f"{waited}; the command may still be running, and retrying is safe."
             )
         return ActionResult(ActionOutcome.NO_ANSWER, f"{waited}; the request was withdrawn.")
 

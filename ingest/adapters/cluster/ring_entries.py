@@ -59,7 +59,10 @@ class SettledQueues:
             return "The instance's messages stay in its queue until they expire."
         with _redis_is_needed():
             outcome = handler(instance)
-        done = f"{outcome.messages} messages taken out of its queue, {outcome.records} profiles stored elsewhere."
+        done = (
+            f"{outcome.messages} messages removed from the instance's queue, {outcome.records} profiles stored "
+            "elsewhere."
+        )
         return f"{done} {outcome.left} messages are left: {outcome.why_left}" if outcome.left else done
 
 

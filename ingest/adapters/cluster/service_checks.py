@@ -93,7 +93,7 @@ def check_compaction() -> str:
     finally:
         connection.close()  # the connection belongs to this thread
     quarantined = [str(job) for job in jobs if job.state is JobState.ASIDE]
-    return "; ".join([f"{counted(len(jobs) - len(quarantined), 'job')} to do", *quarantined])[:_MOST_DETAIL]
+    return "; ".join([f"{counted(len(jobs) - len(quarantined), 'job')} pending", *quarantined])[:_MOST_DETAIL]
 
 
 def read_from(client: redis.Redis, address: Callable[[str], str], source: str) -> str:
@@ -103,7 +103,7 @@ def read_from(client: redis.Redis, address: Callable[[str], str], source: str) -
     """
     waiting: Any = client.llen(BLOCKS_QUEUE if source == BUCKET else address(source))
     if waiting >= _MAX_WAITING_READS:
-        raise TimeoutError(f"{waiting} reads wait in its queue")
+        raise TimeoutError(f"{waiting} reads queued")
     results = RedisSources(client, address).ask({source: _PROBE_READ}, WAIT_SECONDS, lambda _: False)
     result = results[source]
     if isinstance(result, str):

@@ -60,7 +60,7 @@ def make_symbols(path: bytes) -> bytes | Rejection:
     return msgspec.msgpack.encode(BinarySymbols(1, list(head.segments), symcache))
 
 
-_STRIPPED: Final = "The file is stripped. Upload the one that the linker wrote, or its .debug file."
+_STRIPPED: Final = "The file is stripped. Upload the unstripped binary or its .debug file."
 #: Size of a symcache with only a header. Needed because a stripped library still has a table of exported symbols.
 _EMPTY_SYMCACHE_BYTES: Final = 128
 

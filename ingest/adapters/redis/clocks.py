@@ -26,7 +26,7 @@ def shown_difference(whose: str, ahead_seconds: float) -> str:
     """Describe a clock skew, or return "" if it is negligible."""
     if abs(ahead_seconds) < MIN_SKEW_SECONDS:
         return ""
-    return f"{whose} is {abs(ahead_seconds):.0f} s {'ahead of' if ahead_seconds > 0 else 'behind'} that of Redis"
+    return f"{whose} is {abs(ahead_seconds):.0f} s {'ahead of' if ahead_seconds > 0 else 'behind'} the Redis clock"
 
 
 class ClockWatch:

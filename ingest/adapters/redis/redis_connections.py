@@ -37,7 +37,9 @@ class OutdatedServerError(UnusableServerError):
 
     def __init__(self, version: str) -> None:
         needed = ".".join(map(str, MIN_VERSION))
-        super().__init__(f"Redis is too old: {needed} or later is needed, or Valkey; this one is {version}")
+        super().__init__(
+            f"Redis is too old: Redis {needed} or later, or Valkey, is required; the server's version is {version}"
+        )
 
 
 class _Demotions:

@@ -51,9 +51,9 @@ _COMPACTION_BYTES = Counter(
 _COMPACTION_LEFT = Gauge(
     "phlare_compaction_jobs_left", "Pending compaction jobs, by state.", ["state"], multiprocess_mode="mostrecent"
 )
-_READS = Counter("phlare_bucket_reads", "Requests for blocks of the bucket, by result.", ["outcome"])
+_READS = Counter("phlare_bucket_reads", "Requests for blocks in the bucket, by result.", ["outcome"])
 _MESSAGES = Counter(
-    "phlare_receiver_messages", "Messages to receivers of alerts and releases, by result.", ["receiver", "outcome"]
+    "phlare_receiver_messages", "Alert and release notifications sent to receivers, by result.", ["receiver", "outcome"]
 )
 _RULE_DELAY = Gauge(
     "phlare_rules_delay_seconds",

@@ -108,7 +108,7 @@ def _receive(request: HttpRequest, build_id: str) -> Rejection | None:
 def _why_closed() -> str:
     """Return why uploads are disabled on this server, or an empty string if they are enabled."""
     if not settings.INGEST.debuginfo_max_bytes:
-        return "uploads are switched off"
+        return "uploads are disabled"
     return "" if debuginfo.can_read() else "the server lacks the libraries of phlareweb[symbols]"
 
 

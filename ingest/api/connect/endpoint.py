@@ -98,7 +98,7 @@ def _call(
     environ = request.META
     version = environ.get("HTTP_CONNECT_PROTOCOL_VERSION", "1")
     if version != "1":
-        raise invalid(f"Connect-Protocol-Version must be 1, it is {version[:20]!r}.")
+        raise invalid(f"Connect-Protocol-Version must be 1, not {version[:20]!r}.")
     timeout = environ.get("HTTP_CONNECT_TIMEOUT_MS")
     incoming = IncomingCall(
         request,

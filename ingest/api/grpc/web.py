@@ -80,7 +80,7 @@ def grpc_error_response() -> HttpResponse:
     """Return an error for a native gRPC client that connected to the HTTP port. The error is in gRPC's format."""
     port = settings.GRPC_PORT
     where = f"on port {port}" if port else "nowhere: PHLARE_GRPC_PORT is 0"
-    message = f"This port speaks Connect and gRPC-Web; gRPC is served {where}."
+    message = f"This port serves Connect and gRPC-Web; gRPC is served {where}."
     trailers = _trailers(ConnectError(ConnectCode.UNIMPLEMENTED, message))
     return HttpResponse(b"", content_type="application/grpc", headers=trailers)
 

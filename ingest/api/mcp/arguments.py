@@ -218,7 +218,7 @@ def function_named(names: Collection[str], wanted: str) -> str:
     if len(found) == 1:
         return found[0]
     if found:
-        raise ToolError(f"Several functions have {shown(wanted)} in their name: {_listed(found)}. Name one of them.")
+        raise ToolError(f"Several functions have {shown(wanted)} in their name: {_listed(found)}. Use the full name.")
     similar = get_close_matches(wanted, names, _SIMILAR, cutoff=0.5)
     hint = f"Similar names: {_listed(similar)}." if similar else "top_functions lists the functions."
     raise ToolError(f"No function {shown(wanted)} is in these profiles. {hint}")
@@ -236,7 +236,7 @@ def _nothing_there(selection: Selection) -> str:
     services = complete(processes.get_querier().label_values(everything, LABEL_SERVICE_NAME))
     message = f"No profile matches {shown(selector_text(selection.matchers))} from {between}."
     if not services:
-        return f"{message} Nothing at all is stored of this range. Call why_no_data."
+        return f"{message} No service has data in this range. Call why_no_data."
     return (
         f"{message} Services with data in this range: {_listed(services)}. If a service is missing, call why_no_data."
     )

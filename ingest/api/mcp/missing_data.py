@@ -60,7 +60,7 @@ def _stored(selection: Selection) -> list[str]:
     querier, what = processes.get_querier(), shown(selector_text(selection.matchers))
     between = span(selection.start_ms, selection.end_ms)
     if complete(querier.series(selection, (LABEL_SERVICE_NAME,))):
-        return [f"There is data of {what} from {between}: the other tools can read it."]
+        return [f"There is data for {what} from {between}, which the other tools can read."]
     extent = complete(querier.extent(selection.tenants[0]))
     if extent is None:
         return [
@@ -70,7 +70,7 @@ def _stored(selection: Selection) -> list[str]:
     everything = Selection(selection.tenants, (), None, extent.oldest_ms, extent.newest_ms)
     services = complete(querier.label_values(everything, LABEL_SERVICE_NAME))
     return [
-        f"Nothing of {what} is stored from {between}.",
+        f"No data is stored for {what} from {between}.",
         f"The stored data of all services covers {span(extent.oldest_ms, extent.newest_ms)}.",
         f"Services with data at any time: {', '.join(map(shown, services[:20]))}"
         + (", …" if len(services) > 20 else ""),
@@ -105,7 +105,7 @@ def _pushes(tenant: str, matchers: tuple[Matcher, ...]) -> list[str]:
     trouble = [row for row in rows if row.document["verdict"] != PushStatus.ACCEPTED or row.document["suspects"]]
     stored = sum(row.count for row in rows if row.document["verdict"] == PushStatus.ACCEPTED)
     head = f"Recent pushes: {counted(stored, 'profile')} stored as sent"
-    return [f"{head}; with trouble:" if trouble else f"{head}, none with trouble.", *map(_format_row, trouble)]
+    return [f"{head}; with trouble:" if trouble else f"{head}, none with problems.", *map(_format_row, trouble)]
 
 
 def _service(row: Row) -> str:

@@ -34,7 +34,7 @@ class _CountView(PrometheusView):
         """Return the validated ``limit`` parameter."""
         wanted = self.limit(request, default=_TOP)
         if not 0 < wanted <= _MOST:
-            raise BadParameterError(f"invalid parameter 'limit': it has to be from 1 to {_MOST}")
+            raise BadParameterError(f"invalid parameter 'limit': must be from 1 to {_MOST}")
         return wanted
 
 

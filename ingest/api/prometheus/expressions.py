@@ -30,7 +30,7 @@ _MAX_STEPS = 11_000
 _DECIMAL = re.compile(r"[0-9]{1,18}(?:\.[0-9]{1,18})?")
 _QUERY = OpenApiParameter("query", required=True)
 _PARTIAL = OpenApiParameter(
-    "partial_response", bool, description="Return what can be read, with a warning, when a source is unavailable."
+    "partial_response", bool, description="Return a partial result with a warning if a source is unavailable."
 )
 
 

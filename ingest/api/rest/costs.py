@@ -125,7 +125,7 @@ class CostsResponse(shapes.QueryResponse):
     )
     until_ms = serializers.IntegerField()
     cores = serializers.FloatField(help_text="CPU cores used by all services together.")
-    service_count = serializers.IntegerField(help_text="Services with CPU time in the range, as a count.")
+    service_count = serializers.IntegerField(help_text="Number of services with CPU time in the range.")
     chosen = CostResponse(
         allow_null=True,
         help_text="Totals of the selected library or function; null if none was selected or it did not run.",

@@ -53,7 +53,7 @@ class OverviewResponse(shapes.QueryResponse):
     from_ms = serializers.IntegerField()
     until_ms = serializers.IntegerField()
     release_label = serializers.CharField(
-        help_text="The label that identifies releases. The value of this field is the tenant's setting `release_label`."
+        help_text="The label that identifies releases, as configured in the tenant's `release_label` setting."
     )
     cores = serializers.FloatField(help_text="CPU cores used by all services together.")
     services = ServiceResponse(many=True)

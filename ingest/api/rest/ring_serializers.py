@@ -55,7 +55,7 @@ class ForgetQuery(serializers.Serializer):
     queue = serializers.ChoiceField(
         choices=[queue_action.value for queue_action in QueueAction],
         default=QueueAction.REROUTE.value,
-        help_text="What to do with the pushes that the instance still has in its queue.",
+        help_text="What to do with the pushes left in the instance's queue.",
     )
 
 
@@ -76,7 +76,9 @@ class InstanceResponse(serializers.Serializer):
 
     id = serializers.CharField()
     addr = serializers.CharField(help_text="Address with which the instance registered.")
-    queue_redis = serializers.CharField(help_text="Name of the Redis with its queue of pushes; `main` has the ring.")
+    queue_redis = serializers.CharField(
+        help_text="Name of the Redis that holds the instance's push queue. `main` is the Redis that holds the ring."
+    )
     zone = serializers.CharField()
     state = serializers.CharField(
         help_text="State of the instance, as registered in the ring: PENDING, JOINING, ACTIVE or LEAVING."
@@ -103,14 +105,14 @@ class InstanceResponse(serializers.Serializer):
     ownership = serializers.FloatField(help_text="Fraction of its zone's ring that the instance owns, from 0 to 1.")
     heartbeat_age_seconds = serializers.FloatField()
     queue_depth = serializers.IntegerField(
-        allow_null=True, help_text="Number of push messages that the instance has in its queue. Null if unknown."
+        allow_null=True, help_text="Number of push messages in the instance's queue. Null if unknown."
     )
     read_queue_depth = serializers.IntegerField(
-        allow_null=True, help_text="Number of queries that the instance has in its queue. Null if unknown."
+        allow_null=True, help_text="Number of queries in the instance's queue. Null if unknown."
     )
     oldest_message_seconds = serializers.FloatField(
         allow_null=True,
-        help_text="Age of the oldest push that the instance has in its queue. Null if the queue is empty.",
+        help_text="Age of the oldest push in the instance's queue. Null if the queue is empty.",
     )
     status = serializers.DictField(help_text="Latest status reported by the ingester, e.g. `why_not_ready`.")
 
@@ -244,7 +246,9 @@ class ReadOnlyResponse(ActionResponse):
     """Read-only state of an instance."""
 
     read_only = serializers.BooleanField()
-    timestamp = serializers.IntegerField(help_text="Unix seconds since when it is read-only; 0 while it is not.")
+    timestamp = serializers.IntegerField(
+        help_text="When the instance became read-only, in Unix seconds. 0 if the instance is not read-only."
+    )
 
 
 class PreparedResponse(ActionResponse):

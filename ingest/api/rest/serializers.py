@@ -48,7 +48,9 @@ def _origins_field(help_text: str) -> serializers.ListField:
     wrong = {"invalid": "is neither library:NAME nor file:PATH."}
     origin = serializers.RegexField(_ORIGIN, max_length=_MAX_NAME_LENGTH, trim_whitespace=False, error_messages=wrong)
     return _many(
-        origin, f"Libraries (`library:NAME`) or files (`file:PATH`), as named by the `frames` option. {help_text}"
+        origin,
+        "Libraries (`library:NAME`) or files (`file:PATH`), with the names that the `frames` option "
+        f"returns. {help_text}",
     )
 
 
@@ -181,7 +183,7 @@ def _band(attrs: dict[str, Any]) -> Band | None:
 class FramesQuery(serializers.Serializer):
     """Options that hide frames, focus on frames, or group frames. Each option works by library or by file."""
 
-    hide = _origins_field("Their frames are merged into the calling frames.")
+    hide = _origins_field("Frames of these libraries or files are merged into their callers.")
     focus = _origins_field("Only stacks that pass through one of these libraries or files are included.")
     frames = ChoiceField(
         choices=["function", *(kind.value for kind in OriginKind)],
@@ -315,9 +317,7 @@ class QueryResponse(ShownResponse):
 class ProgressResponse(serializers.Serializer):
     """Progress of a query."""
 
-    blocks_read = serializers.IntegerField(
-        help_text="Number of blocks of the bucket whose profiles the query has read so far."
-    )
+    blocks_read = serializers.IntegerField(help_text="Number of blocks that the query has read from the bucket so far.")
     blocks = serializers.IntegerField(
         help_text="Total number of blocks to read. 0 during the query's first second, or if unknown."
     )

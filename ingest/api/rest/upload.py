@@ -242,7 +242,7 @@ class UploadView(_FileView):
             FileQuery,
             OpenApiParameter(
                 "service_name",
-                description="Where the profile comes from; `name=shop{region=eu}` is read too.",
+                description="Name of the profiled service. The form `name=shop{region=eu}` is also accepted.",
             ),
             OpenApiParameter(
                 "labels",
@@ -372,7 +372,9 @@ def _split_form(parts: list[FormPart] | Rejection) -> tuple[bytes | Rejection, d
     files = [part for part in parts if part.is_file] or parts[:1]
     named = [part for part in parts if part.name == _FILE] or files
     if len(named) > 1:
-        return Rejection(Reason.BAD_REQUEST, f"The form has {len(named)} files: send each in a request of its own."), {}
+        return Rejection(
+            Reason.BAD_REQUEST, f"The form has {len(named)} files: send each file in a separate request."
+        ), {}
     if not named:
         return b"", {}
     try:

@@ -46,7 +46,7 @@ def upload_clock(
     if first_ns == now_ns or idempotency_key:
         return UploadClock(first_ns)
     note = (
-        f"The same file was uploaded at {shown_ns(first_ns)} UTC and counts once. To store it as a new measurement, "
-        "pass time=now (phlare push --time now)."
+        f"The same file was uploaded at {shown_ns(first_ns)} UTC and is counted only once. To store it as a "
+        "new measurement, pass time=now (phlare push --time now)."
     )
     return UploadClock(first_ns, (note,))

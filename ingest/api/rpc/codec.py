@@ -136,7 +136,7 @@ def _misfit(document: object, descriptor: Descriptor, max_items: int) -> str | N
         if field is None or value is None:
             continue
         if field.name in seen:
-            return f"{name} is there twice"
+            return f"{name} occurs twice"
         seen.add(field.name)
         if field.is_repeated and not isinstance(value, list):
             return f"{name} must be a list"

@@ -34,7 +34,9 @@ _PAUSE_SECONDS = 0.5
 
 @click.command()
 @click.argument("pid", type=click.IntRange(1))
-@click.option("--children", is_flag=True, help="Also profile the Python processes that it starts, such as workers.")
+@click.option(
+    "--children", is_flag=True, help="Also profile the Python processes that the target starts, such as workers."
+)
 @click.option("--follow", is_flag=True, help="When the process ends, wait until the same command is started again.")
 @click.option("--wall", is_flag=True, help="Measure wall time, which includes waiting, instead of CPU time.")
 @click.option("--native", is_flag=True, help="Also show C, C++ and Cython frames; pauses the program for longer.")
@@ -91,14 +93,18 @@ def attach(
 
 def _py_spy() -> str:
     if (program := find_program()) is None:
-        raise click.ClickException(f"This needs py-spy. Type:\n  {sys.executable} -m pip install py-spy")
+        raise click.ClickException(
+            f"This command needs py-spy. Install it with:\n  {sys.executable} -m pip install py-spy"
+        )
     return program
 
 
 def _check(pid: int, url: str) -> None:
     """Raise an error with instructions if the process cannot be profiled."""
     if processes.owner_of(pid) is None:
-        raise click.ClickException(f"No process {pid} runs here. In a container only its own processes are seen.")
+        raise click.ClickException(
+            f"There is no process {pid}. Inside a container, only the container's own processes are visible."
+        )
     if not may_look_into(pid):
         # Under sudo, neither this shell's variables nor this user's list of servers is available.
         given = [name for name in ("PHLARE_TOKEN", "PHLARE_TENANT") if os.environ.get(name)]
@@ -124,7 +130,7 @@ def _lives(pid: int, command: tuple[str, ...], owner: int | None, stop: threadin
 
 def _why(pid: int, said: str, children: bool) -> str:
     if "python" in said.lower() and not children:
-        return f"Process {pid} runs no Python. With --children, the Python programs that it started are profiled."
+        return f"Process {pid} is not a Python process. Use --children to profile its Python child processes."
     return printable(f"py-spy cannot read process {pid}: {said}")
 
 

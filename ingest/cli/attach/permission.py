@@ -67,6 +67,6 @@ def what_it_needs(pid: int, found: Circumstances, command: Sequence[str]) -> str
         else "the process belongs to another user"
     )
     return (
-        f"Only root may look into process {pid}: {why}. Type:\n  sudo {shlex.join(command)}\n"
-        "In a container, open the shell as root: docker exec --user=root -it CONTAINER sh"
+        f"Only root may inspect process {pid}: {why}. Run:\n  sudo {shlex.join(command)}\nIn a container, "
+        "open the shell as root: docker exec --user=root -it CONTAINER sh"
     )

@@ -27,8 +27,9 @@ class Command(BaseCommand):
     """Creates a backup, or updates an existing one."""
 
     help = (
-        "Copy the bucket, the database, the keys and the settings to a folder, whether the server runs or not. The "
-        "backup has everything that was acknowledged when it began. Each run verifies the copies and adds a generation."
+        "Copy the bucket, the database, the keys and the settings to a folder, whether or not the server is "
+        "running. The backup contains all data that was acknowledged before it started. Each run verifies "
+        "the copies and adds a generation."
     )
     requires_system_checks = ("phlare",)  # the other checks import the whole web application
 

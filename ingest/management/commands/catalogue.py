@@ -49,7 +49,7 @@ class Command(BaseCommand):
             installation.require_own_bucket(blocks_bucket())
             was_there = (put_back if is_put_back else quarantine)(blocks_bucket(), block)
         except (IncidentError, StorageError, DatabaseError) as error:
-            raise CommandError(f"{block} stays as it is: {error}") from error
+            raise CommandError(f"{block} was not changed: {error}") from error
         if not was_there:
             raise CommandError(f"There is no block {block}{' that was set aside' if is_put_back else ''}.")
         if is_put_back:
@@ -90,7 +90,7 @@ class Command(BaseCommand):
         for note in done.left_out:
             self.stderr.write(f"left out {note}")
         for ulid in done.removed:
-            self.stderr.write(f"removed {ulid}: no block of this name is complete in the bucket")
+            self.stderr.write(f"removed {ulid}: the bucket has no complete block with this name")
         self.stdout.write(
             f"{BlockRecord.objects.count()} blocks in the catalogue, {len(done.left_out)} left out, "
             f"{len(done.removed)} removed"

@@ -42,7 +42,7 @@ class Command(BaseCommand):
     def add_arguments(self, parser: ArgumentParser) -> None:
         """Declare the options."""
         parser.add_argument("--url", default=os.environ.get("PHLARE_URL"), help=WHICH_SERVER)
-        parser.add_argument("--tenant", default="", help="tenant to push for, sent as X-Scope-OrgID")
+        parser.add_argument("--tenant", default="", help="tenant to push to, sent as X-Scope-OrgID")
         parser.add_argument("--token", default="", help="API token with the scope push, if access control is on")
         parser.add_argument("--hours", type=hours, default=1.0, help="length of the history to generate")
         parser.add_argument(
@@ -129,4 +129,4 @@ class Command(BaseCommand):
             sys.exit(_INTERRUPTED)
         if not_stored:
             sys.exit(1)
-        self.stdout.write(f"look at it: {url}")
+        self.stdout.write(f"view the profiles: {url}")

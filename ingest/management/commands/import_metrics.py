@@ -44,7 +44,7 @@ def _label(text: str) -> tuple[str, str]:
 class Command(CommandWithExamples):
     """Imports TSDB blocks and OpenMetrics files sequentially."""
 
-    help = "Import TSDB blocks of Prometheus, Mimir or Thanos, and files of OpenMetrics text, whatever their age."
+    help = "Import TSDB blocks of Prometheus, Mimir or Thanos, and OpenMetrics text files, regardless of their age."
     requires_system_checks = ("phlare",)  # the other checks import the whole web application
     examples = _EXAMPLES
 
@@ -67,7 +67,7 @@ class Command(CommandWithExamples):
         """Import every readable source, then fail if any source was unreadable."""
         tenant, found = options["tenant"], DiscoveredSources()
         if tenant != DEFAULT_TENANT and not settings.INGEST.multitenancy_enabled:
-            raise CommandError(f"Multi-tenancy is off, so queries read the tenant {DEFAULT_TENANT} alone.")
+            raise CommandError(f"Multi-tenancy is off, so queries read only the tenant {DEFAULT_TENANT}.")
         for path in options["paths"]:
             found.add(path)
         try:
@@ -77,7 +77,7 @@ class Command(CommandWithExamples):
                 with importer(tenant, tuple(dict(options["label"]).items())) as importing:
                     self._import(importing, found, options["again"])
         except (StorageError, DatabaseError, OSError) as error:
-            raise CommandError(printable(f"The import stopped: {error}. Run it again to go on.")) from error
+            raise CommandError(printable(f"The import stopped: {error}. Run the command again to resume.")) from error
         for note in found.notes:
             self.stdout.write(printable(note))
         if found.faults:

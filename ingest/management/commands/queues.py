@@ -37,7 +37,7 @@ class Command(CommandWithExamples):
         """Declare the actions."""
         actions = parser.add_subparsers(dest="action")
         actions.add_parser("list", help="show every queue (the default)")
-        for name, what in (("reroute", "store its queued pushes elsewhere"), ("purge", "delete its messages")):
+        for name, what in (("reroute", "store the queued pushes on other ingesters"), ("purge", "delete its messages")):
             action = actions.add_parser(name, help=f"for an ingester that left the ring: {what}")
             action.add_argument("instance", help="id of the ingester")
 
@@ -79,7 +79,7 @@ class Command(CommandWithExamples):
 
     def _report(self, done: QueueOutcome) -> None:
         self.stdout.write(
-            f"{done.instance}: {done.messages} messages taken out, {done.records} records stored elsewhere, "
+            f"{done.instance}: {done.messages} messages removed, {done.records} records stored elsewhere, "
             f"{done.refused} rejected, {done.gone} payloads had expired, {done.damaged} damaged, "
             f"{done.reads} reads dropped"
         )

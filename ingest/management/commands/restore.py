@@ -41,8 +41,8 @@ class Command(BaseCommand):
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         """Declare the options."""
-        parser.add_argument("folder", type=Path, help="a folder that `manage.py backup` has made")
-        parser.add_argument("--generation", type=whole_number, help="restore this generation instead of the last")
+        parser.add_argument("folder", type=Path, help="a folder created by `manage.py backup`")
+        parser.add_argument("--generation", type=whole_number, help="restore this generation instead of the latest")
         mode = parser.add_mutually_exclusive_group()
         mode.add_argument(
             "--database-only",
@@ -54,7 +54,7 @@ class Command(BaseCommand):
     def handle(self, *args: Any, **options: Any) -> None:
         """Restore, and report what was restored."""
         if is_running():
-            raise CommandError("A server uses this installation. Stop it first.")
+            raise CommandError("A server is using this installation. Stop the server first.")
         folder: Path = options["folder"].absolute()
         finish = partial(self._finish, options["database_only"])
         target = RestoreTarget(DatabaseCopy(), blocks_bucket(), settings.DATA_DIR, finish)

@@ -67,14 +67,16 @@ class Command(BaseCommand):
             "--queue",
             choices=queue_actions,
             default=queue_actions[0],
-            help="what to do with the messages that the instance has in its queue",
+            help="what to do with the messages in the instance's queue",
         )
-        read_only = actions.add_parser("read-only", help="stop pushes to an instance; it still answers queries")
+        read_only = actions.add_parser(
+            "read-only", help="stop pushes to an instance; the instance still serves queries"
+        )
         read_only.add_argument("instance")
         read_only.add_argument("--off", action="store_true", help="accept pushes again")
         flush = actions.add_parser("flush", help="flush an ingester: upload all its data")
         flush.add_argument("instance")
-        flush.add_argument("--wait", action="store_true", help="wait until it is done")
+        flush.add_argument("--wait", action="store_true", help="wait until the upload has finished")
         prepare = actions.add_parser("prepare-shutdown", help="upload everything and unregister at the next shutdown")
         prepare.add_argument("instance")
         choice = prepare.add_mutually_exclusive_group()

@@ -73,8 +73,10 @@ class Command(CommandWithExamples):
         )
         change.add_argument(
             "value",
-            help="a number, a size such as 64MiB or a duration such as 90s, 10m or 7d, as `tenant show` writes it; "
-            f"{_DEFAULT}: the default of all tenants again",
+            help=(
+                "a number, a size such as 64MiB or a duration such as 90s, 10m or 7d, as printed by `tenant "
+                f"show`; `{_DEFAULT}` removes the override"
+            ),
         )
         add_yes(change)
         history = actions.add_parser("history", help="list the changes, newest first")
@@ -113,7 +115,9 @@ class Command(CommandWithExamples):
         for info in LIMIT_TABLE:
             default = format_limit(info, info.value_in(settings.LIMITS))
             if info.name in own:
-                self._print(f"{info.option}  {format_limit(info, own[info.name])}  (its own; the default is {default})")
+                self._print(
+                    f"{info.option}  {format_limit(info, own[info.name])}  (override; the default is {default})"
+                )
             else:
                 self._print(f"{info.option}  {default}  (default)")
 
@@ -147,7 +151,7 @@ class Command(CommandWithExamples):
         setattr(tenant, info.column, column_value(info, value))
         confirm_if_new(name, options)
         save_tenant(_checked(tenant), _who())
-        when = f"; writes follow in {PROPAGATION.total_seconds():.0f} s" if info.name == SHARD_SIZE else ""
+        when = f"; takes effect for writes in {PROPAGATION.total_seconds():.0f} s" if info.name == SHARD_SIZE else ""
         self._print(f"{setting} of {name} is {_DEFAULT if value is None else format_limit(info, value)}{when}")
 
     def _history(self, name: str | None, limit: int) -> None:

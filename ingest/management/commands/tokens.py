@@ -112,7 +112,7 @@ class Command(CommandWithExamples):
         if as_json:
             self._print(token_document(token))
         else:
-            self.stdout.write(f"{prefix} is revoked" if was_live else f"{prefix} was revoked before")
+            self.stdout.write(f"{prefix} is revoked" if was_live else f"{prefix} is already revoked")
 
     def _print(self, document: Any) -> None:
         self.stdout.write(json_text(document))

@@ -196,4 +196,4 @@ def _decoded(data: bytes, shape: type[Shape]) -> Shape:
 
 
 def _unknown(why: str = "") -> Exception:
-    return malformed(f"{why}the format of the file is not known; these are read: {', '.join(FileFormat)}")
+    return malformed(f"{why}the format of the file is not known; supported formats: {', '.join(FileFormat)}")

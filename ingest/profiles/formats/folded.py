@@ -99,8 +99,8 @@ def _check_missing_newlines(line: bytes) -> None:
     # If there are semicolons on only one side, the number is part of a frame name.
     if found and (b";" in line[: found.start()]) == (b";" in line[found.end() :]):
         raise malformed(
-            f"the ends of the lines are missing: {found[0].strip().decode()!r} is followed by another stack; "
-            "curl sends them with --data-binary, not with -d"
+            f"line breaks are missing: {found[0].strip().decode()!r} is followed by another stack; with "
+            "curl, use --data-binary instead of -d"
         )
 
 

@@ -84,7 +84,7 @@ def named_format(name: str) -> FileFormat:
     try:
         return FileFormat(name)
     except ValueError:
-        raise malformed(f"the format {name[:50]!r} is not known; these are read: {', '.join(FileFormat)}") from None
+        raise malformed(f"the format {name[:50]!r} is not known; supported formats: {', '.join(FileFormat)}") from None
 
 
 def _pprof(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:

@@ -142,7 +142,7 @@ class BlockSeries:
         again = np.flatnonzero(np.diff(self._fingerprints[order]) == 0)
         for first, second in zip(order[again].tolist(), order[again + 1].tolist(), strict=True):
             if self.labels(first) == self.labels(second):
-                raise ValueError(f"series {second} is there twice")
+                raise ValueError(f"series {second} occurs twice")
 
 
 def _coded(texts: Any) -> tuple[list[str], I64]:

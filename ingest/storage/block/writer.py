@@ -81,7 +81,7 @@ def put_block(ulid: str, blocks: Path, files: Files, write: Callable[[Path], Blo
     """
     final = blocks / ulid
     if final.exists():
-        raise FileExistsError(f"block {final} is there already")
+        raise FileExistsError(f"block {final} already exists")
     temporary = blocks / (ulid + TMP_SUFFIX)
     shutil.rmtree(temporary, ignore_errors=True)
     temporary.mkdir(parents=True)

@@ -44,7 +44,7 @@ class Command(BaseCommand):
         parser.add_argument(
             "--host",
             default="127.0.0.1",
-            help="address of this host that only web processes and workers can reach; default: %(default)s",
+            help="address to listen on, reachable only by web processes and workers; default: %(default)s",
         )
 
     def handle(self, *_args: Any, **options: Any) -> None:

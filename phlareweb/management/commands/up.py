@@ -124,8 +124,8 @@ class Command(BaseCommand):
                 and (why := probes.why_redis_is_unavailable(settings.REDIS_URL)) is not None
             ):
                 self.stdout.write(
-                    f"Note: Redis (PHLARE_REDIS_URL) is not available: {why}. Pushes and queries are answered with 503 "
-                    "until it is; every process tries again by itself."
+                    f"Note: Redis (PHLARE_REDIS_URL) is not available: {why}. Pushes and queries return 503 "
+                    "until Redis is available. Every process reconnects automatically."
                 )
             _prepare_folders(options)
             server_settings.record(options.data_dir, {**os.environ, **ring_environment(options)})
@@ -260,7 +260,8 @@ def _redis_command(data_dir: Path) -> tuple[str, ...]:
     program = redis_server.find_server()
     if program is None:
         raise CommandError(
-            "No Redis: install the requirements (they bring one), install redis-server, or set PHLARE_REDIS_URL."
+            "No Redis: install the requirements (they include a Redis server), install redis-server, or set "
+            "PHLARE_REDIS_URL."
         )
     work_dir = data_dir / "redis"
     command = redis_server.server_command(program, redis_socket(data_dir), work_dir, settings.REDIS_MAX_MEMORY_BYTES)
@@ -278,7 +279,8 @@ def _lock(run_dir: Path) -> Iterator[None]:
             file.seek(0)
             holder = file.read().strip() or "unknown"
             raise CommandError(
-                f"Another up (process {holder}) runs on {run_dir.parent}; give this one its own --data-dir and --port."
+                f"Another up (process {holder}) runs on {run_dir.parent}; start this server with a different "
+                "--data-dir and --port."
             ) from None
         file.truncate(0)
         file.write(f"{os.getpid()}\n")

@@ -42,7 +42,7 @@ def test_the_command_prints_a_token_that_works_until_it_is_revoked(site: Site) -
     assert f"{text[:12]}  ours  push,query  'alloy'  never used" in run("list", "ours")
     assert run("revoke", text[:12]) == f"{text[:12]} is revoked"
     assert not works(site, text)
-    assert run("revoke", text[:12]) == f"{text[:12]} was revoked before"
+    assert run("revoke", text[:12]) == f"{text[:12]} is already revoked"
 
 
 def test_the_command_speaks_json(site: Site) -> None:

@@ -153,7 +153,7 @@ def test_numbers_may_be_texts_and_null_is_nothing(shop: Site) -> None:
         ("top_functions", {"service": "checkout", "hours": 3}, "The arguments of this tool are: "),
         ("top_functions", {}, "missing required field `service`"),
         ("function_neighbors", {"service": "checkout", "function": "price_item_s"}, "Similar names: price_items"),
-        ("function_neighbors", {"service": "checkout", "function": "i"}, "Name one of them"),
+        ("function_neighbors", {"service": "checkout", "function": "i"}, "Use the full name"),
         ("function_lines", {"service": "checkout", "function": "price_items"}, "recorded no line numbers"),
     ],
 )

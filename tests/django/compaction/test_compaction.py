@@ -142,7 +142,7 @@ def test_who_has_lost_the_job_to_another_worker_changes_nothing(scene: Scene, re
     scene.merger = Meddling(overtake)
     done = scene.run(job)
     assert done is not None
-    assert (done.outcome, done.reason) == ("void", "Another worker has taken the job.")
+    assert (done.outcome, done.reason) == ("void", "Another worker has claimed the job.")
     assert scene.visible() == PROFILES
 
 

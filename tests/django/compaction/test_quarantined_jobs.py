@@ -10,7 +10,7 @@ from ingest.models import CompactionJob
 
 @pytest.mark.django_db
 def test_the_reason_is_a_detail_of_the_status_page() -> None:
-    assert check_compaction() == "0 jobs to do"
+    assert check_compaction() == "0 jobs pending"
     row = {"tenant": "ours", "level": 2, "sources": ["a", "b"], "size_bytes": 9, "turn_ms": 1}
     hour_ns = 1_728_000_000 * 10**9
     CompactionJob.objects.create(**row, window_start_ns=0)
@@ -18,4 +18,4 @@ def test_the_reason_is_a_detail_of_the_status_page() -> None:
         **row, window_start_ns=hour_ns, state="set aside", failures=3, reason="no room"
     )
     told = f"job {aside.id} set aside: 2 blocks of 9 B of ours, hour 2024-10-04 00:00:00, failed 3 times: no room"
-    assert check_compaction() == f"1 job to do; {told}"
+    assert check_compaction() == f"1 job pending; {told}"

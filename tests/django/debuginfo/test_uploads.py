@@ -82,8 +82,8 @@ def test_what_is_no_binary_or_another_or_too_large_is_refused_with_the_reason(se
     settings.INGEST = replace(settings.INGEST, debuginfo_max_bytes=1000)
     assert bring(made.build_id, made.whole.read_bytes()).json()["reason"] == "body_too_large"
     settings.INGEST = replace(settings.INGEST, debuginfo_max_bytes=0)
-    assert call("ShouldInitiateUpload", {"file": {"gnuBuildId": "ab"}}).json() == {"reason": "uploads are switched off"}
-    assert "uploads are switched off" in bring(made.build_id, made.whole.read_bytes()).json()["message"]
+    assert call("ShouldInitiateUpload", {"file": {"gnuBuildId": "ab"}}).json() == {"reason": "uploads are disabled"}
+    assert "uploads are disabled" in bring(made.build_id, made.whole.read_bytes()).json()["message"]
 
 
 def test_binaries_without_symbols_are_listed_until_there_are_some() -> None:

@@ -171,8 +171,8 @@ def test_each_round_that_deleted_something_is_a_line_of_the_audit_log(scene: Sce
         ("retention", "theirs", "done"),
     ]
     times = "with profiles from 2024-09-02 23:00:00 UTC to 2024-09-03 00:00:00 UTC"
-    assert lines[0].detail == f"deleted 2 blocks of 1200 bytes, {times.replace('09-02 ', '09-01 ')}"
-    assert lines[1].detail == f"deleted 1 block of 600 bytes, {times}"
+    assert lines[0].detail == f"deleted 2 blocks (1200 bytes) {times.replace('09-02 ', '09-01 ')}"
+    assert lines[1].detail == f"deleted 1 block (600 bytes) {times}"
 
 
 def test_a_clock_that_cannot_be_believed_changes_nothing(scene: Scene) -> None:

@@ -178,5 +178,5 @@ def test_a_block_without_its_rollup_is_not_published_and_what_was_left_is_delete
 
 
 def test_a_label_that_is_not_kept_is_refused_by_name(scene: Scene) -> None:
-    with pytest.raises(QueryRejectedError, match=r"label pod\. It keeps: service_name, version\."):
+    with pytest.raises(QueryRejectedError, match=r"label pod\. Available labels: service_name, version\."):
         scene.history(matchers=(Matcher("pod", "=", "1"),))

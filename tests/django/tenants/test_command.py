@@ -20,9 +20,9 @@ def run(*arguments: str) -> str:
 
 
 def test_a_setting_is_set_shown_listed_and_given_up() -> None:
-    assert "shard-size of team-a is 6; writes follow in 30 s" in run("set", "team-a", "shard-size", "6")
+    assert "shard-size of team-a is 6; takes effect for writes in 30 s" in run("set", "team-a", "shard-size", "6")
     assert "out-of-order-window of team-a is 10m" in run("set", "team-a", "out-of-order-window", "10m")
-    assert "shard-size  6  (its own; the default is 0)" in run("show", "team-a")
+    assert "shard-size  6  (override; the default is 0)" in run("show", "team-a")
     assert "team-a  out-of-order-window=10m  shard-size=6" in run("list")
     assert "shard-size of team-a is default" in run("set", "team-a", "shard-size", "default")
     assert Tenant.objects.get(name="team-a").ingestion_tenant_shard_size is None

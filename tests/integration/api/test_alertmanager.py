@@ -114,7 +114,7 @@ def test_a_wrong_configuration_is_refused_with_the_cause_and_changes_nothing(clu
     for (status, answer), words in (
         (careless.load(good.replace("name: a", "name: b")), 'undefined receiver "a"'),
         (careless.load(good, own="{{ define }}"), "define clause"),
-        (careless.load(config("slack", api_url_file=str(tmp_path / "url"))), "reads a file of the server"),
+        (careless.load(config("slack", api_url_file=str(tmp_path / "url"))), "reads a file on the server"),
     ):
         assert (status, words in json.loads(answer)["error"]) == (400, True), answer
     assert yaml.safe_load(careless.call("GET", CONFIG)[1]) == {"alertmanager_config": good, "template_files": {}}

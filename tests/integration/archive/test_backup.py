@@ -88,7 +88,7 @@ def test_every_profile_is_there_once_afterwards(tmp_path: Path) -> None:
             capture_output=True,
             text=True,
         )
-        assert "A server uses this installation" in refused.stderr
+        assert "A server is using this installation" in refused.stderr
 
     run(backup, tmp_path, cluster.data_dir)  # the server was killed, so the last profile is only in the WALs
     assert "0 findings" in run(restoration, tmp_path, cluster.data_dir)

@@ -107,7 +107,7 @@ def test_the_merge_of_a_killed_worker_goes_on_by_itself(cluster: Cluster) -> Non
     killed = time.monotonic()
     kept.replace(meta)
 
-    assert status(cluster, "compaction")["detail"] == "1 job to do"
+    assert status(cluster, "compaction")["detail"] == "1 job pending"
     merged(cluster, 0)
     print(f"merged {time.monotonic() - killed:.0f} s after the kill")
     assert found(cluster, 0) == (marks, True)

@@ -38,7 +38,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
 #: Profiles 0 to 5 are in the backup's first generation; 60 to 65 are compacted with 66 to 71 after it.
 PROFILES = [*range(6), *range(60, 72)]
-REPLACED = "The database is not the one that the bucket belongs to"
+REPLACED = "The database does not belong to this bucket"
 
 
 @dataclass

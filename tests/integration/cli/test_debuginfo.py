@@ -58,7 +58,7 @@ def test_functions_replace_addresses_also_in_what_was_stored_before(
     assert (refused.returncode, "stripped" in refused.stderr) == (1, True), refused.stderr
     uploaded = phlare("debuginfo", "upload", str(made.whole))
     assert (uploaded.returncode, uploaded.stderr) == (0, "")
-    assert "have names now" in uploaded.stdout
+    assert "are now symbolized" in uploaded.stdout
 
     found = functions()
     assert address not in found

@@ -64,4 +64,4 @@ def test_a_service_without_data_is_explained_by_its_refused_push(cluster: Cluste
 
     url = f"http://127.0.0.1:{cluster.port}/mcp"
     wait_for(lambda: "malformed_profile" in run_against_server(why, url), 30, "the push in the inbox")
-    assert 'Nothing of {service_name="broken"} is stored' in run_against_server(why, url)
+    assert 'No data is stored for {service_name="broken"}' in run_against_server(why, url)

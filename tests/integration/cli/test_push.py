@@ -48,7 +48,7 @@ def test_a_file_pushed_again_counts_once_unless_it_is_given_a_time(phlare: Run, 
     first, again = push(phlare, stacks, "cli-again"), push(phlare, stacks, "cli-again")
 
     assert first["notes"] == []
-    assert "counts once" in again["notes"][0]
+    assert "is counted only once" in again["notes"][0]
     wait_for(lambda: total(phlare, "cli-again") == 15, 90, "the file counts once")
 
     push(phlare, stacks, "cli-again", "--time", "now")

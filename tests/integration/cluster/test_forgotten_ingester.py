@@ -60,7 +60,7 @@ def test_it_registers_again_as_of_now_and_nothing_is_lost_or_doubled(cluster: Cl
     after = row(cluster)
     assert after is not None
     assert after["registered_at"] * 1000 >= forgotten["at_ms"] > before["registered_at"] * 1000
-    assert (forgotten["after"], "silent too long" in forgotten["reason"]) == ("", True)
+    assert (forgotten["after"], "no heartbeat for too long" in forgotten["reason"]) == ("", True)
     assert any("registered again" in line["reason"] for line in changes(cluster))
     assert cluster.processes()[GHOST] == [pid]
     cluster.wait_until_whole(3)

@@ -91,7 +91,7 @@ def test_kill_nine_of_one_refuses_loses_and_doubles_nothing_and_all_tell_of_it(
     assert members == [("zone-a", True), ("zone-b", False), ("main", False)]
     assert [code for code, _ in told] == [0, 1, 1]
     assert words in told[0][1]
-    assert "Its queue on Redis zone-a cannot be read" in told[1][1]
+    assert "The ingester's queue on Redis zone-a cannot be read" in told[1][1]
     assert "Redis zone-a is unavailable" in told[2][1]
     assert [line.split()[-1] for line in told[2][1].splitlines() if line.startswith("ingester-1")][-1] == "zone-b"
     assert "PHLARE_QUEUE_REDIS_URLS" in settings
@@ -136,4 +136,4 @@ def test_queues_on_other_redis_than_the_ring_names_reach_the_ingester(
             assert held_by(main, "ingester-0", service).keys() == stored
 
     code, told = command(cluster, "ring", "ready", PHLARE_QUEUE_REDIS_URLS="")
-    assert (code, "This process does not know Redis zone-a" in told) == (0, True)
+    assert (code, "Redis zone-a is not configured in this process" in told) == (0, True)

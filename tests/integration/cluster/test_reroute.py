@@ -125,7 +125,7 @@ def test_a_reroute_that_is_killed_in_the_middle_is_finished_by_the_next(cluster:
 
     code, said = run(cluster, "reroute", GONE)
     assert code == 0, said
-    assert f"{GONE}: {left} messages taken out" in said
+    assert f"{GONE}: {left} messages removed" in said
     assert not client.exists(write_queue(GONE), read_queue(GONE))
     wait_until_all_hold(client, "forgotten", pushed)
     now_ms = time.time_ns() // 1_000_000
@@ -153,7 +153,7 @@ def orphan(client: redis.Redis, instance: str, service: str, numbers: range) -> 
 def test_purging_drops_what_waits_and_says_how_much(cluster: Cluster, client: redis.Redis) -> None:
     orphan(client, "ingester-8", "purged", range(5))
     code, said = run(cluster, "purge", "ingester-8")
-    assert (code, "5 messages taken out" in said) == (0, True), said
+    assert (code, "5 messages removed" in said) == (0, True), said
     assert not client.exists(write_queue("ingester-8"))
     assert not held_by(client, LEFT[0], "purged")
     code, said = run(cluster, "purge", LEFT[0])

@@ -164,7 +164,7 @@ def ingester_not_ready(scene: Scene, alert: Watched) -> None:
     with scene.redis.lost():
         alert.fires()
         wait_for(lambda: b"cannot be read" in scene.cluster.request("GET", "/api/v1/ring")[1], 30, "it has said why")
-        assert "Its queue on Redis zone-a cannot be read" in alert.type()
+        assert "The ingester's queue on Redis zone-a cannot be read" in alert.type()
     alert.ends()
 
 
@@ -230,7 +230,7 @@ def profiles_rejected(scene: Scene, alert: Watched) -> None:
     for limit, value in low.items():
         scene.cluster.manage("tenant", "set", "anonymous", limit, value)
     alert.fires()
-    assert "sends more than 100 a second" in alert.type(team_a="anonymous")
+    assert "sends more than 100 per second" in alert.type(team_a="anonymous")
     alert.ends()
 
 

@@ -135,7 +135,7 @@ REDIS_5 = b"-ERR unknown command `HELLO`, with args beginning with: `3`, \r\n"
 
 @pytest.mark.parametrize(("greeting", "version"), [(REDIS_6_0, "6.0.16"), (REDIS_5, "5 or older")], ids=["6.0", "5"])
 def test_a_server_that_is_too_old_is_refused_with_its_version(greeting: bytes, version: str) -> None:
-    message = rf"too old: 6.2 or later is needed.*{version}"
+    message = rf"too old: Redis 6.2 or later, or Valkey, is required.*{version}"
     with (
         old_server(greeting) as url,
         closing(redis_client(url, 2, 2)) as client,
@@ -157,7 +157,10 @@ def test_no_process_starts_on_a_server_that_is_too_old(role: str, module: str, t
             timeout=60,
         )
     assert ended.returncode == 1
-    assert ended.stderr.strip() == "Redis is too old: 6.2 or later is needed, or Valkey; this one is 6.0.16"
+    assert (
+        ended.stderr.strip()
+        == "Redis is too old: Redis 6.2 or later, or Valkey, is required; the server's version is 6.0.16"
+    )
 
 
 def test_one_refused_write_does_not_stop_pushes_where_nobody_may_ask_for_the_memory(server: Server) -> None:

@@ -155,7 +155,7 @@ def test_a_local_file_that_is_missing_is_not_taken_for_a_missing_object(bucket: 
 def test_a_storage_that_renames_is_refused_and_keeps_no_stray_copy(tmp_path: Path) -> None:
     bucket = StorageBucket(FileSystemStorage(location=tmp_path))
     bucket.put("t/a", b"first")
-    with pytest.raises(BucketError, match="let it overwrite") as caught:
+    with pytest.raises(BucketError, match="overwrite existing objects") as caught:
         bucket.put("t/a", b"second")
     assert not caught.value.transient
     assert list(bucket.list("")) == ["t/a"]

@@ -89,6 +89,6 @@ def test_every_round_is_run_and_the_difference_is_told(log: Path, environment: d
     eventually(lambda: retained_seconds(folder) > 0, "a round of retention is run")
     first_round = retained_seconds(folder)
     eventually(lambda: retained_seconds(folder) > first_round, "and the next one")
-    assert f"{AHEAD_SECONDS} s ahead of that of Redis" in log.read_text()
+    assert f"{AHEAD_SECONDS} s ahead of the Redis clock" in log.read_text()
     told = check_periodic_runs(client, TICK_TTL_SECONDS, patience_seconds=60)
-    assert f"the worker's clock is {AHEAD_SECONDS} s ahead of that of Redis" in told
+    assert f"the worker's clock is {AHEAD_SECONDS} s ahead of the Redis clock" in told

@@ -56,7 +56,7 @@ AWAY, FULL, UNKNOWN = (
     RedisFault(RedisFaultKind.FULL),
     RedisFault(RedisFaultKind.UNKNOWN),
 )
-CUT_OFF = IngesterReport(queue_problem="Its queue on Redis x cannot be read: wrong password")
+CUT_OFF = IngesterReport(queue_problem="The ingester's queue on Redis x cannot be read: wrong password")
 
 #: Facts, what can be done, and words that have to be told.
 FAULTS = {
@@ -116,7 +116,7 @@ FAULTS = {
     ),
     "this process knows the main Redis only": (
         facts(on("x", "y", "z"), redis_faults=dict.fromkeys("xyz", UNKNOWN)), HealthState.DEGRADED, ALL, ALL,
-        ["does not know Redis x, so its pushes for i0 go through the main one.", "with x listed in"],
+        ["Redis x is not configured in this process, so pushes for i0 go through the main Redis.", "with x listed in"],
     ),
     "and that is away": (
         facts(on("x", "y", "z"), redis_faults=dict.fromkeys("xyz", UNKNOWN), away={Service.REDIS: 5}),
@@ -124,10 +124,10 @@ FAULTS = {
     ),
     "an ingester cannot read its Redis": (
         facts(on("x", "y", "z"), words={"i0": CUT_OFF}), HealthState.DEGRADED, ALL, ALL,
-        ["i0 gets no pushes. i0: Its queue on Redis x cannot be read: wrong password"],
+        ["i0 gets no pushes. i0: The ingester's queue on Redis x cannot be read: wrong password"],
     ),
     "no worker": (facts(away={Service.WORKER: 5}), HealthState.DEGRADED, ALL, SOME, ["No worker"]),
-    "no beat": (facts(away={Service.BEAT: 5}), HealthState.DEGRADED, ALL, ALL, ["periodic work", "beat"]),
+    "no beat": (facts(away={Service.BEAT: 5}), HealthState.DEGRADED, ALL, ALL, ["Periodic tasks", "beat"]),
     "two are too slow": (
         facts(words=dict.fromkeys(("i0", "i2"), IngesterReport(is_behind=True))), HealthState.DOWN, NONE, ALL,
         ["i0, i2 cannot keep up"]

@@ -20,7 +20,7 @@ def test_a_full_disk_comes_with_what_to_do() -> None:
     verdict = judge(HealthFacts(snapshot(spaced("AAA", "abc"), zones=True), NOW_MS, 15_000, words))
     (found,) = of_server(verdict)
     assert "i1 stores no pushes. /srv has 400 MiB free." in found.text
-    assert "Free space on that disk" in found.advice
+    assert "Free up space on the disk" in found.advice
     assert found.since_ms == verdict.since_ms
 
 

@@ -56,7 +56,7 @@ def test_who_is_refused_is_told_when_the_same_push_passes(limiter: RateLimiter, 
     assert refusal is not None
     assert refusal.rejection.reason is Reason.RATE_LIMITED
     assert refusal.retry_after_seconds == 3
-    for words in ("1000 a second", "bursts of 5000", "2500 bytes", "try again in 3 s"):
+    for words in ("1000 per second", "bursts of 5000", "2500 bytes", "try again in 3 s"):
         assert words in refusal.rejection.message
     clock.seconds += 2.4
     assert limiter.take("team-a", 2500, LIMITS) is not None

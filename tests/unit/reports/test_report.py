@@ -32,7 +32,7 @@ def test_a_slower_release_has_its_time_cause_line_and_cost() -> None:
     document = written(Fortnight().release("shop", 58).run("mail", BOTH).report(), price=0.05)
     assert document.summary == [
         "shop 1.5: load_tax_rate is new: 50 % of CPU, called from serve. "
-        "At equal load that adds 2.00 cores, which cost 16.80 a week. See load_tax_rate.py:78."
+        "At equal load that adds 2.00 cores, which cost 16.80 per week. See load_tax_rate.py:78."
     ]
     change = document.sections[0]
     assert (change.verdict, change.sentences[0]) == (
@@ -131,7 +131,7 @@ def test_the_first_days_of_an_installation_are_not_spread_over_a_week() -> None:
     document = written(fortnight.report())
     assert float(document.figures[0].value) == pytest.approx(2, rel=0.01)
     assert document.figures[1].value == "96.0"
-    assert document.warnings[0].startswith("There are profiles of 2 days only: ")
+    assert document.warnings[0].startswith("Profiles cover only 2 days: ")
 
 
 def test_one_service_has_its_functions_and_nothing_of_others() -> None:
@@ -167,7 +167,7 @@ def test_a_comparison_that_fails_leaves_the_figures_and_says_why() -> None:
 
     fortnight = Fortnight().release("shop", 50)
     document = written(fortnight.report(querier=Tired(fortnight.rows, END_MS)))
-    assert "A part is missing: No answer in time." in document.warnings
+    assert "Some data is missing: No answer in time." in document.warnings
     assert document.figures[0].title == "Cores"
 
 

@@ -103,7 +103,7 @@ def test_one_that_is_read_only_is_no_copy_of_what_is_pushed(others: str, share: 
     members = [*spaced(others), instance("reads", (1000,), read_only=True, read_only_updated_ms=1)]
     found = ring_status(snapshot(members), NOW_MS)
     assert found.writable_share == share
-    assert found.notices[-1] == "reads is read-only: it accepts no pushes but still answers queries."
+    assert found.notices[-1] == "reads is read-only: it accepts no pushes but still serves queries."
 
 
 def test_one_that_refuses_is_no_copy_either() -> None:

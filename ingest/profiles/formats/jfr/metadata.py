@@ -39,7 +39,7 @@ def read_metadata(data: bytes, raw: U8, position: int, end: int, plain: bool) ->
     if after < 0 or size <= after - position or size > end - position:
         raise damaged(number.BAD_EVENT_SIZE, position, "the metadata")
     if size > MAX_METADATA_BYTES:
-        raise malformed(f"the metadata at byte {position} has {size} bytes, at most {MAX_METADATA_BYTES} are read")
+        raise malformed(f"the metadata at byte {position} has {size} bytes, at most {MAX_METADATA_BYTES} are allowed")
     end = position + size
     type_id, after = number.read_number(raw, after, end, plain, number.LONG)
     for _ in range(3):

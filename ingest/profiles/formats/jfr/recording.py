@@ -234,7 +234,7 @@ class _Tables:
             rows[WALL_INTERVAL] = settings[_equals(chunk, names, INTERVAL) & of_wall]
         rows[EVENT_SETTING] = settings[_equals(chunk, names, EVENT_SETTING)]
         if sum(map(len, rows.values())) > _MAX_SETTINGS:
-            raise malformed(f"the recording has more than {_MAX_SETTINGS} settings of what the profiler samples")
+            raise malformed(f"the recording has more than {_MAX_SETTINGS} sampling settings")
         first = len(self.runs)
         self.runs.append(replace(self.runs[-1]))
         for row, name in sorted((row, name) for name, of_name in rows.items() for row in of_name.tolist()):

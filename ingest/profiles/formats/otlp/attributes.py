@@ -26,7 +26,7 @@ def read_attributes(
     if end - start > MAX_ATTRIBUTES_BYTES:
         return Rejection(
             Reason.MALFORMED_PROFILE,
-            f"A resource or scope has {end - start} bytes, at most {MAX_ATTRIBUTES_BYTES} are read.",
+            f"A resource or scope has {end - start} bytes, at most {MAX_ATTRIBUTES_BYTES} are allowed.",
         )
     labels: dict[str, str] = {}
     try:

@@ -147,7 +147,7 @@ def _decode(data: bytes) -> DecodedRequest:
     if not len(profiles):
         raise ConversionError(Rejection(Reason.NO_PROFILES, "The request contains no profile."))
     if len(profiles) > MAX_PROFILES:
-        why = f"The request has {len(profiles)} profiles, at most {MAX_PROFILES} are read."
+        why = f"The request has {len(profiles)} profiles, at most {MAX_PROFILES} are allowed."
         raise ConversionError(Rejection(Reason.BODY_TOO_LARGE, why))
     dictionaries = request.of(2)
     if not len(dictionaries):
@@ -156,7 +156,7 @@ def _decode(data: bytes) -> DecodedRequest:
     fields = profiles.inner()
     samples = fields.of(2)
     if len(samples) > MAX_ROWS:
-        why = f"The request has {len(samples)} samples, at most {MAX_ROWS} are read at once."
+        why = f"The request has {len(samples)} samples, at most {MAX_ROWS} are allowed."
         raise ConversionError(Rejection(Reason.SAMPLES_LIMIT, why))
     resource = of_resources.of(1).spans_of(len(resources))[:, scopes.message]
     scope = of_scopes.of(1).spans_of(len(scopes))
@@ -193,7 +193,7 @@ class _Table(NamedTuple):
         """Select the messages with this field number. Raises ConversionError if there are more than ``most``."""
         positions = sent.places(number)
         if len(positions) > most:
-            why = f"The dictionary of the request has {len(positions)} {name}, at most {most} are read."
+            why = f"The dictionary of the request has {len(positions)} {name}, at most {most} are allowed."
             raise ConversionError(Rejection(Reason.BODY_TOO_LARGE, why))
         return cls(sent.raw, sent.spans.take(positions, axis=1))
 

@@ -48,7 +48,7 @@ CURRENT, PREVIOUS = Revision(2, 3, 4), Revision(3, 4, 2)
 #: The rejection for requests from releases before 1.8.
 TOO_OLD: Final = Rejection(
     Reason.MALFORMED_PROFILE,
-    "The request is of an OTLP release before 1.8, whose profiles are not read; update the sender.",
+    "The request uses an OTLP release before 1.8, which is not supported; update the sender.",
 )
 _NEITHER: Final = Rejection(
     Reason.MALFORMED_PROFILE,

@@ -100,4 +100,4 @@ def test_a_process_that_is_not_there_is_named(url: str) -> None:
     done = CliRunner().invoke(cli, ["attach", str(process.pid), f"--url={url}"])
 
     assert done.exit_code == 1
-    assert f"No process {process.pid} runs here" in done.output
+    assert f"There is no process {process.pid}" in done.output

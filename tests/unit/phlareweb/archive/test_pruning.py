@@ -85,7 +85,7 @@ def test_a_block_that_cannot_be_read_is_named_and_the_rest_is_there(tmp_path: Pa
     meta.write_text(meta.read_text().replace('"version": 1', '"version": 9'))
     with (
         pytest.warns(UserWarning, match=f"{damaged.name}/meta.json is damaged"),
-        pytest.warns(UserWarning, match=f"{later.name}/meta.json is of version 9"),
+        pytest.warns(UserWarning, match=f"{later.name}/meta.json has format version 9"),
         phlareweb.open(tmp_path, profile_type="cpu") as stored,
     ):
         assert stored.arrow("profiles").num_rows == 60

@@ -247,7 +247,7 @@ class TestLeave:
         pytest.param(60_000, 0, False, id="fresh"),
         pytest.param(60_000, 55, False, id="almost"),
         pytest.param(60_000, 60, False, id="exactly at the limit"),
-        pytest.param(60_000, 65, True, id="silent too long"),
+        pytest.param(60_000, 65, True, id="no heartbeat for too long"),
         pytest.param(0, 10**6, False, id="never, unless configured"),
     ],
 )
