@@ -77,7 +77,7 @@ def test_only_the_binary_with_the_build_id_is_taken(tmp_path: Path) -> None:
     text = tmp_path / "text"
     text.write_text("no binary")
     refusals = [scene.bring(made.whole, ID), scene.bring(text, ID), scene.bring(made.whole, "../../x")]
-    assert [one.message.split(",")[0] if one else None for one in refusals] == [
+    assert [one.message.split(";")[0] if one else None for one in refusals] == [
         f"The build ID of the file is {made.build_id}",
         "The file is not an ELF binary.",
         "'../../x' is not a GNU build ID: expected 4 to 64 hexadecimal digits.",
