@@ -1,7 +1,7 @@
 """The distributor of metrics: validates samples and waits until a quorum of ingesters has stored them.
 
-It shares the ring, the queues and the rate and series limits with profiles. An invalid series or sample does not affect
-the others: the valid part is stored, and the response says why the rest was not.
+Metrics and profiles share the ring, the queues, the rate limit and the series limit. If a request has invalid series or
+samples, its valid samples are still stored, and the response says why the rest were rejected.
 """
 
 from __future__ import annotations
@@ -44,12 +44,13 @@ from ingest.time_units import NS_PER_MINUTE, NS_PER_MS
 
 #: Size of the per-process cache of stored metric metadata, at about 700 bytes per entry.
 MAX_DESCRIBED: Final = 50_000
-#: The last time (in 2262) whose Unix nanoseconds fit the int64 of blocks and catalogue.
+#: The latest timestamp (in the year 2262) that fits into int64 nanoseconds, as blocks and the catalogue require.
 _LAST_MS: Final = (2**63 - 1) // NS_PER_MS
 #: Interval at which a metric's metadata is stored as a sample, and the length limit of each of its fields.
 _METADATA_MS: Final = 600_000
 _METADATA_CHARS: Final = 500
-#: Exemplars stored per tenant and process. Each needs about a kilobyte until it is in a block.
+#: Maximum number of exemplars that one process stores per tenant and minute. An exemplar takes about a kilobyte of
+#: memory until it is written to a block.
 MOST_EXEMPLARS_A_MINUTE: Final = 300
 #: OpenMetrics' limit on the total length of an exemplar's labels.
 _EXEMPLAR_CHARS: Final = 128
@@ -90,7 +91,7 @@ class SampleDistributor:
         hash_seed: int,
         totals: DeltaTotals | None = None,
     ) -> None:
-        """The parameters are the same objects that are passed to :class:`ingest.distributor.push.Distributor`."""
+        """Create the distributor. The parameters are the same as for :class:`ingest.distributor.push.Distributor`."""
         self._writer = SampleWriter(placement, batcher, deadline_seconds)
         self._totals = totals
         self._limits_of = limits_of
@@ -112,11 +113,10 @@ class SampleDistributor:
         push_id: str,
         read: Callable[[bytes], SentSamples | Rejection] = read_version_1,
     ) -> PushResult:
-        """Decode a request with ``read`` and store its samples. Returns when the samples have a quorum, or at the
-        deadline.
+        """Decode a request with ``read`` and store its samples. Blocks until a quorum has acked or the deadline passes.
 
-        One item of the result describes the accepted samples, which were either stored or failed. There is one further
-        item for each rejection reason.
+        The result has one item for all valid samples, which says whether they were stored. It has one further item for
+        each rejection reason.
         """
         closed = self._admission()
         if closed is not None:
@@ -348,8 +348,9 @@ def _with_ends_apart(samples: NumberedSamples[Histograms]) -> list[NumberedSampl
 def _identify(
     labels_of: Callable[[bytes], Labels], limits: Limits, is_replicated: bool, key: bytes
 ) -> IdentifiedSeries | Rejection:
-    """Return the validated series for a key, or the reason why it is rejected. ``is_replicated`` enables HA
-    deduplication.
+    """Return the validated series for a key, or the reason why the series is rejected.
+
+    ``is_replicated`` enables HA deduplication.
     """
     try:
         labels = labels_of(key)

@@ -26,7 +26,8 @@ from ingest.profiles.stacks.columns import SampleType
 
 #: Length of a window; the same as Pyroscope's timeout for idle series.
 WINDOW_SECONDS = 600
-#: Size of the cache of label sets over all tenants, at about 60 bytes each. Above it the cache is cleared.
+#: Maximum number of cached label sets across all tenants, at about 60 bytes each. The cache is cleared when it exceeds
+#: the limit.
 MAX_CACHED = 250_000
 #: After a failure the registry is not contacted for this long.
 UNAVAILABLE_SECONDS = 1.0
@@ -37,7 +38,7 @@ class GroupSeries:
     """The series that one sample group of a profile is written to. There is one series per sample type."""
 
     key: int  #: hash of the whole group
-    members: tuple[int, ...]  #: hash of each, a signed 64-bit number
+    members: tuple[int, ...]  #: hash of each series, a signed 64-bit number
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,9 +46,9 @@ class Registration:
     """Result of registering series."""
 
     refused: tuple[int, ...]  #: indexes of the groups with a series beyond the limit
-    active: int  #: series of the tenant now
-    window: int  #: number of the window they were counted in
-    window_left_seconds: float  #: when it ends, all series must be registered again
+    active: int  #: the tenant's current number of active series
+    window: int  #: number of the window in which the series were counted
+    window_left_seconds: float  #: time until the window ends; all series must then be registered again
 
 
 class SeriesRegistry(Protocol):

@@ -30,7 +30,7 @@ class Outcome(StrEnum):
     STORED = "stored"  #: durable on a quorum of ingesters
     EMPTY = "empty"  #: accepted, and nothing was left to store after normalisation
     REJECTED = "rejected"  #: a client error; a retry would be rejected too
-    FAILED = "failed"  #: no quorum; a retry may succeed and never counts twice
+    FAILED = "failed"  #: no quorum; a retry may succeed, and never stores the profile twice
 
 
 _OUTCOME = attrgetter("outcome")

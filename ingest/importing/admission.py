@@ -37,7 +37,7 @@ class SampleAdmission:
     """Filters the batches of one source, and counts the dropped samples by reason."""
 
     def __init__(self, policy: ImportPolicy, labels: Labels) -> None:
-        """``labels`` are the source's external labels."""
+        """Create the filter. ``labels`` holds the source's external labels."""
         self._policy = policy
         self._added = {**dict(labels), **dict(policy.labels)}
         self._examples: dict[Reason, str] = {}

@@ -40,7 +40,7 @@ class OpenMetricsFile:
     labels: Labels = ()
 
     def __init__(self, path: Path) -> None:
-        """Raises OSError if the file is not accessible."""
+        """Open an OpenMetrics file as a source. Raises OSError if the file is not accessible."""
         self._path = path
         self.name = str(path)
         self.size_bytes = path.stat().st_size

@@ -20,7 +20,8 @@ from ingest.storage.metrics.block import write_samples
 from ingest.storage.metrics.samples import Samples, merged_by_kind
 from ingest.time_units import MS_PER_DAY, NS_PER_DAY, NS_PER_HOUR
 
-#: Maximum size of a daily block, as in compaction. A query for one of its hours reads the whole day.
+#: Maximum size of a daily block, as in compaction. The size is limited because a query for a single hour reads the
+#: whole block.
 _DAY_BYTES: Final = 128 << 20
 
 
@@ -28,7 +29,8 @@ _DAY_BYTES: Final = 128 << 20
 class MemoryLimits:
     """Limits on the memory that an import uses."""
 
-    #: Buffered floats per run, or the equivalent weight in histograms. Sorting takes about 80 bytes for each.
+    #: Maximum buffered float samples per run; histograms count by their size in floats. Sorting takes about 80 bytes
+    #: per float.
     samples: int = 1 << 21
     series: int = 100_000
     runs: int = 32  #: maximum runs merged at once
@@ -40,7 +42,7 @@ class Staging:
     def __init__(
         self, folder: Path, identity: BlockIdentity, new_ulid: Callable[[], str], limits: MemoryLimits
     ) -> None:
-        """``identity`` is the template for the identity of each sorted run. Every run gets a new ULID."""
+        """Create the staging area. Each sorted run gets a copy of ``identity`` with a new ULID."""
         self._folder = folder
         self._identity = identity
         self._new_ulid = new_ulid
@@ -67,7 +69,7 @@ class Staging:
             most = self._limits.runs
             while len(runs) > most:
                 runs[:] = [*runs[most:], *self._merged(runs[:most], NS_PER_DAY, lambda _: "")]
-            # Compaction merges hourly blocks but never daily ones, so write a partial day as hourly blocks.
+            # Compaction merges hourly blocks but never daily blocks, so write a partial day as hourly blocks.
             span_ns = max(run.max_time_ns for run in runs) - min(run.min_time_ns for run in runs)
             is_day = span_ns >= NS_PER_DAY // 2 and sum(run.size_bytes for run in runs) <= _DAY_BYTES
             blocks = self._merged(runs, NS_PER_DAY if is_day else NS_PER_HOUR, rule_for)

@@ -33,7 +33,7 @@ _TOMBSTONES: Final = 0x0130BA30, (1,)
 _HEADER: Final = struct.Struct(">IB")
 #: The table of contents at the end of an index: six section offsets and a checksum.
 _CONTENTS: Final = struct.Struct(">6QI")
-#: Series entries are aligned to this many bytes. A series reference is the offset divided by it.
+#: Series entries are aligned to this many bytes. A series reference is the offset divided by the alignment.
 _ALIGNMENT: Final = 16
 #: Encodings of chunks. The last three can have start timestamps, which are skipped.
 _XOR, _HISTOGRAM, _FLOAT_HISTOGRAM, _XOR2, _HISTOGRAM_ST, _FLOAT_HISTOGRAM_ST = _ENCODINGS = range(1, 7)
@@ -41,11 +41,12 @@ _XOR, _HISTOGRAM, _FLOAT_HISTOGRAM, _XOR2, _HISTOGRAM_ST, _FLOAT_HISTOGRAM_ST = 
 #: start timestamps, that byte describes the start timestamps, and the flags are the top two bits of the count.
 _CHUNK_HEAD: Final = 3
 _GAUGE_FLAGS: Final = 0b1100_0000
-#: Buckets per batch. Validation takes about 150 bytes for each.
+#: Maximum buckets per batch. Validation takes about 150 bytes per bucket.
 _BUCKETS_AT_ONCE: Final = 1 << 19
 #: Upper bound for a valid chunk: Prometheus cuts a chunk with many buckets after at most 240 samples.
 _MAX_CHUNK_BUCKETS: Final = 1 << 22
-#: Series per batch, and bytes of their index entries. An entry takes about eight bytes per chunk of 120 samples.
+#: Maximum number of series per batch, and maximum total size of their index entries. An entry takes about eight bytes
+#: per chunk of 120 samples.
 _SERIES_AT_ONCE: Final = 10_000
 _ENTRY_BYTES_AT_ONCE: Final = 64 << 10
 _CAUSES: Final = {
@@ -118,8 +119,9 @@ class Index:
         return Entries(references, labels, offsets, chunks[: offsets[-1]])
 
     def _all_series(self, data: Bytes, table: int) -> I64:
-        """Return the references of all series. The index stores them under the empty label, first in the postings
-        table.
+        """Return the references of all series.
+
+        The index stores them under the empty label, which is the first entry of the postings table.
         """
         count, start, end = self._section(data, table, "table of postings")
         if not count:
@@ -245,7 +247,8 @@ def _draft(file: _File, widths: I64) -> UncheckedHistograms:
         return BucketSide(rows[here], cells[here, 1], cells[here, 2].view(np.float64))
 
     negative, positive, bounds = side(kernels.NEGATIVE), side(kernels.POSITIVE), side(kernels.BOUND)
-    # Skip the bucket count check: Prometheus either did it at ingestion or has served the histograms unchanged since.
+    # Skip the bucket count check. Prometheus has either checked the counts at ingestion, or has been serving these
+    # histograms unchecked.
     none = np.zeros(len(chunks), np.bool_)
     return UncheckedHistograms(
         file.numbers[chunks], times_ms, heads, negative, positive, bounds.rows, bounds.counts, none, none
@@ -254,7 +257,7 @@ def _draft(file: _File, widths: I64) -> UncheckedHistograms:
 
 def read_tombstones(path: Path) -> Mapping[int, Sequence[tuple[int, int]]]:
     """Return the deleted time ranges (inclusive) by series reference. Raises UnreadableSourceError and OSError."""
-    if not path.exists():  # Mimir uploads none
+    if not path.exists():  # Mimir does not upload tombstone files
         return {}
     data = _mapped(path, *_TOMBSTONES)
     end = len(data) - 4

@@ -6,7 +6,8 @@ import re
 from dataclasses import dataclass
 from typing import Final
 
-#: Agents that sample only the process that starts them. Forked children send nothing, and no push reveals that.
+#: Agents that sample only the process that starts them. Forked children send no profiles, and the server cannot detect
+#: this from the pushes.
 SEES_NO_FORKS: Final = frozenset({"com.grafana.pyroscope/python", "pyspy"})
 
 #: Advice for profiling forked children with those agents.

@@ -19,7 +19,8 @@ MAX_WAITING = 2000
 MAX_LABELS = 16
 MAX_NAME_CHARS, MAX_VALUE_CHARS, MAX_AGENT_CHARS = 64, 96, 120
 
-#: Drop reasons that mark a profile as clipped. Dropping zeros or relabelled samples is intended and does not.
+#: Drop reasons that mark a profile as clipped. Dropping zero values or relabelled samples is intentional, so those
+#: reasons are not listed.
 CLIPPING = frozenset(
     {
         "truncated_stacks",
@@ -84,7 +85,7 @@ class InboxBuffer:
             self._add_rejection(tenant, endpoint, user_agent, body_bytes, (), rejection)
 
     def take(self) -> tuple[dict[Cause, Tally], int]:
-        """Drain the buffer. Return its tallies, and the number of results lost because it was full."""
+        """Drain the buffer. Return its tallies, and the number of results lost because the buffer was full."""
         with self._lock:
             taken, lost = self._waiting, self._lost
             self._waiting, self._lost = {}, 0

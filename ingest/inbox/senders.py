@@ -16,9 +16,11 @@ from ingest.inbox.types import PushStatus, Row
 from ingest.text.units import counted
 
 _SECOND_MS, _MINUTE_MS = 1_000, 60_000
-#: A sender with this many profiles counts as regular. It has stopped after this many missed pushes and this long.
+#: The number of profiles after which a sender counts as regular. A regular sender counts as stopped once it has missed
+#: the given number of pushes and has been silent for the given time.
 _LEAST_PROFILES, _MISSING_PROFILES, _STOPPED_MS = 10, 10, 10 * _MINUTE_MS
-#: Shorter timeout for agents that miss forks: if children do the work, only the program's startup is ever sent.
+#: A shorter timeout for agents that do not profile forked children. If the children do all the work, such an agent only
+#: ever sends profiles of the program's startup.
 _STOPPED_AFTER_START_MS = 2 * _MINUTE_MS
 #: The period over which a service's activity is measured.
 RECENT_MS = 10 * _MINUTE_MS
@@ -158,7 +160,7 @@ def findings_of(senders: Iterable[Sender]) -> list[SenderFinding]:
 
 
 def _quiet(work: Work, span_ms: int) -> str:
-    """Describe the activity of a nearly idle program. Return an empty string if it is not idle."""
+    """Describe the activity of a nearly idle program. Return an empty string if the program is not idle."""
     during = f"In the last {_shown(span_ms)}"
     if work.waiting_ns is None:
         share = work.time_ns / (span_ms * 1e6)

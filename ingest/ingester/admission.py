@@ -23,7 +23,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum, auto
 
-#: Earlier than any time; used until a head is sealed.
+#: A timestamp earlier than any real timestamp. It is used until the first head is sealed.
 NOTHING_SEALED_NS = -(2**63)
 
 

@@ -20,7 +20,7 @@ T = TypeVar("T")
 #: Small blocks processed in parallel. More threads gain little: fsyncs on one disk are serialised, and each thread
 #: needs its own bucket connection.
 THREADS: Final = 4
-#: Largest head or block that counts as small. Those in flight together use a few times this much memory.
+#: Largest head or block that counts as small. All small blocks in flight together use a few times this much memory.
 SMALL_BYTES: Final = 1 << 20
 #: Small blocks per batch. The blocks of a batch become visible to queries together.
 BATCH_BLOCKS: Final = 64
@@ -78,8 +78,9 @@ class BlockThreadPool:
         self._threads.shutdown()
 
     def __call__(self, work: Callable[[T], None], blocks: Sequence[T]) -> None:
-        """Call ``work`` for each block and wait for the threads. Raises DeadlineExceededError if blocks remain at the
-        deadline.
+        """Call ``work`` for each block and wait for the threads.
+
+        Raises DeadlineExceededError if some blocks have not been processed by the deadline.
         """
         waiting = list(reversed(blocks))
         errors: list[BaseException] = []

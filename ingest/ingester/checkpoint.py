@@ -57,7 +57,8 @@ def _living_records(log: LogReplay, plan: CheckpointPlan) -> Iterator[tuple[int,
             case RecordKind.HEAD_SEALED:
                 needed = record.data if live.seal(record.data) else None
             case RecordKind.HEAD_WRITTEN:
-                needed = None  # from the previous checkpoint; the plan has those still needed
+                # this marker is from the previous checkpoint; the plan lists the markers that are still needed
+                needed = None
                 live.open(record.data)
             case RecordKind.PUSH:
                 needed = live.cut(record.data)
@@ -68,8 +69,9 @@ def _living_records(log: LogReplay, plan: CheckpointPlan) -> Iterator[tuple[int,
 
 
 class _LiveRecordFilter:
-    """Selects the WAL records of heads that have no block yet, by tracking the marker records that open and
-    seal heads.
+    """Selects the WAL records of heads that have no block yet.
+
+    Records are assigned to heads by tracking the marker records that open and seal heads.
     """
 
     def __init__(self, plan: CheckpointPlan) -> None:

@@ -45,7 +45,7 @@ class Committer:
         on_commit: Callable[[list[bytes]], None],
         on_crash: Callable[[BaseException], None],
     ) -> None:
-        """``on_commit`` receives the ack codes of each commit.
+        """Create the committer. ``on_commit`` receives the ack codes of each commit.
 
         ``on_crash`` receives any unexpected error, after which the store is unusable and the process must exit.
         """
@@ -82,6 +82,6 @@ class Committer:
             call()
 
     def drain(self) -> None:
-        """Wait for the running commit, and reject all later ones."""
+        """Wait for the running commit, and reject all later commits."""
         with self._writing:
             self._is_drained = True

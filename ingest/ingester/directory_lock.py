@@ -16,10 +16,10 @@ class DirectoryInUseError(StorageError):
 
 
 class DirectoryLock:
-    """An ``flock`` on the file ``lock``, which the kernel releases however the process ends.
+    """An ``flock`` on the file ``lock``, which the kernel releases even if the process crashes.
 
-    The file is never removed, because two processes could then lock two different files of the same name. It contains
-    the last holder's process id, for error messages only.
+    The file is never removed, because two processes could then lock two different files of the same name. The file
+    contains the last holder's process id, for error messages only.
     """
 
     def __init__(self, directory: Path) -> None:

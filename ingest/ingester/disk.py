@@ -7,7 +7,8 @@ from pathlib import Path
 
 from ingest.storage.files.fs import Files, write_file_durably
 
-#: Written to test whether a failed disk is writable again. The suffix gets it removed after a crash.
+#: This file is written to test whether a failed disk is writable again. Its suffix marks it as temporary, so it is
+#: removed after a crash.
 PROBE_FILE = "probe.tmp"
 PROBE_BYTES = 4096
 

@@ -17,8 +17,8 @@ def make_room(
 ) -> int:
     """Evict the ``uploaded`` blocks, oldest first, until ``wanted_bytes`` are free. Return the number evicted.
 
-    Stops early if an eviction frees nothing: a snapshot or a running query then holds the space, and more evictions
-    would not help.
+    Stops early if an eviction frees no space. In that case a file system snapshot or a running query is holding the
+    space, and more evictions would not help.
     """
     evicted = 0
     free = free_bytes()

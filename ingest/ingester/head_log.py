@@ -59,8 +59,9 @@ class HeadLog:
         lock: threading.Lock,
         files: Files,
     ) -> None:
-        """``late`` is true for the log of out-of-order profiles. ``new_head`` is called with tenant, ULID and creation
-        time.
+        """Create the head log. ``late`` is true for the log of out-of-order profiles.
+
+        ``new_head`` creates a head from a tenant, a ULID and a creation time.
         """
         self.name = directory.name
         self.late = late
@@ -72,7 +73,8 @@ class HeadLog:
         self._lock = lock
         self._files = files
         self._tenants: dict[str, TenantHeads] = {}
-        # For every head with records in the WAL, whether or not it has a block. Used only by the committer.
+        # The extent of every head that has records in the WAL, even if the head has a block. Used only by the
+        # committer.
         self._extents: dict[str, Extent] = {}
         self._tenant_of: dict[str, str] = {}
         self._orphan_heads: set[str] = set()
@@ -170,16 +172,16 @@ class HeadLog:
     def truncate(self) -> None:
         """Delete the checkpoint and the oldest segments if they are no longer needed.
 
-        The files are needed if they have records of a head that has no block yet. They are also needed if they have the
-        marker record that assigns records in later segments to an already written head. In both cases only a new
+        The files are needed if they have records of a head that has no block yet. They are also needed if they contain
+        the opening marker of an already written head whose records continue in later segments. In both cases only a new
         checkpoint can free the space. Raises WalWriteError or OSError.
         """
         number = self._replaceable()
         if number is None or self._written_marks(number):
             return
         if self._checkpoint:
-            # Delete the checkpoint first. Segments without it replay as separate heads; it alone would replay as
-            # partial heads.
+            # Delete the checkpoint first. Segments without their checkpoint replay as separate heads, but a checkpoint
+            # without its segments would replay as incomplete heads.
             discard_checkpoint(self._directory, self._checkpoint, self._files)
             self._checkpoint = self._checkpoint_bytes = 0
         self._writer().truncate_before(number + 1)
@@ -189,8 +191,8 @@ class HeadLog:
         """Return the plan for a checkpoint, or None if a checkpoint is not worthwhile.
 
         There are two reasons for a checkpoint. First, old segments may be needed only for their marker records; a
-        checkpoint with just those markers replaces them. Second, the WAL may exceed ``log_bytes`` while more than half
-        of the data to be replaced is obsolete; the checkpoint then copies the records that are still needed.
+        checkpoint with just those markers replaces the segments. Second, the WAL may exceed ``log_bytes`` while more
+        than half of the data to be replaced is obsolete; the checkpoint then copies the records that are still needed.
         """
         number = self._replaceable()
         if number is not None:
@@ -323,9 +325,7 @@ class HeadLog:
 
 
 def _replaced(extent: Extent, number: int) -> Extent:
-    """Return a copy of ``extent`` (bytes per segment) in which segments up to ``number`` are counted as the
-    checkpoint.
-    """
+    """Return a copy of ``extent`` in which the bytes of segments up to ``number`` are assigned to the checkpoint."""
     moved: Extent = {}
     for segment, size in extent.items():
         place = CHECKPOINT_SEGMENT if segment <= number else segment

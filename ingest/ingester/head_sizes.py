@@ -42,7 +42,7 @@ class HeadSizes:
                 self._sealed_bytes += size
 
     def let_go(self, head: AnyHead) -> None:
-        """Stop counting a head that its block has replaced."""
+        """Stop counting a head that has been replaced by its block."""
         with self._lock:
             self._remove(head.part_id)
 
@@ -51,7 +51,7 @@ class HeadSizes:
 
         A head is sealed if it exceeds ``head_max_bytes``. In addition, if all open heads together exceed half of
         ``heads_max_bytes``, the largest heads are sealed until the open heads use at most three eighths of that limit.
-        All heads therefore have to be scanned only once each time they grow by one eighth of the limit.
+        With this margin, a scan of all heads is needed only after they have grown by another eighth of the limit.
         """
         for head in grown:
             self.measure(head)

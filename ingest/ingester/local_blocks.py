@@ -30,7 +30,8 @@ DAMAGED_SUFFIX = ".damaged"
 MAX_READ_MEMORY_BYTES = 64 << 20
 
 
-#: Limit on damaged blocks retained for manual recovery. Above it the oldest are deleted, uploaded ones first.
+#: Size limit for the damaged blocks that are retained for manual recovery. Above the limit, the oldest blocks are
+#: deleted, starting with blocks that were already uploaded.
 MAX_DAMAGED_BYTES = 1 << 30
 _ULID = re.compile(r"[0-9A-HJKMNP-TV-Z]{26}")
 
@@ -56,7 +57,7 @@ class LocalBlocks:
         return len(self._blocks)
 
     def open(self) -> tuple[str, ...]:
-        """Open every complete block. Quarantine damaged ones and return a message for each.
+        """Open every complete block, and quarantine damaged blocks. Return one message per damaged block.
 
         Removes what a crash left behind: partly written or deleted blocks, and empty tenant folders. Unrelated entries
         such as ``lost+found`` are ignored.
@@ -91,7 +92,8 @@ class LocalBlocks:
         """Open a complete block. Raises StorageError when it is damaged."""
         block = Block.open(path)
         if _uploaded_at(path) is None:
-            self._waiting[block.part_id] = block.meta.created_at_ns  # first, or it could be evicted as uploaded
+            # set this first, or the block could be evicted as already uploaded
+            self._waiting[block.part_id] = block.meta.created_at_ns
         self._blocks[block.part_id] = block, path
         self._of_tenant.setdefault(block.tenant, {})[block.part_id] = block
 

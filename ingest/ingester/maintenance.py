@@ -1,8 +1,8 @@
-"""An ingester's background thread: seals heads, writes and uploads blocks, and evicts old ones.
+"""An ingester's background thread: seals heads, writes and uploads blocks, and evicts old blocks.
 
-The order keeps every row readable and durable: a block is complete and fsynced before the WAL is truncated, and it is
-in the bucket and the catalogue before it is evicted. Every step is idempotent, so a failed step is logged and retried
-in the next cycle.
+The order of the steps keeps every row readable and durable. A block is complete and fsynced before the WAL is
+truncated. A block is in the bucket and the catalogue before it is evicted. Every step is idempotent, so a failed step
+is logged and retried in the next cycle.
 """
 
 from __future__ import annotations
@@ -90,7 +90,7 @@ class Maintenance:
         self._thread.start()
 
     def wake(self, flush: bool = False) -> None:
-        """Trigger a cycle now. With ``flush`` it seals every head, whatever its age."""
+        """Trigger a cycle now. With ``flush``, the cycle seals every head regardless of its age."""
         self._flush_requested |= flush
         self._wake.set()
 
@@ -126,8 +126,8 @@ class Maintenance:
     def _steps(self, flush: bool) -> tuple[Callable[[], None], ...]:
         """Return the steps of a cycle, in order.
 
-        A failed step does not stop the others: if sealing fails on a full disk, upload and eviction must still run to
-        free space.
+        A failed step does not stop the other steps. For example, if sealing fails on a full disk, upload and eviction
+        must still run to free space.
         """
         store, committer = self._store, self._committer
         return (
@@ -143,8 +143,8 @@ class Maintenance:
     def _seal(self, flush: bool) -> None:
         """Seal the heads that are due, or all heads if a flush was requested.
 
-        A flush is repeated only if sealing fails. A failed upload is retried in any case, and repeating the flush for
-        it would create small blocks.
+        A flush is repeated only if sealing fails. A failed upload is retried anyway, and repeating the flush because of
+        it would create many small blocks.
         """
         store = self._store
         try:

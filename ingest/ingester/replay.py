@@ -16,7 +16,8 @@ from ingest.storage.metrics.record import decode_any
 from ingest.storage.wal.format import RecordKind
 from ingest.storage.wal.reader import WalRecord
 
-#: Segment -> bytes of a head's push records; 0 if the segment has only its marks.
+#: Maps each segment number to the bytes of a head's push records in that segment. The value is 0 if the segment has
+#: only the head's marker records.
 Extent = dict[int, int]
 
 
@@ -58,10 +59,10 @@ class Replayer:
         has_block: Callable[[str], bool],
         limiter: ReplayMemoryLimiter,
     ) -> None:
-        """``has_block(ulid)`` returns whether a complete local block exists.
+        """Create the replayer. ``has_block(ulid)`` returns whether a complete local block exists.
 
-        ``room`` is the memory limiter, and is notified when heads grow or are sealed. It may write sealed heads as
-        blocks, and remove those heads from ``result.tenants``.
+        ``room`` is the memory limiter, and is notified when heads grow or are sealed. The limiter may write sealed
+        heads as blocks, and remove those heads from ``result.tenants``.
         """
         self._new_head = new_head
         self._new_ulid = new_ulid
@@ -170,8 +171,8 @@ class ReplayMemoryLimiter:
     """Limits the memory of heads during a replay, by writing sealed heads as blocks.
 
     The limit is half of the total memory limit for heads, which is also the threshold for sealing heads in normal
-    operation. Before the crash, the open heads together were below this threshold. So they fit again once the sealed
-    heads have been written.
+    operation. Before the crash, the open heads together were below this threshold. The open heads therefore fit within
+    the limit once the sealed heads have been written.
     """
 
     def __init__(self, bound_bytes: int, write_blocks: Callable[[], int], held_bytes: Callable[[], int]) -> None:

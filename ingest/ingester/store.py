@@ -1,16 +1,20 @@
 """An ingester's WALs, heads and local blocks, as one unit that survives kill -9.
 
-In-order profiles go to a :class:`~ingest.ingester.head_log.HeadLog` with the write-ahead log, out-of-order profiles to
-one with the write-behind log, and metric samples to a third. :mod:`ingest.ingester.admission` decides which.
+ingest.ingester.head_log.HeadLog` with the write-ahead log, out-of-order profiles to one with the write-behind log, and
+metric samples to a third. :mod:`ingest.ingester.admission` decides which.~There are three instances of
+:class:`~ingest.ingester.head_log.HeadLog`: the write-ahead log for in-order profiles, the write-behind log for
+out-of-order profiles, and a log for metric samples. :mod:`ingest.ingester.admission` decides which log gets a
+record.~ingest.ingester.head_log.HeadLog` with the write-ahead log, out-of-order profiles to one with the write-behind
+log, and metric samples to a third. :mod:`ingest.ingester.admission` decides which.
 
-Threads: the committer serialises ``commit``, ``seal`` and ``truncate_log``. Maintenance writes blocks and readers take
-parts from any thread.
+Threads: the committer serialises ``commit``, ``seal`` and ``truncate_log``. The maintenance thread writes blocks.
+Readers may access heads and blocks from any thread.
 
 Invariants:
 
 * a record is fsynced to its WAL and readable before it is acknowledged;
 * HEAD_OPEN precedes a head's first record and HEAD_SEALED follows its last, so a replay rebuilds heads with the same
-  ULIDs and content, and skips those whose block exists;
+  ULIDs and content, and skips heads whose block exists;
 * a tenant's in-order heads do not overlap in time, as long as the tenant has data on this ingester;
 * each row is always readable in a head or in its block, because the block replaces the head under the lock;
 * a segment is deleted only when every head with a record in it has a complete, fsynced block.
@@ -86,7 +90,7 @@ class IngesterStore:
         window_ns_of: Callable[[str], int],
         files: Files = DISK,
     ) -> None:
-        """``hash_seed`` must be unpredictable, so that a sender cannot choose colliding symbols.
+        """Create the store. ``hash_seed`` must be unpredictable, so that a sender cannot choose colliding symbols.
 
         ``window_ns_of`` returns a tenant's out-of-order window and is called once per commit.
         """
@@ -139,15 +143,16 @@ class IngesterStore:
         return StoreOpenResult(wal, wbl, metrics, damaged, limiter.written, limiter.failure)
 
     def close(self) -> None:
-        """Flush and close the WALs. The heads are replayed from them at the next start."""
+        """Flush and close the WALs. The next start rebuilds the heads by replaying the WALs."""
         for head_log in self._head_logs.values():
             head_log.close()
 
     # ------------------------------------------------------------------------------------------------ committer
 
     def commit(self, payloads: Sequence[bytes]) -> list[bytes]:
-        """Write payloads to the WAL, fsync, and append them to heads. Return one :class:`AckCode` byte per record of
-        each payload.
+        """Write payloads to the WAL, fsync, and append them to heads.
+
+        Returns, for each payload, one :class:`AckCode` byte per record.
         """
         received = [receive(payload) for payload in payloads]
         rejection = self._rejection()
@@ -171,7 +176,7 @@ class IngesterStore:
         try:
             self._seal_large(tenants_of(received))
         except WalError as error:
-            # The commit has succeeded; the next one retries the sealing.
+            # The commit has succeeded. The next commit retries the sealing.
             self._read_only.note(_wal_failure(error))
         return codes
 
@@ -200,7 +205,10 @@ class IngesterStore:
             head_log.truncate()
 
     def look_at_disk(self) -> None:
-        """Become read-only if the disk is too full, and writable again once it has space and a test write succeeds."""
+        """Switch to read-only mode if the disk is too full.
+
+        Switch back once the disk has free space and a test write succeeds.
+        """
         if not self._is_disk_full():
             self._read_only.note(probe(self._config.directory, self._files) if self._read_only.reason else "")
 
@@ -247,16 +255,14 @@ class IngesterStore:
     # ---------------------------------------------------------------------------------------------------- readers
 
     def parts(self, tenant: str) -> list[Part]:
-        """Return a tenant's heads and blocks of profiles. Each row is in exactly one of them, unless it was pushed
-        twice.
-        """
+        """Return a tenant's profile heads and blocks. Each row is in exactly one part, unless it was pushed twice."""
         with self._lock:
             heads = [head for head_log in self._head_logs.values() for head in head_log.heads_of(tenant)]
             parts: list[Part] = [head.snapshot() for head in heads if isinstance(head, Head) and head.row_count]
             return parts + [block for block in self.blocks.of(tenant) if not block.meta.is_of_samples]
 
     def sample_parts(self, tenant: str) -> list[SamplePart]:
-        """Return a tenant's heads and blocks of metrics. Each sample is in at least one of them."""
+        """Return a tenant's metric heads and blocks. Each sample is in at least one part."""
         with self._lock:
             heads = self._head_logs[Admission.SAMPLES].heads_of(tenant)
             parts: list[SamplePart] = [head for head in heads if isinstance(head, SampleHead) and head.row_count]
@@ -278,7 +284,8 @@ class IngesterStore:
         late = wbl.heads()
         every = wal.heads() + late + metrics.heads()
         sealed = sum(head.state is not HeadState.OPEN for head in every)
-        since_ns = [head.created_at_ns for head in every]  # heads first: one may become a block meanwhile
+        # read the heads first, because a head may become a block meanwhile
+        since_ns = [head.created_at_ns for head in every]
         with self._lock:
             since_ns += self.blocks.waiting_since_ns()
         return StoreStatus(

@@ -39,4 +39,4 @@ class StoreOpenResult:
     metrics: HeadLogOpenResult
     damaged_blocks: tuple[str, ...]
     blocks_written: int  #: blocks written during the replay to bound memory
-    write_failure: str  #: why writing them failed; empty if it did not
+    write_failure: str  #: why writing those blocks failed; empty on success

@@ -31,7 +31,8 @@ from ingest.profiles.reasons import Rejection
 from ingest.profiles.stacks.columns import I64, U8
 
 _COUNT_INT, _COUNT_FLOAT, _SUM, _SCHEMA, _THRESHOLD, _ZERO_INT, _ZERO_FLOAT = range(1, 8)
-#: The first of each side's three consecutive fields: spans, integer deltas, float counts.
+#: The first field number for the negative and for the positive buckets. Each side has three consecutive fields: spans,
+#: integer deltas and float counts.
 _NEGATIVE, _POSITIVE = 8, 11
 _HINT, _TIME, _BOUNDS = 14, 15, 16
 #: The field number of histograms in a remote read ``TimeSeries``.

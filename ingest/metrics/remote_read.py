@@ -1,7 +1,7 @@
 """Decodes Prometheus remote read requests, and encodes the responses.
 
-See https://prometheus.io/docs/prometheus/latest/querying/remote_read_api/. Of the two response types, only ``SAMPLES``
-is implemented, which every client supports.
+See https://prometheus.io/docs/prometheus/latest/querying/remote_read_api/. Only the response type ``SAMPLES`` is
+implemented, because every client supports it.
 """
 
 from __future__ import annotations

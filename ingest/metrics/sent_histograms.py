@@ -30,7 +30,8 @@ from ingest.metrics.sent_samples import STALE, SentHistograms
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import I64
 
-#: Maximum number of buckets per histogram: 19 orders of magnitude at the finest schema. SDKs use at most 160.
+#: Maximum number of buckets per histogram. This covers 19 orders of magnitude at the finest schema. SDKs use at most
+#: 160 buckets.
 MAX_BUCKETS: Final = 16_384
 #: The finest accepted schema. Schemas finer than PromQL supports are reduced by merging buckets.
 _FINEST_SENT: Final = 52

@@ -13,7 +13,7 @@ from ingest.models.tenants import is_tenant_id
 from ingest.profiles.tenant import MAX_TENANT_BYTES
 from ingest.text.units import format_timestamp
 
-#: Maximum active tokens per tenant, and maximum revoked tokens whose rows are retained.
+#: Maximum number of active tokens per tenant. The same number of revoked tokens is retained.
 MAX_TOKENS = 1000
 
 
@@ -59,10 +59,10 @@ class ApiToken(models.Model):
         return self.expires_at is not None and self.expires_at <= datetime.now(UTC)
 
     def clean(self) -> None:
-        """Reject a token that has no scope or has already expired, and a new token if the tenant already has
-        ``MAX_TOKENS``.
+        """Validate the token. It must have a scope and must not be expired.
 
-        The number of tokens is limited because every process caches all tokens.
+        A new token is also rejected if the tenant already has ``MAX_TOKENS`` tokens. The number is limited because
+        every process caches all tokens.
         """
         if self._ends_in_the_past() and not ApiToken.objects.filter(pk=self.pk, expires_at=self.expires_at).exists():
             raise ValidationError(

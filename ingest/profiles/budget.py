@@ -1,8 +1,8 @@
-"""The budget of one request: how much it may decompress, how many items it may have, and how large its response may be.
+"""The resource budget of a request, which limits its decompressed size, its item count and its response size.
 
 The HTTP gateway and the gRPC server open a budget around every request, and the shared code that reads bodies,
 compressed streams and messages counts its usage against that budget. The limits therefore apply to every endpoint
-automatically. They are listed in ``docs/limits.md``.
+automatically. The limits are listed in ``docs/limits.md``.
 """
 
 from __future__ import annotations
@@ -14,21 +14,23 @@ from ingest.profiles.reasons import Reason, Rejection
 
 #: Largest body of an endpoint that sets no limit, such as a form. It equals Django's limit.
 DEFAULT_BODY_BYTES: Final = 2_621_440
-#: A request may decompress this much in total, whatever its size.
+#: Every request may decompress at least this many bytes in total, however small the request is.
 MIN_INFLATED_BYTES: Final = 32 << 20
-#: Profiles of a push, and entries of a list in a query. An eBPF agent sends some hundred profiles per push.
+#: Maximum number of profiles in a push, and of list entries in a query. An eBPF agent sends several hundred profiles
+#: per push.
 MAX_ITEMS: Final = 10_000
-#: Series of a push of metrics. Prometheus sends 2 000; the OpenTelemetry Collector 8 192 points, with a series per
-#: bucket of a histogram.
+#: Maximum number of series in a metrics push. Prometheus sends 2,000 series per request. The OpenTelemetry Collector
+#: sends 8,192 data points, and each histogram bucket becomes a series.
 MAX_SERIES: Final = 500_000
-#: Values of a JSON document, at all depths.
+#: Maximum number of values in a JSON document, including nested values.
 MAX_VALUES: Final = 1_000_000
-#: Body of a remote write or of a Datadog form, before and after decompression. Senders stay below a few megabytes.
+#: Maximum body size of a remote write request or a Datadog form, before and after decompression. Real senders stay
+#: below a few megabytes.
 MAX_BATCH_BYTES: Final = 64 << 20
-#: Size of a response as it is sent.
+#: Maximum size of a response on the wire.
 MAX_RESPONSE_BYTES: Final = 256 << 20
 
-#: The budget of the request that a thread works for; None outside a request.
+#: The budget of the request that the current thread is handling, or None outside a request.
 CURRENT_BUDGET: ContextVar[RequestBudget | None] = ContextVar("request_budget", default=None)
 
 
@@ -59,7 +61,7 @@ class RequestBudget:
         return max(MIN_INFLATED_BYTES, min(self.max_body_bytes, max_ratio * self.received_bytes))
 
     def remaining_bytes(self, max_ratio: int) -> int:
-        """Return how much more the request may decompress; negative once it has exceeded its limit."""
+        """Return how many more bytes the request may decompress. The result is negative if the limit is exceeded."""
         return self.max_inflated_bytes(max_ratio) - self.inflated_bytes
 
     def charge(self, stream: bytes, size_bytes: int) -> None:
@@ -110,8 +112,9 @@ def check_json_values(document: bytes) -> Rejection | None:
 
 
 def check_response(size_bytes: int) -> Rejection | None:
-    """Reject a response that is too large. A response stays in memory until the client has read it, which
-    may be slow.
+    """Reject a response that is too large.
+
+    The size is limited because a response stays in memory until the client has read it, and clients may be slow.
     """
     if size_bytes > MAX_RESPONSE_BYTES:
         message = f"The response has {size_bytes} bytes, and the limit is {MAX_RESPONSE_BYTES}. Query less data."

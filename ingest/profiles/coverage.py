@@ -98,7 +98,8 @@ def running_maximum(key: I64 | U64, value: I64) -> I64:
     rank = np.empty(len(value), np.int64)
     rank[by_value] = np.arange(len(value))
     number = np.cumsum(np.concatenate(([False], key[1:] != key[:-1])))
-    # The ranks of each key are lifted above those of all earlier keys, so one running maximum serves all keys.
+    # Offset each key's ranks so that they exceed the ranks of all earlier keys. A single running maximum then works for
+    # all keys.
     largest: I64 = value[by_value[np.maximum.accumulate(rank + number * len(value)) % len(value)]]
     return largest
 

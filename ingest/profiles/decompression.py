@@ -11,8 +11,9 @@ from ingest.profiles.reasons import Reason, Rejection
 #: Output below this size is exempt from the ratio limit: it is cheap, and small repetitive profiles compress very well.
 _RATIO_FLOOR_BYTES: Final = 1 << 20
 
-#: Decompresses data within a bound. Returns the number of bytes that it produced, which may exceed the bound, and the
-#: content or why the data is invalid. The content is ignored if the bound was exceeded.
+#: A function that decompresses data up to a size limit. It returns a pair: the number of bytes produced, and either the
+#: content or the reason why the data is invalid. The number of bytes may exceed the limit, in which case the content is
+#: ignored.
 Decoder = Callable[[bytes, int], tuple[int, bytes | Rejection]]
 
 

@@ -61,8 +61,9 @@ class FastPathGroup(NamedTuple):
 
 @dataclass(slots=True)
 class FastPathProfile:
-    """A profile ready to be sent to ingesters. Has the same interface as
-    :class:`~ingest.profiles.prepare.PreparedProfile`.
+    """A profile that is ready to be sent to ingesters.
+
+    It has the same interface as :class:`~ingest.profiles.prepare.PreparedProfile`.
     """
 
     columns: tuple[Any, ...]  #: in the layout of the kernels
@@ -105,7 +106,7 @@ class FastPathDecoder:
     __slots__ = ("_arguments", "_label_bytes", "_labels", "_limits", "_tenant")
 
     def __init__(self, tenant: str, labels: Labels, limits: Limits) -> None:
-        """``labels`` are as for ``prepare_message``. ``limits`` must not contain sample type rules."""
+        """Create the decoder. ``labels`` is as for ``prepare_message``. ``limits`` must have no sample type rules."""
         self._tenant = tenant
         self._labels = labels
         self._limits = limits

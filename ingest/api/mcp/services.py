@@ -63,8 +63,7 @@ def list_services(caller: Caller, args: ListServices) -> TextBuilder:
 
 
 def _last_data(everything: Selection, services: list[str]) -> dict[str, int]:
-    """Find the services that stopped sending before the end of the range, and return the time of each one's last
-    profile.
+    """Return the time of the last profile of each service that stopped sending before the end of the range.
 
     Services that are still active are excluded first with a label lookup, which is cheaper than reading their profiles.
     """

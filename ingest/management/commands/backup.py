@@ -24,7 +24,7 @@ from ingest.wiring.verification import report_damage
 
 
 class Command(BaseCommand):
-    """Creates a backup, or updates an existing one."""
+    """Creates a backup, or updates an existing backup."""
 
     help = (
         "Copy the bucket, the database, the keys and the settings to a folder, whether or not the server is "

@@ -14,7 +14,7 @@ from ingest.profiles.pprof.varint_kernels import FIXED64, VARINT
 from ingest.profiles.stacks.columns import I64
 
 _COUNT, _SUM, _SCALE, _ZERO, _POSITIVE, _NEGATIVE, _THRESHOLD = 4, 5, 6, 7, 8, 9, 14
-#: The zero threshold that Prometheus' OTLP receiver uses. It is the default for points that have none.
+#: The zero threshold that Prometheus' OTLP receiver uses. It is the default for data points without a threshold.
 _LEAST_THRESHOLD: Final = 1e-128
 _LOW_32: Final = 0xFFFF_FFFF
 
@@ -26,7 +26,7 @@ def read_exponential(fields: Fields, series: I64, times_ms: I64, is_stale: Flags
         fields.of(one, FIXED64).bits(count) for one in (_SUM, _COUNT, _ZERO, _THRESHOLD)
     )
     heads = np.zeros((count, HEAD_NUMBERS))
-    # Clamp the scale, so that a very coarse one is not mistaken for the custom bucket schema.
+    # Clamp the scale, so that a very coarse scale is not mistaken for the custom bucket schema.
     heads[:, SCHEMA] = np.maximum(signed(fields.of(_SCALE, VARINT).numbers(count)), COARSEST - 1)
     heads[:, THRESHOLD] = np.where(threshold, threshold.view(np.float64), _LEAST_THRESHOLD)
     heads[:, ZERO], heads[:, COUNT], heads[:, SUM] = zero, observed, np.where(is_stale, STALE, total).view(np.float64)

@@ -44,11 +44,11 @@ _ATTRIBUTES_OF_RESOURCE: Final = 1
 #: The pseudo metric kind in the key of ``target_info``.
 _RESOURCE: Final = 0
 _DELTA, _CUMULATIVE = 1, 2
-#: Resource attributes that become ``job`` and ``instance``. The others become labels of ``target_info``.
+#: Resource attributes that become ``job`` and ``instance``. All other attributes become labels of ``target_info``.
 _NAMING: Final = ("service.namespace", "service.name", "service.instance.id")
 _MOST_NESTED: Final = 16
-#: Memory limit for all keys of a request, typically 200 bytes each. A small request can expand to a million bucket
-#: series with long attributes.
+#: Memory limit for all series keys of a request. A key typically takes 200 bytes, but a small request can expand to a
+#: million bucket series with long attributes.
 _MAX_KEYS_BYTES: Final = 128 << 20
 _KEY_BYTES: Final = 64
 _NOT_SUMMED: Final = Rejection(

@@ -59,7 +59,7 @@ def call_graph(profile: StackProfile, max_functions: int) -> CallGraph:
     rank_of_function = np.full(count + 1, -1, np.int64)
     rank_of_function[ranked] = np.arange(len(ranked))
     callers, callees, is_skipping = _calls(parents.astype(np.int64), rank_of_function[symbols.node_location])
-    # Give each call an id (0 for none), so that the kernel that sums by function can sum by call.
+    # Give each call an id (0 for none), so that the kernel for sums per function can be reused for sums per call.
     keys = np.where(callees >= 0, 1 + callers * np.int64(len(ranked)) + callees, 0)
     numbers, call_of_node = np.unique(keys, return_inverse=True)
     _, weights = name_totals(

@@ -15,7 +15,7 @@ from ingest.profiles.stacks.columns import StackProfile
 SCHEMA = "https://www.speedscope.app/file-format-schema.json"
 EXPORTER = "phlareweb"
 
-#: The units that the format supports. All others are written as ``none``.
+#: The units that the format supports. All other units are written as ``none``.
 _UNITS = ("nanoseconds", "microseconds", "milliseconds", "seconds", "bytes")
 
 

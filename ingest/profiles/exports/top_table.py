@@ -1,4 +1,4 @@
-"""The table of top functions, as CSV for one profile and as rows for a diff of two."""
+"""The table of top functions: CSV for a single profile, and rows for a diff of two profiles."""
 
 from __future__ import annotations
 

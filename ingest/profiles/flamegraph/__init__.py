@@ -1,1 +1,1 @@
-"""Truncation and layout of flame graphs, and of the difference between two."""
+"""Truncation and layout of flame graphs and diff flame graphs."""

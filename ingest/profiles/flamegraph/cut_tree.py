@@ -37,7 +37,7 @@ class CutTree:
     values: I64  #: int64[K, N], self values
     totals: I64  #: int64[K, N]
     names: list[bytes]
-    other: int  #: index in ``names`` for truncated nodes; a real function named ``other`` may have a different one
+    other: int  #: index in ``names`` for truncated nodes; a real function named ``other`` may have a different index
 
     def ranks(self, *, other_last: bool) -> I64:
         """Return the rank of each node's name in byte order, int64[N]. With ``other_last``, ``other`` sorts last."""
@@ -61,7 +61,8 @@ def cut_tree(symbols: Symbols, values: I64, max_nodes: int, *, keep_other: bool)
     ``symbols`` must already be merged by function name, and ``values`` is a non-negative int64[K, N]. A node's weight
     is its largest total on any side. Nodes that weigh less than the ``max_nodes``-th heaviest node are removed. The
     removed children of a node are merged into one child named ``other``. This child is normally separate from a real
-    function named ``other``. ``keep_other`` merges the two, for clients that identify nodes by name alone.
+    function named ``other``. ``keep_other`` merges the child with that function, for clients that identify nodes by
+    name alone.
     """
     weights = side_totals(symbols.node_parent, values).max(axis=0)
     # An index past all function names, so that no real function is mistaken for a truncated node.

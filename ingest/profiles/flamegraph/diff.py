@@ -16,10 +16,10 @@ from ingest.profiles.stacks.symbols import SymbolStore
 class FlameGraphDiff:
     """The layout of a diff. ``levels[k]`` has seven numbers for each node of depth k, from left to right.
 
-    These are offset, total and self value for the left side, the same for the right side, and the index in ``names``.
-    Offsets are relative to the end of the previous node on the same side. If a side lacks the node, its total and self
-    value are 0, and its offset points to where the node would begin. Each side is laid out like a
-    :class:`ingest.profiles.flamegraph.flamegraph.FlameGraph`.
+    The first three numbers are the offset, total and self value on the left side. The next three are the same values on
+    the right side. The last number is the index in ``names``. Offsets are relative to the end of the previous node on
+    the same side. If a side lacks the node, its total and self value are 0, and its offset points to where the node
+    would begin. Each side is laid out like a :class:`ingest.profiles.flamegraph.flamegraph.FlameGraph`.
     """
 
     names: list[str]  #: ``names[0]`` is "total", the name of the root
@@ -31,9 +31,10 @@ class FlameGraphDiff:
 
 
 def build_diff(left: StackProfile, right: StackProfile, max_nodes: int) -> FlameGraphDiff:
-    """Lay out the diff of two profiles, truncating nodes that are small on both sides (none if ``max_nodes`` < 1).
+    """Lay out the diff of two profiles, truncating nodes that are small on both sides.
 
-    Nodes are ranked by the larger of their two totals. As in a flame graph, truncated nodes are summed under ``other``.
+    A ``max_nodes`` below 1 disables truncation. Nodes are ranked by the larger of their two totals. As in a flame
+    graph, truncated nodes are summed under ``other``.
     """
     left, right = by_name(left), by_name(right)
     store = SymbolStore(like=left.symbols)

@@ -24,8 +24,8 @@ from ingest.profiles.stacks.projection_kernels import node_totals
 class FlameGraph:
     """The layout of a flame graph. ``levels[k]`` has four numbers for each node of depth k, from left to right.
 
-    These are the offset from the end of the previous node (or from 0), the total, the self value, and the index in
-    ``names``. Within a node, the self value comes first, then the children by name in byte order, then the ``other``
+    The numbers are the offset from the end of the previous node (or from 0), the total, the self value, and the index
+    in ``names``. Within a node, the self value comes first, then the children by name in byte order, then the ``other``
     node for truncated children. A real function named ``other`` has a separate index in ``names``.
     """
 

@@ -35,7 +35,8 @@ class AppName:
     def series_labels(self, service: str) -> tuple[tuple[str, str], ...]:
         """Return the series labels for ``service``, without reserved labels.
 
-        If the user has set ``service_name``, it takes precedence and ``service`` becomes the ``app_name`` label.
+        If the user has set the ``service_name`` label, that label takes precedence and ``service`` becomes the
+        ``app_name`` label.
         """
         chosen = [pair for pair in self.labels.items() if not pair[0].startswith(_PRIVATE) or pair[0] == _ALLOWED]
         if LABEL_SERVICE_NAME not in self.labels:

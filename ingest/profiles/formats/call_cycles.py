@@ -2,8 +2,9 @@
 
 Shared decorators, middleware, imports and mutual recursion make functions call each other. Such functions form a
 strongly connected component. The graph gives the time that enters the component at each function (an *entry*). It also
-gives the time that ends at each function as self time or in a call outside the component (an *exit*), and the total
-time of each function and edge. These times are used as budgets in three steps:
+gives the time that leaves the component at each function (an *exit*), either as self time or through a call to an
+outside function. Finally, it gives the total time of each function and edge. These times are used as budgets in three
+steps:
 
 1. Calls are added to stacks level by level, largest call first, so stacks are no deeper than the budgets require. A
    re-entrant function that is already on the stack uses no further budget, so a stack can call that function again and
@@ -28,9 +29,7 @@ from ingest.profiles.formats.errors import too_large
 
 
 class CycleExit(NamedTuple):
-    """A place where time leaves a cycle of the call graph: a function's self time, or a call to a function outside the
-    cycle.
-    """
+    """A point at which time leaves a call graph cycle: a function's self time, or a call out of the cycle."""
 
     function: int
     target: int  #: a callee outside the component, or a negative marker for time that ends in `function`
@@ -87,8 +86,9 @@ def cycle_routes(budgets: CycleBudgets, limit: StepLimit) -> list[CycleRoute]:
 
 
 def _reentrant(budgets: CycleBudgets) -> set[int]:
-    """Return the functions that occur more than once in a stack. They are recognized by the overlapping times of their
-    callees.
+    """Return the functions that occur more than once in a stack.
+
+    Such a function is recognized by the overlapping times of its callees.
     """
     outgoing = {function: sum(callees.values()) for function, callees in budgets.edges.items()}
     for (function, _), time_ns in budgets.exits.items():
@@ -102,7 +102,8 @@ class _Gap:
 
     path: tuple[int, ...]
     time_ns: int
-    #: The functions from which the stack can continue, each with the frames that lead from its end back to there.
+    #: The functions from which the stack can continue. Each comes with the frames that lead from the stack's leaf back
+    #: to that function.
     returns: dict[int, tuple[int, ...]] = field(default_factory=dict)
 
 
@@ -144,7 +145,8 @@ class _CallPlacer:
             if callee in on_stack and (caller in self._reentrant or callee not in self._reentrant):
                 skipped.append((caller, (negated_ns, callee)))
                 continue
-            if caller in self._reentrant:  # otherwise the edge is exact, and its time has nowhere else to go
+            # for other callers the edge's time is exact, and cannot be assigned elsewhere
+            if caller in self._reentrant:
                 edge_ns = max(min(edge_ns, self._unplaced[callee]), 0)
             time_ns = min(edge_ns, gap.time_ns)
             if edge_ns > time_ns:
@@ -190,7 +192,7 @@ def _fill_with_exits(gaps: list[_Gap], budgets: CycleBudgets, limit: StepLimit) 
             if left_ns > time_ns:
                 exits[exit_] = left_ns - time_ns
 
-    # The most constrained go first: gaps that reach few functions, and functions that are on few stacks.
+    # Handle the most constrained cases first: gaps that can reach few functions, and functions that are on few stacks.
     for gap in sorted(gaps, key=lambda gap: len(gap.returns)):
         for function in sorted(gap.returns, key=budgets.totals.__getitem__):
             fill(gap, function, gap.returns[function])

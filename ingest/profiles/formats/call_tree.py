@@ -27,7 +27,8 @@ NO_CALLER = -1
 NOT_PROFILED = -2
 _SELF = -3
 
-#: Shares below this fraction of the whole profile are not split in proportion but assigned whole.
+#: Amounts below this fraction of the whole profile are assigned to a single stack instead of being split
+#: proportionally.
 _RESOLUTION = 1 << 13
 #: Step limit for all cycles of one file. A cycle of 3,000 functions, as in a pytest run, takes 3 million.
 _MAX_STEPS = 20_000_000
@@ -177,7 +178,7 @@ class _TreeBuilder:
                 open_ns[at] -= share_ns
                 yield node, route, share_ns
             remainders.append((node, left_ns))
-        # Pair the remainders of large callers with the small routes, and those of small callers with the large routes.
+        # Pair the remainders of large callers with small routes, and the remainders of small callers with large routes.
         at = len(routes) - 1
         for node, left_ns in remainders:
             while left_ns:

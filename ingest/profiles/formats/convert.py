@@ -115,8 +115,9 @@ def read_text(body: bytes, limits: Limits) -> bytes:
 
 
 def _series_labels(converted: ConvertedProfile, parameters: IngestParameters) -> tuple[tuple[str, str], ...]:
-    """Merge the series labels. On a conflict, the user's labels win, then the server's labels, then the
-    file's labels.
+    """Merge the series labels.
+
+    On a conflict, the user's labels take precedence over the server's labels, and those over the file's labels.
     """
     own = dict(converted.labels)
     service = own.pop(LABEL_SERVICE_NAME, parameters.app.app)

@@ -26,10 +26,11 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.stacks.columns import I64
 
-#: Maximum number of bars returned (the longest ones), and of bars built in order to select them.
+#: Maximum number of bars that are returned, and maximum number of candidate bars that are built. The longest bars are
+#: returned.
 MAX_BARS: Final = 250_000
 _MAX_MADE: Final = 16 * MAX_BARS
-#: Maximum number of threads returned (the busiest ones).
+#: Maximum number of threads that are returned. The busiest threads are chosen.
 MAX_THREADS: Final = 200
 #: The largest duration that JavaScript represents exactly: 104 days.
 _MAX_DURATION_NS: Final = 2**53

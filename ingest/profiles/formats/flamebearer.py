@@ -39,13 +39,14 @@ class _Document(msgspec.Struct):
 
 
 def is_flamebearer(data: bytes) -> bool:
-    """Return whether a file looks like flamebearer JSON; :func:`read_flamebearer` checks it."""
+    """Return whether a file looks like flamebearer JSON. Only :func:`read_flamebearer` validates the file."""
     return data.lstrip()[:1] == b"{" and _MARK in data
 
 
 def read_flamebearer(data: bytes, limits: Limits) -> tuple[ProfileType, StackProfile]:
-    """Return the profile type and the profile. Raises ConversionError unless ``data`` is a valid flame graph of a
-    single profile.
+    """Return the profile type and the profile.
+
+    Raises ConversionError unless ``data`` is a valid flame graph of a single profile.
     """
     document = decode_json(data, _Document)
     if document.metadata.format not in ("", "single"):

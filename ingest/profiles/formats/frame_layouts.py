@@ -18,7 +18,8 @@ Place: TypeAlias = tuple[str, str, int]
 _PY_SPY = re.compile(r"(.+) \((?:([^()]+?):([0-9]{1,9})|([^() ]+\.[A-Za-z0-9]+))\)")
 _COLONS = re.compile(r"(.+):([^:]+):([0-9]{1,9})")
 
-#: ``_LIKE_*`` match the frames that must fit a layout; ``_SOURCE_OF_*`` match those that confirm it.
+#: The ``_LIKE_*`` patterns match the frames that must fit a layout. The ``_SOURCE_OF_*`` patterns match frames that
+#: name a source file, which confirms the layout.
 _LIKE_PY_SPY = re.compile(r".* \([^()]+:[0-9]+\)")
 _SOURCE_OF_PY_SPY = re.compile(
     r".* \((?:<[^()]+>|[^()]+\.(?:py[a-z]?|java|kt|scala|groovy|clj|js|ts|rb|php|go|rs|c|h|cc|cpp|hpp|cs|so[0-9.]*))"

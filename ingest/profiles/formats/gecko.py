@@ -4,7 +4,7 @@ The input is JSON in the *processed* format of https://profiler.firefox.com. It 
 tables of stacks, frames and functions. A stack is a frame plus its parent stack, which precedes it in the table. The
 relevant changes by ``meta.preprocessedProfileVersion`` are:
 
-- 56: strings are shared by all threads (``shared``); 60: so are the tables.
+- 56: all threads share the strings (``shared``). From version 60 they also share the tables.
 - 58: functions have the index of a source file instead of its name.
 - 66: a stack has the offset back to its parent (0 for none) instead of the parent's index.
 - 70: frames refer to their library; previously, functions had a resource with the library's name.
@@ -88,7 +88,7 @@ class _Sources(msgspec.Struct):
 
 
 class _Tables(msgspec.Struct, rename="camel"):
-    """The tables of one thread, or those shared by all threads."""
+    """The tables of one thread, or the tables that all threads share."""
 
     stack_table: _StackTable | None = None
     frame_table: _FrameTable | None = None

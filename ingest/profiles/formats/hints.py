@@ -17,11 +17,11 @@ class ImportHints:
     now_ns: int = 0  #: fallback for profiles without a timestamp
 
     def counted(self, kind: str = "cpu") -> Meaning:
-        """Return how sample counts are stored. ``kind`` is the default if the uploader gave none."""
+        """Return the profile kind under which sample counts are stored. ``kind`` is the default."""
         return meaning_of(f".{self.kind or kind}", self.sample_rate)
 
     def timed(self, kind: str, period_ns: int = 0) -> Meaning:
-        """Return how values in nanoseconds are stored. ``kind`` is the default if the uploader gave none."""
+        """Return the profile kind under which nanosecond values are stored. ``kind`` is the default."""
         return time_meaning_of(f".{self.kind or kind}", period_ns)
 
     def timestamp_ns(self, file_ns: int = 0) -> int:

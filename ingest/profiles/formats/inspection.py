@@ -20,7 +20,7 @@ from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.stacks.columns import Labels, StackProfile
 
-#: Maximum number of flame graphs per file. Most files have one to four, a JFR recording about ten.
+#: Maximum number of flame graphs per file. Most files have one to four, and a JFR recording has about ten.
 MAX_GRAPHS = 32
 
 
@@ -50,8 +50,9 @@ class InspectedFile:
 def inspect_file(
     data: bytes, hints: ImportHints, limits: Limits, max_nodes: int, named: str = ""
 ) -> InspectedFile | Rejection:
-    """Return the flame graphs of a file, or the rejection that pushing the file would cause. The age of the file is not
-    checked.
+    """Return the flame graphs of a file, or the rejection that pushing the file would cause.
+
+    Unlike a push, this does not check the age of the profiles.
     """
     limits = replace(limits, reject_older_than_ns=0, reject_newer_than_ns=0)
     imported = import_file(data, hints, limits, named)

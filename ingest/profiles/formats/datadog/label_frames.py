@@ -1,7 +1,7 @@
 """Converts marker frames to labels, for the ddtrace-based versions of ``phlareweb.agent``.
 
 Those versions ran each request inside a function that was named after the request's label set. A marker frame is a
-frame of such a function. Only programs that have not been upgraded need this.
+frame of such a function. This module is needed only for programs that still use such a version.
 """
 
 from __future__ import annotations

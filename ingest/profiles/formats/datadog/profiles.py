@@ -68,7 +68,7 @@ class _Samples:
 def convert_file(data: bytes, name: str, upload: DatadogUpload) -> list[tuple[Family, bytes]]:
     """Convert an uncompressed pprof file to one pprof message per family that has non-zero values.
 
-    If no family has any, return one empty profile. Raises ConversionError.
+    If all values are zero, return one empty profile. Raises ConversionError.
     """
     decoded = decode_pprof(data)
     if isinstance(decoded, Rejection):
@@ -139,10 +139,10 @@ def _period(decoded: DecodedProfile, family: Family) -> int:
 
 
 def _label_rows(decoded: DecodedProfile, upload: DatadogUpload, texts: dict[str, int]) -> tuple[I64, I64]:
-    """Return the converted labels as int64[K, 2] (name, value), and the number of converted labels for each original
-    label.
+    """Return the converted labels, and for each original label the number of labels that it was converted to.
 
-    New strings are added to ``texts``. The new strings are numbered after the last entry of the file's string table.
+    The labels are int64[K, 2] pairs of name and value. New strings are added to ``texts``, and are numbered after the
+    last entry of the file's string table.
     """
 
     def index_of(text: str) -> int:
@@ -162,8 +162,9 @@ def _label_rows(decoded: DecodedProfile, upload: DatadogUpload, texts: dict[str,
 
 
 def _numeric_spans(decoded: DecodedProfile, upload: DatadogUpload) -> I64:
-    """Return each label's numeric span id, or 0. This needs a second pass because the decoder reads only
-    string values.
+    """Return each label's numeric span id, or 0 if it has none.
+
+    This needs a second pass over the file, because the decoder reads only string values.
     """
     spans = np.zeros(len(decoded.labels), np.int64)
     keys = [key for key in np.unique(decoded.labels[:, 0]).tolist() if decoded.string(key) == _SENT_SPAN]

@@ -1,7 +1,7 @@
 """Adds the CPU time of short-lived threads that the sampler missed, using the totals that the agent reports.
 
-Only the ddtrace-based versions of ``phlareweb.agent`` report these totals, so only programs that have not been upgraded
-need this.
+Only the ddtrace-based versions of ``phlareweb.agent`` report these totals, so this module is needed only for programs
+that still use such a version.
 
 The time after a thread's last sample is not sampled, and most threads that live for less than the sampling period are
 never sampled. So each sampled thread is scaled to its true time, and the time of unsampled threads is distributed among

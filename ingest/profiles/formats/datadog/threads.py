@@ -27,8 +27,9 @@ _UNKNOWN: Final = "[unknown]"
 
 
 def track_pprof(data: bytes, limits: Limits, tracks: Tracks) -> None:
-    """Add the samples that have an end time and a wall time to ``tracks``. ``data`` is uncompressed pprof. Raises
-    ConversionError.
+    """Add the samples that have an end time and a wall time to ``tracks``.
+
+    ``data`` is uncompressed pprof. Raises ConversionError.
     """
     decoded = decode_pprof(data)
     if isinstance(decoded, Rejection):

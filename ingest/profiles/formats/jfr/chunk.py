@@ -35,7 +35,7 @@ SETTING = len(EVENT_TYPES)
 #: The first event kind of events that are only counted.
 _OTHERS = SETTING + 1
 _STACK_ONLY = {STACK_FIELD: Slot(kernels.FIRST, SlotKind.REFERENCE)}
-#: The supertype of all event classes. These have no constant pools.
+#: The supertype of all event classes. Event classes have no constant pools.
 _EVENT_CLASS = "jdk.jfr.Event"
 _NOT_READABLE = -1
 #: Size estimates for preallocation. If the arrays turn out too small, the pools are read again with the exact sizes.
@@ -142,7 +142,7 @@ class _Layouts:
         self._steps: list[Step] = []
 
     def add(self, type_id: int, slots: Mapping[str, Slot], kind: int) -> None:
-        """Add a class. If its layout is invalid, the class is only flagged; the error is raised when a value of the
+        """Add a class. An invalid layout is only flagged here, and causes an error when a value of the
         class is read.
         """
         first = len(self._steps)
@@ -170,7 +170,8 @@ def _read_events(
         if one.name in wanted:
             index, slots = wanted[one.name]
             layouts.add(type_id, slots, index)
-    # For unsupported events, read only the stack reference: those with a stack are reported as dropped.
+    # For unsupported events, read only the stack reference. Unsupported events that have a stack are reported as
+    # dropped.
     others = [one for one in classes.values() if one.name not in wanted and _has_stack(one)]
     for kind, one in enumerate(others, _OTHERS):
         layouts.add(one.type_id, _STACK_ONLY, kind)
