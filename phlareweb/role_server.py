@@ -1,4 +1,8 @@
-"""Serves ``/metrics``, ``/ready`` and ``/healthz`` for ingesters, workers and beat, which have no web server."""
+"""Serves ``/metrics``, ``/ready`` and ``/healthz`` for ingesters, workers and beat, which have no web server.
+
+The probes of workers and beat check the main loop. ``celery inspect ping`` is not used, because it needs remote
+control, which is disabled, and starts an interpreter for each probe.
+"""
 
 from __future__ import annotations
 

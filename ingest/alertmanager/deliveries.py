@@ -2,6 +2,8 @@
 
 Alertmanager's API does not report failures, and its metrics name neither the receiver nor the cause. Successful
 notifications are logged only at the level ``debug``.
+
+This module therefore depends on three log messages, which a test checks against the real program.
 """
 
 from __future__ import annotations

@@ -26,6 +26,9 @@ Out-of-order blocks can span more than a day. Such blocks belong to no window an
 they could retain replicas of profiles that are already compacted, and those profiles would be counted twice once
 retention has left only the roll-ups. Blocks that span more than ``MAX_SPAN_NS`` are not compacted, because they would
 be split into too many small blocks.
+
+Overlapping blocks with gauges are compacted together whatever their sizes, because gauge weights depend on neighbouring
+profiles.
 """
 
 from __future__ import annotations

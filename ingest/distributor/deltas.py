@@ -3,6 +3,8 @@
 Any web process may receive the next delta of a series, so the running totals are shared and updated by
 compare-and-swap. A total stores checksums of its last deltas, so that a retry is not added twice. A lost total restarts
 at zero, which queries treat as a counter reset.
+
+Summing deltas at query time instead would make a counter's value depend on the query range.
 """
 
 from __future__ import annotations

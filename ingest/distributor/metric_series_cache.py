@@ -1,4 +1,8 @@
-"""The distributor's cache of metric series. Senders repeat the same labels in every request."""
+"""The distributor's cache of metric series. Senders repeat the same labels in every request.
+
+One compiled call maps the label bytes of each series to an integer id, as in heads. The bytes are compared rather than
+their hashes, so two series can never collide.
+"""
 
 from __future__ import annotations
 

@@ -13,6 +13,11 @@ Guarantees, with N distributors and a rate and burst in bytes:
   protect then.
 
 Bytes are not refunded if a push is rejected later, because they have been read.
+
+The bucket is shared because a fixed share per distributor would throttle tenants that use a single connection. A
+request is accepted or rejected as a whole, so retries are not charged twice.
+
+The default burst is much larger than Pyroscope's 2 MiB, which is smaller than the largest profile that it allows.
 """
 
 from __future__ import annotations

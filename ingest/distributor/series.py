@@ -7,6 +7,9 @@ only once per series and window.
 
 The count is exact with two exceptions, both in the sender's favour: everything is accepted while the registry is
 unavailable, and two series with the same 64-bit hash count as one.
+
+Series are counted centrally because counts per ingester would depend on the ring's layout. HyperLogLog is not used,
+because it cannot report whether a series is already known.
 """
 
 from __future__ import annotations

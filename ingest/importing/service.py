@@ -3,6 +3,9 @@
 A source is read completely before its first block is uploaded, so nothing from a corrupt source is stored. Identical
 samples are deduplicated across blocks, so an interrupted import can simply be repeated. A receipt in the bucket marks a
 finished source, so that it is skipped next time.
+
+Heads are bypassed because they do not accept old samples. The compaction code merges the sorted runs, which bounds
+memory. TSDB blocks are read by this package, because no Python library reads them.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 See https://prometheus.io/docs/specs/prw/remote_write_spec/ and remote_write_spec_2_0/. Created timestamps of counters
 are ignored.
+
+A schema-less kernel (:mod:`ingest.profiles.formats.field_kernels`) locates the fields of many messages at once, and
+NumPy extracts the values. The protobuf runtime would create an object per sample. Remote write 1.0 is the most common
+protocol, so it has a specialised kernel that needs no table of fields.
 """
 
 from __future__ import annotations

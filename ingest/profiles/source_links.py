@@ -2,6 +2,8 @@
 
 A link is built only if the file is known to be in the repository. Libraries, generated code and files in unknown
 folders get no link.
+
+Links are never guessed: the server cannot see the repository, and a wrong link wastes more time than a missing one.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""CPU cost of libraries and functions across all services, with a breakdown by service and caller."""
+"""CPU cost of libraries and functions across all services, with a breakdown by service and caller.
+
+Costs are summed where file names are still known: when a head or block is read, and when a roll-up is written. The
+per-function roll-ups cannot be used. Function names alone do not distinguish Python's ``json`` from ``pickle``, and the
+totals of one library's functions overlap.
+"""
 
 from __future__ import annotations
 

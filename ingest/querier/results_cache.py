@@ -3,6 +3,10 @@
 A cached step is reused only if the data that it read is unchanged, so out-of-order samples and deletions take effect
 immediately. Each result is stored with the version of the tenant's data from *before* the evaluation. The next query
 compares that with the current version, and evaluates from the earliest change onward.
+
+The version has two parts: how far back in time ingesters have written samples, which they record in Redis, and the
+state of the blocks and deletions. Mimir instead caches only steps older than a few minutes, which hides out-of-order
+samples and still queries the ingesters every time.
 """
 
 from __future__ import annotations

@@ -1,4 +1,10 @@
-"""PromQL series sources for stored metrics, alone or combined with the metrics derived from profiles."""
+"""PromQL series sources for stored metrics, alone or combined with the metrics derived from profiles.
+
+Long ranges are read in pages of series, in the order in which blocks store them. Each row group is then decoded once,
+and replicas can still be deduplicated. Splitting by time would decode a daily block once per part and could not
+evaluate ``increase(x[30d])``. Aggregating in the workers would count overlapping blocks twice. Prefetching two pages
+saves a fifth of the time, and costs about 50 MiB in the web process and 100 MiB in the worker.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,9 @@
 Caching pays off because the web UI repeatedly queries the same month, and blocks are immutable. The cache key contains
 everything besides the block that a result depends on: the selection, the sample filter and the deletions that overlap
 the block.
+
+The cache is not in Redis, because pushes need that memory. Whole query ranges are not cached, because relative ranges
+change with every refresh.
 """
 
 from __future__ import annotations

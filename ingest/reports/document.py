@@ -1,4 +1,8 @@
-"""The format-independent model of a report: text, key figures, tables and charts."""
+"""The format-independent model of a report: text, key figures, tables and charts.
+
+All formats are rendered from this model. Charts are SVG with percentage widths, drawn on the server, so they need no
+script and fit both phones and paper. There is no PDF library, because every browser can print.
+"""
 
 from __future__ import annotations
 

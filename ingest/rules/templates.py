@@ -1,6 +1,8 @@
 """Expands Prometheus alert templates such as ``{{ $value | humanizePercentage }}``.
 
 This is more lenient than Go: integers can be compared with floats, and ``printf`` accepts numeric strings as numbers.
+
+The interpreter is our own, because no Python library implements Go's template language.
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@ expanded.
 
 libyaml scans the text: PyYAML's own scanner takes a minute for a megabyte of small values. Nodes are composed in
 Python, where they can be counted and other threads get the GIL.
+
+libyaml's own composer cannot be bounded and holds the GIL.
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@
 The values come from clients that send profiles, and are untrusted. Chat services differ in their markup, but all show
 code spans literally. So anything other than plain words is formatted as code, and patterns that some services detect
 even in code are broken up with an invisible character.
+
+Escaping the whole message instead would break the links that a rule's author wrote.
 """
 
 from __future__ import annotations

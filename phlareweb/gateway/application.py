@@ -7,6 +7,8 @@ A large body is not received until the application needs it, as with ``Expect: 1
 called without the body. It may respond at once, for example to reject wrong credentials or an oversized request. If it
 tries to read the body instead, the read aborts the call. The gateway then receives the body, up to the size that the
 endpoint allows, and calls the application again. A view must therefore have no side effects before it reads the body.
+
+This way the gateway needs no table of routes and their limits.
 """
 
 from __future__ import annotations

@@ -6,6 +6,8 @@ unsaturated server. Request coroutines therefore bypass the loop's thread, which
 
 As a consequence, a request coroutine must be thread-safe. It may only await Granian's futures and a
 :class:`~phlareweb.gateway.thread_pool.ThreadPool`.
+
+This loop depends on how Granian schedules callbacks, so run ``test_request_budget.py`` after upgrading Granian.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 Each caller opens new connections in its own thread, so if the server is unavailable, every caller gets the error
 directly.
+
+psycopg's pool connects on background threads instead, so an unreachable server would show up as a timeout without a
+cause. Threads return their connection before they wait for ingesters.
 """
 
 from __future__ import annotations

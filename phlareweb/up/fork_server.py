@@ -6,6 +6,10 @@ shared environment variables.
 
 Each process is double-forked and reparented to the supervisor, which is a child subreaper. Exit codes, signals and the
 parent-death signal therefore work as for any other child, and the fork server can exit without affecting its forks.
+
+The fork server has no threads, because threads do not survive a fork. Settings differ by role, so each child reads them
+again (10 ms). The fork server of ``multiprocessing`` is not used, because all its forks would be reported as exited
+when it exits.
 """
 
 from __future__ import annotations

@@ -2,6 +2,8 @@
 //
 // A transform is JSON-serialisable, so that it can be stored in a URL. Merging a frame adds its self value to its
 // caller; hiding a frame removes its stacks.
+// Totals are preserved: hidden runtime frames are merged into their callers, and frames too narrow to draw are still
+// counted.
 import { follow, pathOf } from './flame_data.js';
 import { visible } from './frame_name.js';
 import { TreeBuilder, selvesOf, totalsOf } from './flame_tree.js';

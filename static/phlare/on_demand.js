@@ -1,5 +1,7 @@
 // Loads rarely used views on demand. Each is a separate script (phlareweb/static_files.py), listed in
 // templates/ingest/on_demand.html.
+// Each script is self-contained and has a size limit. This duplicates a few kB of helpers, but shared chunks would cost
+// every page more requests.
 import { $ } from './page.js';
 
 /** A function that loads a script on its first call, and always resolves with the result of `make(exports)`. */

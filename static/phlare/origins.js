@@ -1,4 +1,5 @@
 // Hiding, focusing on and grouping by library or file. The server does this, because a graph has only function names.
+// The name alone does not distinguish a library's `run` from the program's.
 import { visible } from './frame_name.js';
 import { opens } from './menu.js';
 import { onDemand } from './on_demand.js';

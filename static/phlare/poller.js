@@ -1,4 +1,6 @@
 // Pages that refresh themselves. They show how old their data is and why, and recover when the server does.
+// Pages poll because an event stream would occupy a server thread per viewer. Elements are updated in place, which
+// preserves focus.
 import { age } from './format.js';
 import { Loader } from './loader.js';
 import { $, element, failure, setText, showNotices, showStatus } from './page.js';

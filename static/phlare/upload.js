@@ -1,4 +1,5 @@
 // The upload page: shows one file or compares two. The server stores a file only when it is saved to a service.
+// Two files are compared in the browser, so the server stores neither.
 import { functionRows, joined } from './diff_data.js';
 import { DiffView, VIEW_DEFAULTS, searchBySlash } from './diff_view.js';
 import { queryOf } from './explore_data.js';

@@ -1,4 +1,8 @@
-"""The block catalogue in the database."""
+"""The block catalogue in the database.
+
+The lookups that every query makes use raw SQL. Django takes longer to build a statement than SQLite takes to run it,
+which would be half the CPU time of a small query.
+"""
 
 from __future__ import annotations
 

@@ -5,6 +5,9 @@ responds, so redis-py would never drop its connections. When a response shows th
 connection is closed, and the next attempt resolves the host name again.
 
 The second check runs on each new connection, and fails with a clear message if the server's version is too old.
+
+Socket options make the operating system close an unresponsive connection after 20 s, because client timeouts do not
+cover blocking reads.
 """
 
 from __future__ import annotations

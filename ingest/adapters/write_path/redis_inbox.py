@@ -18,6 +18,8 @@ restarts from the clock, so clients that follow an inbox miss nothing.
 
 Pushes do not depend on the inbox. A background thread writes a few times per second, and rows that Redis does not
 accept are counted and dropped.
+
+Pushes are grouped by cause and problems are listed separately, so a healthy fleet cannot hide one failing agent.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 A proxy is trusted only by its TCP peer address, because ``X-Forwarded-For`` is as easy to forge as the user name. Every
 request must have the user name header. A session therefore cannot be used without the proxy, and a change of the user's
 groups applies immediately.
+
+Accounts with a password are never taken over. There is no OIDC client, because oauth2-proxy and similar proxies already
+support the providers.
 """
 
 from __future__ import annotations

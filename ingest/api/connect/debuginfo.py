@@ -1,6 +1,8 @@
 """``debuginfo.v1alpha1.DebuginfoService``: uploads of debug information for native binaries.
 
 A client calls ``ShouldInitiateUpload``, posts the raw file to :data:`UPLOAD_PATH`, then calls ``UploadFinished``.
+
+Web processes upload a file straight to the bucket, because a gigabyte fits into neither Redis nor the database.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Querier methods that return time series and heatmaps."""
+"""Querier methods that return time series and heatmaps.
+
+A heatmap takes two queries, because a tenant may have millions of values. A timeline may have one point after the end
+of the range, so that rounding loses no row.
+"""
 
 from __future__ import annotations
 

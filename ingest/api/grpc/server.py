@@ -7,6 +7,11 @@ processes of a host listen on the same port, and the operating system distribute
 
 Messages are received on an event loop with a read timeout, so a stalled client does not block a thread. This module
 decompresses messages itself, because the gRPC library would decompress them without a size limit.
+
+The server uses ``grpc.aio``, because the synchronous server occupies a thread while it waits for a message. When all
+threads are busy, calls are queued rather than rejected, because exporters drop rejected data.
+
+Messages compressed with deflate are rejected, because that format cannot be recognised from its content.
 """
 
 from __future__ import annotations

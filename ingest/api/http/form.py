@@ -1,4 +1,7 @@
-"""Parses the multipart forms that agents send. The body is already in memory, and its size has been checked."""
+"""Parses the multipart forms that agents send. The body is already in memory, and its size has been checked.
+
+Django's parser is not used, because it spools to disk and corrupts binary fields.
+"""
 
 from __future__ import annotations
 

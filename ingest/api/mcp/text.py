@@ -1,4 +1,7 @@
-"""Builds the text of a tool result within a size limit, and notes what was omitted."""
+"""Builds the text of a tool result within a size limit, and notes what was omitted.
+
+The size is limited because text uses up a model's context window and costs money.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""REST endpoints for file exports, top functions and diffs."""
+"""REST endpoints for file exports, top functions and diffs.
+
+Files are served as sandboxed attachments, because function names are untrusted and sanitising them would change the
+data.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,9 @@
 """Chooses the current time for an upload.
 
 A repeated upload gets the timestamp of the first attempt, so that its profiles are deduplicated.
+
+The file's modification time is not used, because it is often outside the ingestion window and curl does not send it. A
+repeat is stored rather than only acknowledged, because the first attempt may have failed.
 """
 
 from __future__ import annotations

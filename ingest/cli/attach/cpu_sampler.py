@@ -3,6 +3,10 @@
 py-spy counts a thread as running while it waits for a core, even just after waking from a sleep. py-spy also detects
 forks too late. This sampler instead reads from the kernel's scheduler which threads really use the CPU, and for how
 long.
+
+py-spy has no per-sample output that could be joined with the scheduler's counters, so this sampler reads stacks itself,
+with a table of struct offsets per Python version (``layouts``). austin needs a newer glibc than Debian 12 has, and
+``profiling.sampling`` reads only its own Python version.
 """
 
 from __future__ import annotations

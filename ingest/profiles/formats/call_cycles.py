@@ -13,6 +13,8 @@ steps:
    the shortest path to that function.
 3. A function whose total is still wrong is inserted into or removed from stacks. This makes every total exact, and is
    the only step that can produce a call which the graph does not have.
+
+Dividing time proportionally among callers, as outside cycles, would lose the time of the functions in a cycle.
 """
 
 from __future__ import annotations

@@ -13,6 +13,8 @@ followed from group to group, at most 56 times.
 
 Nothing is repaired if the links form a cycle, or if a window is ambiguous because it occurs at the same depth in groups
 with different root frames. The result depends only on the content of the stacks, and repairing is idempotent.
+
+The repair differs from Pyroscope's only where Pyroscope's result would depend on the order of the samples.
 """
 
 from __future__ import annotations

@@ -4,6 +4,8 @@ A job deduplicates its own source blocks. But replicas of a profile can end up i
 uploads late or a job is full. Queries on raw profiles deduplicate such replicas. Roll-ups cannot, because they contain
 only sums. So compaction drops these rows, and each profile is in only one compacted block. Rows of compacted blocks are
 never dropped, so two jobs cannot each drop their copy of the same profile.
+
+Only the row ids of the other block are read. Rewriting all overlapping blocks instead might not fit into one job.
 """
 
 from __future__ import annotations

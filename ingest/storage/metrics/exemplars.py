@@ -2,6 +2,8 @@
 
 Each exemplar is stored as a hidden series with one sample, so storage, retention and lookup work as for any other
 series.
+
+Each exemplar therefore costs as much as a series, so the number of exemplars per minute is limited.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 All stored figures are additive: a function's values, and the number of profiles that contain it. So samples are read
 one row group at a time, and partial sums are written early if they do not fit in memory. Readers add up rows with the
 same key, as they do across blocks.
+
+Rows are sorted by function name, so a search over a year reads only a small part of each file. A Bloom filter per block
+would be one more object to fetch.
 """
 
 from __future__ import annotations

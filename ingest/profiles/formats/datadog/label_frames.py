@@ -2,6 +2,8 @@
 
 Those versions ran each request inside a function that was named after the request's label set. A marker frame is a
 frame of such a function. This module is needed only for programs that still use such a version.
+
+The conversion stays because applications with the 0.7 agent may be upgraded later than the server.
 """
 
 from __future__ import annotations

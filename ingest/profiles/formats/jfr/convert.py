@@ -1,7 +1,11 @@
 """Converts a JFR recording and its labels to pprof profiles, one per kind of event.
 
 :mod:`ingest.profiles.formats.jfr.event_types` defines how events map to profiles. Samples with equal stacks and labels
-are summed. See ``docs/decisions.md`` for the differences from Pyroscope.
+are summed.
+
+A kernel decodes the events by following the file's own metadata, because layouts differ between versions and one Python
+object per event is 60 times slower. Results match Pyroscope's, except where Pyroscope lets events or chunks affect each
+other, or reads ticks as nanoseconds. Durations follow ``jfr print``.
 """
 
 from __future__ import annotations

@@ -8,6 +8,10 @@ The conversion follows Pyroscope's rules, except where they lose data:
   :mod:`ingest.profiles.formats.otlp.attributes`. A link becomes ``span_id`` and ``trace_id``.
 * The values of a sample are summed. If it has none, each of its timestamps counts as 1.
 * Profile names are chosen by :mod:`ingest.profiles.formats.otlp.naming`.
+
+The revision is detected before decoding, because wrong field numbers produce wrong data rather than errors. A profile
+with an invalid index is rejected, whereas Pyroscope repairs it. Requests are limited to 32 MiB, because crafted tables
+can expand twentyfold.
 """
 
 from __future__ import annotations
