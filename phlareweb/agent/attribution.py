@@ -15,8 +15,6 @@ from phlareweb.agent.schemas import NATIVE_THREADS, NOT_SAMPLED, SampleKey, add_
 
 #: Stands for the threads that ended before the sampler found them.
 UNKNOWN_THREADS = 0
-#: The weight of one timer tick; divisible among up to six callers.
-TICK_WEIGHT = 60
 #: A thread that uses less CPU time may end between two ticks. Such threads are pooled by name.
 SHORT_THREAD_NS = 20_000_000
 #: A thread that uses this much without a sample is not being sampled: it may have blocked the timer's signal.
@@ -113,15 +111,14 @@ class CpuAttribution:
         """Add a sample. ``weight`` is positive, in a unit that is the same for all samples of a thread."""
         add_sample(self._threads[thread].sampled, key, weight, 1)
 
-    def add_native_sample(self, thread: int, keys: Sequence[SampleKey], ticks: int) -> None:
+    def add_native_sample(self, thread: int, keys: Sequence[SampleKey], weight: int) -> None:
         """Add a sample of a native library's thread, divided equally among the stacks in ``keys``.
 
         The sample is also used to attribute the CPU time of threads that the sampler does not know.
         """
         for key in keys:
-            weight = ticks * TICK_WEIGHT // len(keys)
-            self.add_sample(thread, key, weight)
-            add_sample(self._threads[UNKNOWN_THREADS].sampled, key, weight, 0)
+            self.add_sample(thread, key, weight // len(keys))
+            add_sample(self._threads[UNKNOWN_THREADS].sampled, key, weight // len(keys), 0)
 
     def add_time(self, thread: int, cpu_ns: int, has_ended: bool = False) -> None:
         """Add CPU time that the kernel counted."""

@@ -14,7 +14,7 @@ from functools import wraps
 from typing import Any
 
 from phlareweb.agent import _native, events, schemas
-from phlareweb.agent.attribution import TICK_WEIGHT, CallerFinder, CpuAttribution, PossibleCaller
+from phlareweb.agent.attribution import CallerFinder, CpuAttribution, PossibleCaller
 from phlareweb.agent.config import AgentConfig
 from phlareweb.agent.delivery.channel import report_once
 from phlareweb.agent.delivery.profiles import LabelPairs, Samples
@@ -101,7 +101,7 @@ class NativeSampler(StackSampler):
         stack, labels = self._key(event)
         if event.detail:
             stack = (schemas.GARBAGE_COLLECTION, *event.stack)
-        self._cpu.add_sample(event.thread, (stack, labels), event.weight * TICK_WEIGHT)
+        self._cpu.add_sample(event.thread, (stack, labels), event.weight)
 
     def _add_weighted_sample(self, event: SamplerEvent, collected: SamplesBySchema) -> None:
         if event.kind == events.WALL:

@@ -5,7 +5,8 @@
  * return to user space, so it interrupts no system call. These timers are not inherited by fork and end at exec.
  *
  * The timer expires at every tick, and the handler skips ticks to reach the sampling rate. A longer timer would be
- * biased: it would often expire after the last tick of a burst, and be delivered in the next burst.
+ * biased: it would often expire after the last tick of a burst, and be delivered in the next burst. `missed.c` samples
+ * the threads that run only between ticks.
  */
 #include "native.h"
 
@@ -30,15 +31,15 @@
 enum caller_state { CALLER_RUNS, CALLER_WAITS, CALLER_SLEEPS, CALLER_UNRELATED };
 
 _Atomic(PyThreadState *) collecting_state;
+int64_t tick_ns;
 
 static int timer_signal;
-static int64_t tick_ns;
 static double ticks_per_period;
 static _Atomic double mean_stride;
 static uintptr_t runtime_address, runtime_size; /* of `_PyRuntime`, which contains the GIL */
 
 /* The kernel's encoding of a thread's CPUCLOCK_PROF, which advances in whole ticks. 0 is the calling thread. */
-static clockid_t tick_clock_of(pid_t tid) { return (clockid_t)(~(unsigned)tid << 3 | 4); }
+clockid_t tick_clock_of(pid_t tid) { return (clockid_t)(~(unsigned)tid << 3 | 4); }
 
 static enum caller_state state_of_caller(struct thread *thread) {
     char path[48] = "/proc/self/task/", text[48] = {0}, *end = path + strlen(path);
@@ -73,7 +74,7 @@ static int find_possible_callers(struct thread **found) {
 }
 
 /* Records a sample of a thread without Python code, after the stacks of the Python threads that it may work for. */
-static struct event *log_native_sample(struct thread *worker) {
+static bool log_native_sample(struct thread *worker, int64_t weight_ns) {
     struct thread *callers[MAX_CALLERS];
     int64_t now = read_clock(CLOCK_MONOTONIC), logged = 0;
     for (int index = 0, count = find_possible_callers(callers); index < count; index++) {
@@ -88,17 +89,26 @@ static struct event *log_native_sample(struct thread *worker) {
         logged++;
     }
     struct event *event = log_append(EVENT_NATIVE, worker->tid, 0);
-    if (event) event->value = logged;
-    return event;
+    if (!event) return false;
+    event->value = logged;
+    event->count = weight_ns;
+    return true;
+}
+
+bool log_cpu_sample(struct thread *thread, int64_t weight_ns) {
+    struct event *event = log_stack(EVENT_CPU, thread->tid, thread->state, MAX_FRAMES);
+    if (!event) return false;
+    event->count = weight_ns;
+    event->detail = thread->state == collecting_state;
+    return true;
 }
 
 static void log_sample(struct thread *thread) {
     PyThreadState *state = PyGILState_GetThisThreadState();
     set_thread_state(thread, state);
-    struct event *event = state ? log_stack(EVENT_CPU, thread->tid, state, MAX_FRAMES) : log_native_sample(thread);
-    if (!event) return; /* the next tick tries again */
-    event->count = thread->ticks;
-    event->detail = state && state == collecting_state;
+    int64_t weight_ns = thread->ticks * tick_ns;
+    bool is_logged = state ? log_cpu_sample(thread, weight_ns) : log_native_sample(thread, weight_ns);
+    if (!is_logged) return; /* the next tick tries again */
     thread->ticks = 0;
     bool takes_every_tick = ++thread->samples < YOUNG_SAMPLES || mean_stride <= 1;
     /* Random, so that the samples do not fall into step with a loop of the program. */
@@ -158,12 +168,13 @@ void unblock_timer_signal(void) {
     if (sigaddset(&signals, timer_signal) == 0) pthread_sigmask(SIG_UNBLOCK, &signals, NULL);
 }
 
-void start_cpu_timer(struct thread *thread, clockid_t clock) {
+void start_cpu_timer(struct thread *thread) {
     struct sigevent event = {.sigev_notify = SIGEV_THREAD_ID, .sigev_signo = timer_signal};
     event.sigev_value.sival_int = (int)(thread - threads);
     event.sigev_notify_thread_id = thread->tid;
     thread->ticked_ns = read_clock(tick_clock_of(thread->tid));
-    thread->has_timer = timer_signal && timer_create(clock, &event, &thread->timer) == 0;
+    thread->audit = (struct tick_audit){.cpu_ns = thread->cpu_ns, .ticked_ns = thread->ticked_ns};
+    thread->has_timer = timer_signal && timer_create(cpu_clock_of(thread->tid), &event, &thread->timer) == 0;
     if (thread->has_timer)
         timer_settime(thread->timer, 0, &(struct itimerspec){{0, EVERY_TICK_NS}, {0, EVERY_TICK_NS}}, NULL);
 }

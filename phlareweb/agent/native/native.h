@@ -21,6 +21,7 @@
 #define MICROSECOND ((int64_t)1000)
 #define MILLISECOND (1000 * MICROSECOND)
 #define SECOND (1000 * MILLISECOND)
+#define NEVER (3600 * SECOND)
 #define MAX_FRAMES 256
 
 #ifdef __GLIBC__ /* which otherwise calls malloc at a thread's first access */
@@ -102,6 +103,11 @@ struct thread {
     int64_t active_at;            /* when its CPU clock was last seen to advance */
     int ticks, stride;            /* ticks since the last CPU sample, and between two samples */
     int64_t ticked_ns;            /* its tick clock at the last timer signal */
+    struct tick_audit {
+        int64_t cpu_ns, ticked_ns; /* both clocks at the last comparison */
+        int64_t missed_ns;         /* CPU time that neither ticks nor polls have sampled */
+        int64_t excess_ns;         /* missed CPU time beyond the tolerated share */
+    } audit;
     int64_t samples;
     int64_t wall_at, wall_cpu_ns; /* time and CPU clock of the last wall sample */
     struct event *wall_event;
@@ -117,12 +123,14 @@ bool threads_open(void);
 void threads_start(void);
 void threads_stop(void);
 void threads_reset_after_fork(void);
+clockid_t cpu_clock_of(pid_t tid);
 void register_this_thread(bool is_profiler);
 void register_python_threads(void); /* needs the GIL */
 void register_unknown_threads(void);
 /* The following need the lock. */
 void set_thread_state(struct thread *thread, PyThreadState *state);
 bool has_thread_state(struct thread *thread);
+bool update_cpu_clock(struct thread *thread, int64_t now); /* returns false if the thread has ended */
 int64_t update_cpu_clocks(int64_t now); /* returns the CPU time so far that no registered thread explains */
 void log_cpu_times(void);
 void restart_cpu_timers(void);
@@ -130,14 +138,22 @@ void restart_cpu_timers(void);
 /* ------------------------------------------------------------------------------------------------------------- cpu.c */
 
 extern _Atomic(PyThreadState *) collecting_state; /* of the thread that runs the garbage collector */
+extern int64_t tick_ns;
 
-/* All but `unblock_timer_signal` need the lock. */
+clockid_t tick_clock_of(pid_t tid);
+/* The following need the lock, except `unblock_timer_signal`. */
 bool cpu_start(int64_t period_ns);
 void set_cpu_utilization(double cores);
-void start_cpu_timer(struct thread *thread, clockid_t clock);
+void start_cpu_timer(struct thread *thread);
 void stop_cpu_timer(struct thread *thread);
+bool log_cpu_sample(struct thread *thread, int64_t weight_ns);
 bool keep_timer_signal(int wanted_by_program);
 void unblock_timer_signal(void);
+
+/* ---------------------------------------------------------------------------------------------------------- missed.c */
+
+void start_polling(int64_t now);
+int64_t poll_missed_threads(int64_t now); /* returns the mean time until the next poll, or NEVER; needs the lock */
 
 /* ------------------------------------------------------------------------------------------------------------ wall.c */
 

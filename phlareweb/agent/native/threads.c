@@ -14,7 +14,7 @@ static int64_t explained_ns;            /* the process's CPU time before the sta
 static int64_t reported_unexplained_ns;
 
 /* The kernel's encoding of a thread's CPU clock. pthread_getcpuclockid is undefined for a thread that has ended. */
-static clockid_t cpu_clock_of(pid_t tid) { return (clockid_t)(~(unsigned)tid << 3 | 6); }
+clockid_t cpu_clock_of(pid_t tid) { return (clockid_t)(~(unsigned)tid << 3 | 6); }
 
 static struct thread *find_thread(pid_t tid) {
     for (int slot = 0; slot < thread_slots; slot++)
@@ -33,12 +33,11 @@ static struct thread *add_thread(pid_t tid) {
         thread = &threads[thread_slots++];
     }
     *thread = (struct thread){.tid = tid, .cpu_ns = cpu_ns, .active_at = now, .wall_at = now, .stride = 1};
-    start_cpu_timer(thread, cpu_clock_of(tid));
+    start_cpu_timer(thread);
     return thread;
 }
 
-/* Returns false if the thread has ended. */
-static bool update_cpu_clock(struct thread *thread, int64_t now) {
+bool update_cpu_clock(struct thread *thread, int64_t now) {
     int64_t cpu_ns = read_clock(cpu_clock_of(thread->tid)), used_ns = cpu_ns - thread->cpu_ns;
     if (used_ns > 0) {
         thread->cpu_ns = cpu_ns;
@@ -128,7 +127,7 @@ void register_unknown_threads(void) {
 void restart_cpu_timers(void) {
     for (struct thread *thread = threads; thread < threads + thread_slots; thread++) {
         stop_cpu_timer(thread);
-        if (thread->tid && !thread->is_profiler) start_cpu_timer(thread, cpu_clock_of(thread->tid));
+        if (thread->tid && !thread->is_profiler) start_cpu_timer(thread);
     }
 }
 

@@ -1,4 +1,5 @@
-/* Wall-clock samples, taken by a thread that never needs the GIL. It also finds the threads that libraries start. */
+/* Wall-clock samples, taken by a thread that never needs the GIL. It also finds the threads that libraries start,
+ * and runs the polls of `missed.c`. */
 #include "native.h"
 
 #include <pthread.h>
@@ -48,25 +49,57 @@ static int64_t sample_threads(int64_t now) {
     return unexplained_ns;
 }
 
+static int64_t jittered(int64_t mean_ns) { return (int64_t)((double)mean_ns * (0.5 + random_fraction())); }
+
+/* Returns the time until the next poll. */
+static int64_t poll_threads(int64_t now) {
+    log_lock();
+    int64_t pause_ns = is_recording ? poll_missed_threads(now) : NEVER;
+    log_unlock();
+    return jittered(pause_ns);
+}
+
+struct window {
+    int64_t start, own_ns, process_ns; /* the time and both CPU clocks when it began */
+    int64_t cycles, wakeups;
+};
+
+static struct window open_window(int64_t now) {
+    return (struct window){now, read_clock(CLOCK_THREAD_CPUTIME_ID), read_clock(CLOCK_PROCESS_CPUTIME_ID), 0, 0};
+}
+
+/* Adapts both sampling rates to the load of the window, and starts the next one. Returns the new mean pause. */
+static int64_t adapt_rates(struct window *window, int64_t pause_ns, int64_t now) {
+    struct window ended = *window;
+    *window = open_window(now);
+    set_cpu_utilization((double)(window->process_ns - ended.process_ns) / (double)(now - ended.start));
+    if (ended.wakeups > ended.cycles) return pause_ns; /* polls hide what a cycle costs */
+    int64_t affordable_ns = (int64_t)((double)(window->own_ns - ended.own_ns) / (double)ended.cycles / MAX_CPU_SHARE);
+    return Py_MAX(period_ns, Py_MIN(affordable_ns, MAX_PAUSE_NS));
+}
+
 static void *sample_until_stopped(void *argument) {
     int this_run = (int)(intptr_t)argument;
-    int64_t pause_ns = period_ns, scanned_at_ns = 0, cycles = 0;
-    int64_t window_start = read_clock(CLOCK_MONOTONIC), own_ns = 0, process_ns = read_clock(CLOCK_PROCESS_CPUTIME_ID);
+    int64_t now = read_clock(CLOCK_MONOTONIC), pause_ns = period_ns, due = now + jittered(pause_ns), scanned_at_ns = 0;
+    struct window window = open_window(now);
     pthread_setname_np(pthread_self(), "phlare-wall");
     register_this_thread(true);
-    while (futex_wait(&run, this_run, (int64_t)((double)pause_ns * (0.5 + random_fraction()))), run == this_run) {
-        int64_t now = read_clock(CLOCK_MONOTONIC), unexplained_ns = sample_threads(now);
-        cycles++;
+    start_polling(now);
+    while (run == this_run) {
+        int64_t until_poll_ns = poll_threads(now);
+        futex_wait(&run, this_run, Py_MIN(until_poll_ns, due - now));
+        now = read_clock(CLOCK_MONOTONIC);
+        window.wakeups++;
+        if (now < due || run != this_run) continue;
+
+        int64_t unexplained_ns = sample_threads(now);
+        window.cycles++;
         if (unexplained_ns - scanned_at_ns > UNEXPLAINED_BEFORE_SCAN_NS) {
             scanned_at_ns = unexplained_ns;
             register_unknown_threads();
         }
-        if (now - window_start < UTILIZATION_WINDOW_NS) continue;
-        int64_t own_now = read_clock(CLOCK_THREAD_CPUTIME_ID), process_now = read_clock(CLOCK_PROCESS_CPUTIME_ID);
-        set_cpu_utilization((double)(process_now - process_ns) / (double)(now - window_start));
-        int64_t affordable_ns = (int64_t)((double)(own_now - own_ns) / (double)cycles / MAX_CPU_SHARE);
-        pause_ns = Py_MAX(period_ns, Py_MIN(affordable_ns, MAX_PAUSE_NS));
-        window_start = now, own_ns = own_now, process_ns = process_now, cycles = 0;
+        if (now - window.start >= UTILIZATION_WINDOW_NS) pause_ns = adapt_rates(&window, pause_ns, now);
+        due = now + jittered(pause_ns);
     }
     return NULL;
 }

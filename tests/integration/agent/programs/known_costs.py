@@ -8,6 +8,7 @@ import asyncio
 import json
 import os
 import random
+import subprocess
 import sys
 import threading
 import time
@@ -127,6 +128,21 @@ def native_threads():
             measured(wait, 100)
 
     in_threads(work)
+
+
+def sort_numbers():
+    for _ in range(5000):
+        sorted(range(300))
+
+
+def between_ticks():
+    """Work on a core that a busy process shares. ``render`` reads its CPU clock, so the scheduler ends its turns before
+    the next tick; ``sort_numbers`` does not.
+    """
+    os.sched_setaffinity(0, [max(os.sched_getaffinity(0))])
+    with subprocess.Popen(["sh", "-c", f"while kill -0 {os.getpid()}; do :; done"]) as rival:
+        repeat((render, 40), (sort_numbers,))
+        rival.kill()
 
 
 def read_random(file):

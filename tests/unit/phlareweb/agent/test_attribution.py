@@ -71,7 +71,7 @@ def test_sampled_short_threads_represent_the_others_but_a_long_one_does_not() ->
 
 def test_unknown_threads_follow_the_native_samples_or_get_their_own_frame() -> None:
     cpu = CpuAttribution()
-    cpu.add_native_sample(200, [key("left"), key("right")], 1)
+    cpu.add_native_sample(200, [key("left"), key("right")], 4_000_000)
     cpu.add_time(200, 10 * MS)
     cpu.add_time(UNKNOWN_THREADS, 30 * MS)
     assert milliseconds(cpu.take(NAMES, is_last=False)) == {"left": 20, "right": 20}

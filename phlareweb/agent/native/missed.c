@@ -1,0 +1,66 @@
+/* CPU samples of threads that the kernel's tick misses.
+ *
+ * On a crowded core, a thread usually gets its turn right after a tick. If it sleeps or uses up its time slice before
+ * the next tick, its CPU timer does not fire, however long the pattern lasts. The thread's tick clock then falls behind
+ * its CPU clock. While that happens, the wall-clock thread polls about once per millisecond, and attributes the
+ * difference between the two clocks to the stacks that it finds at work. The wake-ups of the polling also make the
+ * scheduler switch threads between ticks, which lets the timers fire again.
+ */
+#include "native.h"
+
+#define POLL_NS MILLISECOND
+#define THREADS_PER_POLL 8 /* more active threads stretch the interval, which bounds the cost */
+#define POLLING_NS (250 * MILLISECOND)
+/* The clocks also differ by chance, because ticks are only samples. Polling starts when the ticks have missed this
+ * share of a thread's CPU time and this many ticks more (a CUSUM test). */
+#define TOLERATED_SHARE 0.2
+#define TOLERATED_TICKS 4
+/* The tick clock of a thread that gets every tick lags by up to one tick. */
+#define TICKS_PER_SAMPLE 1.5
+
+static int64_t polling_until;
+
+/* A process starts with polling, because a fork that runs one job may end before the test has enough data. */
+void start_polling(int64_t now) { polling_until = now + POLLING_NS; }
+
+/* Blocking calls release the GIL, so a thread that has it is at work even while it waits for a core. */
+static bool is_at_work(struct thread *thread) {
+    if (holds_gil(thread->state)) return true;
+    int64_t before_ns = read_clock(cpu_clock_of(thread->tid));
+    return read_clock(cpu_clock_of(thread->tid)) > before_ns;
+}
+
+static void compare_clocks(struct thread *thread, int64_t now) {
+    struct tick_audit *audit = &thread->audit;
+    int64_t used_ns = thread->cpu_ns - audit->cpu_ns, ticked_ns = read_clock(tick_clock_of(thread->tid));
+    if (ticked_ns < 0) return; /* the thread has ended */
+    int64_t missed_ns = used_ns - (ticked_ns - audit->ticked_ns);
+    audit->cpu_ns = thread->cpu_ns;
+    audit->ticked_ns = ticked_ns;
+    audit->missed_ns = Py_MAX(audit->missed_ns + missed_ns, -tick_ns);
+    audit->excess_ns = Py_MAX(audit->excess_ns + missed_ns - (int64_t)(TOLERATED_SHARE * (double)used_ns), 0);
+    if (audit->excess_ns > TOLERATED_TICKS * tick_ns) {
+        audit->excess_ns = 0;
+        start_polling(now);
+    } else if (!audit->excess_ns && now >= polling_until) {
+        audit->missed_ns = 0;
+    }
+}
+
+static void sample_missed_time(struct thread *thread) {
+    if (thread->audit.missed_ns < TICKS_PER_SAMPLE * tick_ns) return;
+    if (!has_thread_state(thread) || !is_at_work(thread)) return;
+    if (log_cpu_sample(thread, thread->audit.missed_ns)) thread->audit.missed_ns = 0;
+}
+
+int64_t poll_missed_threads(int64_t now) {
+    int active = 0;
+    for (struct thread *thread = threads; thread < threads + thread_slots; thread++) {
+        if (!thread->tid || !thread->state || thread->is_profiler || now - thread->active_at > POLLING_NS) continue;
+        active++;
+        if (now < polling_until) update_cpu_clock(thread, now);
+        if (thread->cpu_ns != thread->audit.cpu_ns) compare_clocks(thread, now);
+        if (now < polling_until) sample_missed_time(thread);
+    }
+    return now < polling_until ? POLL_NS * (1 + active / THREADS_PER_POLL) : NEVER;
+}
