@@ -1,0 +1,34 @@
+"""Attribution of stacks to their innermost line of application code."""
+
+from __future__ import annotations
+
+from ingest.profiles.stacks.call_sites import CallSite, call_sites
+from ingest.profiles.stacks.columns import empty_stack_profile
+from tests.support.profiles.stack_model import Location, build_profile
+
+MAIN = CallSite("main", "/srv/main.py", 3)
+LOOP = CallSite("Handle._run", "/usr/lib/python3.12/asyncio/events.py", 88)
+FRAMEWORK = CallSite("dispatch", "/venv/lib/python3.12/site-packages/starlette/routing.py", 70)
+VIEW = CallSite("cart", "/srv/cart.py", 20)
+HELPER = CallSite("load_tax", "/srv/cart.py", 88)
+SOCKET = CallSite("recv", "/usr/lib/python3.12/socket.py", 700)
+MARKER = CallSite("[garbage collection]", "", 0)
+
+
+def sites_of(*stacks: tuple[tuple[CallSite, ...], int]) -> dict[CallSite, int]:
+    return call_sites(build_profile((tuple(Location((one,)) for one in stack), value) for stack, value in stacks))
+
+
+def test_library_frames_count_towards_the_application_line_that_called_them() -> None:
+    above = (MAIN, LOOP, FRAMEWORK, VIEW)
+    found = sites_of(((*above, HELPER, SOCKET), 5), ((*above, HELPER), 2), ((*above, SOCKET, MARKER), 1))
+    assert found == {HELPER: 7, VIEW: 1}
+    assert HELPER.position == "cart.py:88"
+
+
+def test_the_code_that_started_the_event_loop_is_not_a_call_site() -> None:
+    assert sites_of(((MAIN, LOOP, FRAMEWORK, SOCKET), 4), ((MAIN, SOCKET), 1)) == {SOCKET: 4, MAIN: 1}
+
+
+def test_an_empty_profile_has_no_call_sites() -> None:
+    assert not call_sites(empty_stack_profile())
