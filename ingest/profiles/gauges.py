@@ -4,12 +4,12 @@
 2. The last profile before an outage gets the same hold as its predecessor. No hold is much shorter than the profile's
    own duration.
 3. The value over a range is the time integral of the sum of all selected processes, divided by the time during which
-   at least one of them has a valid profile.
+   at least one of these processes has a valid profile.
 
-:func:`hold_ends` needs only the distinct timestamps of a process, and only :data:`NEIGHBOURS` of them on each side of a
-profile. Ingesters, workers and roll-ups can therefore each apply that function to their own rows, given the adjacent
-timestamps, and the result does not depend on where rows are stored. An archive's ``gauges`` view implements the same
-rule in SQL.
+:func:`hold_ends` needs only the distinct timestamps of a process, and only :data:`NEIGHBOURS` timestamps on each side
+of a profile. Ingesters, workers and roll-ups can therefore each apply that function to their own rows, given the
+adjacent timestamps, and the result does not depend on where rows are stored. An archive's ``gauges`` view implements
+the same rule in SQL.
 """
 
 from __future__ import annotations
@@ -26,23 +26,26 @@ from ingest.time_units import NS_PER_MINUTE, NS_PER_SECOND
 
 _MAX_NS: Final = 2**63 - 1
 
-#: Longest gap that a profile bridges. It allows for hourly profiles, and bounds what a query reads outside its range.
+#: The longest gap after a profile during which the profile stays valid. It is long enough for hourly profiles, and
+#: limits how far a query reads outside its range.
 MAX_GAP_NS: Final = 75 * NS_PER_MINUTE
-#: A gap is an outage if it exceeds both this and ``_OUTAGE_FACTOR`` times the shorter adjacent gap. Shorter gaps are
-#: treated as lost pushes or a changed interval.
+#: A gap is an outage if it is longer than this value and also longer than ``_OUTAGE_FACTOR`` times the shorter adjacent
+#: gap. Shorter gaps are treated as lost pushes or a changed interval.
 MIN_OUTAGE_NS: Final = 2 * NS_PER_MINUTE
 _OUTAGE_FACTOR: Final = 4
-#: Hold of a profile that has neither a neighbour nor a duration.
+#: How long a profile is valid if it has neither an adjacent profile nor a duration.
 DEFAULT_HOLD_NS: Final = NS_PER_MINUTE
-#: Durations outside this range are ignored: some profilers report how long the snapshot took, others the process age.
+#: Durations outside this range are ignored, because some profilers report how long the snapshot took, and other
+#: profilers report the age of the process.
 _MIN_DURATION_NS: Final = NS_PER_SECOND
 _MAX_DURATION_NS: Final = 2 * NS_PER_MINUTE
-#: A profile that follows within this fraction of another's duration is from a different process with the same labels.
+#: If a profile follows another profile within this fraction of the earlier profile's duration, it is assumed to come
+#: from a different process with the same labels.
 _OVERLAP: Final = 0.8
 #: Time allowed for a profile to be sent and stored.
 _DELIVERY_NS: Final = 15 * NS_PER_SECOND
 
-#: Number of timestamps on each side of a profile that determine its hold.
+#: The number of timestamps on each side of a profile that determine how long the profile is valid.
 NEIGHBOURS: Final = 2
 #: Timestamps that affect a range are at most this far before its start and after its end.
 LOOK_BACK_NS: Final = 2 * MAX_GAP_NS + MAX_GAP_NS // _OUTAGE_FACTOR
@@ -83,8 +86,9 @@ def duration_ends(process: U64, time_ns: I64, duration_ns: I64, now_ns: int) -> 
 
 
 def is_settled(time_ns: int, now_ns: int) -> bool:
-    """Return whether the validity intervals of gauge profiles up to ``time_ns`` are final, so that they no longer
-    depend on the current time.
+    """Return whether the validity intervals of the gauge profiles up to ``time_ns`` are final.
+
+    A final interval no longer depends on the current time.
     """
     return now_ns >= time_ns + 2 * MAX_GAP_NS + _DELIVERY_NS
 
@@ -112,7 +116,7 @@ def sample_label_names(value: str) -> list[str]:
 
 
 def with_unmarked_samples(process: U64, time_ns: I64, series: I64, labels_of: Callable[[int], Labels]) -> U64:
-    """Return the process of each row, corrected for series that were stored before ``__sample_labels__`` existed.
+    """Return the process of each row, including rows of series that predate ``__sample_labels__``.
 
     An old series A is assigned to the process of series B if A has all the labels of B, and every timestamp of A also
     occurs in B.

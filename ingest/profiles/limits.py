@@ -32,13 +32,14 @@ class Limits:
     """
 
     max_global_series_per_tenant: int = 100_000
-    """Maximum number of series with a profile in the last 10 to 20 minutes; 0 disables the limit. Each combination of
-    label set and sample type counts once, regardless of replicas. Pyroscope's default is 5 000 (unlimited in version
-    2).
+    """Maximum number of active series; 0 disables the limit.
+
+    A series is active if it received a profile in the last 10 to 20 minutes. Each combination of label set and sample
+    type counts once, regardless of replicas. Pyroscope's default is 5,000 (unlimited in version 2).
     """
 
     max_label_names_per_series: int = 30
-    """Maximum labels per series, including defaults and sample labels but not the server's private labels."""
+    """Maximum labels per series. Default labels and sample labels count, but the server's private labels do not."""
 
     max_label_name_length: int = 1024
     """Maximum length of a label name in UTF-8 bytes."""
@@ -72,9 +73,10 @@ class Limits:
     """Maximum length of a symbol string in bytes. Longer strings are truncated from the front."""
 
     max_label_groups_per_profile: int = 2_000
-    """Maximum distinct sample label sets per profile; each is stored as a separate profile and series. Without this
-    limit, which Pyroscope lacks, one profile could create a series per sample. Real profiles have fewer than 100 label
-    sets.
+    """Maximum number of distinct sample label sets per profile.
+
+    Each label set is stored as a separate profile and series. Pyroscope has no such limit, but without it one profile
+    could create a series per sample. Real profiles have fewer than 100 label sets.
     """
 
     reject_older_than_ns: int = NS_PER_HOUR
@@ -84,9 +86,10 @@ class Limits:
     """Profiles at least this far in the future are rejected; 0 disables the check."""
 
     out_of_order_window_ns: int = 2 * NS_PER_HOUR
-    """How far an out-of-order profile may lag behind the tenant's newest profile on an ingester. Older profiles are
-    rejected. With 0, all out-of-order profiles are rejected. The default covers everything that ``reject_older_than``
-    and ``reject_newer_than`` accept.
+    """How far an out-of-order profile may lag behind the tenant's newest profile on an ingester.
+
+    Older profiles are rejected. With 0, all out-of-order profiles are rejected. The default is large enough for every
+    profile that ``reject_older_than`` and ``reject_newer_than`` accept.
     """
 
     ingestion_tenant_shard_size: int = 0
@@ -126,8 +129,10 @@ class Limits:
     """
 
     max_query_length_ns: int = 0
-    """Maximum range of a query after the lookback limit is applied; 0 disables the limit. Pyroscope's default is one
-    day. Here a query is bounded by its block count and its deadline, and tenants are scheduled fairly.
+    """Maximum range of a query after the lookback limit is applied; 0 disables the limit.
+
+    Pyroscope's default is one day. Such a low limit is not needed here, because each query is bounded by its block
+    count and its deadline, and tenants are scheduled fairly.
     """
 
     max_flamegraph_nodes_default: int = 8_192

@@ -40,8 +40,9 @@ from ingest.profiles.suspects import Suspect, suspect_content, suspect_time
 from ingest.profiles.validate import ValidatedProfile, check_profile, check_size
 
 _NO_SPANS = np.zeros(0, np.uint64)
-#: Size of the cache from sample label sets to series (about 2 kB per entry), and the maximum characters of a cached set
-#: including the push's labels. An agent sends the same routes and tasks in every profile.
+#: Limits of the cache that maps sample label sets to series: the number of entries (about 2 kB each), and the
+#: characters per label set, including the push's labels. The cache is effective because an agent sends the same routes
+#: and tasks in every profile.
 _MAX_KNOWN_SETS, _MAX_KNOWN_CHARS = 8192, 1024
 
 #: Key in ``dropped`` for relabelling. Its value is the number of dropped groups, or 1 if no sample type was left.

@@ -20,9 +20,9 @@ from ingest.time_units import NS_PER_DAY, NS_PER_SECOND
 
 #: Retention periods may be longer than any other duration setting.
 MAX_RETENTION_NS = 3660 * NS_PER_DAY
-#: Each rule can add one block per hour.
+#: The number of rules is limited because each rule can add one block per hour.
 MAX_RULES = 20
-#: The selector is stored in the database row of every block.
+#: Selectors are limited in length because the selector is stored in the database row of every block.
 MAX_SELECTOR_CHARS = 1000
 
 
@@ -49,10 +49,10 @@ class Periods:
         return 0 if 0 in every else max(every)
 
     def of(self, level: int, selector: str) -> int:
-        """Return the retention period of a block, given its compaction level and the selector of its retention rule
-        (empty if it has no rule).
+        """Return the retention period of a block, given its compaction level and the selector of its retention rule.
 
-        Level 1 blocks come from ingesters and mix the profiles of all rules, so they get the longest period.
+        The selector is empty if the block has no rule. Level 1 blocks come from ingesters and mix the profiles of all
+        rules, so they get the longest period.
         """
         if level == 1:
             return self.longest_ns

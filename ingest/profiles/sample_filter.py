@@ -39,7 +39,7 @@ class SampleFilter:
     profile_ids: tuple[bytes, ...] = ()  #: only profiles with these ids, 16 bytes each
     spans: tuple[int, ...] = ()  #: only samples of these spans, none of them 0
     traces: tuple[bytes, ...] = ()  #: only samples of these traces, 16 bytes each, none of them all zeros
-    #: Only stacks whose first frames from the root are exactly these functions; inlined frames are frames.
+    #: Select only stacks that start, from the root, with exactly these functions. Inlined frames count as frames.
     call_site: tuple[str, ...] = ()
     keep_locations: int = 0  #: truncate each stack to this many locations nearest the leaf
     aggregate_callees: bool = False  #: ignore the line number of the leaf

@@ -19,7 +19,10 @@ _ESCAPES = re.compile(
 
 
 def decode_json(data: bytes, shape: type[Shape]) -> Shape:
-    """Decode ``data`` as ``shape``. Raises ConversionError if it is invalid, nested too deeply or of another shape."""
+    """Decode ``data`` as the type ``shape``.
+
+    Raises ConversionError if the JSON is invalid, is nested too deeply or does not match the type.
+    """
     try:
         return msgspec.json.decode(data, type=shape)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
@@ -29,7 +32,9 @@ def decode_json(data: bytes, shape: type[Shape]) -> Shape:
 
 
 def closed_array(data: bytes) -> bytes:
-    """Append the closing bracket to a JSON array of objects if it is missing, as the trace event format allows."""
+    """Append the closing bracket to an unterminated JSON array of objects. The trace event format allows
+    omitting it.
+    """
     body = data.rstrip().removesuffix(b"]").rstrip().removesuffix(b",").rstrip()
     return body + b"]" if body.endswith(b"}") else data
 

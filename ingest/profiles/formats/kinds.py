@@ -86,7 +86,7 @@ def kind_of(app: str) -> tuple[str, ValueKind]:
 
 
 def meaning_of(app: str, sample_rate: int) -> Meaning:
-    """Return how to store sample counts that were taken at ``sample_rate`` samples per second."""
+    """Return the stored profile type for sample counts that were taken at ``sample_rate`` samples per second."""
     service, kind = kind_of(app)
     if not kind.time or not sample_rate:
         return Meaning(service, kind.metric_name, kind.sample_type, _NO_TYPE, 0, 1)
@@ -95,7 +95,7 @@ def meaning_of(app: str, sample_rate: int) -> Meaning:
 
 
 def time_meaning_of(app: str, period_ns: int) -> Meaning:
-    """Return how to store values in nanoseconds. Kinds that do not measure time store the values unchanged."""
+    """Return the stored profile type for values in nanoseconds. Kinds that are not times store the values unchanged."""
     service, kind = kind_of(app)
     if not kind.time:
         return Meaning(service, kind.metric_name, kind.sample_type, _NO_TYPE, 0, 1)

@@ -118,7 +118,8 @@ def _measures(counter: str, hints: ImportHints | None, periods_differ: bool) -> 
         ImportHints().counted(), metric_name=counted.metric_name, sample_type=SampleType(counter, "count")
     )
     if hints and not hints.sample_rate:
-        return [(weighted, 1)]  # pages and `phlare top` choose a CPU type by default, so only the right one is stored
+        # the pages and `phlare top` pick any CPU type by default, so store only the correctly weighted type
+        return [(weighted, 1)]
     return [(weighted, 1), (counted, 0)]
 
 
@@ -154,7 +155,8 @@ def _samples(data: bytes) -> Iterator[_Sample]:
         if line.startswith(b"#"):
             continue
         text = line.decode()
-        # Try samples first: the sample line of a program such as dd or cc1 also parses as an address and a function.
+        # Try the sample pattern first. The sample line of a program named dd or cc1 would also match the frame pattern,
+        # because the name looks like a hexadecimal address.
         if found := (b": " in line or b":\t" in line) and SAMPLE_LINE.match(line):
             if sample:
                 yield sample

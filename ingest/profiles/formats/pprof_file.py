@@ -50,10 +50,11 @@ _UNIT_NS = {
     "minute": NS_PER_MINUTE,
     **dict.fromkeys(("hr", "hour"), NS_PER_HOUR),
 }
-#: What pprof matches against ``drop_frames``: a name without a leading dot and without its argument list.
+#: Extracts the part of a name that pprof matches against ``drop_frames``: the name without a leading dot and without
+#: its argument list.
 _BARE_NAME = re.compile(r"\.?((?:\(anonymous namespace\)|operator\(\)|[^(])*)")
 
-#: Sample types that Go counts from the start of the process, and the endpoint that returns their change instead.
+#: Sample types that Go accumulates from the start of the process, each with the endpoint that returns a delta instead.
 _SINCE_START = {
     ("alloc_objects", "alloc_space", "inuse_objects", "inuse_space"): ("alloc_space and alloc_objects", "allocs"),
     ("contentions", "delay"): ("contentions and delay", "mutex"),
@@ -119,7 +120,7 @@ def _since_start_notes(decoded: DecodedProfile, name: str) -> tuple[str, ...]:
 
 def _frame_filters(plain: bytes, decoded: DecodedProfile) -> tuple[str, str]:
     """Return the expressions ``drop_frames`` and ``keep_frames``; empty if the profile has none."""
-    # in the usual case, avoids a kernel that is compiled late on first start
+    # this check usually avoids a kernel that is compiled late on the first start
     if not has_field(decoded.raw, _DROP_FRAMES):
         return "", ""
     try:
@@ -178,7 +179,7 @@ def _indexes(ids: I64, wanted: I64) -> U32:
 
 
 def _in_nanoseconds(kind: SampleType) -> tuple[SampleType, int]:
-    """If a sample type measures time, return it with the unit nanoseconds, and the factor that converts its values.
+    """Convert a time sample type to nanoseconds. Return the new type and the factor for its values.
 
     Other sample types are returned unchanged.
     """
@@ -253,8 +254,9 @@ def _pruned(message: PprofMessage, is_dropped: NDArray[np.bool_]) -> tuple[Pprof
 
 
 def _last_where(mask: NDArray[np.bool_], offsets: I64) -> I64:
-    """Return the last position in each row at which `mask` is set. If there is none, return the position before the
-    row's start.
+    """Return the last position in each row at which `mask` is set.
+
+    For a row in which `mask` is never set, the result is the position just before the row's start.
     """
     last = np.maximum.accumulate(np.append(-1, np.where(mask, np.arange(len(mask)), -1)))
     found: I64 = np.maximum(last[offsets[1:]], offsets[:-1] - 1)
@@ -262,8 +264,6 @@ def _last_where(mask: NDArray[np.bool_], offsets: I64) -> I64:
 
 
 def _suffixes(offsets: I64, starts: I64) -> tuple[I64, NDArray[np.bool_]]:
-    """Cut off the beginning of each row, so that it begins at `starts`. Return the new offsets and a mask of the
-    remaining items.
-    """
+    """Remove the items before `starts` from each row. Return the new offsets and a mask of the remaining items."""
     is_retained = np.arange(offsets[-1]) >= np.repeat(starts, np.diff(offsets))
     return np.append(0, np.cumsum(offsets[1:] - starts)), is_retained

@@ -36,7 +36,7 @@ _NO_FILE = "~"  #: the file of built-in functions
 _SAMPLED = ("__sampled__",)
 _NOT_PROFILED_NAME = "(not profiled)"
 _CALLS = SampleType("calls", "count")
-#: Smaller shares of the profile are not worth a note.
+#: A note is added only if it affects at least this share of the profile.
 _NOTABLE = 0.0005
 
 

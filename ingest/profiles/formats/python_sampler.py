@@ -38,12 +38,12 @@ _BINARY_VERSION, _JSONL_VERSION = 1, 0
 _ZSTD = 1
 _REPEAT, _FULL, _SUFFIX, _POP_PUSH = range(4)
 _THREAD_BYTES = 12
-#: By the low three bits of the configuration.
+#: The sampling modes, indexed by the low three bits of the configuration field.
 _MODES = {2: "cpu", 3: "gil", 5: "exception"}
 #: The profiler starts the program from this file, and leaves its frames out of all reports.
 _LAUNCHER = "_sync_coordinator.py"
 _MAX_INTERVAL_US = 3_600_000_000
-#: A measured sample rate below this share of the requested one is reported.
+#: The user is warned if the measured sample rate is below this fraction of the requested rate.
 _LOW_RATE = 0.95
 
 
@@ -80,7 +80,7 @@ class _ByteReader:
 
 
 def convert_python_binary(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
-    """Return the profile of all threads together, as the profiler's own reports show them."""
+    """Return one profile that merges all threads, as the profiler's own reports do."""
     order = BYTE_ORDERS.get(data[:4])
     if order is None or len(data) < _HEADER_BYTES + _FOOTER_BYTES:
         raise malformed("the header that profiling.sampling --binary writes is missing or incomplete")

@@ -34,8 +34,8 @@ _OTHER_UNITS = ("none", "bytes")
 #: Larger numbers overflow int64 in every unit.
 _MAX_NUMBER = 1e19
 
-#: The format has no field for what a profile measures, so exporters such as austin2speedscope put it into the name.
-#: "CPU profile" is no evidence: pyinstrument gives that name to wall time.
+#: The format has no field for what a profile measures, so exporters such as austin2speedscope put it into the name. The
+#: name "CPU profile" is not matched, because pyinstrument uses it for wall time.
 _TIME_MEASURE = re.compile(r"(cpu|wall)(?:[ -]clock)?(?: time\b.*)?", re.IGNORECASE)
 _BYTE_MEASURES = (
     (re.compile(r"\b(?:dealloc|free)", re.IGNORECASE), "freed_space"),
@@ -248,8 +248,9 @@ def _read_samples(profile: _Profile, part: _Part, track: Track | None) -> None:
 
 
 def _read_events(profile: _Profile, part: _Part, track: Track | None) -> None:
-    """Add the time between consecutive events to the stack of currently open frames. Timestamps are rounded first, so
-    sums stay exact.
+    """Add the time between consecutive events to the stack of currently open frames.
+
+    Timestamps are rounded before they are subtracted, so that sums stay exact.
     """
     unit_ns = _scale(profile.unit, part.meaning)
     # (node, frame) pairs. The frame is needed because frames beyond the depth limit share one node.

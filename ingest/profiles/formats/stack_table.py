@@ -63,7 +63,7 @@ class StackTable:
     def add(self, leaf_first: Iterable[int], values: Sequence[int], labels: Iterable[tuple[str, str]] = ()) -> None:
         """Add a sample. ``values`` has one int64 per sample type.
 
-        Raises ValueError for the wrong number of values, and OverflowError if one does not fit in int64.
+        Raises ValueError for the wrong number of values, and OverflowError if a value does not fit in int64.
         """
         if len(values) != len(self._types):
             raise ValueError(f"{len(values)} values for {len(self._types)} sample types")

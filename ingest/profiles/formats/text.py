@@ -21,7 +21,7 @@ import re
 from ingest.profiles.formats.errors import malformed
 from ingest.profiles.reasons import Reason, Rejection
 
-#: BOMs and their encodings. UTF-32 comes before UTF-16, whose BOM is a prefix of it.
+#: BOMs and their encodings. UTF-32 is listed first, because the UTF-16 BOM is a prefix of the UTF-32 BOM.
 _MARKS = (
     (codecs.BOM_UTF8, "utf-8"),
     (codecs.BOM_UTF32_LE, "utf-32-le"),
@@ -40,7 +40,8 @@ _ESCAPED = 0xDC00
 _BROKEN = re.compile("[\udc80-\udcff]")
 _BROKEN_CHARACTER = re.compile("[\udc80-\udcff]+")
 _WHOLE = re.compile("[^\x00-\x7f\udc80-\udcff]")
-#: Text with fewer valid non-ASCII characters per invalid one is considered to be in another encoding.
+#: Text is assumed to be in another encoding if it has fewer than this many valid non-ASCII characters per invalid
+#: character.
 _WHOLE_PER_BROKEN = 4
 _PIECE_BYTES = 1 << 20
 

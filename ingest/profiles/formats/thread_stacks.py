@@ -16,7 +16,7 @@ class ThreadStacks:
     """Maps the stacks of a file to tree nodes. Results are cached, because files repeat stacks."""
 
     def __init__(self, tree: StackTree, thread: re.Pattern[bytes], data: bytes, read: Callable[[str], Place]) -> None:
-        """``thread`` matches the process and thread prefix of a line of ``data``, and ``read`` parses a frame."""
+        """Create the mapping. ``thread`` matches a line's process and thread prefix, and ``read`` parses a frame."""
         self._tree = tree
         self._thread = thread
         self._several = len({match[0] for match in thread.finditer(data)}) > 1

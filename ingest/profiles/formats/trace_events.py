@@ -34,8 +34,8 @@ _MAX_US = 9e15
 _MAX_NS = 1 << 63
 #: Spans that overlap by up to this much were nested or consecutive before their times were rounded.
 _ROUNDING_NS = 1000
-#: How many frames, per span, overlaps may move to another caller. Beyond this the events are rejected as not being
-#: calls.
+#: Overlapping spans cause frames to move to another caller. If there are more than this many moves per span, the events
+#: are rejected because they do not describe function calls.
 _MAX_MOVES_PER_SPAN = 100
 #: PyTorch's span around the whole recording.
 _BOOKKEEPING = "Trace"
@@ -149,8 +149,8 @@ class _SpanStack:
         self._rebuild(at)
 
     def advance(self, until_ns: int) -> None:
-        """Advance the time to `until_ns`. Elapsed time is attributed to the innermost open span, and spans that end are
-        closed.
+        """Advance the time to `until_ns`, closing the spans that end. The elapsed time goes to the
+        innermost open span.
         """
         while self._ends and self._ends[0][0] <= until_ns:
             end_ns, _, entry = heapq.heappop(self._ends)

@@ -21,8 +21,8 @@ _MAGIC_BYTES: Final = 4
 def unpack(data: bytes, limits: Limits) -> bytes:
     """Return ``data`` decompressed, or unchanged if it is not compressed.
 
-    Raises ConversionError if the data is corrupt. Also raises it if the output exceeds the profile size limit, the
-    maximum compression ratio or the request's decompression budget.
+    Raises ConversionError if the data is corrupt. The error is also raised if the output exceeds the profile size
+    limit, the maximum compression ratio or the request's decompression budget.
     """
     max_bytes, max_ratio = limits.max_profile_size_bytes, limits.max_decompression_ratio
     codec = _CODECS.get(data[:_MAGIC_BYTES])

@@ -49,7 +49,7 @@ ROW_LABELS = frozenset(
 #: Looser limits that apply before relabelling. They bound the input of a tenant's rules.
 _BEFORE_RULES = Limits(max_label_names_per_series=256, max_label_name_length=4096, max_label_value_length=1 << 16)
 
-#: Suffix of info metrics, whose value is always 1, and their label limit, as in Mimir.
+#: The name suffix of info metrics, whose value is always 1, and their maximum number of labels. Both are as in Mimir.
 _INFO_SERIES = "_info"
 _MOST_LABELS_OF_INFO = 80
 #: Label value limit of info metrics. A value may be a Java command line including the class path.
@@ -103,8 +103,7 @@ def prepare_series_labels(pairs: Iterable[tuple[str, str]], limits: Limits) -> L
 
 
 def split_session(labels: Labels, limits: Limits) -> tuple[Labels, Labels]:
-    """Split the prepared labels into the full ``__session_id__`` label and all other labels. Return the other labels
-    first.
+    """Split off the ``__session_id__`` label. Return the remaining labels and the session label.
 
     A session id that was already reduced by ``max_sessions_per_series`` is not split off. Only gauge profiles store the
     full session id, because the values of different processes must be added even if their other labels are equal.
@@ -148,7 +147,7 @@ def validate_metric_labels(labels: Labels, limits: Limits) -> Rejection | None:
 
 
 def _check_number(labels: Labels, limits: Limits) -> Rejection | None:
-    """Reject a series with no labels or too many."""
+    """Reject a series that has no labels or too many labels."""
     if not labels:
         return Rejection(Reason.MISSING_LABELS, "the series has no labels")
     if len(labels) > limits.max_label_names_per_series:

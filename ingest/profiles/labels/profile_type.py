@@ -14,7 +14,7 @@ from ingest.profiles.reasons import Reason, Rejection
 SEPARATOR = ":"
 
 #: Sample types that are gauges: their values are an amount at one time, such as memory in use, goroutines or threads.
-#: They are averaged over time and added over processes (:mod:`ingest.profiles.gauges`). All other types are summed.
+#: They are averaged over time and summed across processes (:mod:`ingest.profiles.gauges`). All other types are summed.
 _GAUGES = frozenset({"heap_space", "live", "objects", "space", "thread", "threadcreate", "threads"})
 #: Prefixes of gauge sample types, as in ``inuse_space``, ``goroutines`` and ``heap_live_size``.
 _GAUGE_PREFIXES = ("goroutine", "heap_live", "in_use", "inuse", "live_")

@@ -184,9 +184,9 @@ class RelabelRule:
 
 Rules = tuple[RelabelRule, ...]
 
-#: Rules that apply to every tenant unless disabled. The first three rename profiles from Go's delta profiler to their
-#: standard names and set ``__delta__``. The last is from Pyroscope. It affects only clients that set ``__type__``
-#: themselves, because the server adds that label later, when it splits a profile by sample type.
+#: Rules that apply to every tenant unless disabled. The first three rules rename profiles from Go's delta profiler to
+#: their standard names and set ``__delta__``. The last rule comes from Pyroscope, and affects only clients that set
+#: ``__type__`` themselves, because the server adds that label later, when it splits a profile by sample type.
 DEFAULT_RULES: Rules = (
     RelabelRule(
         source_labels=("__name__",), regex="godeltaprof_.+", target_label="__name_replaced__", replacement="$0"

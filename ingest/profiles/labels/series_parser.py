@@ -10,11 +10,11 @@ from ingest.profiles.stacks.columns import Labels
 
 
 def parse_series(text: str, limits: Limits) -> Labels | Rejection:
-    """Parse the labels that determine a series' placement on the ring. The text must contain the labels that the series
-    has after relabelling.
+    """Parse the labels that determine a series' placement on the ring.
 
-    Every label must be given with its exact value, because all of them affect placement. Labels that the server adds,
-    such as ``__profile_type__``, are removed, so a series can be pasted from a listing.
+    The text must give every label that the series has after relabelling, with its exact value, because all labels
+    affect placement. Labels that the server adds, such as ``__profile_type__``, are removed, so a series can be pasted
+    from a listing.
     """
     matchers = parse_selector(text)
     if isinstance(matchers, Rejection):

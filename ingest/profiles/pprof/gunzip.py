@@ -14,8 +14,8 @@ _INFLATE_ERRORS: tuple[type[Exception], ...] = (zlib.error, cast(Any, isal_zlib.
 _MAGIC = b"\x1f\x8b"
 #: 16 + 15: a gzip header and trailer around the largest window.
 _GZIP_WINDOW = 31
-#: Larger content is first decompressed in chunks of this size only to measure it, so rejecting a bomb takes little
-#: memory.
+#: Content above this size is decompressed twice. The first pass works in chunks of this size and only measures the
+#: content, so that rejecting a decompression bomb takes little memory.
 _PIECE_BYTES = 16 << 20
 #: A gzip member has at least a header of 10 bytes, a block of 2 and a trailer of 8.
 _MIN_MEMBER_BYTES = 20

@@ -21,7 +21,7 @@ LABEL_SPY = "pyroscope_spy"
 
 
 class Language(StrEnum):
-    """A language that can be detected. In a tie, the one listed first wins."""
+    """A language that can be detected. In a tie, the language that is listed first wins."""
 
     GO = "go"
     PYTHON = "python"

@@ -22,8 +22,9 @@ _STRING_FRAME, _FUNCTION_BYTES = 11, 6 * 11
 
 
 def with_time(data: bytes, time_ns: int) -> bytes:
-    """Return the message with a new timestamp. The timestamp field is appended, since the last occurrence of a protobuf
-    field wins.
+    """Return the message with a new timestamp.
+
+    The timestamp field is simply appended, because the last occurrence of a protobuf field wins.
     """
     return data + scalar_fields(time_ns, 0, 0)
 

@@ -49,7 +49,8 @@ class Ack:
 
     batch_id: str
     instance: str
-    codes: Mapping[str, bytes]  #: payload name -> one AckCode byte for each record, or a single one for all of them
+    #: payload name -> one AckCode byte per record, or a single byte that applies to all records
+    codes: Mapping[str, bytes]
 
     def stored_all(self, payload_name: str, records: int) -> bool:
         """Return whether this replica has stored all records of a payload."""
@@ -57,7 +58,7 @@ class Ack:
         return len(codes) in (1, records) and not codes.translate(None, _SUCCESSES)
 
     def codes_of(self, payload_name: str, records: int) -> list[AckCode]:
-        """Return the code of each record. If the ack has the wrong number of codes, all are ``DAMAGED``."""
+        """Return the code of each record. If the ack has the wrong number of codes, every record gets ``DAMAGED``."""
         codes = self.codes.get(payload_name, b"")
         if len(codes) == 1:
             codes *= records

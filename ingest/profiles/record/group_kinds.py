@@ -23,11 +23,10 @@ Kind = tuple[Labels, tuple[SampleType, ...], SampleType]
 def read_kinds(
     text_bytes: bytes, text_lengths: bytes, refs: bytes, shapes: tuple[tuple[int, int], ...]
 ) -> tuple[str, tuple[Kind, ...]]:
-    """Return the record's tenant, and the labels and types of each sample group. ``shapes`` has each group's number of
-    labels and sample types.
+    """Return the record's tenant, and the labels and types of each sample group.
 
-    The first three arguments are columns of the record; the length of ``refs`` must match ``shapes``. Raises
-    :class:`RecordError` if the columns are invalid.
+    ``shapes`` has each group's number of labels and sample types. The first three arguments are columns of the record,
+    and the length of ``refs`` must match ``shapes``. Raises :class:`RecordError` if the columns are invalid.
     """
     read = _read_cached if len(text_bytes) <= _MAX_CACHED_BYTES else _read
     return read(text_bytes, text_lengths, refs, shapes)

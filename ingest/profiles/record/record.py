@@ -138,7 +138,7 @@ def text_columns(tenant: str, kinds: Sequence[Kind]) -> TextColumns:
     for labels, sample_types, period_type in kinds:
         pairs += labels
         pairs += map(_NAME_AND_UNIT, (*sample_types, period_type))
-    # Avoid a Python loop per string: a profile with sample labels has hundreds.
+    # Avoid a Python loop over the strings, because a profile with sample labels has hundreds of strings.
     named = list(itertools.chain.from_iterable(pairs))
     numbers = dict(zip(dict.fromkeys([tenant, *named]), itertools.count()))
     encoded_texts = list(map(str.encode, numbers))

@@ -17,12 +17,14 @@ _LEAST_BYTES: Final = 1024
 
 
 class ByteStrings(Sequence[bytes]):
-    """A sequence of byte strings in one buffer. Each is copied out on access."""
+    """A sequence of byte strings in one buffer. Accessing a string copies it."""
 
     __slots__ = ("data", "offsets")
 
     def __init__(self, data: U8, offsets: I64) -> None:
-        """String i is ``data[offsets[i]:offsets[i + 1]]``. ``data`` must be writable, as the kernels require."""
+        """Wrap a buffer in which string i is ``data[offsets[i]:offsets[i + 1]]``. The kernels need it to be
+        writable.
+        """
         self.data = data
         self.offsets = offsets
 
@@ -62,7 +64,9 @@ class Numbering:
     """
 
     def __init__(self, hash_seed: int) -> None:
-        """``hash_seed`` should be unpredictable if the strings are untrusted; see :class:`SymbolStore`."""
+        """Create an empty table. ``hash_seed`` should be unpredictable for untrusted strings; see
+        :class:`SymbolStore`.
+        """
         self._seed = np.uint64(hash_seed)
         self._table = InternTable([], [np.uint8], _LEAST_ROWS, _LEAST_BYTES, MAX_ROWS)
         self._counts = np.zeros(STRING_BYTES + 1, np.int64)

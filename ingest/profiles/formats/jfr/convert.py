@@ -37,12 +37,11 @@ _GUESSED_INTERVAL = (
 def convert_jfr(
     data: bytes, labels_part: bytes, parameters: IngestParameters, limits: Limits
 ) -> list[ConvertedProfile]:
-    """Return one profile per kind of event in a recording, or an empty CPU profile if the recording has no supported
-    events.
+    """Return one profile per kind of event in a recording.
 
-    ``data`` and ``labels_part`` may be gzipped; each is limited to ``max_profile_size_bytes`` after decompression.
-    ``labels_part`` is a LabelsSnapshot message, or empty. If no event of a kind has a known stack, the profile for that
-    kind has no samples. Raises ConversionError.
+    A recording without supported events gives an empty CPU profile. ``data`` and ``labels_part`` may be gzipped; each
+    is limited to ``max_profile_size_bytes`` after decompression. ``labels_part`` is a LabelsSnapshot message, or empty.
+    If no event of a kind has a known stack, the profile for that kind has no samples. Raises ConversionError.
     """
     period_ns = _period_ns(parameters.sample_rate) if parameters.has_sample_rate else None
     times = Times(parameters.from_ns, max(parameters.until_ns - parameters.from_ns, 0))

@@ -79,7 +79,8 @@ class ProfileKind:
     """One of the profiles that a recording is converted to."""
 
     name: str  #: ``__name__``
-    sample_types: tuple[SampleType, ...]  #: with two, the first counts events and the second sums their values
+    #: if there are two types, the first counts events and the second sums their values
+    sample_types: tuple[SampleType, ...]
     period_type: SampleType
     is_time: bool = False  #: sample counts are converted to nanoseconds using the sample rate
 
@@ -93,8 +94,9 @@ def _sizes(prefix: str, period_type: SampleType) -> ProfileKind:
 
 
 def _objects(prefix: str) -> ProfileKind:
-    """Return a memory ``ProfileKind`` with the sample types ``<prefix>_objects`` and ``<prefix>_space``, as in other
-    languages.
+    """Return a memory ``ProfileKind`` with the sample types ``<prefix>_objects`` and ``<prefix>_space``.
+
+    Agents for other languages use the same names.
     """
     types = SampleType(f"{prefix}_objects", _COUNT), SampleType(f"{prefix}_space", _BYTES)
     return ProfileKind("memory", types, SampleType("space", _BYTES))
@@ -133,7 +135,7 @@ class EventType:
     value_field: str = ""  #: if empty, the value is 1
     is_ticks: bool = False  #: the value is in clock ticks, and is converted to nanoseconds
     has_labels: bool = False  #: it may carry a context, a span and a trace
-    weight_field: str = ""  #: a float field: the number of events that this one represents
+    weight_field: str = ""  #: a float field with the number of real events that a recorded event represents
 
     @property
     def slots(self) -> dict[str, Slot]:
@@ -160,7 +162,7 @@ _LABEL_SLOTS = {
 SAMPLE_NAME = "jdk.ExecutionSample"
 WALL_SAMPLE_NAME = "profiler.WallClockSample"
 CPU_TIME_SAMPLE_NAME = "jdk.CPUTimeSample"
-#: Datadog's equivalents. Each of the two has its own settings.
+#: The corresponding classes of Datadog's profiler. Each class has its own settings.
 DATADOG_SAMPLE_NAME, DATADOG_WALL_SAMPLE_NAME = "datadog.ExecutionSample", "datadog.MethodSample"
 
 EVENT_TYPES: tuple[EventType, ...] = (

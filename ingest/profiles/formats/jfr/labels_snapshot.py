@@ -1,7 +1,7 @@
-"""Parses the labels that an agent sends with a JFR recording. The recording's events refer to these labels by context
-id and string id.
+"""Parses the labels that an agent sends with a JFR recording.
 
-Agents send the labels as the protobuf message ``LabelsSnapshot``::
+The recording's events refer to these labels by context id and string id. Agents send the labels as the protobuf message
+``LabelsSnapshot``::
 
     map<int64, Context> contexts = 1;    // by the context id of an event
     map<int64, string> strings = 2;
@@ -71,7 +71,7 @@ class _Reader:
         self._entries_left = MAX_ENTRIES
 
     def fields(self, place: tuple[int, int]) -> Iterator[tuple[int, _Value]]:
-        """Yield the fields in a byte range, skipping fixed-size ones."""
+        """Yield the fields in a byte range, skipping fixed-size fields."""
         position, end = place
         while position < end:
             tag, position = self._varint(position, end)

@@ -24,8 +24,8 @@ from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import I64, MAPPING_HAS_FUNCTIONS
 
 #: Maximum number of location and label references, per byte of the profile size limit. A larger profile would be
-#: rejected on push anyway. This bounds the work before that, because a short recording can reference one deep stack
-#: many times.
+#: rejected on push anyway. This limit bounds the work done before that rejection, because a short recording can
+#: reference one deep stack many times.
 _MAX_REFERENCES_RATIO = 4
 #: Maximum number of labels across all distinct sets. Many events can combine one large context with different spans.
 _MAX_LABEL_PAIRS = 1 << 20
@@ -172,7 +172,7 @@ def _summed(recording: Recording, label_sets: LabelSets, kind: ProfileKind) -> _
         values = np.concatenate((events.count[rows].reshape(1, -1), values))
     scale = events.period_ns[rows] if kind.is_time else np.ones(len(rows), np.int64)
     _check_sums(values, scale)
-    # Negative values are dropped on push, so they must not be summed with positive ones.
+    # Negative values are dropped on push, so they must not be summed with positive values.
     keys = (label_set * len(recording.stack_offsets) + stack) * 2 + (values[-1] < 0)
     found, sample = distinct(keys)
     sums = np.zeros((len(values), len(found)), np.int64)

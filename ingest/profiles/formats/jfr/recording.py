@@ -166,7 +166,7 @@ def _events(columns: I64, runs: I64) -> Events:
     """Build the events. ``runs`` is int64[N, 4], with one :meth:`ProfilerRun.row` per run."""
     kind, stack, count, value, state, run, correlation = columns
     in_wall_mode, has_wall_beside, period_ns, wall_period_ns = runs[run].T
-    # When wall time is sampled alongside another event, the wall-time samples are those with a thread state.
+    # When wall time is sampled alongside another event, only the wall-time samples have a thread state.
     has_state = (state == ThreadState.RUNNABLE) | (state == ThreadState.SLEEPING)
     is_wall = (
         (kind == WALL_SAMPLE)
@@ -220,12 +220,11 @@ class _Tables:
         return _Part(np.stack(columns), chunk.correlations)
 
     def _follow_settings(self, chunk: ChunkColumns, settings: I64) -> I64:
-        """Return the index of the profiler run that each event belongs to. ``settings`` are the row indexes of the
-        setting events.
+        """Return the index of the profiler run that each event belongs to.
 
-        An ``event`` setting starts a new run, which covers the events that follow it. Interval settings apply to their
-        whole run, because the JDK writes these settings after the samples. Settings carry over to the next chunk until
-        that chunk overrides them.
+        ``settings`` holds the row indexes of the setting events. An ``event`` setting starts a new run, which covers
+        the events that follow it. Interval settings apply to their whole run, because the JDK writes these settings
+        after the samples. Settings carry over to the next chunk until that chunk overrides them.
         """
         names, class_ids = chunk.events[settings, 1], chunk.events[settings, 3]
         of_samples = np.isin(class_ids, chunk.sample_types)
@@ -299,8 +298,9 @@ def _in_nanoseconds(chunk: ChunkColumns, kind: I64, value: I64) -> I64:
 
 
 def _weighted(kind: I64, value: I64, weight_bits: I64) -> tuple[I64, I64]:
-    """Apply the sampling weights. For each recorded event, return the number of real events it represents and their
-    total value.
+    """Apply the sampling weights.
+
+    For each recorded event, returns the number of real events that it represents, and the total value of those events.
     """
     is_sampled = np.array([bool(one.weight_field) for one in EVENT_TYPES])[kind]
     if not is_sampled.any():

@@ -37,16 +37,17 @@ class ProfilerRun:
 
     @property
     def is_described(self) -> bool:
-        """Whether the recording has any setting for this profiler run. Without settings, the sampling interval has to
+        """Whether the recording has any setting for this profiler run. If not, the sampling interval must
         be guessed.
         """
         return bool(self.event or self.interval_ns) or self.wall_ns is not None
 
     def row(self, client_period_ns: int | None) -> tuple[bool, bool, int, int]:
-        """Return (samples only wall time, also samples wall time, period of ``event``, period of wall time).
+        """Return the run's settings as four numbers.
 
-        Periods are in nanoseconds. ``client_period_ns`` is the client's period for ``event``, and overrides the
-        settings.
+        The first two are flags: whether the run samples only wall time, and whether it samples wall time in addition to
+        ``event``. The last two are the sampling periods of ``event`` and of wall time, in nanoseconds.
+        ``client_period_ns`` is the client's period for ``event``, and overrides the settings.
         """
         is_wall = self.event == _WALL
         has_own = self.wall_ns is not None

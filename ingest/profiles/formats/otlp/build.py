@@ -113,9 +113,7 @@ class _Texts:
         return known
 
     def table(self) -> StringTable:
-        """Return the string table. Its first string is always empty, even if the OTLP dictionary starts with a
-        non-empty string.
-        """
+        """Return the string table. Its first string is always empty, even if the dictionary's first string is not."""
         spans = self._dictionary.strings
         starts, ends = spans[:, self._used] if spans.shape[1] else np.zeros((2, 1), np.int64)
         sizes = ends - starts

@@ -41,8 +41,8 @@ DEFAULT_DURATION_NS = 10_000_000_000
 #: Numbers of the fields Resource.attributes and InstrumentationScope.attributes.
 _RESOURCE_ATTRIBUTES, _SCOPE_ATTRIBUTES = 1, 3
 
-#: Maximum ratio of output size to request size. Profiles share the request's dictionary, but each output gets a copy of
-#: the entries that it uses. Real requests have a ratio of 1 to 3.
+#: Maximum ratio of output size to request size. Profiles share the request's dictionary, but each converted profile
+#: gets a copy of the entries that it uses. Real requests have a ratio of 1 to 3.
 MAX_GROWTH = 16
 #: Output up to this total size is accepted regardless of the ratio.
 _GROWTH_FLOOR_BYTES = 16 << 20
@@ -174,8 +174,9 @@ class _Converter:
         return name_profile(sample_type, period_type, profile.period)
 
     def _series_labels(self, profile: OtlpProfile) -> dict[str, str] | Rejection:
-        """Merge the labels of resource, scope and profile. On a conflict, the resource wins over the scope, and the
-        scope over the profile.
+        """Merge the labels of resource, scope and profile.
+
+        On a conflict, resource labels take precedence over scope labels, and scope labels over profile labels.
         """
         labels: dict[str, str] = {}
         for (start, end), field in ((profile.resource, _RESOURCE_ATTRIBUTES), (profile.scope, _SCOPE_ATTRIBUTES)):

@@ -62,12 +62,13 @@ class RevisionSamples:
 
     fields: Fields
     time_count: I64  #: int64[N], number of timestamps per sample
-    attribute_count: int  #: size of the dictionary's table, like the next two
+    #: number of entries in the dictionary's attribute table; the next two fields are table sizes too
+    attribute_count: int
     link_count: int
     stack_count: int
 
     def revision(self) -> Revision:
-        """Detect the OTLP revision of the samples. If both revisions fit, return the newer one. Raises
+        """Detect the OTLP revision of the samples, preferring the newer revision if both fit. Raises
         ConversionError.
         """
         kinds = self.fields.kinds()
@@ -88,7 +89,7 @@ class RevisionSamples:
     def _makes_sense(self, revision: Revision) -> bool:
         """Return whether all samples are valid under ``revision``.
 
-        A sample must have values or timestamps, and equally many of each if it has both. Its attributes must be
+        A sample must have values or timestamps, and if it has both, their numbers must be equal. Its attributes must be
         distinct, and its attributes and link must exist in the dictionary.
         """
         count = len(self.time_count)

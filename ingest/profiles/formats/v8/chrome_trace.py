@@ -190,7 +190,7 @@ def _threads(events: list[_Event]) -> list[_Thread]:
     for event in events:
         if event.name not in _PROFILE_EVENTS:
             continue
-        # Chunks have the id of the sampler's thread; only the first event has that of the sampled thread.
+        # Chunks carry the id of the sampler's thread. Only the first event has the id of the sampled thread.
         thread = threads.setdefault((event.pid, event.id), _Thread(event.pid, event.tid))
         part = decode_json(bytes(event.args), _Arguments).data
         start_us = part.start_time or part.cpu_profile.start_time
