@@ -11,7 +11,7 @@ from tests.support.cluster.cluster import Cluster, free_port
 
 @pytest.fixture(scope="session")
 def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """A whole cluster with gRPC. Each test pushes as a service of its own, and leaves the cluster as it was."""
+    """A whole cluster with gRPC. Each test pushes under its own service name, and leaves the cluster as it was."""
     made = Cluster(tmp_path_factory.mktemp("shared") / "data", grpc_port=free_port())
     made.start()
     try:

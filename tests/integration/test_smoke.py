@@ -79,7 +79,7 @@ def test_phlare_run_shows_the_function_that_used_the_cpu(cluster: Cluster, tmp_p
     assert seconds("rest") < 0.3
 
 
-def test_kill_nine_of_every_process_loses_and_doubles_nothing(cluster: Cluster) -> None:
+def test_kill_nine_of_every_process_loses_and_duplicates_nothing(cluster: Cluster) -> None:
     book, start_ms = PushLedger(service="killed"), now_ms() - 1000
     with Pushers(cluster, book, "smoke", pushers=8) as pushers:
         pushers.wait_for_more(16, 60)

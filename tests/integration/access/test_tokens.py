@@ -21,7 +21,7 @@ from tests.support.profiles.pprof import pprof
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
-#: A process looks for changes every three seconds; the machine may be busy.
+#: Each process polls for changes every three seconds, and the machine may be busy.
 FOLLOWED_SECONDS = 30
 METRICS_TOKEN = "for metrics, in a test"
 
@@ -50,14 +50,14 @@ def bearer(token: str) -> dict[str, str]:
 
 
 def token(cluster: Cluster, tenant: str, *scopes: str) -> str:
-    """Make a token and wait until every web process knows it."""
+    """Create a token and wait until every web process accepts it."""
     made = cluster.manage("tokens", "create", tenant, "--name=test", *(f"--scope={scope}" for scope in scopes)).strip()
     wait_for(lambda: statuses(cluster, made) == {200}, FOLLOWED_SECONDS, "the token works in every process")
     return made
 
 
 def statuses(cluster: Cluster, text: str) -> set[int]:
-    """Ask often enough to meet both web processes."""
+    """Send enough requests to reach both web processes."""
     return {cluster.request("GET", "/api/v1/whoami", headers=bearer(text))[0] for _ in range(12)}
 
 
@@ -70,7 +70,7 @@ def push(cluster: Cluster, headers: dict[str, str], service: str) -> int:
 
 
 def services(cluster: Cluster, headers: dict[str, str]) -> tuple[int, list[str]]:
-    """Return the status and the services, or instead of them what a failure of the server says."""
+    """Return the status and the services, or the status and the error message."""
     now_ms = time.time_ns() // 1_000_000
     question = {"name": "service_name", "start": now_ms - 600_000, "end": now_ms + 600_000}
     body = json.dumps(question).encode()
@@ -84,7 +84,7 @@ def services(cluster: Cluster, headers: dict[str, str]) -> tuple[int, list[str]]
     return status, [said["message"]] if status >= 500 else said.get("names", [])
 
 
-def test_each_tenant_s_tokens_open_its_own_endpoints_alone(cluster: Cluster) -> None:
+def test_a_token_gives_access_only_to_its_own_tenant(cluster: Cluster) -> None:
     ours, theirs = token(cluster, "ours", "push", "query"), token(cluster, "theirs", "push", "query")
     assert push(cluster, bearer(ours), "coelacanth") == 200
     basic = "Basic " + base64.b64encode(f"whatever:{theirs}".encode()).decode()
@@ -101,7 +101,7 @@ def test_each_tenant_s_tokens_open_its_own_endpoints_alone(cluster: Cluster) -> 
         assert push(cluster, headers, "eel") == (400 if "|" in headers["X-Scope-OrgID"] else status)
 
 
-def test_a_pipeline_uploads_debug_information_with_a_token_that_may_only_push(cluster: Cluster) -> None:
+def test_a_push_only_token_can_upload_debug_information(cluster: Cluster) -> None:
     files = [program("shop.cpp").whole, program("shop.cpp").stripped, program("shop.rs").whole]
     options = ["--json", "--url", f"http://127.0.0.1:{cluster.port}", "--token", token(cluster, "pipeline", "push")]
     ended = CliRunner().invoke(cli, ["debuginfo", "upload", *options, *map(str, files)])
@@ -109,7 +109,7 @@ def test_a_pipeline_uploads_debug_information_with_a_token_that_may_only_push(cl
     assert [one["state"] for one in json.loads(ended.output)["files"]] == ["ready", "unusable", "ready"]
 
 
-def test_whoever_administers_the_site_reads_both_as_one(cluster: Cluster) -> None:
+def test_a_site_admin_can_query_both_tenants_together(cluster: Cluster) -> None:
     admin = (cluster.data_dir / "admin_token").read_text().strip()
     ours, theirs = token(cluster, "left", "push"), token(cluster, "right", "push")
     assert push(cluster, bearer(ours), "left-service") == 200
@@ -118,15 +118,15 @@ def test_whoever_administers_the_site_reads_both_as_one(cluster: Cluster) -> Non
     assert found == (200, ["left-service", "right-service"])
 
 
-def test_a_revoked_token_is_refused_within_seconds_in_every_process(cluster: Cluster) -> None:
+def test_a_revoked_token_is_rejected_within_seconds_by_every_process(cluster: Cluster) -> None:
     made = token(cluster, "revoked", "query")
     cluster.manage("tokens", "revoke", made[:12])
     began = time.monotonic()
-    wait_for(lambda: statuses(cluster, made) == {401}, FOLLOWED_SECONDS, "the token is refused in every process")
+    wait_for(lambda: statuses(cluster, made) == {401}, FOLLOWED_SECONDS, "the token is rejected by every process")
     assert time.monotonic() - began < FOLLOWED_SECONDS
 
 
-def test_grpc_asks_for_tokens_too(cluster: Cluster) -> None:
+def test_grpc_requires_a_token(cluster: Cluster) -> None:
     ours, reader = token(cluster, "grpc", "push"), token(cluster, "grpc", "query")
     request = push_pb2.PushRequest()
     series = request.series.add()
@@ -152,7 +152,7 @@ def test_grpc_asks_for_tokens_too(cluster: Cluster) -> None:
     assert services(cluster, bearer(reader)) == (200, ["by-grpc"])
 
 
-def test_a_stranger_reads_neither_metrics_nor_ring_and_machines_need_no_token(cluster: Cluster) -> None:
+def test_metrics_and_ring_need_authentication_but_probes_do_not(cluster: Cluster) -> None:
     for path in ("/metrics", "/api/v1/ring", "/api/v1/openapi.json", "/api/v1/audit"):
         assert cluster.request("GET", path)[0] == 401, path
     assert cluster.request("GET", "/")[0] == 302

@@ -20,5 +20,5 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 @pytest.fixture(scope="package")
 def shared_cluster(cluster: Cluster) -> Cluster:
-    """The same one: here it is shared with tests that leave more behind."""
+    """Reuse this folder's cluster, which is also used by tests that leave more state behind."""
     return cluster

@@ -1,4 +1,4 @@
-"""The calls of mimirtool and Grafana reach real Alertmanagers, and no alert ends while its rule fires."""
+"""Requests from mimirtool and Grafana reach real Alertmanagers, and no alert resolves while its rule fires."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 class Tenant:
-    """Calls in the name of one tenant."""
+    """Sends requests as one tenant."""
 
     def __init__(self, cluster: Cluster, name: str) -> None:
         self.cluster, self.name = cluster, name
@@ -56,7 +56,7 @@ class Tenant:
         return self.cluster.request(method, path, body, {"X-Scope-OrgID": self.name})[:2]
 
     def get(self, path: str) -> Any:
-        """Return what there is; nothing while Alertmanager starts."""
+        """Return the response body, or an empty result while Alertmanager starts."""
         status, answer = self.call("GET", path)
         assert status in (200, 503), answer
         return json.loads(answer) if status == 200 else []
@@ -66,7 +66,7 @@ class Tenant:
         return self.call("POST", CONFIG, body.encode())
 
     def heat(self, value: float) -> None:
-        """Have a rule, and a sample for it that stands for five minutes."""
+        """Create a rule, and push a sample that keeps it firing for five minutes."""
         sample = series({"__name__": "heat", "of": self.name}, [(int(time.time() * 1000), value)])
         assert self.call("POST", "/api/v1/push", snappy(sample))[0] == 200
         assert self.call("POST", "/prometheus/config/v1/rules/n", GROUP)[0] == 202
@@ -92,9 +92,10 @@ def messages(chat: Script, path: str) -> list[Any]:
     return [json.loads(body) for at, _, body in chat.requests if at == path]
 
 
-def test_grafana_gets_along_with_a_tenant_that_has_no_configuration(cluster: Cluster) -> None:
+def test_grafana_works_with_a_tenant_that_has_no_configuration(cluster: Cluster) -> None:
     new = Tenant(cluster, "new")
-    assert new.call("GET", "/api/v2/status")[0] == 404  # or it would take the server for Prometheus' own
+    # otherwise Grafana would treat the server as Prometheus' own Alertmanager
+    assert new.call("GET", "/api/v2/status")[0] == 404
     blank = yaml.safe_load(new.call("GET", CONFIG)[1])["alertmanager_config"]
     assert new.get(f"{API}/status")["config"]["original"] == blank
     assert new.get(f"{API}/silences") == new.get(f"{API}/alerts/groups") == []
@@ -105,10 +106,16 @@ def test_grafana_gets_along_with_a_tenant_that_has_no_configuration(cluster: Clu
     assert new.silence("Hot")[0] == 200
     assert new.call("DELETE", CONFIG)[0] == 200
     assert new.get(f"{API}/silences") == []
-    wait_for(lambda: not (cluster.data_dir / "alertmanager" / "tenants" / "new").exists(), 60, "its files are gone")
+    wait_for(
+        lambda: not (cluster.data_dir / "alertmanager" / "tenants" / "new").exists(),
+        60,
+        "the tenant's files are deleted",
+    )
 
 
-def test_a_wrong_configuration_is_refused_with_the_cause_and_changes_nothing(cluster: Cluster, tmp_path: Path) -> None:
+def test_an_invalid_configuration_is_rejected_with_the_cause_and_changes_nothing(
+    cluster: Cluster, tmp_path: Path
+) -> None:
     careless, good = Tenant(cluster, "careless"), "route: {receiver: a}\nreceivers: [{name: a}]\n"
     assert careless.load(good)[0] == 201
     for (status, answer), words in (
@@ -121,7 +128,7 @@ def test_a_wrong_configuration_is_refused_with_the_cause_and_changes_nothing(clu
     assert careless.get(f"{API}/receivers") == [{"name": "a"}]
 
 
-def test_alerts_templates_and_silences_are_those_of_their_tenant(cluster: Cluster) -> None:
+def test_alerts_templates_and_silences_are_isolated_per_tenant(cluster: Cluster) -> None:
     tenants = [Tenant(cluster, name) for name in ("red", "blue")]
     red, blue = tenants
     with serving(ScriptedResponse(200, {"ok": True}, (("Content-Type", "application/json"),))) as chat:
@@ -129,7 +136,7 @@ def test_alerts_templates_and_silences_are_those_of_their_tenant(cluster: Cluste
             text = f'{{{{ define "slack.default.text" }}}}{tenant.name}: {{{{ .CommonLabels.of }}}}{{{{ end }}}}'
             assert tenant.load(config("slack", api_url=f"{chat.url}/{tenant.name}"), own=text)[0] == 201
             tenant.heat(2)
-        wait_for(lambda: messages(chat, "/red") and messages(chat, "/blue"), 120, "both chats are told")
+        wait_for(lambda: messages(chat, "/red") and messages(chat, "/blue"), 120, "both chats are notified")
         for name in ("red", "blue"):
             assert {one["attachments"][0]["text"] for one in messages(chat, f"/{name}")} == {f"{name}: {name}"}
         assert [one["name"] for one in red.get("/api/v1/receivers")["receivers"]] == ["own-alertmanager"]
@@ -219,7 +226,7 @@ def test_no_firing_alert_is_resolved_by_a_killed_ingester_or_a_restart(cluster: 
         assert steady.load(config("webhook", url=f"{chat.url}/hook", send_resolved=True))[0] == 201
         assert steady.silence("Other")[0] == 200
         steady.heat(2)
-        wait_for(lambda: messages(chat, "/hook"), 120, "the webhook is told")
+        wait_for(lambda: messages(chat, "/hook"), 120, "the webhook is notified")
         [before] = steady.get(f"{API}/alerts")
         cluster.kill("ingester-1")
         goes_on("an ingester was killed")
@@ -233,7 +240,7 @@ def test_no_firing_alert_is_resolved_by_a_killed_ingester_or_a_restart(cluster: 
         assert {one["status"] for one in messages(chat, "/hook")} == {"firing"}
 
         steady.heat(0)
-        wait_for(lambda: messages(chat, "/hook")[-1]["status"] == "resolved", 120, "the real end is told")
+        wait_for(lambda: messages(chat, "/hook")[-1]["status"] == "resolved", 120, "the real resolution is sent")
         killed = alertmanagers(cluster)
         for one in killed:
             one.kill()

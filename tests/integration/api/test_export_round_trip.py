@@ -1,6 +1,6 @@
-"""A profile is pushed, exported in a format and pushed again to the endpoint of that format: the stacks are the same.
+"""Stacks survive a round trip: push a profile, export it, and push the export to that format's endpoint.
 
-Names that a format cannot carry are changed in the way docs/exports.md tells, and nothing is lost.
+Names that a format cannot represent are changed as docs/exports.md describes, and no value is lost.
 """
 
 from __future__ import annotations
@@ -29,12 +29,13 @@ STACKS = {
     ("main", "app.idle", "main", "app.idle"): 17,
     ("=cmd()", "</script>"): 19,
 }
-#: From a minute before the push; what is merged has the end for its time, which must not be too far ahead.
+#: The range starts a minute before the push. A merged profile is timestamped with the range's end, which must not be
+#: too far ahead.
 RANGE_MS = 540_000
 #: Names that collapsed stacks cannot carry, and one that begins with a space.
 AWKWARD = {("main", "a;b"): 23, ("main", "line\nend"): 29, (" leading", "trailing "): 31}
 
-#: For each format: the endpoint that takes it, and the profile type that comes of it there.
+#: Per format: the endpoint that accepts it, and the resulting profile type.
 DOORS = {
     "pprof": ("/api/v1/profiles?service_name={name}", CPU),
     "speedscope": ("/ingest?name={name}&format=speedscope&sampleRate=1000000000", WALL),
@@ -46,7 +47,7 @@ DOORS = {
 
 @pytest.fixture(scope="module")
 def start_ms(cluster: Cluster) -> int:
-    """Push the profile that is exported; returns a moment before it."""
+    """Push the profile to export, and return a timestamp before the push."""
     now_ms = time.time_ns() // 1_000_000
     body = pprof(STACKS | AWKWARD, time_ns=now_ms * 1_000_000)
     status, answer, _ = cluster.request("POST", "/api/v1/profiles?service_name=original", body)
@@ -65,7 +66,7 @@ def export(cluster: Cluster, start_ms: int, form: str, service: str, profile_typ
 
 
 def stacks(cluster: Cluster, start_ms: int, service: str, profile_type: str) -> dict[tuple[str, ...], int]:
-    """Return the stacks of a service as speedscope holds them, which carries any name."""
+    """Return a service's stacks from the speedscope export, which can represent any name."""
     document = json.loads(export(cluster, start_ms, "speedscope", service, profile_type))
     names = [frame["name"] for frame in document["shared"]["frames"]]
     [one] = document["profiles"]
@@ -82,7 +83,7 @@ def types_of(cluster: Cluster, start_ms: int, service: str) -> list[str]:
 
 
 def carried(form: str) -> dict[tuple[str, ...], int]:
-    """Return what a format can carry of the profile."""
+    """Return the part of the profile that a format can represent."""
     if form != "collapsed":
         return STACKS | AWKWARD
     found: dict[tuple[str, ...], int] = {}
@@ -93,14 +94,14 @@ def carried(form: str) -> dict[tuple[str, ...], int]:
 
 
 @pytest.mark.parametrize("form", list(DOORS))
-def test_stacks_survive_the_way_out_and_in_again(cluster: Cluster, start_ms: int, form: str) -> None:
+def test_stacks_survive_export_and_reimport(cluster: Cluster, start_ms: int, form: str) -> None:
     content = export(cluster, start_ms, form, "original", CPU)
     address, _ = DOORS[form]
     service = f"again-{form}"
     headers = {"Content-Type": "application/octet-stream"}
     if form == "otlp":
         headers = {"Content-Type": "application/x-protobuf"}
-        # The message says itself whose it is: as long as the other name, so that no length changes.
+        # The message contains its service name. The replacement has the same length, so no length prefix changes.
         service = "again-ot"
         assert content.count(b"original") == 1
         content = content.replace(b"original", service.encode())
@@ -112,16 +113,16 @@ def test_stacks_survive_the_way_out_and_in_again(cluster: Cluster, start_ms: int
     assert stacks(cluster, start_ms, service, profile_type) == carried(form)
 
 
-def test_a_file_of_pprof_is_packed(cluster: Cluster, start_ms: int) -> None:
+def test_a_pprof_export_is_compressed(cluster: Cluster, start_ms: int) -> None:
     assert gzip.decompress(export(cluster, start_ms, "pprof", "original", CPU))
 
 
 @pytest.mark.parametrize("form", ["svg", "html", "dot", "csv", "parquet"])
-def test_what_is_only_to_look_at_is_made_of_real_data(cluster: Cluster, start_ms: int, form: str) -> None:
+def test_display_only_exports_contain_real_data(cluster: Cluster, start_ms: int, form: str) -> None:
     assert len(export(cluster, start_ms, form, "original", CPU)) > 500
 
 
-def test_profiles_drilldown_reads_what_was_pushed(cluster: Cluster, start_ms: int) -> None:
+def test_profiles_drilldown_reads_pushed_profiles(cluster: Cluster, start_ms: int) -> None:
     """The calls of Grafana's app: JSON with both key styles, times in milliseconds, ``max-nodes``."""
     end_ms = start_ms + RANGE_MS
 

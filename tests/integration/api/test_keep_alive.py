@@ -1,4 +1,4 @@
-"""How long the web server keeps a connection on which nothing happens."""
+"""How long the web server keeps an idle connection open."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.integration
 IDLE_SECONDS = 2
 
 
-def test_they_are_closed_after_the_time_of_the_setting(tmp_path: Path) -> None:
+def test_idle_connections_are_closed_after_the_configured_time(tmp_path: Path) -> None:
     port = free_port()
     environment = {
         **clean_environment(),
@@ -31,7 +31,7 @@ def test_they_are_closed_after_the_time_of_the_setting(tmp_path: Path) -> None:
         server = subprocess.Popen(command, cwd=ROOT, env=environment, stdout=log, stderr=subprocess.STDOUT)
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
     try:
-        wait_for(lambda: _is_served(connection), 120, "the server answers")
+        wait_for(lambda: _is_served(connection), 120, "the server responds")
         answered = time.monotonic()
         assert connection.sock.recv(1) == b"", "nothing is sent before it is closed"
         assert IDLE_SECONDS - 0.5 < time.monotonic() - answered < 20, "not after the 30 s of the server's own"

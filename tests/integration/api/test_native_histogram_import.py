@@ -1,4 +1,4 @@
-"""Native histograms that a real Prometheus has written into a block come out of an import as they went in."""
+"""Native histograms in a block written by a real Prometheus are imported unchanged."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ from tests.unit.importing.test_service import MIDNIGHT, Target
 pytestmark = [pytest.mark.integration, pytest.mark.skipif(PROMETHEUS is None, reason="no prometheus on this machine")]
 
 SAMPLES = 300
-#: Over midnight, so that blocks of two days are made.
+#: The samples span midnight, so the import makes blocks for two days.
 FIRST_MS = MIDNIGHT * 1000 - 1_000_000
 
 
 def observed(seed: int, first: Histogram, weight: float) -> list[tuple[int, Histogram]]:
-    """A counter whose buckets grow by numbers of every size, which gets new buckets and is reset now and then."""
+    """Return a counter histogram with increments of every size, new buckets and occasional resets."""
     chance, now, time_ms, points = random.Random(seed), first, FIRST_MS, []
     for _ in range(SAMPLES):
         now = first if chance.random() < 0.02 else now
@@ -43,7 +43,9 @@ def observed(seed: int, first: Histogram, weight: float) -> list[tuple[int, Hist
     return points
 
 
-def test_integers_floats_gauges_ends_and_deletions(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_integer_float_gauge_stale_and_deleted_histograms_are_imported_correctly(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     sent = {
         "integers": observed(1, Histogram(schema=3, threshold=2.0**-128), 1),
         "coarse": observed(2, Histogram(schema=-2, threshold=0.001), 1),
@@ -52,7 +54,7 @@ def test_integers_floats_gauges_ends_and_deletions(tmp_path: Path, monkeypatch: 
     }
     ended = {name: (points[-1][0] + 1, Histogram(sum=STALE)) for name, points in sent.items() if name != "gauge"}
     with storing_prometheus(tmp_path) as theirs:
-        for at in range(SAMPLES + 1):  # in the order of time, as its head wants them
+        for at in range(SAMPLES + 1):  # in time order, as Prometheus' head requires
             points = {name: one[at] for name, one in sent.items()} if at < SAMPLES else ended
             written = [
                 series({"__name__": name}, [], field(4, message(one, time_ms, is_float=name == "floats")))
@@ -62,7 +64,7 @@ def test_integers_floats_gauges_ends_and_deletions(tmp_path: Path, monkeypatch: 
         post(f"{theirs.url}/api/v1/write", snappy(series({"__name__": "gauge"}, [(FIRST_MS + 4_000_000, 7.0)])))
         admin = f"{theirs.url}/api/v1/admin/tsdb"
         snapshot = tmp_path / "data" / "snapshots" / json.loads(post(f"{admin}/snapshot"))["data"]["name"]
-    [block] = snapshot.iterdir()  # what is deleted from a block stays in it, beside a tombstone
+    [block] = snapshot.iterdir()  # deleted samples stay in the block, marked by a tombstone
     block.rename(tmp_path / "data" / block.name)
     with storing_prometheus(tmp_path, "--storage.tsdb.retention.time=100y") as theirs:
         start, end = (sent["coarse"][at][0] / 1000 for at in (10, 19))

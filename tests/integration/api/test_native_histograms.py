@@ -1,4 +1,4 @@
-"""A Prometheus that keeps the native histograms it scrapes and sends them here answers as this server does."""
+"""A Prometheus that scrapes native histograms and remote-writes them returns the same results as this server."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ from tests.support.writing.remote_write import field, snappy
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
-#: Before version 3 Prometheus knew no other functions of them, and took values to be spread evenly in a bucket: so
-#: quantiles and fractions are those at the bounds of buckets. A range has all samples, or begins between two.
+#: Before version 3, Prometheus had no other histogram functions and interpolated linearly within a bucket. Quantiles
+#: and fractions are therefore taken at bucket bounds. Each range covers all samples or starts between two samples.
 EXPRESSIONS = """
 H
 H[5m]
@@ -48,7 +48,7 @@ rate(H_floats[8s])
 
 
 def difference(one: Any, other: Any) -> str:
-    """Return the first place in which two answers differ, but for the last digits of numbers that were computed."""
+    """Return the first difference between two results, ignoring floating-point rounding."""
     if isinstance(one, dict) and isinstance(other, dict) and one.keys() == other.keys():
         return next((f"{key}: {found}" for key in one if (found := difference(one[key], other[key]))), "")
     if isinstance(one, list) and isinstance(other, list) and len(one) == len(other):
@@ -65,7 +65,7 @@ def result(api: Api, address: str, **parameters: object) -> list[dict[str, Any]]
 
 
 @pytest.mark.skipif(PROMETHEUS is None, reason="no prometheus 2 on this machine; PHLARE_PROMETHEUS may name one")
-def test_answers_are_the_same_from_heads_and_from_blocks(shared_cluster: Cluster, tmp_path: Path) -> None:
+def test_results_match_prometheus_from_heads_and_from_blocks(shared_cluster: Cluster, tmp_path: Path) -> None:
     address, port = f"http://127.0.0.1:{shared_cluster.port}", free_port()
     ours, steady = Api(f"{address}/prometheus"), 'native_wait_seconds{kind="steady"}[5m]'
     with (
@@ -94,7 +94,7 @@ def test_answers_are_the_same_from_heads_and_from_blocks(shared_cluster: Cluster
     assert not (found := differences()), found
 
 
-def test_deltas_of_opentelemetry_are_summed_recorded_by_a_rule_and_read_remotely(shared_cluster: Cluster) -> None:
+def test_otlp_deltas_are_summed_recorded_by_a_rule_and_read_remotely(shared_cluster: Cluster) -> None:
     ours, now = Api(f"http://127.0.0.1:{shared_cluster.port}/prometheus"), int(time.time())
     for ago in (30, 20, 20, 10):
         point = {"time_unix_nano": (now - ago) * 10**9, "count": 2, "sum": 3, "positive": {"bucket_counts": [2]}}
@@ -126,7 +126,8 @@ def test_deltas_of_opentelemetry_are_summed_recorded_by_a_rule_and_read_remotely
     _, packed, _ = shared_cluster.request("POST", "/prometheus/api/v1/read", snappy(field(1, wanted)))
     response = unpack_snappy(packed, 1 << 20)
     assert isinstance(response, bytes)
-    [read] = map(read_version_1, Fields.of_message(response).of(1).texts())  # a result is laid out as a write is
+    # a result has the same layout as a write request
+    [read] = map(read_version_1, Fields.of_message(response).of(1).texts())
     assert isinstance(read, SentSamples)
     assert read.histograms is not None
     assert [one.count for one in listed(read.histograms.values)] == [2, 4, 6]

@@ -1,6 +1,6 @@
-"""What the description of the API allows, and what it does not, is asked of a real cluster: no answer is a failure.
+"""Valid and invalid requests generated from the OpenAPI document cause no server error on a real cluster.
 
-Schemathesis reads ``/api/v1/openapi.json`` and makes requests of it, within a bounded time. Most are wrong on purpose.
+Schemathesis reads ``/api/v1/openapi.json`` and sends requests for a bounded time. Most are deliberately invalid.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ from tests.support.profiles.pprof import pprof
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(300)]
 SECONDS = 25
-#: An administrator's requests are fewer, because each has its password checked.
+#: Fewer requests are sent as an administrator, because each needs a password check.
 ADMINISTRATION_SECONDS = 12
 ADMINISTRATION = r"^/api/v1/(ring|audit|tokens|whoami|status)"
 PASSWORD = "for tests"
 
 
 def ask_everything(cluster: Cluster, folder: Path, seconds: int, *more: str) -> None:
-    """Run Schemathesis for ``seconds``; fails when an answer is a failure, or the cluster is not ready after it."""
+    """Run Schemathesis for ``seconds``. Fails on a server error, or if the cluster is not ready afterwards."""
     ended = subprocess.run(
         [
             str(Path(sys.executable).with_name("schemathesis")),
@@ -37,7 +37,7 @@ def ask_everything(cluster: Cluster, folder: Path, seconds: int, *more: str) -> 
             "--seed=1",
             "--no-shrink",
             "--continue-on-failure",
-            "--workers=1",  # threads that parse code at the same time make CPython 3.11 fail now and then
+            "--workers=1",  # concurrent parsing in threads occasionally crashes CPython 3.11
             "--request-timeout=60",
             "--suppress-health-check=all",
             "--warnings=off",
@@ -56,14 +56,14 @@ def ask_everything(cluster: Cluster, folder: Path, seconds: int, *more: str) -> 
     assert cluster.request("GET", "/ready")[0] == 200
 
 
-def test_no_described_request_makes_the_server_fail(cluster: Cluster, tmp_path: Path) -> None:
+def test_no_generated_request_causes_a_server_error(cluster: Cluster, tmp_path: Path) -> None:
     body = pprof({("main", "a"): 3, ("main", "b"): 4}, time_ns=time.time_ns())
     status, answer, _ = cluster.request("POST", "/api/v1/profiles?service_name=described", body)
     assert status == 200, answer
     ask_everything(cluster, tmp_path, SECONDS)
 
 
-def test_no_request_of_an_administrator_does(cluster: Cluster, tmp_path: Path) -> None:
+def test_no_generated_admin_request_causes_a_server_error(cluster: Cluster, tmp_path: Path) -> None:
     make = f"from django.contrib.auth.models import User; User.objects.create_superuser('root', '', {PASSWORD!r})"
     cluster.manage("shell", "--no-imports", "-c", make)
     ask_everything(

@@ -1,4 +1,4 @@
-"""Grafana's data source for Prometheus finds what profiles say: its requests, against a real server."""
+"""The requests of Grafana's Prometheus data source return metrics derived from profiles, on a real server."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def ask(
 
 @pytest.fixture(scope="module")
 def now(shared_cluster: Cluster) -> int:
-    """The end of a minute in which profiles with 1200 samples came."""
+    """The end of a minute in which profiles with 1200 samples were pushed."""
     minute = int(time.time()) // 60 * 60
     for number in range(4):
         raw = marked_profile(f"mark-{number}", (minute - 5 - number) * 10**9, value=300)
@@ -37,7 +37,7 @@ def now(shared_cluster: Cluster) -> int:
     return minute
 
 
-def test_what_grafana_asks_first_is_answered(shared_cluster: Cluster, now: int) -> None:
+def test_the_initial_requests_of_grafana_succeed(shared_cluster: Cluster, now: int) -> None:
     assert ask(shared_cluster, "query", {"query": "1+1", "time": now})[1]["data"] == {
         "resultType": "scalar",
         "result": [float(now), "2"],
@@ -51,7 +51,7 @@ def test_what_grafana_asks_first_is_answered(shared_cluster: Cluster, now: int) 
     assert len(ask(shared_cluster, "series", {"match[]": selector})[1]["data"]) == 2
 
 
-def test_values_over_time_are_those_of_the_profiles(shared_cluster: Cluster, now: int) -> None:
+def test_range_query_values_match_the_profiles(shared_cluster: Cluster, now: int) -> None:
     query = f'sum by (pod) (profile_value{{service_name="{SERVICE}"}})'
     _, found = ask(shared_cluster, "query_range", {"query": query, "start": now - 120, "end": now, "step": 60})
     assert found["data"] == {
@@ -78,7 +78,7 @@ def test_values_over_time_are_those_of_the_profiles(shared_cluster: Cluster, now
         ("series", {"match[]": "rate(x[5m])"}, 400, "bad_data"),
     ],
 )
-def test_a_mistake_is_named_as_prometheus_does(
+def test_errors_are_reported_in_the_prometheus_format(
     shared_cluster: Cluster, address: str, parameters: dict[str, object], status: int, kind: str
 ) -> None:
     found = ask(shared_cluster, address, parameters)

@@ -1,4 +1,4 @@
-"""A Prometheus that keeps what it scrapes and sends it here gives the same answers as this server."""
+"""A Prometheus that stores its scrapes and remote-writes them returns the same results as this server."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ pytestmark = [
     pytest.mark.skipif(PROMETHEUS is None, reason="no prometheus 2 on this machine; PHLARE_PROMETHEUS may name one"),
 ]
 
-#: What samples there are after the moment that is asked about: more than a negative offset looks ahead.
+#: How far the samples extend past the evaluation time: further than any negative offset looks ahead.
 AHEAD_SECONDS = 3
-#: Ranges and offsets are shorter than the history, and no series begins in them. Subqueries look at whole seconds; with
-#: the offset FREE, no sample lies where their ranges begin either.
+#: Ranges and offsets are shorter than the history, and no series starts within them. Subqueries evaluate at whole
+#: seconds. With the offset FREE, no sample falls on the start of their ranges either.
 EXPRESSIONS = """
 up
 shop_stock[10s]
@@ -89,13 +89,13 @@ clamp(round(shop_stock, 0.3), 1, 6)
 prometheus_build_info
 sum by (__name__) ({job="prometheus", __name__=~"go_.*_total"})
 """.strip().splitlines()
-#: Requests of pages that let somebody choose.
+#: Requests that pages send to fill selection lists.
 LISTS = ("series", "labels", "label/__name__/values", "label/goods/values")
 
 
 @dataclass(frozen=True)
 class Pair:
-    """Both servers, and a moment up to which both have everything."""
+    """Both servers, and a timestamp up to which both have all samples."""
 
     theirs: Api
     ours: Api
@@ -104,7 +104,7 @@ class Pair:
 
 @pytest.fixture(scope="module")
 def pair(shared_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
-    """One exporter restarts between two scrapes, the other one is away for a while."""
+    """One exporter restarts between two scrapes, and the other is down for a while."""
     address = f"http://127.0.0.1:{shared_cluster.port}"
     ours, ports = Api(f"{address}/prometheus"), {"bakery": free_port(), "kiosk": free_port()}
     folder = tmp_path_factory.mktemp("prometheus")
@@ -117,13 +117,13 @@ def pair(shared_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> I
         def have_scraped(times: int) -> bool:
             return theirs.value("min(count_over_time(up[5m])) * (count(up) == bool 3)") >= times
 
-        wait_for(lambda: have_scraped(12), 120, "some scrapes")
+        wait_for(lambda: have_scraped(12), 120, "some scrapes complete")
         bakery.close()
         kiosk.close()
         kiosk.start()
-        wait_for(lambda: theirs.value('up{job="bakery"} == bool 0') == 1, 60, "the bakery is missed")
+        wait_for(lambda: theirs.value('up{job="bakery"} == bool 0') == 1, 60, "a scrape of the bakery fails")
         bakery.start()
-        wait_for(lambda: have_scraped(29), 120, "more scrapes")
+        wait_for(lambda: have_scraped(29), 120, "more scrapes complete")
         moment = _moment(theirs)
         arrived = f'count(timestamp(up{{job=~"prometheus|bakery|kiosk"}}) > {moment + AHEAD_SECONDS})'
         wait_for(lambda: ours.value(arrived) == 3, 120, "the samples have arrived")
@@ -131,9 +131,9 @@ def pair(shared_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> I
 
 
 def _moment(theirs: Api) -> float:
-    """Return a moment from which expressions may look ahead, at whole seconds from which no sample lies.
+    """Return an evaluation time with later samples available, and no sample a whole number of seconds away.
 
-    Whether a sample at the very start of a range belongs to it depends on the version of Prometheus.
+    Prometheus versions differ in whether a range includes a sample at its exact start.
     """
     _, answer = theirs.ask("query", {"query": "up[5m]"})
     times_ms = [[round(1000 * time) for time, _ in line["values"]] for line in answer["data"]["result"]]
@@ -147,21 +147,21 @@ def points(line: dict[str, Any]) -> list[tuple[float, float]]:
 
 
 def rows(data: dict[str, Any], *, are_ordered: bool) -> list[tuple[list[tuple[str, str]], list[tuple[float, float]]]]:
-    """Return the result as lines of labels and points; a number has no labels."""
+    """Return the result as rows of labels and points. A scalar has no labels."""
     found = data["result"] if data["resultType"] != "scalar" else [{"metric": {}, "value": data["result"]}]
     lines = [(sorted(line["metric"].items()), points(line)) for line in found]
     return lines if are_ordered else sorted(lines)
 
 
 def are_equal(one: tuple[float, float], other: tuple[float, float]) -> bool:
-    """Whether two points are; what cancels out may leave a rest."""
+    """Return whether two points are equal, allowing for floating-point cancellation."""
     (time, value), (other_time, other_value) = one, other
     are_no_numbers = math.isnan(value) and math.isnan(other_value)
     return time == other_time and (are_no_numbers or math.isclose(value, other_value, rel_tol=1e-9, abs_tol=1e-13))
 
 
 def difference(pair: Pair, address: str, parameters: dict[str, object], *, are_ordered: bool = False) -> str | None:
-    """Return both answers if they differ, or if there is nothing to compare."""
+    """Return both results if they differ, or if there is nothing to compare."""
     answers = [one.ask(address, parameters) for one in (pair.theirs, pair.ours)]
     if [status for status, _ in answers] != [200, 200]:
         return str(answers)[:2000]
@@ -173,7 +173,7 @@ def difference(pair: Pair, address: str, parameters: dict[str, object], *, are_o
     return None if is_same and theirs else f"{theirs}\n  and not\n{ours}"[:4000]
 
 
-def test_expressions_have_the_same_results_at_a_moment_and_over_time(pair: Pair) -> None:
+def test_instant_and_range_queries_match_prometheus(pair: Pair) -> None:
     found: dict[str, str | None] = {}
     free = f"{1000 - round(1000 * pair.moment) % 1000}ms"
     for expression in (line.replace("FREE", free) for line in EXPRESSIONS):
@@ -188,14 +188,14 @@ def test_expressions_have_the_same_results_at_a_moment_and_over_time(pair: Pair)
     assert {name: what for name, what in found.items() if what} == {}
 
 
-def test_another_prometheus_reads_the_samples_from_here(pair: Pair, tmp_path: Path) -> None:
+def test_another_prometheus_can_remote_read_the_samples(pair: Pair, tmp_path: Path) -> None:
     with remote_read_prometheus(tmp_path, f"{pair.ours.url}/api/v1/read") as reader:
         beside = Pair(pair.theirs, reader, pair.moment)
         for expression in ('{job=~"k.*|bakery"}[40s]', "rate(shop_orders_total[10s])", 'up{job!="kiosk"}'):
             assert difference(beside, "query", {"query": expression, "time": pair.moment}) is None
 
 
-def test_series_and_labels_are_listed_alike(pair: Pair) -> None:
+def test_series_and_label_listings_match_prometheus(pair: Pair) -> None:
     parameters = {"match[]": ['{job="kiosk"}', "shop_stock"], "start": pair.moment - 5, "end": pair.moment}
     for address in LISTS:
         theirs, ours = (one.ask(address, parameters)[1]["data"] for one in (pair.theirs, pair.ours))

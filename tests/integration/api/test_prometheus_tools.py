@@ -1,4 +1,4 @@
-"""Calls of Grafana, mimirtool and Prometheus' own pages beside queries, against a real server with stored metrics."""
+"""The non-query requests of Grafana, mimirtool and Prometheus' own UI, against a real server with stored metrics."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ SELECTOR = f'{{job="{JOB}"}}'
         ("query_range", {"query": SELECTOR}, 4),
     ],
 )
-def test_a_limit_cuts_an_answer_and_a_warning_says_so(
+def test_a_limit_truncates_the_result_with_a_warning(
     stocked: Cluster, address: str, parameters: dict[str, object], whole: int
 ) -> None:
     def found(limit: int) -> tuple[int, list[str]]:
@@ -86,22 +86,22 @@ def test_series_are_counted_by_metric_label_and_value(stocked: Cluster) -> None:
     assert {"name": f"job={JOB}", "value": 4} in told["seriesCountByLabelValuePair"]
 
 
-def test_an_expression_is_put_in_order_and_taken_apart(stocked: Cluster) -> None:
+def test_an_expression_is_formatted_and_parsed(stocked: Cluster) -> None:
     query = "sum  by(job)( rate(tool_calls_total[5m]) )"
     assert ask(stocked, "format_query", query=query)["data"] == "sum by (job) (rate(tool_calls_total[5m]))"
     assert ask(stocked, "parse_query", query=query)["data"]["type"] == "aggregation"
 
 
-def test_a_rate_of_a_gauge_is_answered_with_a_hint(stocked: Cluster) -> None:
+def test_a_rate_of_a_gauge_returns_a_hint(stocked: Cluster) -> None:
     assert "might not be a counter" in ask(stocked, "query", query="rate(tool_heat[5m])")["infos"][0]
 
 
-def test_conditions_on_names_alone_read_no_profiles(stocked: Cluster) -> None:
+def test_matchers_on_names_alone_read_no_profiles(stocked: Cluster) -> None:
     found = ask(stocked, "query", query='count by (__name__) ({__name__=~"tool_.*_total|.*_total"})')["data"]["result"]
     assert {"__name__": "tool_calls_total"} in [one["metric"] for one in found]
 
 
-def test_long_answers_are_packed(stocked: Cluster) -> None:
+def test_large_responses_are_compressed(stocked: Cluster) -> None:
     path = f"/prometheus/api/v1/query_range?{urlencode({'query': 'time()', 'step': 1})}"
     status, answer, headers = stocked.request("GET", path, None, {"Accept-Encoding": "gzip"})
     assert (status, headers["content-encoding"]) == (200, "gzip")
@@ -109,17 +109,17 @@ def test_long_answers_are_packed(stocked: Cluster) -> None:
 
 
 @pytest.mark.parametrize("path", ["/api/v2/none", "/prometheus/none", "/prometheus/api/v1/none"])
-def test_an_address_that_does_not_exist_is_refused_in_json(stocked: Cluster, path: str) -> None:
+def test_an_unknown_endpoint_returns_a_json_error(stocked: Cluster, path: str) -> None:
     status, answer, headers = stocked.request("GET", path)
     assert (status, headers["content-type"], json.loads(answer)["code"]) == (404, "application/json", "not_found")
 
 
-#: As Grafana fills in a variable with all its values, more than 20 000 characters.
+#: A Grafana variable expanded to all its values: more than 20 000 characters.
 PODS = "(" + "|".join([*(f"checkout-7d9f8b6c5d-{number:05d}\\\\.shop" for number in range(630)), "p1"]) + ")"
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 
 
-def test_a_variable_with_hundreds_of_pods_is_answered_by_get_and_post(stocked: Cluster) -> None:
+def test_a_variable_with_hundreds_of_pods_works_by_get_and_post(stocked: Cluster) -> None:
     selector = f'tool_calls_total{{pod=~"{PODS}"}}'
     assert [one["pod"] for one in ask(stocked, "series", **{"match[]": selector})["data"]] == ["p1"]
     assert ask(stocked, "query", query=f"count({selector})")["data"]["result"][0]["value"][1] == "1"
@@ -128,7 +128,7 @@ def test_a_variable_with_hundreds_of_pods_is_answered_by_get_and_post(stocked: C
     assert (status, json.loads(answer)["data"]["result"][0]["value"][1]) == (200, "4")
 
 
-def test_profiles_are_chosen_by_such_a_variable_too(stocked: Cluster) -> None:
+def test_a_variable_with_hundreds_of_pods_also_selects_profiles(stocked: Cluster) -> None:
     now = int(time.time())
     for pod in ("p1", "p2"):
         pushed = urlencode({"name": f"{JOB}.cpu{{pod={pod}}}", "from": now - 10, "until": now, "format": "folded"})
@@ -146,7 +146,7 @@ def test_profiles_are_chosen_by_such_a_variable_too(stocked: Cluster) -> None:
 
 
 RULES = "/prometheus/config/v1/rules"
-#: As the YAML library of mimirtool and Alloy writes a group of a mixin.
+#: A mixin's rule group, as the YAML library of mimirtool and Alloy writes it.
 GROUP = """name: tools/node.rules
 interval: 30s
 query_offset: 2m
@@ -167,11 +167,13 @@ rules:
 
 
 @pytest.mark.parametrize("namespace", ["tools", "alloy/default/tools/7f3a"])
-def test_mimirtool_and_alloy_find_what_they_sent_and_so_send_it_once(stocked: Cluster, namespace: str) -> None:
+def test_mimirtool_and_alloy_read_back_their_rules_unchanged_and_do_not_resend_them(
+    stocked: Cluster, namespace: str
+) -> None:
     path, sent = f"{RULES}/{quote(namespace, safe='')}", yaml.safe_load(GROUP)
     of_group = f"{path}/{quote(sent['name'], safe='')}"
     assert stocked.request("GET", of_group)[0] == 404
-    assert stocked.request("POST", path, GROUP.encode())[0] == 202  # neither names a type of content
+    assert stocked.request("POST", path, GROUP.encode())[0] == 202  # neither tool sends a content type
     assert yaml.safe_load(stocked.request("GET", of_group)[1]) == sent
     assert yaml.safe_load(stocked.request("GET", RULES)[1])[namespace] == [sent]
     assert yaml.safe_load(stocked.request("GET", f"{RULES}/{namespace}")[1]) == {namespace: [sent]}
@@ -179,11 +181,11 @@ def test_mimirtool_and_alloy_find_what_they_sent_and_so_send_it_once(stocked: Cl
     assert stocked.request("DELETE", path)[0] == 404
 
 
-def test_grafana_finds_that_it_may_change_rules_and_does(stocked: Cluster) -> None:
+def test_grafana_detects_the_ruler_api_and_edits_rules(stocked: Cluster) -> None:
     assert ask(stocked, "query", query="1+1", time=4)["data"] == {"resultType": "scalar", "result": [4, "2"]}
     assert ask(stocked, "status/buildinfo")["data"]["features"]["ruler_config_api"] == "true"
     status, answer, _ = stocked.request("GET", f"{RULES}/test/test?subtype=mimir")
-    assert (status, b"group does not exist" in answer) == (404, True)  # by these words it knows a ruler
+    assert (status, b"group does not exist" in answer) == (404, True)  # Grafana recognizes a ruler by this message
     group = "name: g\nevaluation_delay: 2m\nsource_tenants: []\n"
     group += "rules:\n  - {record: r, expr: tool_heat, for: 0s, annotations: {}}"
     status, _, headers = stocked.request("POST", f"{RULES}/grafana?subtype=mimir", group.encode())

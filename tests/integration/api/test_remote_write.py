@@ -1,4 +1,4 @@
-"""Metrics that a sender was told are stored come back in PromQL, whatever happens to ingesters."""
+"""Acknowledged samples can be queried with PromQL, whatever happens to the ingesters."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.support.writing.remote_write import exemplar, series, snappy
 pytestmark = pytest.mark.integration
 
 
-def test_of_samples_out_of_order_those_within_the_window_are_stored(shared_cluster: Cluster) -> None:
+def test_out_of_order_samples_within_the_window_are_stored(shared_cluster: Cluster) -> None:
     now_ms = int(time.time()) * 1000
 
     def push(seconds_ago: int) -> tuple[int, bytes]:
@@ -29,7 +29,7 @@ def test_of_samples_out_of_order_those_within_the_window_are_stored(shared_clust
     assert found["values"] == [[now_ms / 1000 - 60, "1"], [now_ms / 1000, "1"]]
 
 
-def test_acknowledged_samples_outlive_a_kill_of_every_ingester_and_are_read_from_blocks(
+def test_acknowledged_samples_survive_a_kill_of_every_ingester_and_are_read_from_blocks(
     shared_cluster: Cluster,
 ) -> None:
     now = int(time.time())
@@ -58,7 +58,7 @@ def test_acknowledged_samples_outlive_a_kill_of_every_ingester_and_are_read_from
     for ingester in range(3):
         shared_cluster.kill(f"ingester-{ingester}")
     shared_cluster.wait_until_whole(3)
-    wait_for(lambda: increase() == ["119"], 60, "blocks and replayed logs have all samples")
+    wait_for(lambda: increase() == ["119"], 60, "blocks and replayed WALs have all samples")
     query = urlencode({"query": "rate(kept_total[5m]) > 0", "start": now - 300, "end": now})
     _, answer, _ = shared_cluster.request("GET", f"/prometheus/api/v1/query_exemplars?{query}")
     [found] = json.loads(answer)["data"]
@@ -68,7 +68,7 @@ def test_acknowledged_samples_outlive_a_kill_of_every_ingester_and_are_read_from
     ]
 
 
-def test_a_dashboard_gets_its_old_steps_from_memory_until_samples_come_late_or_are_deleted(
+def test_cached_steps_are_reused_until_samples_arrive_late_or_are_deleted(
     shared_cluster: Cluster,
 ) -> None:
     now = int(time.time()) // 60 * 60
@@ -84,7 +84,7 @@ def test_a_dashboard_gets_its_old_steps_from_memory_until_samples_come_late_or_a
         return "".join(value for _, value in line["values"]), int(told["phlare-kept-steps"])
 
     def from_memory(values: str) -> None:
-        wait_for(lambda: panel() == (values, 5), 30, "all steps are kept")
+        wait_for(lambda: panel() == (values, 5), 30, "all steps are cached")
 
     push("a", 250)
     from_memory("11111")

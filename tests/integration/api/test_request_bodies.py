@@ -1,6 +1,6 @@
-"""Bodies as real clients send them, through the real web server: what a test client inside Django cannot show.
+"""Request bodies as real clients send them, through the real web server. Django's test client cannot cover this.
 
-A chunked request has no length; Django under WSGI then sees an empty body and a push of nothing would be a success.
+A chunked request has no length. Django under WSGI would see an empty body, and the empty push would succeed.
 """
 
 from __future__ import annotations
@@ -99,7 +99,7 @@ def test_a_chunked_push_is_stored(port: int, stacks: int, size: int) -> None:
     assert f"pieces-{stacks}" in services(port)
 
 
-def test_a_chunked_push_of_nothing_is_refused(port: int) -> None:
+def test_an_empty_chunked_push_is_rejected(port: int) -> None:
     status, _, answer = request(
         port, "POST", f"/{PUSH}", iter(()), Content_Type="application/proto", Transfer_Encoding="chunked"
     )
@@ -115,7 +115,7 @@ def test_a_chunked_upload_over_rest_is_stored(port: int) -> None:
 
 
 @pytest.mark.parametrize("path", ["ingest", "pyroscope/ingest"])
-def test_a_chunked_form_at_the_endpoint_of_older_agents_is_stored(port: int, path: str) -> None:
+def test_a_chunked_form_at_the_legacy_ingest_endpoint_is_stored(port: int, path: str) -> None:
     service = f"{path.replace('/', '-')}-pieces"
     body = form(("profile", gzip.compress(pprof(time_ns=time.time_ns()))), ("sample_type_config", b"{}"))
     status, headers, answer = request(
@@ -130,7 +130,7 @@ def test_a_chunked_form_at_the_endpoint_of_older_agents_is_stored(port: int, pat
     assert service in services(port)
 
 
-def test_a_chunked_body_above_the_bound_is_refused_and_the_server_lives_on(port: int) -> None:
+def test_a_chunked_body_above_the_limit_is_rejected_and_the_server_survives(port: int) -> None:
     path = "/querier.v1.QuerierService/ProfileTypes"
     pieces = in_pieces(b" " * (3 << 20), 1 << 16)
     refusal = (429, "resource_exhausted")
@@ -140,12 +140,12 @@ def test_a_chunked_body_above_the_bound_is_refused_and_the_server_lives_on(port:
         )
         refused = (status, json.loads(answer)["code"])
     except (BrokenPipeError, ConnectionResetError):
-        refused = refusal  # it hung up before the client had sent all of it, so there is no answer to read
+        refused = refusal  # the server closed the connection before the body was sent, so there is no response to read
     assert refused == refusal
     assert request(port, "GET", "/healthz", None)[0] == 200
 
 
-def test_a_body_that_ends_early_is_not_taken_for_a_push(port: int) -> None:
+def test_a_truncated_body_is_not_stored(port: int) -> None:
     body = push_body(7)
     with socket.create_connection(("127.0.0.1", port), timeout=30) as connection:
         head = f"POST /{PUSH} HTTP/1.1\r\nHost: x\r\nContent-Type: application/proto\r\nContent-Length: {len(body) + 9}"

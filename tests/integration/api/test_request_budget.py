@@ -62,7 +62,7 @@ UUID = "00000000-0000-0000-0000-000000000000"
 
 @dataclass
 class Server:
-    """A cluster, and what became of the requests that cost its web process too much."""
+    """A cluster, and a record of the requests that cost its web process too much."""
 
     cluster: Cluster
     web: psutil.Process
@@ -142,7 +142,7 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
 
 @pytest.fixture
 def server(running: Server) -> Iterator[Server]:
-    """The server, to which another tenant pushes without a failure, and which nothing may cost too much."""
+    """The server. Another tenant's pushes must all succeed, and no request may exceed the budget."""
     statuses: list[int | Exception] = []
     done = threading.Event()
 
@@ -163,7 +163,7 @@ def server(running: Server) -> Iterator[Server]:
 
 
 def all_paths() -> list[str]:
-    """Return a path for each route of the API, those of agents and of Connect included."""
+    """Return a path for each API route, including the agent and Connect routes."""
     routes = [str(pattern.pattern) for pattern in urls.urlpatterns]
     filled = [re.sub(r"<[^>]+>", UUID, route) for route in routes if not route.startswith("^")]
     return [f"/{route}?name=shop" if route.endswith("ingest") else f"/{route}" for route in filled]
@@ -196,7 +196,7 @@ def compressed(codec: str, content: bytes) -> bytes:
 
 @cache
 def bomb(codec: str) -> bytes:
-    """Return a gigabyte of zeros; less in the codecs that compress little."""
+    """Return a compressed gigabyte of zeros, or less for codecs that compress poorly."""
     if codec == "snappy":
         return snappy(bytes(80 * MIB))
     return compressed(codec, bytes(16 * MIB)) * (12 if codec == "lz4" else 64)
@@ -244,7 +244,8 @@ def test_a_thousand_stalled_connections_delay_neither_a_push_nor_healthz(server:
         statuses = server.push("other"), server.send(f"/{PUSH}", large, PROTO)[0]
         assert (*statuses, server.cluster.request("GET", "/healthz")[0]) == (200, 200, 200)
 
-        # They did not wait for the deadline to free a thread: the last stalled connection has no response yet.
+        # These requests did not wait for the deadline to free a thread: the last stalled connection has no response
+        # yet.
         last = select.poll()
         last.register(stalled[-1], select.POLLIN)
         assert last.poll(0) == []
@@ -253,7 +254,7 @@ def test_a_thousand_stalled_connections_delay_neither_a_push_nor_healthz(server:
 
 
 @pytest.mark.parametrize("codec", ["gzip", "zstd", "lz4", "snappy"])
-def test_a_bomb_as_the_body_costs_little_on_every_route(server: Server, codec: str) -> None:
+def test_a_decompression_bomb_costs_little_on_every_route(server: Server, codec: str) -> None:
     """A route that does not read the body may succeed, as it does without one."""
     for method, path in all_operations(server):
         if method == "GET":
@@ -279,7 +280,7 @@ def test_a_bomb_is_rejected_by_every_method_over_connect_grpc_web_and_grpc(serve
 
 
 def many_small_bombs(codec: str, count: int) -> list[bytes]:
-    """Return streams of which each is too small for the ratio limit."""
+    """Return streams that are each too small for the ratio limit."""
     return [compressed(codec, bytes(MIB))] * count
 
 
@@ -375,7 +376,7 @@ def test_nested_bombs_and_too_many_items_are_rejected(server: Server, name: str)
     assert (400 <= status < 500, message.encode() in text) == (True, True), (status, text[:300])
 
 
-def test_too_many_pieces_of_base64_are_rejected(server: Server) -> None:
+def test_too_many_base64_chunks_are_rejected(server: Server) -> None:
     with server.measured("base64"):
         text = server.send(f"/{PUSH}", b"AA==" * 3_000_000, {"Content-Type": "application/grpc-web-text"})[1]
     assert b"pieces of base64" in base64.b64decode(text)
@@ -394,7 +395,7 @@ def test_too_many_parameters_are_rejected_on_every_route(server: Server) -> None
             assert is_rejected or status == server.send(path, b"", headers, method)[0] != 500, (method, path, text)
 
 
-def test_too_long_a_list_is_rejected_by_every_method_that_has_one(server: Server) -> None:
+def test_an_overlong_list_is_rejected_by_every_method_that_takes_a_list(server: Server) -> None:
     descriptors = {rpc.path: rpc.request_type.DESCRIPTOR for rpc in RPCS if hasattr(rpc.request_type, "DESCRIPTOR")}
     lists = [(path, one) for path, message in descriptors.items() for one in message.fields if one.is_repeated]
     assert len(lists) > 8
@@ -408,7 +409,7 @@ def test_too_long_a_list_is_rejected_by_every_method_that_has_one(server: Server
         assert all(f"more than 10000 entries in {one.name}" in text for text in texts), (path, texts)
 
 
-def test_remote_read_limits_all_queries_together_and_takes_a_negative_start(server: Server) -> None:
+def test_remote_read_limits_all_queries_together_and_accepts_a_negative_start(server: Server) -> None:
     now_ms = time.time_ns() // 1_000_000
     samples = b"".join(field(2, b"\x09" + bytes(8) + b"\x10" + varint(now_ms - age)) for age in range(50_000, 0, -1))
     labels = field(1, field(1, b"__name__") + field(2, b"m"))

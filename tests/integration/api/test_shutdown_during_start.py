@@ -1,4 +1,4 @@
-"""A web server that is told to end before it serves ends by itself."""
+"""A web server that is asked to stop during start-up exits by itself."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.support.cluster.cluster import ROOT, clean_environment, free_port
 pytestmark = pytest.mark.integration
 
 
-def test_a_server_that_loads_its_application_ends_when_told(tmp_path: Path) -> None:
+def test_a_server_exits_when_signalled_while_loading_its_application(tmp_path: Path) -> None:
     environment = {**clean_environment(), "PHLARE_DATA_DIR": str(tmp_path)}
     command = [sys.executable, "-m", "phlareweb.web_main", "--port", str(free_port())]
     out = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}

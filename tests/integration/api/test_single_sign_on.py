@@ -131,7 +131,7 @@ def proxy(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterato
             server.shutdown()
 
 
-def test_a_user_gets_the_roles_of_her_groups_also_with_several_first_requests(proxy: Endpoint) -> None:
+def test_a_user_gets_the_roles_of_her_groups_even_with_concurrent_first_requests(proxy: Endpoint) -> None:
     ada = {"Cookie": "_oauth2_proxy=ada"}
     with ThreadPoolExecutor(4) as pool:
         assert set(pool.map(lambda _: proxy.get(QUERY, ada).status, range(4))) == {200}

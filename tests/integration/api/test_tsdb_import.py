@@ -1,4 +1,4 @@
-"""The snapshot of a real Prometheus, imported, gives the answers that Prometheus gives."""
+"""The imported snapshot of a real Prometheus returns the same query results as that Prometheus."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def post(url: str, body: bytes = b"") -> bytes:
 
 
 def history(start: int) -> str:
-    """Counters that are reset, and gauges, scraped not quite evenly and never at a whole second."""
+    """Counters with resets, and gauges, scraped with jitter and never at a whole second."""
     lines = [
         f'{name}{{job="moved",pod="p{pod}"}} {value(pod, step)} {start + 30 * step + (1 + step * pod % 7) / 8}\n'
         for name, value in (
@@ -65,7 +65,7 @@ def recent(end: int) -> bytes:
     return snappy(ending + series({"__name__": "moved_native", "job": "moved"}, [], b"".join(native)))
 
 
-def test_a_snapshot_gives_equal_answers_and_is_imported_once(shared_cluster: Cluster, tmp_path: Path) -> None:
+def test_a_snapshot_gives_equal_results_and_is_imported_once(shared_cluster: Cluster, tmp_path: Path) -> None:
     end = int(time.time()) - 3 * 86_400
     start = end - 3600 * HOURS
     blocks_of(history(start), tmp_path)

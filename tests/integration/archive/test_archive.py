@@ -25,7 +25,9 @@ def s3(tmp_path: Path) -> Iterator[S3Server]:
         server.stop()
 
 
-def test_a_bucket_with_a_prefix(s3: S3Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_s3_bucket_with_a_prefix_can_be_opened(
+    s3: S3Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     folder = tmp_path / "bucket"
     merge(folder / "team-a", upload(folder / "team-a", map(profile, range(60)), 1), 100)
     upload(folder / "team-a", map(profile, range(50, 70)), 10)

@@ -25,7 +25,7 @@ PROFILES = 60
 
 @contextmanager
 def running(data_dir: Path) -> Iterator[Cluster]:
-    """Run a cluster that merges blocks all the time."""
+    """Run a cluster that compacts blocks continuously."""
     environment = {
         **OF_ANY_TIME,
         "PHLARE_UPLOAD_INTERVAL_SECONDS": "0.5",
@@ -41,7 +41,7 @@ def running(data_dir: Path) -> Iterator[Cluster]:
 
 
 def commands() -> list[str]:
-    """Return the two scripts of the page: backup and restoration."""
+    """Return the page's two scripts: backup and restore."""
     page = (ROOT / "docs" / "operations.md").read_text(encoding="utf-8")
     return re.findall(r"```sh\n(.*?)```", page.partition("\n## Backup\n")[2], re.DOTALL)[:2]
 
@@ -63,7 +63,7 @@ def run(script: str, folder: Path, data_dir: Path) -> str:
     return done.stdout
 
 
-def test_every_profile_is_there_once_afterwards(tmp_path: Path) -> None:
+def test_every_profile_is_restored_exactly_once(tmp_path: Path) -> None:
     now_ms = time.time_ns() // 1_000_000
     start_ms = (now_ms // (24 * HOUR_MS) - 1) * 24 * HOUR_MS
     marks = [f"mark-{number}" for number in range(PROFILES)]
@@ -78,7 +78,7 @@ def test_every_profile_is_there_once_afterwards(tmp_path: Path) -> None:
                 assert push(cluster, marked_profile(mark, time_ns), {"service_name": "shop"}) == 200
 
         store(marks[::2])
-        cluster.manage("flush")  # these are merged while the others are pushed and the backup is made
+        cluster.manage("flush")  # these are compacted while the other profiles are pushed and the backup runs
         store(marks[1:-1:2])
         run(backup, tmp_path, cluster.data_dir)
         store(marks[-1:])

@@ -1,6 +1,6 @@
-"""Rows of the table of harms in docs/operations.md, one after the other on one cluster.
+"""The rows of the failure table in docs/operations.md, in sequence on one cluster.
 
-Those of a damaged database and of damaged blocks with copies have files of their own beside this one.
+A damaged database and damaged blocks with replicas are tested in separate files in this folder.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ from tests.support.cluster.marked_profiles import PROFILE_TYPE, counted_marks, m
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(900)]
 
-#: Far less than a failed merge waits, and than the hour after which a worker compares bucket and catalogue anyway.
+#: Far shorter than the retry delay of a failed compaction, and than the hourly comparison of bucket and catalogue.
 PATIENCE_SECONDS = 180
 HOUR_MS, DAY_MS = 3_600_000, 86_400_000
-#: A midnight long ago. Each test has a day of its own after it.
+#: A midnight long ago. Each test uses a different day after it.
 FIRST_MS = 20_000 * DAY_MS
 SETTINGS = {
     **OF_ANY_TIME,
@@ -51,7 +51,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 def store(cluster: Cluster, day: int) -> dict[str, int]:
-    """Put three profiles of a day into the bucket, and nowhere else; returns their marks."""
+    """Store three profiles of one day only in the bucket, and return their marks."""
     marks = {f"mark-{day}-{hour}": FIRST_MS + day * DAY_MS + hour * HOUR_MS for hour in (1, 2, 3)}
     for mark, time_ms in marks.items():
         assert push(cluster, marked_profile(mark, time_ms * 1_000_000), {"service_name": "shop"}) == 200
@@ -73,8 +73,10 @@ def blocks(cluster: Cluster, day: int, level: int) -> list[Path]:
 
 
 def merged(cluster: Cluster, day: int) -> Path:
-    """Wait until a day is one block."""
-    wait_for(lambda: bool(blocks(cluster, day, 3)) and not blocks(cluster, day, 1), PATIENCE_SECONDS, "it is merged")
+    """Wait until a day is compacted into one block."""
+    wait_for(
+        lambda: bool(blocks(cluster, day, 3)) and not blocks(cluster, day, 1), PATIENCE_SECONDS, "the day is compacted"
+    )
     (block,) = blocks(cluster, day, 3)
     return block
 
@@ -91,18 +93,22 @@ def status(cluster: Cluster, name: str) -> dict[str, Any]:
 
 
 def troubles(cluster: Cluster) -> set[str]:
-    """Return the components of which the status says that something is wrong."""
+    """Return the components that the status reports as unhealthy."""
     components = json.loads(cluster.request("GET", "/api/v1/status")[1])["components"]
     return {one["name"] for one in components if one["health"] != "ok"}
 
 
-def test_the_merge_of_a_killed_worker_goes_on_by_itself(cluster: Cluster) -> None:
+def test_a_compaction_resumes_after_its_worker_is_killed(cluster: Cluster) -> None:
     with cluster.halted("beat"):
         marks = store(cluster, 0)
         meta = blocks(cluster, 0, 1)[0] / "meta.json"
         kept = meta.rename(meta.with_name("kept"))
-        os.mkfifo(meta)  # whoever opens it waits, so the kill is in the middle of the merge
-    wait_for(lambda: sql(cluster, "SELECT state FROM ingest_compactionjob") == [("running",)], 60, "it merges")
+        os.mkfifo(meta)  # opening the pipe blocks, so the kill lands in the middle of the compaction
+    wait_for(
+        lambda: sql(cluster, "SELECT state FROM ingest_compactionjob") == [("running",)],
+        60,
+        "the compaction is running",
+    )
     cluster.kill("worker")
     killed = time.monotonic()
     kept.replace(meta)
@@ -114,7 +120,7 @@ def test_the_merge_of_a_killed_worker_goes_on_by_itself(cluster: Cluster) -> Non
     assert not blocks(cluster, 0, 2), "a day that comes late is not cut into hours first"
 
 
-def test_a_catalogue_that_is_behind_and_stale_partial_files_are_mended_when_a_worker_starts(cluster: Cluster) -> None:
+def test_a_stale_catalogue_and_partial_files_are_repaired_when_a_worker_starts(cluster: Cluster) -> None:
     with cluster.halted("beat"):
         marks = store(cluster, 1)
         for block in blocks(cluster, 1, 1):
@@ -127,14 +133,14 @@ def test_a_catalogue_that_is_behind_and_stale_partial_files_are_mended_when_a_wo
         assert troubles(cluster) <= {"beat and worker"}, "nothing but the beat that this test halts"
         cluster.kill("worker")
 
-    wait_for(lambda: "catalogue_mended" in cluster.log(), PATIENCE_SECONDS, "the log says it")
-    wait_for(lambda: "stale_uploads_removed" in cluster.log(), PATIENCE_SECONDS, "the log says that too")
+    wait_for(lambda: "catalogue_mended" in cluster.log(), PATIENCE_SECONDS, "the first repair is logged")
+    wait_for(lambda: "stale_uploads_removed" in cluster.log(), PATIENCE_SECONDS, "the second repair is logged")
     merged(cluster, 1)
     assert found(cluster, 1) == (marks, True)
     assert (stale.exists(), fresh.exists()) == (False, True)
 
 
-def test_a_missing_block_is_listed_who_allows_it_gets_the_rest_and_one_command_leaves_it_out(cluster: Cluster) -> None:
+def test_a_missing_block_is_listed_allows_partial_results_and_can_be_quarantined(cluster: Cluster) -> None:
     store(cluster, 2)
     lost = merged(cluster, 2)
     rest = store(cluster, 3)
@@ -215,7 +221,8 @@ def test_a_lost_database_pauses_retention_until_the_operator_accepts_it(cluster:
     cluster.kill_everything()
     for file in cluster.data_dir.glob("phlareweb.sqlite3*"):
         file.unlink()
-    (cluster.data_dir / "phlareweb.sqlite3").touch()  # empty: in place of none, tests get one that has its tables
+    # an empty file, because tests replace a missing database with a migrated one
+    (cluster.data_dir / "phlareweb.sqlite3").touch()
     cluster.environment = {**SETTINGS, "PHLARE_LIMIT_COMPACTOR_BLOCKS_RETENTION_PERIOD": "30d"}
     logged = len(cluster.log())
     cluster.start()

@@ -1,4 +1,4 @@
-"""A damaged block of the bucket costs nothing while there are copies of its profiles, and one command leaves it out."""
+"""A damaged block loses no data while its profiles have replicas, and one command quarantines it."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def damage(block: Path) -> None:
         (block / name).write_bytes(b"PAR1")
 
 
-def test_it_is_listed_with_the_command_that_sets_it_aside(tmp_path: Path) -> None:
+def test_a_damaged_block_is_listed_with_the_command_that_quarantines_it(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, environment=QUICK)
     cluster.start()
     try:

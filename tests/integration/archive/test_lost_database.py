@@ -1,4 +1,6 @@
-"""Without its database an installation finds its profiles again; with a damaged one it says what to do."""
+"""An installation recovers its profiles after losing its database, and explains what to do if the database
+is damaged.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +36,7 @@ def test_an_upgraded_database_is_paired_with_its_bucket_without_an_incident(tmp_
     assert "generation 2" in run(tmp_path, "backup", str(tmp_path / "backup")).stdout
 
 
-def test_a_damaged_database_is_refused_with_the_commands_that_help(tmp_path: Path) -> None:
+def test_a_damaged_database_is_rejected_with_recovery_commands(tmp_path: Path) -> None:
     database = tmp_path / "phlareweb.sqlite3"
     database.write_bytes(b"SQLite format 3" + b"\xff" * 9000)
     refused = run(tmp_path, "up", "--port=1")

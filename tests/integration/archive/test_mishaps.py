@@ -1,7 +1,7 @@
 """Two mishaps in a row, then a backup and a restore, by the commands that an operator or cron would run.
 
-Every case ends with all profiles, settings and deletions. Where the backup is refused, the message must name the cause,
-and the case goes on with the remedy that it gives. The tests run each mishap as the first and as the second;
+Every case ends with all profiles, settings and deletions. If the backup is rejected, the message must name the cause,
+and the test applies the suggested remedy. The tests run each mishap as the first and as the second;
 ``PHLARE_CHAOS_LONG=1`` runs all pairs.
 """
 
@@ -151,7 +151,7 @@ def block_damaged_in_backup(site: Site) -> None:
 
 
 def backup_killed(site: Site) -> None:
-    """Kill a backup while it reads a copy, which is a pipe for the time being. A backup that is refused just ends."""
+    """Kill a backup while it reads a copy that is temporarily a pipe. A rejected backup just exits."""
     copy = site.backup / "bucket" / site.first_block / "meta.json"
     original = copy.rename(site.root / "original")
     os.mkfifo(copy)
@@ -183,7 +183,7 @@ PAIRS = list(itertools.permutations(MISHAPS, 2) if IS_LONG else itertools.pairwi
 
 
 def back_up_after(site: Site, mishaps: tuple[Mishap, ...], good_block: Path) -> None:
-    """Cause the mishaps and make a backup, following the advice of each refusal."""
+    """Cause the mishaps and make a backup, following the advice of each error message."""
     for mishap in mishaps:
         mishap(site)
     causes = {database_lost: REPLACED, database_damaged: "database is unavailable or damaged", database_older: ""}

@@ -1,4 +1,6 @@
-"""The bucket refuses connections for a while (ten minutes in the long run): nothing is refused, and blocks follow."""
+"""The bucket refuses connections (for ten minutes in the long run). No push is rejected, and blocks are
+uploaded later.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +15,7 @@ from tests.support.cluster.s3_server import S3Server
 pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(3600)]
 
 
-def test_object_storage_may_be_away(tmp_path: Path) -> None:
+def test_a_bucket_outage_rejects_no_push(tmp_path: Path) -> None:
     store = S3Server(tmp_path / "s3.log")
     store.start()
     cluster = Cluster(tmp_path / "data", environment={**QUICK, **store.environment()})

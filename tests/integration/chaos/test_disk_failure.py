@@ -1,4 +1,6 @@
-"""The disk of one ingester of three is full, or takes half a second to flush: pushes are neither refused nor slower."""
+"""The disk of one of three ingesters is full, or takes half a second to flush. Pushes are neither rejected
+nor slower.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +17,7 @@ from tests.support.cluster.fault_runs import QUICK, fault_seconds, run_fault
 pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(3600)]
 
 VICTIM = "ingester-0"
-#: Python runs a module of this name at its start. This one makes flushes slow while a file exists.
+#: Python imports a module of this name at start-up. This module slows down flushes while a trigger file exists.
 SLOW_DISK = """
 import os, time
 def slowed(flush):
@@ -31,13 +33,13 @@ os.fsync, os.fdatasync = slowed(os.fsync), slowed(os.fdatasync)
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Where the cluster and what harms it are."""
+    """The folder of the cluster and of the fault injection files."""
     return tmp_path_factory.mktemp("disks")
 
 
 @pytest.fixture(scope="module")
 def small_disk(folder: Path) -> Iterator[Path]:
-    """A file system of 48 MiB where the victim keeps its log and blocks."""
+    """A 48 MiB file system for the victim's WAL and blocks."""
     if os.geteuid() != 0:
         pytest.skip("mounting a small file system needs root")
     mounted = folder / "data" / "ingesters" / VICTIM
@@ -64,7 +66,7 @@ def cluster(folder: Path, small_disk: Path) -> Iterator[Cluster]:
     made.kill_everything()
 
 
-def test_a_full_disk(cluster: Cluster, small_disk: Path) -> None:
+def test_pushes_survive_one_full_disk(cluster: Cluster, small_disk: Path) -> None:
     ballast = small_disk / "ballast"
 
     def fill() -> None:
@@ -80,7 +82,7 @@ def test_a_full_disk(cluster: Cluster, small_disk: Path) -> None:
     assert outcome.refused == 0, outcome
 
 
-def test_a_slow_disk(cluster: Cluster, folder: Path) -> None:
+def test_pushes_survive_one_slow_disk(cluster: Cluster, folder: Path) -> None:
     switch = folder / "slow"
     outcome = run_fault(cluster, "a disk is slow", switch.touch, switch.unlink, fault_seconds(8, 60), ingesters=3)
     assert outcome.refused == 0, outcome

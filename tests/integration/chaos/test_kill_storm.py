@@ -22,7 +22,7 @@ SEED = int(os.environ.get("PHLARE_CHAOS_SEED", str(int(time.time()))))
 VICTIMS = ("ingester-0", "ingester-1", "ingester-2", "web", "worker", "beat", "redis")
 
 
-def test_a_storm_of_kills(tmp_path: Path) -> None:
+def test_no_push_is_lost_in_a_storm_of_kills(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path / "data", environment=QUICK)
     cluster.start()
     rng = random.Random(SEED)

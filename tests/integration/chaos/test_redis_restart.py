@@ -1,4 +1,4 @@
-"""Redis is killed under load and returns: empty, or with what it had written to its own disk."""
+"""Redis is killed under load and restarts, either empty or with its persisted data."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class OwnRedis:
         assert program is not None
         options = ("--port", str(self._port), "--dir", str(self._folder), "--save", "", "--appendonly", "yes")
         self._process = subprocess.Popen([str(program), *options], stdout=subprocess.DEVNULL)
-        wait_for(self._answers, 90, "Redis answers")
+        wait_for(self._answers, 90, "Redis responds")
 
     def kill(self) -> None:
         assert self._process is not None
@@ -70,11 +70,11 @@ def cluster(tmp_path_factory: pytest.TempPathFactory, server: OwnRedis) -> Itera
     made.kill_everything()
 
 
-def test_redis_comes_back_with_its_data(cluster: Cluster, server: OwnRedis) -> None:
+def test_pushes_survive_a_redis_restart_with_data(cluster: Cluster, server: OwnRedis) -> None:
     run_fault(cluster, "Redis restarts with its data", server.kill, server.start, fault_seconds(3, 60), ingesters=3)
 
 
-def test_redis_comes_back_empty(cluster: Cluster, server: OwnRedis) -> None:
+def test_pushes_survive_an_empty_redis_restart(cluster: Cluster, server: OwnRedis) -> None:
     def return_empty() -> None:
         server.lose_everything()
         server.start()

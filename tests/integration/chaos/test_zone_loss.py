@@ -1,4 +1,4 @@
-"""Six ingesters in three zones: one zone is halted, or killed again and again, and nobody notices."""
+"""Six ingesters in three zones. Clients are unaffected when one zone is suspended or repeatedly killed."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.support.cluster.fault_runs import QUICK, fault_seconds, run_fault
 pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(3600)]
 
 INGESTERS = 6
-#: ``up`` deals zones in turn: ingester 0 and 3 are in the first of three.
+#: ``up`` assigns zones round-robin, so ingesters 0 and 3 are in the first of three zones.
 ZONE_A = ("ingester-0", "ingester-3")
 
 
@@ -28,7 +28,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     made.kill_everything()
 
 
-def test_a_zone_that_hangs_beyond_its_heartbeat_timeout(cluster: Cluster) -> None:
+def test_pushes_survive_a_zone_that_hangs_beyond_its_heartbeat_timeout(cluster: Cluster) -> None:
     def send(number: signal.Signals) -> None:
         for role in ZONE_A:
             for pid in cluster.pids(role):
@@ -45,7 +45,7 @@ def test_a_zone_that_hangs_beyond_its_heartbeat_timeout(cluster: Cluster) -> Non
     assert outcome.refused == 0, outcome
 
 
-def test_a_zone_that_is_killed(cluster: Cluster) -> None:
+def test_pushes_survive_a_killed_zone(cluster: Cluster) -> None:
     outcome = run_fault(
         cluster,
         "a zone is killed",

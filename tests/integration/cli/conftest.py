@@ -16,14 +16,14 @@ from ingest.demo.schedule import ROLLOUT_SECONDS
 from tests.support.cluster import launcher
 from tests.support.cluster.cluster import ROOT, Cluster, clean_environment
 
-#: Whenever the tests run, each version of the checkout has run for half a stretch of the rollout or longer.
+#: Whenever the tests run, each version of the checkout has run for at least half a rollout period.
 HOURS = 1.5 * ROLLOUT_SECONDS / 3600
 
 Run = Callable[..., "subprocess.CompletedProcess[str]"]
 
 
 class Chat(BaseHTTPRequestHandler):
-    """Keeps the messages that it is sent."""
+    """Records the messages that it receives."""
 
     messages: list[dict[str, Any]] = []
 
@@ -34,12 +34,12 @@ class Chat(BaseHTTPRequestHandler):
         self.end_headers()
 
     def log_message(self, *_: object) -> None:
-        """Say nothing."""
+        """Suppress the request log."""
 
 
 @pytest.fixture(scope="package")
 def chat() -> Iterator[str]:
-    """The address of a chat that is told of alerts."""
+    """The URL of a chat that receives alerts."""
     server = HTTPServer(("127.0.0.1", 0), Chat)
     Thread(target=server.serve_forever, daemon=True).start()
     yield f"http://127.0.0.1:{server.server_port}/"

@@ -1,4 +1,6 @@
-"""A stripped program, profiled by OpenTelemetry: addresses at once, functions after its debug information came."""
+"""A stripped program profiled by OpenTelemetry shows addresses at first, and functions once debug information is
+uploaded.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +21,7 @@ SELECTOR = '{service_name="native-shop"}'
 
 
 def profile_of(made: Program) -> bytes:
-    """Return what a profiler of the host sends, which knows no functions: the address relative to the file."""
+    """Return a host profiler's request, which has file-relative addresses and no function names."""
     request = Request()
     build_id = request.attribute("process.executable.build_id.gnu", made.build_id)
     request.dictionary.mapping_table.add(
@@ -38,7 +40,7 @@ def profile_of(made: Program) -> bytes:
 
 
 @pytest.mark.parametrize("source", ["shop.cpp", "shop.rs"])
-def test_functions_replace_addresses_also_in_what_was_stored_before(
+def test_symbolization_also_applies_to_profiles_stored_earlier(
     cluster: Cluster, phlare: Run, source: str, tmp_path: Path
 ) -> None:
     made = program(source)

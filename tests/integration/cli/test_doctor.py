@@ -1,4 +1,4 @@
-"""``phlare doctor`` against a cluster that is well, and against everything that can be wrong with it or its agents."""
+"""``phlare doctor`` against a healthy cluster, and against each fault of the cluster or its agents."""
 
 from __future__ import annotations
 
@@ -21,26 +21,26 @@ def verdicts(output: str) -> dict[str, str]:
     return {one["hop"]: one["verdict"] for one in json.loads(output)["findings"]}
 
 
-def test_every_hop_of_a_cluster_that_is_well_is_ok(cluster: Cluster, phlare: Run) -> None:
+def test_every_check_passes_on_a_healthy_cluster(cluster: Cluster, phlare: Run) -> None:
     token = (cluster.data_dir / "admin_token").read_text().strip()
     ended = phlare("doctor", "--json", "--flush", PHLARE_ADMIN_TOKEN=token)
 
     assert ended.returncode == 0, ended.stdout + ended.stderr
     found = verdicts(ended.stdout)
     found.pop("this machine", None)  # other programs run here
-    found.pop("agents", None)  # notes on what other tests have pushed, which come with time
+    found.pop("agents", None)  # notes about other tests' pushes, which appear over time
     assert set(found.values()) == {"ok"}
     assert "bucket" in found
 
 
-def test_it_can_be_asked_again_at_once(phlare: Run) -> None:
+def test_doctor_can_run_again_immediately(phlare: Run) -> None:
     for _ in range(3):
         ended = phlare("doctor", "--json")
         assert ended.returncode == 0, ended.stdout
         assert verdicts(ended.stdout)["read from ingesters"] == "ok"
 
 
-def test_nobody_at_the_address(phlare: Run) -> None:
+def test_doctor_reports_an_unreachable_server(phlare: Run) -> None:
     ended = phlare("doctor", "--url", "http://127.0.0.1:1")
 
     assert ended.returncode == 1
@@ -51,7 +51,7 @@ def test_nobody_at_the_address(phlare: Run) -> None:
 
 @pytest.fixture
 def other_server() -> Iterator[str]:
-    """A web server that is something else."""
+    """A web server that is not phlareweb."""
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), http.server.SimpleHTTPRequestHandler)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     yield f"http://127.0.0.1:{server.server_port}"
@@ -59,14 +59,14 @@ def other_server() -> Iterator[str]:
     server.server_close()
 
 
-def test_somebody_else_at_the_address(phlare: Run, other_server: str) -> None:
+def test_doctor_reports_a_different_server_at_the_url(phlare: Run, other_server: str) -> None:
     ended = phlare("doctor", "--json", "--url", other_server)
 
     assert ended.returncode == 1
     assert verdicts(ended.stdout) == {"server": "failed"}
 
 
-def test_ingesters_that_do_not_answer(cluster: Cluster, phlare: Run) -> None:
+def test_doctor_reports_unresponsive_ingesters(cluster: Cluster, phlare: Run) -> None:
     with cluster.halted("ingester-0", "ingester-1"):
         ended = phlare("doctor", "--json")
 
@@ -77,7 +77,7 @@ def test_ingesters_that_do_not_answer(cluster: Cluster, phlare: Run) -> None:
     assert "/ring" in last["advice"]
 
 
-def test_a_program_whose_agent_does_not_see_its_forks(cluster: Cluster, phlare: Run) -> None:
+def test_doctor_reports_an_agent_that_misses_forked_processes(cluster: Cluster, phlare: Run) -> None:
     program = ROOT / "tests/integration/clients/programs/forking_app.py"
     command = [sys.executable, str(program), f"http://127.0.0.1:{cluster.port}", "forking"]
     with subprocess.Popen(command, stdin=subprocess.PIPE) as parent:

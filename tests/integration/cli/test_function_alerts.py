@@ -1,4 +1,6 @@
-"""Rules on the share of a function fire, that of the demo and one from the admin, and a webhook hears of each once."""
+"""Rules on a function's share fire (the demo's rule and one added in the admin), and a webhook receives each alert
+once.
+"""
 
 from __future__ import annotations
 
@@ -39,10 +41,10 @@ def add_in_the_admin(cluster: Cluster, page: str, form: dict[str, str]) -> None:
             assert "errornote" not in answer.read().decode()
 
 
-def test_a_function_that_takes_a_fifth_of_the_cpu_time_is_told_of(cluster: Cluster) -> None:
+def test_a_function_that_takes_a_fifth_of_the_cpu_time_triggers_a_notification(cluster: Cluster) -> None:
     group = {"tenant": "anonymous", "namespace": "shop", "text": OF_ANY_RELEASE}
     add_in_the_admin(cluster, "/admin/ingest/rulegroup/add/", group)
-    wait_for(lambda: len(Chat.messages) >= 2, 120, "a message of each rule")
+    wait_for(lambda: len(Chat.messages) >= 2, 120, "each rule sends a notification")
     messages = {message["groupLabels"]["alertname"]: message for message in Chat.messages}
     assert messages.keys() == {"SlowTaxes", "TaxesOfAnyRelease"}
     message = messages["SlowTaxes"]
@@ -57,7 +59,7 @@ def test_a_function_that_takes_a_fifth_of_the_cpu_time_is_told_of(cluster: Clust
     assert (status, shown) == (200, expected)
 
 
-def test_what_a_recording_rule_finds_is_asked_for_like_any_metric(cluster: Cluster) -> None:
+def test_a_recording_rule_can_be_queried_like_any_metric(cluster: Cluster) -> None:
     address = "/prometheus/config/v1/rules/recorded"
     group = b"{name: three, labels: {by: rule}, rules: [{record: 'always:three', expr: vector(3)}]}"
     assert cluster.request("POST", address, group)[0] == 202
@@ -69,17 +71,19 @@ def test_what_a_recording_rule_finds_is_asked_for_like_any_metric(cluster: Clust
         ]
         return bool(found)
 
-    wait_for(is_there, 120, "a sample of the rule")
+    wait_for(is_there, 120, "the rule records a sample")
     assert found[0]["metric"] == {"__name__": "always:three", "by": "rule"}
     assert cluster.request("DELETE", address)[0] == 202
 
 
-def test_people_see_who_is_told_and_test_it(cluster: Cluster) -> None:
+def test_users_can_list_and_test_receivers(cluster: Cluster) -> None:
     def receivers() -> dict[str, Any]:
         found: dict[str, Any] = json.loads(cluster.request("GET", "/api/v1/receivers")[1])
         return found
 
-    wait_for(lambda: receivers()["is_known"] and receivers()["receivers"][0]["told_at"], 120, "a message to the chat")
+    wait_for(
+        lambda: receivers()["is_known"] and receivers()["receivers"][0]["told_at"], 120, "the chat receives a message"
+    )
     (chat,) = receivers()["receivers"]
     assert (chat["name"], chat["kind"], chat["problem"], chat["failing_since"]) == ("webhook", "webhook", "", None)
     before = len(Chat.messages)

@@ -1,4 +1,4 @@
-"""Two pods hold 150 MB together: whoever asks hears just that, in whatever way and for whatever range."""
+"""Two pods hold 150 MB together. Every API reports that value, for every range."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def now_ns() -> int:
 
 @pytest.fixture(scope="module")
 def ask(cluster: Cluster, now_ns: int) -> Any:
-    """Push four profiles of each pod, a minute apart; return what asks the server."""
+    """Push four profiles per pod, a minute apart, and return a function that queries the server."""
     for minute in range(1, 5):
         for pod, size in (("a", 100_000_000), ("b", 50_000_000)):
             time_ns = now_ns - minute * 60 * 10**9
@@ -50,7 +50,7 @@ def ask(cluster: Cluster, now_ns: int) -> Any:
 
 
 @pytest.mark.parametrize("start", ["now-30m", "now-24h", "now-30d"])
-def test_over_http(ask: Any, start: str) -> None:
+def test_the_gauge_is_consistent_over_http(ask: Any, start: str) -> None:
     selected = {"query": SELECTOR, "profile_type": TYPE, "from": start}
     graph = ask("/api/v1/flamegraph", **selected)
     assert (graph["total"], graph["in_use"], graph["profiles"]) == (WHOLE, True, 8)
@@ -72,7 +72,7 @@ def test_over_http(ask: Any, start: str) -> None:
     assert service["memory"]["now"] == WHOLE
 
 
-def test_over_connect_promql_and_for_coding_agents(ask: Any, now_ns: int) -> None:
+def test_the_gauge_is_consistent_over_connect_promql_and_mcp(ask: Any, now_ns: int) -> None:
     now_ms = time.time_ns() // 10**6
     selected = {"profileTypeID": TYPE, "labelSelector": SELECTOR, "start": now_ms - 1_800_000, "end": now_ms}
     graph = ask("/querier.v1.QuerierService/SelectMergeStacktraces", selected)["flamegraph"]
@@ -89,7 +89,7 @@ def test_over_connect_promql_and_for_coding_agents(ask: Any, now_ns: int) -> Non
     assert "143 MiB in use on average, from 8 profiles" in said["result"]["content"][0]["text"]
 
 
-def test_by_commands(ask: Any, phlare: Run, tmp_path: Path) -> None:
+def test_the_gauge_is_consistent_in_the_cli(ask: Any, phlare: Run, tmp_path: Path) -> None:
     top = phlare("top", SELECTOR, "--type", TYPE).stdout
     assert top.startswith("143.1 MiB in use on average, from 8 profiles, 2 functions\n")
     ended = phlare("export", SELECTOR, "--type", TYPE, "--output", str(tmp_path / "exported"))

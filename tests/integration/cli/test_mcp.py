@@ -1,4 +1,4 @@
-"""A program with the official SDK and no model finds the slow function of the demo: few calls, few bytes."""
+"""A scripted client of the official MCP SDK finds the demo's slow function in few calls and few bytes."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ MOST_CALLS, MOST_BYTES = 6, 20_000
 
 
 class Agent:
-    """Keeps what it was told."""
+    """Records the tool results."""
 
     def __init__(self, client: Client) -> None:
         self.client = client
@@ -56,12 +56,12 @@ def test_the_slow_function_of_the_demo_is_found_with_its_caller_and_line(cluster
     assert sum(len(text.encode()) for text in agent.told) <= MOST_BYTES
 
 
-def test_a_service_without_data_is_explained_by_its_refused_push(cluster: Cluster) -> None:
+def test_a_service_without_data_is_explained_by_its_rejected_push(cluster: Cluster) -> None:
     assert push(cluster, b"no profile", {"service_name": "broken"}) == 400
 
     async def why(client: Client) -> str:
         return await text_of(client, "why_no_data", service="broken")
 
     url = f"http://127.0.0.1:{cluster.port}/mcp"
-    wait_for(lambda: "malformed_profile" in run_against_server(why, url), 30, "the push in the inbox")
+    wait_for(lambda: "malformed_profile" in run_against_server(why, url), 30, "the push is in the inbox")
     assert 'No data is stored for {service_name="broken"}' in run_against_server(why, url)

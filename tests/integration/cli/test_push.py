@@ -36,12 +36,12 @@ def push(phlare: Run, file: Path, service: str, *options: str) -> dict[str, Any]
     return result
 
 
-def test_options_say_what_a_file_of_stacks_counts(phlare: Run, stacks: Path) -> None:
+def test_options_set_the_profile_type_of_a_stacks_file(phlare: Run, stacks: Path) -> None:
     options = ("--type", "cpu", "--sample-rate", "100", "-l", "region=eu", "--time", "now-5m")
     result = push(phlare, stacks, "cli-stacks", *options)
 
     assert (result["stored"], result["format"], result["reason"]) == (1, "collapsed", "")
-    wait_for(lambda: total(phlare, "cli-stacks") == 15 * 10_000_000, 90, "its samples are there")
+    wait_for(lambda: total(phlare, "cli-stacks") == 15 * 10_000_000, 90, "the samples are stored")
 
 
 def test_a_file_pushed_again_counts_once_unless_it_is_given_a_time(phlare: Run, stacks: Path) -> None:
@@ -86,14 +86,14 @@ def test_a_retry_after_a_lost_response_counts_once(
     wait_for(lambda: total(phlare, service) == 15, 90, "the file counts once")
 
 
-def test_standard_input_is_a_file_too(phlare: Run) -> None:
+def test_push_reads_standard_input(phlare: Run) -> None:
     ended = phlare("push", "-", "--service", "cli-pipe", "--type", "cpu", input_text="main;run 7\n")
 
     assert ended.returncode == 0, ended.stderr
     assert "1 profile in " in ended.stdout
 
 
-def test_one_bad_file_costs_the_others_nothing(phlare: Run, stacks: Path, tmp_path: Path) -> None:
+def test_one_bad_file_does_not_affect_the_other_files(phlare: Run, stacks: Path, tmp_path: Path) -> None:
     bad, missing = tmp_path / "bad.pb.gz", tmp_path / "missing.pb"
     bad.write_bytes(b"\x1f\x8b not gzip")
     recording = tmp_path / "good.pb"
@@ -106,14 +106,14 @@ def test_one_bad_file_costs_the_others_nothing(phlare: Run, stacks: Path, tmp_pa
     assert ended.stdout.count(", as ") == 2
 
 
-def test_a_label_without_a_value_is_wrong_use(phlare: Run, stacks: Path) -> None:
+def test_a_label_without_a_value_is_a_usage_error(phlare: Run, stacks: Path) -> None:
     ended = phlare("push", str(stacks), "-l", "region")
 
     assert ended.returncode == 2
     assert "name=value" in ended.stderr
 
 
-def test_limits_are_listed_with_what_is_used(cluster: Cluster, phlare: Run) -> None:
+def test_limits_are_listed_with_their_usage(cluster: Cluster, phlare: Run) -> None:
     cluster.manage("tenant", "set", "anonymous", "max-query-length", "365d")
 
     def is_in_force() -> bool:

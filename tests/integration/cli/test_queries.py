@@ -26,7 +26,7 @@ def document(phlare: Run, *arguments: str) -> dict[str, object]:
     return read
 
 
-def test_the_release_that_got_slower_is_told_with_the_function_that_did_it(phlare: Run) -> None:
+def test_the_slower_release_is_reported_with_the_responsible_function(phlare: Run) -> None:
     releases = ("compare", "--service", "checkout", "--base", 'version="1.4.0"', "--head")
     slower = phlare(*releases, 'version="1.5.0"', "--fail-if", "+2pp")
     assert slower.stdout.splitlines()[0].startswith("load_tax_rate is new: "), slower.stdout + slower.stderr
@@ -42,7 +42,7 @@ def test_types_are_listed(phlare: Run) -> None:
     assert listed == sorted(listed)
 
 
-def test_a_call_tree_begins_with_everything(phlare: Run) -> None:
+def test_a_call_tree_starts_at_the_total(phlare: Run) -> None:
     lines = phlare("query", CHECKOUT).stdout.splitlines()
 
     assert re.fullmatch(r" *\S+ \S+  100\.0 %  total", lines[0])
@@ -58,9 +58,9 @@ def test_top_has_the_same_total_as_the_tree_and_is_sorted(phlare: Run) -> None:
     assert "function" in phlare("top", CHECKOUT).stdout
 
 
-def test_a_type_may_stand_in_the_selector_or_beside_it(phlare: Run) -> None:
+def test_the_type_can_be_given_inside_or_outside_the_selector(phlare: Run) -> None:
     now = int(time.time())
-    fixed = ("--from", str(now - 7200), "--until", str(now - 120))  # the average of a gauge moves with its range
+    fixed = ("--from", str(now - 7200), "--until", str(now - 120))  # a gauge's average depends on the range
     beside = document(phlare, "top", '{service_name="catalog"}', "--type", MEMORY, *fixed)
     inside = document(phlare, "top", MEMORY + '{service_name="catalog"}', *fixed)
 
@@ -68,7 +68,7 @@ def test_a_type_may_stand_in_the_selector_or_beside_it(phlare: Run) -> None:
     assert beside["total"] == inside["total"]
 
 
-def test_a_regression_stands_at_the_top_of_a_diff(phlare: Run) -> None:
+def test_a_regression_is_listed_first_in_a_diff(phlare: Run) -> None:
     old, new = '{service_name="checkout", version="1.4.0"}', '{service_name="checkout", version="1.5.0"}'
     changes = document(phlare, "diff", new, "--against", old)
 
@@ -79,14 +79,14 @@ def test_a_regression_stands_at_the_top_of_a_diff(phlare: Run) -> None:
     assert "load_tax_rate" in "".join(shown.stdout.splitlines()[:6])
 
 
-def test_a_diff_with_nothing_is_wrong_use(phlare: Run) -> None:
+def test_a_diff_without_a_baseline_is_a_usage_error(phlare: Run) -> None:
     ended = phlare("diff", CHECKOUT)
 
     assert ended.returncode == 2
     assert "--against" in ended.stderr
 
 
-def test_an_export_is_a_file_that_pprof_reads(phlare: Run, tmp_path: Path) -> None:
+def test_pprof_can_read_an_export(phlare: Run, tmp_path: Path) -> None:
     path = tmp_path / "checkout.pb.gz"
     told = document(phlare, "export", CHECKOUT, "-o", str(path))
 
@@ -111,7 +111,7 @@ def test_an_export_can_be_piped(phlare: Run) -> None:
         (("query", "{}", "--from", "now-2h", "--until", "now-3h"), "after"),
     ],
 )
-def test_a_refusal_is_a_sentence_and_an_exit_code(phlare: Run, arguments: tuple[str, ...], said: str) -> None:
+def test_a_rejection_gives_a_message_and_an_exit_code(phlare: Run, arguments: tuple[str, ...], said: str) -> None:
     ended = phlare(*arguments)
 
     assert ended.returncode == 1
@@ -126,7 +126,7 @@ def test_a_range_without_data_says_what_to_do(phlare: Run) -> None:
     assert "phlare doctor" in ended.stderr
 
 
-def test_no_server_is_an_exit_code_of_its_own(phlare: Run) -> None:
+def test_an_unreachable_server_has_its_own_exit_code(phlare: Run) -> None:
     ended = phlare("types", PHLARE_URL="http://127.0.0.1:1")
 
     assert ended.returncode == 3

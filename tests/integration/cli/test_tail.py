@@ -1,4 +1,4 @@
-"""``phlare tail`` against a real cluster: what is pushed while it looks is a line, and so is what was refused."""
+"""``phlare tail`` against a real cluster prints a line for each stored or rejected push."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, wait
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
 
-def test_pushes_appear_while_it_runs_and_ctrl_c_ends_it(cluster: Cluster, phlare: Run, tmp_path: Path) -> None:
+def test_pushes_appear_while_tail_runs_and_ctrl_c_stops_it(cluster: Cluster, phlare: Run, tmp_path: Path) -> None:
     output = tmp_path / "tail.jsonl"
     with output.open("wb") as stream:
         process = subprocess.Popen(
@@ -42,7 +42,7 @@ def test_pushes_appear_while_it_runs_and_ctrl_c_ends_it(cluster: Cluster, phlare
             verdicts = {(row["service_name"], row["verdict"]) for row in rows}
             return ("tail-good", "accepted") in verdicts and any(verdict == "rejected" for _, verdict in verdicts)
 
-        wait_for(is_seen, 60, "both pushes are rows")
+        wait_for(is_seen, 60, "both pushes are printed")
         process.send_signal(signal.SIGINT)
         assert process.wait(30) == 0
     finally:
@@ -50,7 +50,7 @@ def test_pushes_appear_while_it_runs_and_ctrl_c_ends_it(cluster: Cluster, phlare
     assert "Traceback" not in output.read_text()
 
 
-def test_only_trouble_is_shown_when_asked_for(phlare: Run) -> None:
+def test_tail_can_show_only_problems(phlare: Run) -> None:
     ended = phlare("tail", "--once", "--trouble", "--json")
 
     assert ended.returncode == 0, ended.stderr

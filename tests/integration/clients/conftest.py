@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-#: profilecli is built from a checkout of Pyroscope and not from a registry: ``make profilecli`` says where it is.
+#: profilecli is built from a Pyroscope checkout, not from a registry. ``make profilecli`` passes its path.
 collect_ignore = [] if os.environ.get("PHLARE_PROFILECLI") else ["test_profilecli.py"]
-#: What registries have today is no claim about this code: ``make clients`` asks for it.
+#: These tests depend on the registries' latest releases, not only on this code. ``make clients`` runs them.
 collect_ignore += [] if os.environ.get("PHLARE_NEWEST_CLIENTS") else ["newest"]

@@ -1,7 +1,7 @@
-"""What ``profilecli canary-exporter --query-probe-set=extended`` pushes and asks, and what it wants to hear.
+"""The pushes, queries and expectations of ``profilecli canary-exporter --query-probe-set=extended``.
 
-It runs beside Pyroscope and raises an alarm when a probe fails. The program itself cannot be built from a registry, so
-its probes are spelled out here: all of them ask about the five seconds from the very time of the profiles on.
+The exporter runs next to Pyroscope and alerts when a probe fails. It cannot be built from a registry, so its probes are
+reproduced here. Each queries the five seconds that start exactly at the profiles' timestamp.
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ JSON = {"Content-Type": "application/json"}
 
 @dataclass(frozen=True)
 class Probe:
-    """A cluster that has the profiles of one round."""
+    """A cluster that holds the profiles of one probe cycle."""
 
     cluster: Cluster
     now_ms: int
 
     def ask(self, method: str, **question: Any) -> dict[str, Any]:
-        """Ask the querier about the round."""
+        """Query the cycle's time range."""
         body = {"start": self.now_ms, "end": self.now_ms + 5000, **question}
         path = f"/querier.v1.QuerierService/{method}"
         status, answer, _ = self.cluster.request("POST", path, json.dumps(body).encode(), JSON)
@@ -47,7 +47,7 @@ class Probe:
         return found
 
     def about(self, method: str, profile_type: str = PPROF_TYPE, **question: Any) -> dict[str, Any]:
-        """Ask about one profile type of the exporter."""
+        """Query one of the exporter's profile types."""
         return self.ask(method, labelSelector=SELECTOR, profileTypeID=profile_type, **question)
 
 
@@ -92,7 +92,7 @@ def otlp(time_ns: int, method: str) -> Any:
 
 @pytest.fixture(scope="module")
 def probe(shared_cluster: Cluster) -> Probe:
-    """One round of pushes, all of the same time, which is not a whole millisecond."""
+    """One cycle of pushes, all with the same timestamp, which is not a whole millisecond."""
     time_ns = time.time_ns() // 1_000_000 * 1_000_000 + 700_000
     labels = {
         "__name__": "deadmans_switch", "service_name": SERVICE, "job": "canary-exporter", "instance": "here",
@@ -110,7 +110,9 @@ def probe(shared_cluster: Cluster) -> Probe:
         status, answer, _ = shared_cluster.request("POST", path, body, {"Content-Type": content_type})
         assert status == 200, answer[:1000]
     asked = Probe(shared_cluster, time_ns // 1_000_000)
-    wait_for(lambda: len(asked.ask("ProfileTypes").get("profileTypes", [])) >= 2, 90, "what was pushed is there")
+    wait_for(
+        lambda: len(asked.ask("ProfileTypes").get("profileTypes", [])) >= 2, 90, "the pushed profiles are queryable"
+    )
     return asked
 
 
@@ -128,7 +130,7 @@ def test_profiles_come_back_as_pprof(probe: Probe, profile_type: str, stacks: di
     assert {">".join(frames[at] for at in one.location_id): one.value[0] for one in profile.sample} == stacks
 
 
-def test_profile_types_series_and_labels(probe: Probe) -> None:
+def test_profile_types_series_and_labels_are_listed(probe: Probe) -> None:
     assert PPROF_TYPE in {one["ID"] for one in probe.ask("ProfileTypes")["profileTypes"]}
     series = probe.ask("Series", labelNames=["service_name", "__profile_type__"])["labelsSet"]
     pairs = [{label["name"]: label["value"] for label in one["labels"]} for one in series]
@@ -152,7 +154,7 @@ def test_the_timeline_has_one_point_and_its_exemplar(probe: Probe) -> None:
     assert (len(graph["names"]), len(graph["levels"])) == (3, 3)
 
 
-def test_flame_graphs_of_everything_and_of_a_span(probe: Probe) -> None:
+def test_flame_graphs_of_all_samples_and_of_a_span_are_correct(probe: Probe) -> None:
     graph = probe.about("SelectMergeStacktraces")["flamegraph"]
     assert (len(graph["names"]), len(graph["levels"])) == (3, 3)
     graph = probe.about("SelectMergeSpanProfile", spanSelector=[SPAN])["flamegraph"]
@@ -162,7 +164,7 @@ def test_flame_graphs_of_everything_and_of_a_span(probe: Probe) -> None:
 @pytest.mark.parametrize(
     ("path", "sides"), [("/pyroscope/render", [""]), ("/pyroscope/render-diff", ["left", "right"])]
 )
-def test_the_pages_of_the_first_pyroscope(probe: Probe, path: str, sides: list[str]) -> None:
+def test_the_legacy_pyroscope_endpoints_work(probe: Probe, path: str, sides: list[str]) -> None:
     asked = {"query": PPROF_TYPE + SELECTOR, "from": probe.now_ms, "until": probe.now_ms + 5000}
     names = {side + (name.capitalize() if side else name): value for side in sides for name, value in asked.items()}
     status, answer, _ = probe.cluster.request("GET", f"{path}?{urlencode(names)}")
@@ -171,7 +173,7 @@ def test_the_pages_of_the_first_pyroscope(probe: Probe, path: str, sides: list[s
     assert (len(graph["names"]), len(graph["levels"])) == (3, 3)
 
 
-def test_statistics_know_of_data(probe: Probe) -> None:
+def test_statistics_report_data(probe: Probe) -> None:
     stats = probe.ask("GetProfileStats", start=None, end=None)
     assert stats["dataIngested"]
     assert int(stats["oldestProfileTime"]) <= probe.now_ms <= int(stats["newestProfileTime"])

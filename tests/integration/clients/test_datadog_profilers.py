@@ -1,4 +1,4 @@
-"""Programs under Datadog's profilers, unmodified: only the address is ours."""
+"""Programs under Datadog's unmodified profilers, configured only with our URL."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ from tests.support.formats.datadog import ALLOCATED, ALLOCATIONS, CPU, DELAY, EX
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 
 HERE = Path(__file__).parent / "datadog"
-#: Most of the CPU time of a short run would be that of the profilers themselves, which load.
+#: In a shorter run, loading the profilers would take most of the CPU time.
 SECONDS = 10
 INPUT = "/profiling/v1/input"
 RECORDING = "main"
 MONITORS = "mutex:delay:nanoseconds:mutex:count"
-#: What Java says whenever it has an agent, and what profilers say of themselves.
+#: Java's standard output when it has an agent, and the profilers' own messages.
 HARMLESS = re.compile(r"VM warning: Sharing is only supported| INFO:? ")
 
 
@@ -41,8 +41,8 @@ class Client:
     """A profiler and a program that it runs."""
 
     command: Callable[[], list[str]]
-    settings: dict[str, str]  #: that turn on what is off by default, or sampled
-    functions: dict[str, str]  #: what does it, for some types
+    settings: dict[str, str]  #: variables that enable features which are off or sampled by default
+    functions: dict[str, str]  #: the responsible function, for some types
 
 
 def python() -> list[str]:
@@ -85,14 +85,14 @@ CLIENTS = {
         {"DD_PROFILING_FLUSH_ON_EXIT": "true"},
         {CPU: "main.countTo", IN_USE: "main.keep", DELAY: "main.holdLock"},
     ),
-    # It starts once it has looked for source maps in all packages, which may take longer than this program runs.
+    # The profiler first searches all packages for source maps, which may take longer than this program runs.
     "node": Client(node, {"DD_PROFILING_SOURCE_MAP": "false"}, {CPU: "countTo", IN_USE: "keep"}),
 }
 
 
 @dataclass(frozen=True)
 class Run:
-    """What a program did, what its profiler sent, and what the cluster says of it."""
+    """A program's own figures, its profiler's uploads, and the cluster's query results."""
 
     did: dict[str, int]
     complaints: list[str]
@@ -143,7 +143,7 @@ def ran(shared_cluster: Cluster, name: str) -> Run:
     )
 
 
-def test_every_type_has_the_total_that_the_tools_of_its_format_show(ran: Run, tmp_path: Path) -> None:
+def test_every_total_matches_the_reference_tool_of_its_format(ran: Run, tmp_path: Path) -> None:
     expected: Counter[str] = Counter()
     for sent in ran.relay.of(INPUT):
         parts = read_parts(sent.body, sent.content_type)
@@ -154,7 +154,7 @@ def test_every_type_has_the_total_that_the_tools_of_its_format_show(ran: Run, tm
                 file.write_bytes(unpack(part.content, Limits()))
                 expected.update(totals_in_pprof(file, ran.files[part.name]))
             elif part.name == RECORDING:
-                recording = file.with_suffix(".jfr")  # the tool opens no others
+                recording = file.with_suffix(".jfr")  # the tool opens no other files
                 recording.write_bytes(unpack(part.content, Limits()))
                 expected.update(totals_in_jfr(recording))
 
@@ -164,7 +164,7 @@ def test_every_type_has_the_total_that_the_tools_of_its_format_show(ran: Run, tm
 
 
 def totals_in_pprof(file: Path, types: dict[str, str]) -> Counter[str]:
-    """Return what ``go tool pprof`` shows as the total of each sample type, by the types that these become."""
+    """Return the total of each sample type according to ``go tool pprof``, keyed by our profile type."""
     totals: Counter[str] = Counter()
     for sample_type, profile_type in types.items():
         command = [require("go"), "tool", "pprof", "-top", "-unit=ns", f"-sample_index={sample_type}", str(file)]
@@ -199,20 +199,20 @@ def totals_in_jfr(file: Path) -> Counter[str]:
     return totals
 
 
-def test_functions_have_about_what_they_did(ran: Run) -> None:
+def test_function_values_are_close_to_the_measured_work(ran: Run) -> None:
     did = {CPU: ran.did["counted_ns"], IN_USE: ran.did["kept_bytes"]}
     for profile_type, function in ran.functions.items():
         totals = ran.program.totals(profile_type)
-        # Profilers estimate from samples. Of other types the function has nearly all.
+        # Profilers estimate from samples. For the other types, the function has nearly the whole value.
         expected = did.get(profile_type, totals["total"])
         assert totals.get(function, 0) == pytest.approx(expected, rel=0.5), profile_type
 
 
-def test_its_tags_are_labels(ran: Run) -> None:
+def test_tags_become_labels(ran: Run) -> None:
     for label, value in {"env": "staging", "version": "1.2.3", "region": "eu-west"}.items():
         assert ran.program.label_values(label) == {value}
 
 
-def test_the_client_has_nothing_to_complain_of(ran: Run) -> None:
+def test_the_client_logs_no_error(ran: Run) -> None:
     assert ran.complaints == []
     assert {one.path: one.status for one in ran.relay.passed if one.status >= 300} == {}

@@ -1,4 +1,4 @@
-"""The demonstration against a real cluster: what it says it stored is there, and a second run adds nothing."""
+"""The demo against a real cluster: everything that it reports as stored is queryable, and a second run adds nothing."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.support.cluster.launcher import clean_environment, manage
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
-#: A short past and few pushes; the command is the same for an hour.
+#: A short history and few pushes. The command works the same for an hour.
 RANGE = ("--hours", "0.2", "--interval", "30")
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 
@@ -49,7 +49,7 @@ def stored_count(output: str) -> int:
 
 
 def merged(cluster: Cluster, until_ms: int) -> tuple[int, int]:
-    """Return the sum of all CPU profiles until a moment, and their number; asks until the answer is complete."""
+    """Return the sum and count of all CPU profiles up to a timestamp. Retries until the result is complete."""
     query = urlencode({"profile_type": CPU, "until": until_ms})
     answer: dict[str, object] = {}
 
@@ -58,11 +58,11 @@ def merged(cluster: Cluster, until_ms: int) -> tuple[int, int]:
         answer.update(json.loads(body))
         return status == 200 and bool(json.loads(body)["sources"]["complete"])
 
-    wait_for(is_complete, 60, "a complete answer")
+    wait_for(is_complete, 60, "a query returns a complete result")
     return int(str(answer["total"])), int(str(answer["profiles"]))
 
 
-def test_a_second_run_adds_nothing_to_what_the_first_one_stored(cluster: Cluster) -> None:
+def test_a_second_run_stores_nothing_new(cluster: Cluster) -> None:
     first = demo(url_of(cluster), *RANGE)
     until_ms = time.time_ns() // 1_000_000 - 60_000
     before = merged(cluster, until_ms)
@@ -75,7 +75,7 @@ def test_a_second_run_adds_nothing_to_what_the_first_one_stored(cluster: Cluster
     assert before[1] > 0
 
 
-def test_every_service_is_there_with_its_labels(cluster: Cluster) -> None:
+def test_every_service_is_stored_with_its_labels(cluster: Cluster) -> None:
     assert demo(url_of(cluster), *RANGE).returncode == 0
 
     def values(name: str) -> set[str]:
@@ -88,14 +88,14 @@ def test_every_service_is_there_with_its_labels(cluster: Cluster) -> None:
     assert values("route") >= {"/cart", "/checkout", "/product", "/search"}
 
 
-def test_what_is_too_old_is_counted_with_its_reason(cluster: Cluster) -> None:
+def test_profiles_that_are_too_old_are_counted_with_their_reason(cluster: Cluster) -> None:
     ended = demo(url_of(cluster), "--hours", "1.1", "--interval", "300")
 
     assert ended.returncode == 1
     assert "rejected as not_in_ingestion_window" in ended.stdout
 
 
-def test_ctrl_c_ends_it_with_a_summary(cluster: Cluster) -> None:
+def test_ctrl_c_stops_the_demo_with_a_summary(cluster: Cluster) -> None:
     def count() -> int:
         return merged(cluster, time.time_ns() // 1_000_000)[1]
 
@@ -129,7 +129,7 @@ def test_ctrl_c_ends_it_with_a_summary(cluster: Cluster) -> None:
     assert stored_count(output) > 0
 
 
-def test_without_a_server_it_says_how_to_start_one() -> None:
+def test_without_a_server_the_demo_explains_how_to_start_one() -> None:
     ended = demo("http://127.0.0.1:1")
 
     assert ended.returncode == 1

@@ -1,6 +1,7 @@
-"""The client library that profilecli and Grafana's data source are made of, unmodified, asks all that those two ask.
+"""The unmodified client library of profilecli and Grafana's data source sends every request that those two send.
 
-It speaks Connect, gRPC-Web and gRPC. ``make profilecli`` runs profilecli itself, which cannot be built from a registry.
+The library uses Connect, gRPC-Web and gRPC. ``make profilecli`` runs profilecli itself, which cannot be built from a
+registry.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ SPAN, TRACE = "9a517183f26a089d", "7c9e66797425440de944be07fc1f90ae"
 
 @dataclass(frozen=True)
 class Asked:
-    """What was pushed, under which service, and all answers by name."""
+    """The pushed profile, its service, and all responses by name."""
 
     service: str
     pushed: profile_pb2.Profile
@@ -38,7 +39,7 @@ class Asked:
 
     @property
     def values(self) -> list[int]:
-        """The CPU value of each sample; the first is that of the span and of the trace."""
+        """The CPU value of each sample; the first sample has the span and the trace."""
         names = [self.pushed.string_table[one.type] for one in self.pushed.sample_type]
         column = names.index("cpu")
         return [sample.value[column] for sample in self.pushed.sample]
@@ -51,7 +52,7 @@ class Asked:
 
 @pytest.fixture(scope="module", params=["connect", "grpcweb", "grpc"])
 def asked(shared_cluster: Cluster, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Asked:
-    """Push a recorded profile as of now and ask everything about it."""
+    """Push a recorded profile with the current time, and run every query on it."""
     program = go_program(HERE / "go_querier")
     profile = profile_pb2.Profile.FromString(gzip.decompress(RECORDING.read_bytes()))
     profile.time_nanos = time.time_ns()
@@ -82,12 +83,12 @@ def value_of(profile: dict[str, Any]) -> int:
     return sum(sample.value[0] for sample in parsed.sample)
 
 
-def test_nothing_is_refused_but_what_would_run_for_itself(asked: Asked) -> None:
+def test_only_unsupported_requests_are_rejected(asked: Asked) -> None:
     refused = {name: answer["code"] for name, answer in asked.answers.items() if "error" in answer}
     assert refused == {"async": "unimplemented"}
 
 
-def test_health_check_types_labels_and_series(asked: Asked) -> None:
+def test_health_check_types_labels_and_series_are_correct(asked: Asked) -> None:
     answers = asked.answers
     assert answers["health"] == {}
     assert CPU in {one["ID"] for one in answers["types"]["profileTypes"]}
@@ -97,7 +98,7 @@ def test_health_check_types_labels_and_series(asked: Asked) -> None:
     assert {"service_name": asked.service, "__profile_type__": CPU} in labels
 
 
-def test_every_format_has_the_whole_value(asked: Asked) -> None:
+def test_every_format_has_the_full_total(asked: Asked) -> None:
     answers = asked.answers
     assert int(answers["flamegraph"]["flamegraph"]["total"]) == asked.total
     assert value_of(answers["pprof"]["pprof"]["profile"]) == value_of(answers["profile"]) == asked.total
@@ -107,7 +108,7 @@ def test_every_format_has_the_whole_value(asked: Asked) -> None:
     assert (int(diff["leftTicks"]), int(diff["rightTicks"])) == (asked.total, asked.total)
 
 
-def test_a_profile_for_the_go_compiler_has_few_frames_and_the_whole_value(asked: Asked) -> None:
+def test_a_pgo_profile_has_few_frames_and_the_full_total(asked: Asked) -> None:
     profile = json_format.ParseDict(asked.answers["go-pgo"]["pprof"]["profile"], profile_pb2.Profile())
     assert sum(sample.value[0] for sample in profile.sample) == asked.total
     assert max(len(sample.location_id) for sample in profile.sample) <= 5
@@ -115,20 +116,20 @@ def test_a_profile_for_the_go_compiler_has_few_frames_and_the_whole_value(asked:
     assert {one.line[0].line for one in profile.location if one.id in leaves and one.line} == {0}
 
 
-def test_a_call_site_a_span_and_a_trace_narrow(asked: Asked) -> None:
+def test_a_call_site_a_span_and_a_trace_filter_the_result(asked: Asked) -> None:
     below = int(asked.answers["call-site"]["flamegraph"]["total"])
     assert 0 < below < asked.total
     for name in ("span", "span-profile", "trace"):
         assert int(asked.answers[name]["flamegraph"]["total"]) == asked.values[0], name
 
 
-def test_the_exemplar_of_a_span_names_span_and_trace(asked: Asked) -> None:
+def test_a_span_exemplar_has_the_span_and_trace_ids(asked: Asked) -> None:
     points = [point for line in asked.answers["span-exemplars"]["series"] for point in line["points"]]
     (exemplar,) = [one for point in points for one in point.get("exemplars", [])]
     assert (exemplar["spanId"], exemplar["traceId"], int(exemplar["value"])) == (SPAN, TRACE, asked.values[0])
 
 
-def test_timeline_exemplar_and_heatmap_are_of_the_profile(asked: Asked) -> None:
+def test_timeline_exemplar_and_heatmap_match_the_profile(asked: Asked) -> None:
     (line,) = asked.answers["top"]["series"]
     assert sum(point["value"] for point in line["points"]) == asked.total
     exemplars = [one for point in line["points"] for one in point["exemplars"]]
@@ -137,7 +138,7 @@ def test_timeline_exemplar_and_heatmap_are_of_the_profile(asked: Asked) -> None:
     assert sum(sum(slot["counts"]) for slot in slots) > 0
 
 
-def test_statistics_and_cost_know_of_it(asked: Asked) -> None:
+def test_statistics_and_cost_include_the_profile(asked: Asked) -> None:
     stats = asked.answers["stats"]
     assert stats["dataIngested"] is True
     assert int(stats["oldestProfileTime"]) <= asked.pushed.time_nanos // 1_000_000 <= int(stats["newestProfileTime"])

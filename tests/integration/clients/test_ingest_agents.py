@@ -1,4 +1,4 @@
-"""Programs under the agents that send to ``/ingest``, unmodified: only the address is ours."""
+"""Programs under the unmodified agents that send to ``/ingest``, configured only with our URL."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def node() -> list[str]:
     return [require("node"), str(node_project(HERE / "node") / "app.js")]
 
 
-#: How each agent's program is started, and how long it has to run until it has sent something.
+#: How each agent's program is started, and how long it must run before its first upload.
 AGENTS: dict[str, tuple[Callable[[], list[str]], float]] = {
     "pyroscope-io 0.8": (old_python, 12.0),
     "pyroscope-go": (go, 8.0),
@@ -39,7 +39,7 @@ AGENTS: dict[str, tuple[Callable[[], list[str]], float]] = {
 SERVICES = {"pyroscope-io 0.8": "old-python-app", "pyroscope-go": "go-app", "@pyroscope/nodejs": "node-app"}
 PROFILE_TYPE = {"pyroscope-io 0.8": CPU, "pyroscope-go": CPU, "@pyroscope/nodejs": WALL}
 SPIES = {"pyroscope-io 0.8": "pyspy", "pyroscope-go": "gospy", "@pyroscope/nodejs": "nodespy"}
-#: The function of the fast route and that of the slow one, as a part of their names.
+#: Substrings of the function names of the fast route and the slow route.
 FUNCTIONS = {
     "pyroscope-io 0.8": ("count_to", "add_squares"),
     "pyroscope-go": ("main.countTo", "main.addSquares"),
@@ -63,7 +63,7 @@ def value_of(totals: dict[str, int], function: str) -> int:
     return sum(value for name, value in totals.items() if function in name)
 
 
-def test_its_labels_are_those_of_its_configuration(program: Program, agent: str) -> None:
+def test_configured_labels_are_stored(program: Program, agent: str) -> None:
     assert program.label_values("region") == {"eu-west"}
     assert program.label_values("version") == {"1.2.3"}
     assert program.label_values("pyroscope_spy") == {SPIES[agent]}
@@ -72,16 +72,16 @@ def test_its_labels_are_those_of_its_configuration(program: Program, agent: str)
     assert not program.ask("LabelValues", of_sums).get("names"), "only gauge profiles keep the session"
 
 
-def test_its_routes_are_label_values(program: Program) -> None:
+def test_routes_are_label_values(program: Program) -> None:
     assert {"/fast", "/slow"} <= program.label_values("route")
 
 
-def test_its_functions_are_in_the_flame_graph(program: Program, agent: str) -> None:
+def test_functions_are_in_the_flame_graph(program: Program, agent: str) -> None:
     fast, slow = FUNCTIONS[agent]
     totals = program.totals(PROFILE_TYPE[agent])
     assert value_of(totals, fast) > 0
     assert value_of(totals, slow) > 0
-    # The load of other tests takes part of the time; below a tenth the profiler did not work.
+    # Other tests take part of the CPU time. Less than a tenth means that the profiler did not work.
     assert totals["total"] >= AGENTS[agent][1] * 1e9 / 10
 
 
@@ -89,11 +89,11 @@ def test_a_route_shows_only_its_own_work(program: Program, agent: str) -> None:
     fast, slow = FUNCTIONS[agent]
     for route, present, absent in (("/fast", fast, slow), ("/slow", slow, fast)):
         totals = program.totals(PROFILE_TYPE[agent], route=route)
-        # A tag takes a moment to change, in which a sample may still carry the one before.
+        # Changing a tag takes a moment, during which a sample may still have the previous tag.
         assert value_of(totals, present) > 10 * value_of(totals, absent)
 
 
-def test_memory_is_stored_as_types_of_its_own(program: Program, agent: str) -> None:
+def test_memory_is_stored_as_separate_profile_types(program: Program, agent: str) -> None:
     expected = {
         "pyroscope-io 0.8": set(),
         "pyroscope-go": {"alloc_objects:count", "alloc_space:bytes", "inuse_objects:count", "inuse_space:bytes"},

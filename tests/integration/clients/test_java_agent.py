@@ -1,4 +1,4 @@
-"""A Java program under the unmodified pyroscope agent, which pushes JFR to ``/ingest``: the answers say what it did."""
+"""A Java program under the unmodified pyroscope agent, which pushes JFR to ``/ingest``. Queries must show its work."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from tests.support.cluster.cluster import Cluster, wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 
-#: The agent as Maven's repository has it.
+#: The agent's artifact in Maven's repository.
 AGENT = "io.pyroscope:agent:2.9.2"
 AGENT_SHA256 = "ad738199a90734f7b8392bae1ab892027d411acb953ef1f00cd6e8e7c669ff8f"
 SOURCE = Path(__file__).parent / "programs" / "java_app" / "JavaApp.java"
 
 SERVICE = "java-app"
 SECONDS = 12.0
-#: The program uses five times as much on any machine; below this the profiler did not work.
+#: The program uses five times as much on any machine; less than this means that the profiler did not work.
 LEAST_CPU_NS = SECONDS * 1e9 / 20
 ALLOCATED = "memory:alloc_in_new_tlab_bytes:bytes:space:bytes"
 MONITORS, LOCKS = "mutex:delay:nanoseconds:mutex:count", "block:delay:nanoseconds:block:count"
@@ -35,12 +35,12 @@ TYPES = {
     "block:contentions:count:block:count",
     LOCKS,
 }
-#: How agents are told what to do; the names start with PYROSCOPE_.
+#: The agent's settings. Their names are prefixed with PYROSCOPE_.
 SETTINGS = {
     "APPLICATION_NAME": SERVICE,
     "FORMAT": "jfr",
     "UPLOAD_INTERVAL": "3s",
-    "PROFILER_EVENT": "itimer",  # perf events are closed to containers; this timer works everywhere
+    "PROFILER_EVENT": "itimer",  # perf events are unavailable in containers; this timer works everywhere
     "PROFILER_ALLOC": "1m",
     "PROFILER_LOCK": "1ms",
     "LABELS": "region=eu-west,version=1.2.3",
@@ -91,11 +91,11 @@ def test_every_event_becomes_its_profile_types(program: Program) -> None:
         ("route", {"/fast", "/slow"}),
     ],
 )
-def test_its_labels_are_label_values(program: Program, label: str, values: set[str]) -> None:
+def test_labels_are_stored(program: Program, label: str, values: set[str]) -> None:
     assert program.label_values(label) == values
 
 
-def test_its_methods_are_in_the_flame_graph(program: Program) -> None:
+def test_methods_are_in_the_flame_graph(program: Program) -> None:
     totals = program.totals(CPU)
 
     assert {"JavaApp.main", "JavaApp.handleFastRoute", "JavaApp.countTo", "JavaApp.fillPages"} <= totals.keys()
@@ -116,12 +116,12 @@ def test_a_route_shows_only_its_own_work(program: Program, route: str, present: 
     assert absent not in totals
 
 
-def test_what_allocates_is_in_the_flame_graph_of_allocations(program: Program) -> None:
+def test_allocating_methods_are_in_the_allocation_flame_graph(program: Program) -> None:
     totals = program.totals(ALLOCATED)
 
     assert totals["JavaApp.fillPages"] > totals["total"] / 2
 
 
-def test_who_waits_is_in_the_flame_graphs_of_monitors_and_locks(program: Program) -> None:
+def test_waiting_methods_are_in_the_monitor_and_lock_flame_graphs(program: Program) -> None:
     assert program.totals(MONITORS).get("JavaApp.holdMonitor", 0) > 0
     assert program.totals(LOCKS).get("JavaApp.holdLock", 0) > 0

@@ -15,13 +15,13 @@ from tests.support.cluster.cluster import Cluster, wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 
-#: In this mode the agent sends neither its application's name nor its labels, and warns of it.
+#: In this mode the agent sends neither its application's name nor its labels, and logs a warning.
 SERVICE = "unknown_service"
 TYPE = "itimer:itimer:ns:itimer:ns"
 SETTINGS = {"FORMAT": "otlp", "UPLOAD_INTERVAL": "3s", "PROFILER_EVENT": "itimer", "LOG_LEVEL": "error"}
 
 
-def test_what_it_measured_is_in_the_flame_graph(
+def test_the_profiled_work_is_in_the_flame_graph(
     shared_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     java, javac = require("java"), require("javac")

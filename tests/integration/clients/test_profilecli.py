@@ -1,8 +1,8 @@
-"""profilecli itself, unmodified, against a real server: ``make profilecli PROFILECLI=<path of the program>``.
+"""Unmodified profilecli against a real server: ``make profilecli PROFILECLI=<path of the program>``.
 
-Its modules are not all in the registries that the other clients come from, so it is built from a checkout of Pyroscope:
-``go build ./cmd/profilecli`` in the folder of version 2.2.1 takes some minutes. Without the variable nothing here is
-collected; ``test_go_client.py`` asks the same through the same library.
+Some of its modules are not in the registries, so build it from a Pyroscope 2.2.1 checkout with ``go build
+./cmd/profilecli``, which takes a few minutes. Without the variable these tests are not collected. ``test_go_client.py``
+sends the same requests through the same library.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class Profilecli:
         self.folder = folder
 
     def __call__(self, *arguments: str) -> str:
-        """Run it; returns what it printed."""
+        """Run profilecli and return its output."""
         done = subprocess.run(
             [os.environ["PHLARE_PROFILECLI"], *arguments, f"--url={self.url}"],
             cwd=self.folder, capture_output=True, text=True, timeout=120, check=False,
@@ -48,7 +48,7 @@ def profilecli(shared_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory
             "upload", str(RECORDINGS / f"go_cpu_{number}.pb.gz"), "--override-timestamp",
             "--extra-labels=service_name=by-profilecli", f"--extra-labels=pod=p{number}",
         )  # fmt: skip
-    wait_for(lambda: "by-profilecli" in program("query", "series", SELECTOR), 90, "what was uploaded is there")
+    wait_for(lambda: "by-profilecli" in program("query", "series", SELECTOR), 90, "the uploaded profiles are queryable")
     return program
 
 
@@ -56,7 +56,7 @@ def test_ready(profilecli: Profilecli) -> None:
     profilecli("ready")
 
 
-# With --protocol=grpc it speaks HTTP/2 over TLS only, which takes a proxy in front of the port of gRPC.
+# With --protocol=grpc, profilecli uses HTTP/2 only over TLS, which needs a proxy in front of the gRPC port.
 @pytest.mark.parametrize("protocol", ["connect", "grpc-web"])
 def test_query_series(profilecli: Profilecli, protocol: str) -> None:
     printed = profilecli("query", "series", SELECTOR, "--label-names=pod", f"--protocol={protocol}")

@@ -1,4 +1,4 @@
-"""A Python program profiled by the real pyroscope-io: what it did is in the answers."""
+"""A Python program under the real pyroscope-io. Queries must show its work."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ pytestmark = [
 
 PROGRAM = Path(__file__).parent / "programs" / "python_app.py"
 SECONDS = 9.0
-#: The load of other tests on the machine takes part of the time; below this the profiler did not work.
+#: Other tests take part of the CPU time. Less than this means that the profiler did not work.
 LEAST_CPU_NS = SECONDS * 1e9 / 10
 
 
@@ -29,14 +29,14 @@ def program(shared_cluster: Cluster) -> Program:
     return run_program(shared_cluster, "python-app", [sys.executable, str(PROGRAM)], SECONDS)
 
 
-def test_its_tags_are_label_values(program: Program) -> None:
+def test_tags_become_labels(program: Program) -> None:
     assert {"/fast", "/slow"} <= program.label_values("route")
     assert program.label_values("region") == {"eu-west"}
     assert program.label_values("version") == {"1.2.3"}
     assert CPU in program.label_values("__profile_type__")
 
 
-def test_its_functions_are_in_the_flame_graph(program: Program) -> None:
+def test_functions_are_in_the_flame_graph(program: Program) -> None:
     totals = program.totals(CPU)
 
     assert {"work_until", "handle_fast_route", "handle_slow_route", "count_to", "add_squares"} <= totals.keys()
@@ -54,12 +54,12 @@ def test_its_functions_are_in_the_flame_graph(program: Program) -> None:
 def test_a_route_shows_only_its_own_work(program: Program, route: str, present: str, absent: str) -> None:
     totals = program.totals(CPU, route=route)
 
-    # A tag takes a moment to change, in which a sample may still carry the one before.
+    # Changing a tag takes a moment, during which a sample may still have the previous tag.
     assert totals.get(present, 0) > 10 * totals.get(absent, 0)
     assert totals[present] > 0
 
 
-def test_the_routes_add_up_to_the_whole(program: Program) -> None:
+def test_the_routes_add_up_to_the_total(program: Program) -> None:
     parts = [program.totals(CPU, route=route) for route in ("/fast", "/slow", "")]
 
     assert program.totals(CPU)["total"] == sum(part.get("total", 0) for part in parts)

@@ -1,4 +1,4 @@
-"""The lines of the README that push and ask, run as they stand there: only addresses and files are the test's own."""
+"""Runs the README's push and query commands verbatim, except for URLs and files."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ JFR = next((ROOT / "tests").rglob("*.jfr*"))
 
 
 def commands() -> list[str]:
-    """Return the commands of the README's shell blocks that ask a server and then end, each on one line."""
+    """Return the commands of the README's shell blocks that call a server and then exit, each on one line."""
     blocks = re.findall(r"^```sh\n(.*?)^```", README, re.MULTILINE | re.DOTALL)
     lines = [
         line
@@ -42,7 +42,7 @@ def commands() -> list[str]:
 
 @pytest.fixture
 def profiled_program() -> Iterator[str]:
-    """A Go program's debug address, which answers with a heap profile of one."""
+    """A fake of a Go program's debug endpoint, which returns a Go heap profile."""
     profile = (RECORDINGS / "go_heap_1.pb.gz").read_bytes()
 
     class Debug(http.server.BaseHTTPRequestHandler):
@@ -53,7 +53,7 @@ def profiled_program() -> Iterator[str]:
             self.wfile.write(profile)
 
         def log_message(self, *_arguments: object) -> None:
-            """Say nothing."""
+            """Suppress the request log."""
 
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Debug)
     threading.Thread(target=server.serve_forever, daemon=True).start()
@@ -64,7 +64,7 @@ def profiled_program() -> Iterator[str]:
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
-    """The files that the README speaks of, just recorded."""
+    """The files that the README mentions, freshly recorded."""
     go_cpu = next(one for one in load_recordings() if one.file == "go_cpu_1.pb.gz")
     (tmp_path / "cpu.pb.gz").write_bytes(go_cpu.restamped(0))
     recording = JFR.read_bytes()
@@ -92,7 +92,7 @@ def run(command: str, cluster: Cluster, folder: Path, program: str) -> str:
 
 @pytest.fixture
 def taking_old_profiles(shared_cluster: Cluster) -> Iterator[Cluster]:
-    """The cluster while it takes recordings of years ago."""
+    """The cluster, temporarily set to accept recordings that are years old."""
     limits = {"reject-older-than": "0s", "out-of-order-window": "366d"}
     for limit, value in limits.items():
         shared_cluster.manage("tenant", "set", "anonymous", limit, value)
@@ -103,17 +103,15 @@ def taking_old_profiles(shared_cluster: Cluster) -> Iterator[Cluster]:
         )
         return status == 200
 
-    # Web process and ingesters follow a setting one by one.
-    wait_for(lambda: all(takes_them() for _ in range(5)), 60, "old recordings are taken")
+    # The web process and the ingesters pick up a setting at different times.
+    wait_for(lambda: all(takes_them() for _ in range(5)), 60, "old recordings are accepted")
     yield shared_cluster
     for limit in limits:
         shared_cluster.manage("tenant", "set", "anonymous", limit, "default")
-    wait_for(lambda: not takes_them(), 60, "old recordings are refused again")
+    wait_for(lambda: not takes_them(), 60, "old recordings are rejected again")
 
 
-def test_every_line_does_what_it_is_there_for(
-    taking_old_profiles: Cluster, folder: Path, profiled_program: str
-) -> None:
+def test_every_readme_command_works(taking_old_profiles: Cluster, folder: Path, profiled_program: str) -> None:
     cluster = taking_old_profiles
     cluster.manage("demo", f"--url=http://127.0.0.1:{cluster.port}", "--hours=1", "--interval=300")
     found = commands()

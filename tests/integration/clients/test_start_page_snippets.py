@@ -1,6 +1,6 @@
-"""What the page ``/start`` tells one to paste, run as it stands there: around it is only the program that is profiled.
+"""Runs the snippets of the ``/start`` page verbatim, inside minimal programs.
 
-Each program has a function of its own, which is looked for in the flame graph of the service that all snippets name.
+Each program has a unique function, which must appear in the flame graph of the service that all snippets name.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, free
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 
 HERE = Path(__file__).parent
-SERVICE = "my-service"  # what snippets call the program
+SERVICE = "my-service"  # the service name in the snippets
 WALL = "wall:wall:nanoseconds:wall:nanoseconds"
 #: Agents send every 10 or 15 seconds, and start slowly on a machine that is busy.
 PATIENCE_SECONDS = 180
@@ -99,7 +99,7 @@ public class App {
     }
 }
 """
-#: What a collector that receives profiles has already.
+#: The existing configuration of a collector that receives profiles.
 COLLECTOR_SETTINGS = """
 receivers:
   otlp: {{ protocols: {{ grpc: {{ endpoint: "127.0.0.1:{port}" }} }} }}
@@ -110,7 +110,7 @@ service:
 
 @dataclass
 class Desk:
-    """Where one snippet is tried: a folder, what the page says, and what was started."""
+    """The workspace for one snippet: a folder, the page's snippets, and the started processes."""
 
     cluster: Cluster
     folder: Path
@@ -124,7 +124,7 @@ class Desk:
         return path
 
     def start(self, *command: str, environment: Mapping[str, str] | None = None) -> None:
-        """Start a program; what it says goes into ``log`` of the folder. It is ended with the test."""
+        """Start a program, with its output in the folder's ``log``. The program is stopped after the test."""
         with (self.folder / "log").open("ab") as log:
             process = subprocess.Popen(
                 command,
@@ -138,7 +138,7 @@ class Desk:
         self.running.append(process)
 
     def shell(self, **environment: str) -> None:
-        """Start the snippet as lines of a shell, with the programs of this environment first on the path."""
+        """Run the snippet in a shell, with this environment's programs first on the path."""
         path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
         self.start("bash", "-ec", self.code, environment={"PATH": path, **environment})
 
@@ -155,7 +155,7 @@ class Desk:
 
 @pytest.fixture(scope="module")
 def page(shared_cluster: Cluster) -> dict[str, str]:
-    """The snippets of the page by their short names, with all that it fills in."""
+    """The page's snippets by short name, with all placeholders filled in."""
     status, body, _ = shared_cluster.request("GET", "/start")
     assert status == 200
     panels = re.findall(r'id="panel-(\w+)".*?<code>(.*?)</code>', body.decode(), re.DOTALL)
@@ -201,7 +201,7 @@ def django(desk: Desk) -> None:
 
 
 def visit(address: str, desk: Desk) -> None:
-    """Call for a page until a few answers came."""
+    """Request a page until a few responses have arrived."""
     answers = 0
 
     def is_visited() -> bool:
@@ -219,7 +219,7 @@ def go(desk: Desk) -> None:
     desk.write("profiling.go", desk.code)
     for name in ("go.mod", "go.sum"):
         shutil.copy(HERE / "go" / name, desk.folder)
-    go_program(HERE / "go")  # has what the lock file names downloaded, or skips
+    go_program(HERE / "go")  # downloads the lock file's packages, or skips
     run([require("go"), "vet", "."], desk.folder, **QUICK_GO)
     desk.start(require("go"), "run", ".", environment=QUICK_GO)
 
@@ -258,7 +258,8 @@ def otlp(desk: Desk) -> None:
     wait_for(is_sent, PATIENCE_SECONDS, f"the collector receives; {desk.said()}")
 
 
-#: How the program of a snippet is made and started, the profile type of its work, and a part of its function's name.
+#: Per snippet: how to build and start its program, the profile type of its work, and a substring of its function's
+#: name.
 PROGRAMS: dict[str, tuple[Callable[[Desk], None], str, str]] = {
     "run": (phlare_run, CPU, "work_as_it_is"),
     "python": (python, CPU, "work_of_python"),
@@ -294,7 +295,7 @@ def test_a_program_with_the_snippet_is_in_the_flame_graphs(desk: Desk, name: str
 
 
 def _taken_now(recorded: bytes) -> bytes:
-    """Return the recorded request as one of this moment: the cluster refuses what is older than its window."""
+    """Return the recorded request with the current time, because the cluster rejects profiles older than its window."""
     export = otlp_pb2.ExportProfilesServiceRequest.FromString(recorded)
     now = time.time_ns()
     for resource in export.resource_profiles:
@@ -306,9 +307,7 @@ def _taken_now(recorded: bytes) -> bytes:
     return export.SerializeToString()
 
 
-def test_the_snippet_of_the_collector_sends_to_where_profiles_are_taken(
-    shared_cluster: Cluster, page: dict[str, str]
-) -> None:
+def test_the_collector_snippet_sends_to_the_profiles_endpoint(shared_cluster: Cluster, page: dict[str, str]) -> None:
     (exporter,) = yaml.safe_load(page["otlp"])["exporters"].values()
     recorded = (HERE.parent / "otlp" / "recorded" / "collector-0.165.bin").read_bytes()
     request = urllib.request.Request(
@@ -320,6 +319,6 @@ def test_the_snippet_of_the_collector_sends_to_where_profiles_are_taken(
         assert (answer.status, answer.read()) == (200, b"")
 
 
-def test_what_is_not_tried_here_is_known(page: dict[str, str]) -> None:
-    """A new snippet is tried here, or named as one for which no toolchain is at hand."""
+def test_untested_snippets_are_listed(page: dict[str, str]) -> None:
+    """A new snippet must be tested here, or listed as having no available toolchain."""
     assert set(page) - set(PROGRAMS) == {"ruby", "rust", "dotnet", "alloy"}

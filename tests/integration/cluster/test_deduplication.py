@@ -1,4 +1,6 @@
-"""Identity is content: the same push again changes nothing, another profile of the same series and time is counted."""
+"""Profiles are deduplicated by content. A repeated push changes nothing, but a different profile of the same series and
+time is counted.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +31,7 @@ def test_the_same_push_sent_five_times_counts_once(cluster: Cluster) -> None:
     assert counted_marks(cluster, "repeats", now_ms() - 600_000, now_ms()) == ({"mark-same": 7}, True)
 
 
-def test_a_repeat_counts_once_when_its_first_copy_is_in_a_block_already(cluster: Cluster) -> None:
+def test_a_repeated_push_counts_once_when_the_original_is_already_in_a_block(cluster: Cluster) -> None:
     raw = marked_profile("mark-sealed", value=3)
     assert push(cluster, raw, {"service_name": "sealed"}) == 200
     cluster.manage("flush")

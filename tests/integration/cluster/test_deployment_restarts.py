@@ -50,9 +50,11 @@ def deployment(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]
 
 @contextmanager
 def counted_load(deployment: Deployment, service: str) -> Iterator[Pushers]:
-    """Push through the balancer; at the end nothing is lost or doubled, and a web process answered every push.
+    """Push through the balancer. Afterwards assert that nothing is lost or duplicated, and that a web process responded
+    to every push.
 
-    Its answer may be 503, as for a push that misses its deadline on a busy machine. The balancer's own are 502 and 504.
+    A web process may return 503 for a push that misses its deadline on a busy machine. The balancer itself returns 502
+    or 504.
     """
     book, started_ms = PushLedger(service), time.time_ns() // 1_000_000
     # A starting web process accepts connections before it has loaded the site, which is slow on a busy machine.
@@ -66,7 +68,7 @@ def counted_load(deployment: Deployment, service: str) -> Iterator[Pushers]:
     assert book.answers.keys() <= {200, 503}, book.answers
 
 
-def test_each_version_of_web_serves_the_files_of_all_pages_of_the_other(deployment: Deployment) -> None:
+def test_each_web_version_serves_the_static_files_of_the_other_version(deployment: Deployment) -> None:
     pages = ["/", "/explore", "/overview", "/alerts", "/diff", "/upload", "/ring", "/inbox", "/start", "/status"]
     pages += ["/libraries", "/report", "/limits", "/api/docs", "/accounts/login/"]
     assert len(pages) == len(NAVIGATION)
@@ -86,7 +88,7 @@ def test_each_version_of_web_serves_the_files_of_all_pages_of_the_other(deployme
     assert deployment.request("GET", "/static/phlare/theme.0123456789ab.css")[0] == 404
 
 
-def test_every_role_has_metrics_of_its_own_for_who_has_the_token(deployment: Deployment) -> None:
+def test_every_role_serves_its_own_metrics_to_token_holders(deployment: Deployment) -> None:
     def metrics(name: str) -> str:
         status, body, _ = deployment.ask(name, "GET", "/metrics", token=METRICS_TOKEN)
         assert status == 200
@@ -101,8 +103,8 @@ def test_every_role_has_metrics_of_its_own_for_who_has_the_token(deployment: Dep
     assert all("\nprocess_cpu_seconds_total " in metrics(name) for name in (*WORKERS, "beat"))
 
 
-def test_the_balancer_passes_on_large_bodies_and_grpc(deployment: Deployment) -> None:
-    status, _, headers = deployment.request("POST", PUSH, bytes(2 << 20))  # nginx's own bound is 1 MiB
+def test_the_balancer_forwards_large_bodies_and_grpc(deployment: Deployment) -> None:
+    status, _, headers = deployment.request("POST", PUSH, bytes(2 << 20))  # nginx's default limit is 1 MiB
     assert (status, headers["content-type"]) == (400, "application/json"), "web has read it, and it is no profile"
     trust = grpc.ssl_channel_credentials(deployment.certificate.read_bytes())
     address = f"127.0.0.1:{deployment.grpc_ports['nginx']}"
@@ -110,7 +112,7 @@ def test_the_balancer_passes_on_large_bodies_and_grpc(deployment: Deployment) ->
         assert channel.unary_unary("/grpc.health.v1.Health/Check")(b"", timeout=60) == b"\x08\x01"  # SERVING
 
 
-def test_no_restart_of_one_process_loses_a_push_or_leaves_it_to_the_balancer(deployment: Deployment) -> None:
+def test_a_restart_of_one_process_causes_no_lost_push_or_balancer_error(deployment: Deployment) -> None:
     killed = ("web-1", "ingester-1", "worker-1")
     with counted_load(deployment, "restarts") as pushers:
         for name in PROCESSES:
@@ -120,7 +122,7 @@ def test_no_restart_of_one_process_loses_a_push_or_leaves_it_to_the_balancer(dep
             deployment.wait_until_ready(name)
 
 
-def test_web_that_starts_without_postgresql_takes_pushes_but_no_revoked_token(deployment: Deployment) -> None:
+def test_web_started_without_postgresql_accepts_pushes_but_no_revoked_token(deployment: Deployment) -> None:
     revoked = new_token(deployment, "leaked")
     with counted_load(deployment, "database"):
         deployment.manage("tokens", "revoke", revoked[: len("phl_mfzwizlt")])
@@ -140,7 +142,7 @@ def test_web_that_starts_without_postgresql_takes_pushes_but_no_revoked_token(de
     deployment.wait_until_ready("web-1")
 
 
-def test_without_redis_nobody_is_ready_and_nobody_is_to_be_restarted(deployment: Deployment) -> None:
+def test_without_redis_all_processes_are_live_but_not_ready(deployment: Deployment) -> None:
     with counted_load(deployment, "redis"):
         deployment.stop("redis", signal.SIGKILL)
         for name in ("worker-0", "beat"):

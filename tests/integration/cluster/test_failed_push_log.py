@@ -1,5 +1,5 @@
-"""The log of a real web process in JSON: each push that is refused or fails is one line with its tenant, the identifier
-that its sender was told, and the reason; a push that is stored is none.
+"""The JSON log of a real web process has one line per rejected or failed push, with the tenant, the request id and the
+reason. A stored push is not logged.
 """
 
 from __future__ import annotations
@@ -35,19 +35,19 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 def push_lines(cluster: Cluster) -> list[dict[str, Any]]:
-    """The events about pushes; the supervisor puts the name of the process in front of each line."""
+    """Return the push events. The supervisor prefixes each line with the process name."""
     events = [json.loads(line[line.index("{") :]) for line in cluster.log().splitlines() if '"event": "push_' in line]
     return [event for event in events if event["event"] in ("push_refused", "push_failed")]
 
 
 def rest_push(cluster: Cluster, body: bytes) -> tuple[int, str]:
-    """Push through the plain endpoint; returns the status and the identifier in the answer."""
+    """Push through the plain endpoint; returns the status and the request id in the body."""
     status, answer, _ = cluster.request("POST", "/api/v1/profiles?__name__=cpu&service_name=logs", body, TENANT)
     return status, json.loads(answer).get("push_id", "")
 
 
 def connect_push(cluster: Cluster, *profiles: bytes) -> tuple[int, str]:
-    """Push as an agent does; returns the status and the identifier in the header."""
+    """Push as an agent does; returns the status and the request id in the header."""
     request = push_pb2.PushRequest()
     series = request.series.add()
     for name, value in (("__name__", "cpu"), ("service_name", "logs")):
@@ -60,14 +60,14 @@ def connect_push(cluster: Cluster, *profiles: bytes) -> tuple[int, str]:
 
 
 def new_line(cluster: Cluster, seen: int) -> dict[str, Any]:
-    """Wait for the one line that follows the ``seen`` first ones."""
+    """Wait for the one line that follows the first ``seen`` lines."""
     wait_for(lambda: len(push_lines(cluster)) > seen, 10, "a line about the push is in the log")
     lines = push_lines(cluster)
     assert len(lines) == seen + 1, lines[seen:]
     return lines[-1]
 
 
-def test_refusals_are_one_line_each_and_stored_pushes_none(cluster: Cluster) -> None:
+def test_each_rejected_push_logs_one_line_and_a_stored_push_none(cluster: Cluster) -> None:
     seen = len(push_lines(cluster))
     old = marked_profile("mark-old", time.time_ns() - 2 * HOUR_NS)
     good = marked_profile("mark-good")
@@ -107,7 +107,7 @@ def test_refusals_are_one_line_each_and_stored_pushes_none(cluster: Cluster) -> 
     assert (line["tenant"], line["push_id"], line["reason"]) == ("team-a", "", "bad_gzip")
 
 
-def test_a_push_without_its_quorum_is_a_warning_with_the_identifier_its_sender_was_told(cluster: Cluster) -> None:
+def test_a_push_without_a_quorum_logs_a_warning_with_its_request_id(cluster: Cluster) -> None:
     seen = len(push_lines(cluster))
     cluster.kill("ingester-0")
     status, push_id = connect_push(cluster, marked_profile("mark-lost"))

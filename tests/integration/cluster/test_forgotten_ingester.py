@@ -1,4 +1,4 @@
-"""A process that is halted until it is forgotten, and goes on: it is a new member, not a ghost of the old one."""
+"""An ingester that is suspended until the ring forgets it rejoins as a new member when it resumes."""
 
 from __future__ import annotations
 
@@ -30,18 +30,18 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 def row(cluster: Cluster) -> dict[str, Any] | None:
-    """Return the ring's row of the ghost, or None while it is forgotten."""
+    """Return the suspended ingester's ring entry, or None while it is forgotten."""
     rows = json.loads(cluster.request("GET", "/api/v1/ring")[1])["instances"]
     return next((one for one in rows if one["id"] == GHOST), None)
 
 
 def changes(cluster: Cluster) -> list[dict[str, Any]]:
-    """Return the ring's history of the ghost, newest first."""
+    """Return the suspended ingester's ring history, newest first."""
     lines = json.loads(cluster.request("GET", "/api/v1/ring/history?limit=50")[1])["changes"]
     return [line for line in lines if line["instance_id"] == GHOST]
 
 
-def test_it_registers_again_as_of_now_and_nothing_is_lost_or_doubled(cluster: Cluster) -> None:
+def test_a_forgotten_ingester_registers_again_and_nothing_is_lost_or_duplicated(cluster: Cluster) -> None:
     cluster.wait_until_whole(3)
     before = row(cluster)
     assert before is not None
@@ -51,11 +51,11 @@ def test_it_registers_again_as_of_now_and_nothing_is_lost_or_doubled(cluster: Cl
     with Pushers(cluster, book, "halted", pushers=4) as pushers:
         pushers.wait_for_more(30, 60)
         os.kill(pid, signal.SIGSTOP)
-        wait_for(lambda: row(cluster) is None, 120, "it is forgotten")
+        wait_for(lambda: row(cluster) is None, 120, "the ingester is forgotten")
         pushers.wait_for_more(30, 60)
         forgotten = changes(cluster)[0]
         os.kill(pid, signal.SIGCONT)
-        wait_for(lambda: row(cluster) is not None, 60, "it registers again")
+        wait_for(lambda: row(cluster) is not None, 60, "the ingester registers again")
         pushers.wait_for_more(30, 60)
     after = row(cluster)
     assert after is not None
@@ -64,6 +64,6 @@ def test_it_registers_again_as_of_now_and_nothing_is_lost_or_doubled(cluster: Cl
     assert any("registered again" in line["reason"] for line in changes(cluster))
     assert cluster.processes()[GHOST] == [pid]
     cluster.wait_until_whole(3)
-    wait_for(lambda: has_caught_up(cluster), 120, "its queue is drained")
+    wait_for(lambda: has_caught_up(cluster), 120, "the ingester's queue is drained")
     found = audit(cluster, book, started_ms)
     assert found.is_clean, (found.lost[:5], found.doubled[:5])

@@ -1,5 +1,5 @@
-"""Parts of a cluster are taken away one after the other: every reader of its health tells the same verdict of each, and
-what to do, and all of them are well again by themselves.
+"""Parts of a cluster fail one at a time. Every health report gives the same status and advice, and recovers
+by itself.
 """
 
 from __future__ import annotations
@@ -39,7 +39,8 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     made.kill_everything()
 
 
-#: How to make each fault, what becomes of pushes and queries, words that name it and what to do, and whom it is about.
+#: Per fault: how to cause it, its effect on pushes and queries, the expected message and advice, and the affected
+#: ingesters.
 FAULTS: dict[str, tuple[Fault, str, str, str, set[int]]] = {
     "two ingesters are read-only": (
         two_read_only, "none", "all",
@@ -69,13 +70,13 @@ FAULTS: dict[str, tuple[Fault, str, str, str, set[int]]] = {
 
 
 @pytest.mark.parametrize(("fault", "pushes", "queries", "words", "whom"), FAULTS.values(), ids=FAULTS)
-def test_all_readers_tell_the_same(
+def test_all_health_reports_agree(
     cluster: Cluster, fault: Fault, pushes: str, queries: str, words: str, whom: set[int]
 ) -> None:
-    wait_for(lambda: verdict(cluster)["state"] == "ok", PATIENCE_SECONDS, "all is well before")
+    wait_for(lambda: verdict(cluster)["state"] == "ok", PATIENCE_SECONDS, "the cluster is healthy before the fault")
     logged = len(cluster.log())
     with fault(cluster):
-        wait_for(lambda: is_known(verdict(cluster), words, whom), PATIENCE_SECONDS, "the fault is noticed")
+        wait_for(lambda: is_known(verdict(cluster), words, whom), PATIENCE_SECONDS, "the fault is detected")
         found = verdict(cluster)
         assert (found["pushes"], found["queries"]) == (pushes, queries)
         status, body, _ = cluster.request("GET", "/ready")
@@ -86,10 +87,10 @@ def test_all_readers_tell_the_same(
         for told in (by_the_doctor(cluster), by_the_command(cluster, code=int(pushes == "none"))):
             assert found["summary"] in told
             assert words in told
-        wait_for(lambda: words in " ".join(changes(cluster, logged)), PATIENCE_SECONDS, "the log has it")
+        wait_for(lambda: words in " ".join(changes(cluster, logged)), PATIENCE_SECONDS, "the fault is logged")
         assert pushed(cluster) == (pushes == "all")
         assert queries != "all" or answered(cluster)
-    wait_for(lambda: verdict(cluster)["state"] == "ok", PATIENCE_SECONDS, "all is well again by itself")
+    wait_for(lambda: verdict(cluster)["state"] == "ok", PATIENCE_SECONDS, "the cluster recovers by itself")
     told = changes(cluster, logged)
     assert all(now != before for before, now in pairwise(told)), "what does not change is told once"
 
@@ -99,7 +100,7 @@ def verdict(cluster: Cluster) -> dict[str, Any]:
 
 
 def is_known(found: dict[str, Any], words: str, whom: set[int]) -> bool:
-    """Whether a verdict has these words, and is about these ingesters and no others."""
+    """Return whether a health status contains this text and names exactly these ingesters."""
     named = {name for cause in found["causes"] for name in cause["ingesters"]}
     return words in " ".join(found["lines"]) and named == {f"ingester-{number}" for number in whom}
 
@@ -118,7 +119,7 @@ def by_the_command(cluster: Cluster, code: int) -> str:
 
 
 def changes(cluster: Cluster, since: int) -> list[str]:
-    """Return the verdicts in the log from a place on."""
+    """Return the health statuses in the log from an offset onwards."""
     return re.findall(r'"verdict": "([^"]*)".*"health_changed"', cluster.log()[since:])
 
 
@@ -128,5 +129,5 @@ def pushed(cluster: Cluster) -> bool:
 
 
 def answered(cluster: Cluster) -> bool:
-    """Whether a query is answered."""
+    """Return whether a query succeeds."""
     return cluster.request("GET", "/api/v1/profile-types")[0] == 200

@@ -1,5 +1,5 @@
-"""Hinted hand-off: what is pushed while an ingester is away waits in its queue, so that its own replica has it all, and
-once however often it is delivered.
+"""Hinted hand-off: pushes for an unavailable ingester wait in its queue. Its replica ends up complete, and redelivered
+messages are deduplicated.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ INGESTERS = ("ingester-0", "ingester-1", "ingester-2")
 ENVIRONMENT = {
     "PHLARE_RING_HEARTBEAT_PERIOD_SECONDS": "1s",
     "PHLARE_RING_HEARTBEAT_TIMEOUT_SECONDS": "4s",
-    # The machine may be busy; what is held up only makes the test wait.
+    # The machine may be busy. A delay only makes the test wait longer.
     "PHLARE_PUSH_DEADLINE_SECONDS": "20",
     "PHLARE_TICK_SECONDS": "2",
 }
@@ -54,19 +54,19 @@ def wait_until_unhealthy(cluster: Cluster, ingester: str) -> None:
 
 
 def shown_health(cluster: Cluster) -> tuple[str, int]:
-    """Return what the status says of ingester-1, and how many the ring calls healthy."""
+    """Return the status of ingester-1, and the number of healthy ring members."""
     status, ring = (json.loads(cluster.request("GET", f"/api/v1/{path}")[1]) for path in ("status", "ring"))
     return next(one["health"] for one in status["components"] if one["name"] == "ingester-1"), ring["healthy_count"]
 
 
 def each_outage_is_told_once(cluster: Cluster, ingester: str) -> bool:
-    """Whether every silence has its end. A busy machine may have had one of its own."""
+    """Return whether every recorded outage has ended. A busy machine may have caused an extra outage."""
     found = outages(cluster, ingester)
     return bool(found) and found == ["UNHEALTHY", "ACTIVE"] * (len(found) // 2)
 
 
 def outages(cluster: Cluster, ingester: str) -> list[str]:
-    """Return what an ingester became each time it fell silent or came back, the first first."""
+    """Return an ingester's state after each loss or return of its heartbeat, oldest first."""
     changes = json.loads(cluster.request("GET", "/api/v1/ring/history")[1])["changes"]
     return [
         one["after"]
@@ -77,7 +77,7 @@ def outages(cluster: Cluster, ingester: str) -> list[str]:
 
 @contextmanager
 def stopped(pid: int) -> Iterator[None]:
-    """Stop a process inside the ``with`` block, as a host that hangs does."""
+    """Suspend a process for the duration of the block, like a hung host."""
     os.kill(pid, signal.SIGSTOP)
     try:
         yield
@@ -92,7 +92,7 @@ def assert_each_once(cluster: Cluster, service: str, count: int) -> None:
     assert marks == {f"mark-{number}": 1 for number in range(count)}
 
 
-def test_one_that_hung_has_every_profile_once_it_is_back(cluster: Cluster, client: redis.Redis) -> None:
+def test_a_hung_ingester_has_every_profile_after_it_resumes(cluster: Cluster, client: redis.Redis) -> None:
     pushed = push_numbered(cluster, "hung", range(10))
     (pid,) = cluster.processes()["ingester-1"]
     with stopped(pid):
@@ -102,21 +102,21 @@ def test_one_that_hung_has_every_profile_once_it_is_back(cluster: Cluster, clien
         assert client.llen(write_queue("ingester-1")) > 0, "hints wait for it"
         payloads = client.keys("phlare:payload:*")
         assert len(payloads) >= 50
-        wait_for(lambda: outages(cluster, "ingester-1")[-1:] == ["UNHEALTHY"], 60, "the ring notes the outage")
+        wait_for(lambda: outages(cluster, "ingester-1")[-1:] == ["UNHEALTHY"], 60, "the ring detects the outage")
     cluster.wait_until_whole(3)
     wait_until_drained(client, *INGESTERS)
     for ingester in INGESTERS:
         wait_for(lambda: held_by(client, ingester, "hung") == Counter(pushed), 60, f"{ingester} has all")  # noqa: B023
-    wait_for(lambda: each_outage_is_told_once(cluster, "ingester-1"), 90, "the ring remembers the outage")
+    wait_for(lambda: each_outage_is_told_once(cluster, "ingester-1"), 90, "the outage is in the ring's history")
     assert_each_once(cluster, "hung", 60)
-    # Its answers, late as they are, let the payloads go long before they expire.
+    # The late acks release the payloads long before they expire.
     wait_for(lambda: not client.exists(*payloads), 90, "no payload is left")
     page = cluster.request("GET", "/metrics")[1].decode()
     [sent] = [line for line in page.splitlines() if line.startswith('phlare_hints_sent_total{ingester="ingester-1"}')]
     assert float(sent.rpartition(" ")[2]) > 0
 
 
-def test_one_that_was_killed_and_is_started_later_takes_up_its_queue(cluster: Cluster, client: redis.Redis) -> None:
+def test_a_killed_ingester_processes_its_queue_after_a_restart(cluster: Cluster, client: redis.Redis) -> None:
     pushed = push_numbered(cluster, "killed", range(10))
     wait_until_drained(client, *INGESTERS)
     with stopped(cluster.supervisor_pid):
@@ -131,7 +131,7 @@ def test_one_that_was_killed_and_is_started_later_takes_up_its_queue(cluster: Cl
     assert_each_once(cluster, "killed", 60)
 
 
-def test_after_the_window_the_queue_is_drained_and_nothing_is_lost_or_doubled(
+def test_after_the_window_the_queue_is_drained_and_nothing_is_lost_or_duplicated(
     cluster: Cluster, client: redis.Redis
 ) -> None:
     before = push_numbered(cluster, "late", range(10))
@@ -140,7 +140,7 @@ def test_after_the_window_the_queue_is_drained_and_nothing_is_lost_or_doubled(
     with stopped(pid):
         wait_until_unhealthy(cluster, "ingester-0")
         missed = push_numbered(cluster, "late", range(10, 40))
-        # The window is ten minutes; nothing but the payloads' time tells that it is over.
+        # The window is ten minutes, and only the payloads' expiry marks its end.
         names = client.keys("phlare:payload:*")
         assert len(names) >= 30
         for name in names:
@@ -155,13 +155,15 @@ def test_after_the_window_the_queue_is_drained_and_nothing_is_lost_or_doubled(
     for ingester in ("ingester-1", "ingester-2"):
         wait_for(lambda: held_by(client, ingester, "late") == everything, 60, f"{ingester} has all")  # noqa: B023
     wait_for(
-        lambda: held_by(client, "ingester-0", "late") == Counter(before | after), 60, "it has what it was there for"
+        lambda: held_by(client, "ingester-0", "late") == Counter(before | after),
+        60,
+        "the ingester has the profiles from while it was up",
     )
     assert_each_once(cluster, "late", 50)
 
 
-def test_messages_that_come_twice_and_in_another_order_count_once(cluster: Cluster, client: redis.Redis) -> None:
-    """Delivery may repeat and reorder messages: real ones are taken from a queue, copied, shuffled and put back."""
+def test_duplicated_and_reordered_messages_count_once(cluster: Cluster, client: redis.Redis) -> None:
+    """Delivery may repeat and reorder messages: real messages are taken from a queue, copied, shuffled and put back."""
     shuffle = random.Random(7)
     (pid,) = cluster.processes()["ingester-1"]
     with stopped(pid):
@@ -172,16 +174,16 @@ def test_messages_that_come_twice_and_in_another_order_count_once(cluster: Clust
         payloads = client.keys("phlare:payload:*")
         for name in payloads:
             client.copy(name, name + b"-kept")
-        # The one that stands still gets each message three times in a random order ...
+        # The suspended ingester gets each message three times, in random order.
         again = messages * 3
         shuffle.shuffle(again)
         client.delete(queue)
         client.lpush(queue, *again)
-        # ... and those that have stored them long ago get them once more.
+        # The ingesters that stored the messages long ago get them once more.
         for other in ("ingester-0", "ingester-2"):
             client.lpush(write_queue(other), *shuffle.sample(messages, len(messages)))
     wait_until_drained(client, *INGESTERS)
-    # And all of it again, long after everybody has answered: the payloads that were dropped meanwhile are put back.
+    # Deliver everything again, long after all ingesters have acked. Payloads that were dropped meanwhile are restored.
     for name in payloads:
         client.rename(name + b"-kept", name)
     for ingester in INGESTERS:

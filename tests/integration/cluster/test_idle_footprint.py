@@ -1,4 +1,4 @@
-"""What ``make up`` costs on a machine where nothing happens: three ingesters, web, worker, scheduler and Redis."""
+"""The footprint of an idle ``make up``: three ingesters, web, worker, scheduler and Redis."""
 
 from __future__ import annotations
 
@@ -18,13 +18,14 @@ pytestmark = [
 ]
 
 MOST_BYTES = 10**9
-#: Libraries that no process needs that only starts others.
+#: Libraries that a process which only starts other processes does not need.
 HEAVY = ("/numba/", "/llvmlite/", "/numpy/", "/pyarrow/")
 
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    # Tools of the tests bring a library that structlog loads where it finds it; nobody has it who runs `make up`.
+    # structlog imports this library if it is installed. It comes with the test tools, so users of `make up` do not have
+    # it.
     hidden = tmp_path_factory.mktemp("hidden")
     (hidden / "rich.py").write_text("raise ImportError('not among requirements.txt')\n")
     environment = {"PYTHONPATH": str(hidden)}
@@ -33,14 +34,14 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     made = Cluster(data_dir, grpc_port=free_port(), arguments=usual, environment=environment, loads_itself=True)
     made.start()
     try:
-        # Both begin once pushes are taken.
+        # Both start once pushes are accepted.
         wait_for(lambda: all(one in made.log() for one in ("worker@", "beat: Starting")), 60, "everything has started")
         yield made
     finally:
         made.stop()
 
 
-def test_everything_together_takes_less_than_a_gigabyte(cluster: Cluster) -> None:
+def test_the_idle_cluster_uses_less_than_a_gigabyte(cluster: Cluster) -> None:
     memory = cluster_memory(cluster)
     total = sum(one.pss for one in memory.values())
     told = ", ".join(f"{name} {one.pss / MIB:.0f}" for name, one in sorted(memory.items()))
@@ -59,7 +60,7 @@ def test_everything_together_takes_less_than_a_gigabyte(cluster: Cluster) -> Non
     assert total <= MOST_BYTES, told
 
 
-def test_the_supervisor_loads_no_numerics(cluster: Cluster) -> None:
+def test_the_supervisor_imports_no_numerical_library(cluster: Cluster) -> None:
     mapped = Path("/proc", str(cluster.supervisor_pid), "maps").read_text(encoding="utf-8")
     assert not [word for word in HEAVY if word in mapped]
     for pid in cluster.processes()["ingester-0"]:

@@ -1,4 +1,4 @@
-"""Sixteen pushers, and in each round a kill -9 of some process or of all of them: every acknowledged profile is there
+"""Sixteen pushers run while each round kills one process or all with SIGKILL. Every acknowledged profile is stored
 once.
 
 ``PHLARE_CHAOS_ROUNDS`` sets the number of rounds (3 here, 20 by ``make chaos``); ``PHLARE_CHAOS_SEED`` repeats a run.
@@ -38,7 +38,7 @@ def cluster(tmp_path: Path) -> Cluster:
     return made
 
 
-def test_every_acknowledged_profile_is_there_exactly_once(cluster: Cluster) -> None:
+def test_every_acknowledged_profile_is_stored_exactly_once(cluster: Cluster) -> None:
     rng = random.Random(SEED)
     book = PushLedger()
     started_ms = time.time_ns() // 1_000_000 - 1000
@@ -73,7 +73,7 @@ def _one_round(cluster: Cluster, number: int, victim: str, rng: random.Random, b
 
 
 def _check(cluster: Cluster, book: PushLedger, started_ms: int) -> None:
-    """Hold what the database has against what was promised."""
+    """Compare the stored pushes with the acknowledged pushes."""
     found = audit(cluster, book, started_ms)
     assert not found.lost, f"{len(found.lost)} of {len(book.acknowledged)} lost, e.g. {found.lost[:5]} (seed {SEED})"
     assert not found.doubled, f"{len(found.doubled)} not counted once, e.g. {found.doubled[:5]} (seed {SEED})"

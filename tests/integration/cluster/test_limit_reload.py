@@ -1,4 +1,4 @@
-"""Limits are set while everything runs: every web process follows within seconds, and no other tenant notices."""
+"""Limits change at run time. Every web process applies a change within seconds, and other tenants are unaffected."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.support.cluster.marked_profiles import PROFILE_TYPE, marked_profile
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
-#: Requests in a row that agree before a change counts as followed: two processes serve them in turn.
+#: Consecutive matching responses needed before a change counts as applied, because two processes share the requests.
 IN_A_ROW = 16
 KIB = 1 << 10
 
@@ -39,7 +39,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 @dataclass(frozen=True)
 class Answer:
-    """What a request met."""
+    """The response to a request."""
 
     status: int
     reason: str = ""
@@ -71,7 +71,7 @@ class Tenant:
 
 
 def all_answer(ask: Callable[[], Answer], status: int, reason: str = "") -> None:
-    """Wait until many requests in a row are answered so: by every process."""
+    """Wait until many consecutive requests get this response, which means that every process gives it."""
 
     def agree() -> bool:
         try:
@@ -82,7 +82,7 @@ def all_answer(ask: Callable[[], Answer], status: int, reason: str = "") -> None
     wait_for(agree, 90, f"all answer {status} {reason}")
 
 
-def test_a_lowered_size_refuses_and_the_default_takes_again(cluster: Cluster) -> None:
+def test_a_lowered_size_limit_rejects_pushes_until_it_is_reset(cluster: Cluster) -> None:
     tenant, other = Tenant(cluster, "sizes"), Tenant(cluster, "other")
     all_answer(lambda: tenant.push("mark-size", "p" * 20), 200)
     tenant.set("max-label-value-length", "19")
@@ -94,7 +94,7 @@ def test_a_lowered_size_refuses_and_the_default_takes_again(cluster: Cluster) ->
     all_answer(lambda: tenant.push("mark-size", "p" * 20), 200)
 
 
-def test_at_a_lowered_number_of_series_new_ones_are_refused_and_known_ones_go_on(cluster: Cluster) -> None:
+def test_a_lowered_series_limit_rejects_new_series_and_accepts_existing_series(cluster: Cluster) -> None:
     tenant = Tenant(cluster, "series")
     assert [tenant.push(f"mark-{pod}", pod).status for pod in ("a", "b")] == [200, 200]
     tenant.set("max-global-series-per-tenant", "2")
@@ -106,14 +106,14 @@ def test_at_a_lowered_number_of_series_new_ones_are_refused_and_known_ones_go_on
     assert series["used"] >= 2
 
 
-def test_a_lowered_rate_is_one_for_all_processes_and_says_when_to_come_again(cluster: Cluster) -> None:
+def test_a_lowered_rate_is_shared_by_all_processes_and_sets_retry_after(cluster: Cluster) -> None:
     tenant = Tenant(cluster, "rates")
     rate, mark = 16 * KIB, "m" * 16 * KIB
     size = len(marked_profile(mark))
     tenant.set("max-profile-size-bytes", "64KiB")
     tenant.set("ingestion-burst-bytes", "256KiB")
     tenant.set("ingestion-rate-bytes-per-second", "16KiB")
-    # A process that knows the setting made last knows the others; from then on burst and rate are all there is.
+    # A process that has the last setting also has the earlier settings. From then on only burst and rate apply.
     tenant.set("max-query-length", "2h")
     all_answer(lambda: tenant.flamegraph(3), 400, "query_limit")
     refused = tenant.push(mark)
@@ -125,12 +125,12 @@ def test_a_lowered_rate_is_one_for_all_processes_and_says_when_to_come_again(clu
     while time.monotonic() - started < 5:
         taken += tenant.push(mark).status == 200
     elapsed = time.monotonic() - started
-    # Each of two processes with a rate of its own would take twice as much.
+    # With a separate rate per process, twice as much would be accepted.
     assert taken * size <= rate * (elapsed + 2 * LEASE_SECONDS) + size
     assert taken >= 2
 
 
-def test_a_lowered_range_of_queries_refuses_longer_ones(cluster: Cluster) -> None:
+def test_a_lowered_query_range_limit_rejects_longer_queries(cluster: Cluster) -> None:
     tenant = Tenant(cluster, "queries")
     assert tenant.flamegraph(3).status == 200
     tenant.set("max-query-length", "2h")

@@ -1,4 +1,6 @@
-"""A real cluster with a window of ten minutes: late profiles are taken, older ones refused by name, each read once."""
+"""A real cluster with a ten-minute out-of-order window accepts late profiles, rejects older ones with a reason, and
+reads each once.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +23,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     environment = {
         "PHLARE_LIMIT_OUT_OF_ORDER_WINDOW": "10m",
         "PHLARE_LIMIT_REJECT_OLDER_THAN": "0",
-        # What is in order reaches back half a minute.
+        # Profiles up to half a minute old count as in order.
         "PHLARE_HEAD_MAX_AGE_SECONDS": "1m",
     }
     made = Cluster(tmp_path_factory.mktemp("late") / "data", environment=environment)
@@ -40,7 +42,7 @@ def late_heads(cluster: Cluster) -> int:
     return sum(one["status"].get("late_heads", 0) for one in json.loads(body)["instances"])
 
 
-def test_late_is_taken_too_old_is_refused_and_each_is_read_once_wherever_it_lies(cluster: Cluster) -> None:
+def test_late_profiles_are_accepted_within_the_window_and_read_once_at_every_stage(cluster: Cluster) -> None:
     now_ns = time.time_ns()
     labels = {"service_name": "late"}
     ages = {"mark-now": 0, "mark-late": MINUTE_NS, "mark-old": 60 * MINUTE_NS}

@@ -1,4 +1,4 @@
-"""While sources hang whose part nobody else has, a query fails in every protocol instead of answering nothing."""
+"""While sources with unreplicated data hang, a query fails in every protocol instead of returning an empty result."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def test_a_query_without_the_ingesters_it_needs_fails_in_every_protocol(cluster:
         assert failed.value.code() is UNAVAILABLE
 
 
-def test_a_query_that_can_do_without_the_one_that_hangs_succeeds(cluster: Cluster) -> None:
+def test_a_query_that_does_not_need_the_hung_ingester_succeeds(cluster: Cluster) -> None:
     cluster.wait_until_whole(3)
     assert push(cluster, marked_profile("mark-spared", value=7), {"service_name": "spared"}) == 200
     with cluster.halted("ingester-2"):

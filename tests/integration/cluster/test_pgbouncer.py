@@ -1,5 +1,5 @@
-"""Three web processes and their cluster share 40 connections to a PgBouncer in transaction mode, and the tests of what
-is in the database pass there as they do on SQLite.
+"""Three web processes and their cluster share 40 connections to a PgBouncer in transaction mode. The database tests
+pass there as they do on SQLite.
 """
 
 from __future__ import annotations
@@ -31,11 +31,11 @@ CORE = (
     "catalogue/test_rebuild.py",
     "retention/test_retention.py",
 )
-#: More at once than there are connections.
+#: More concurrent requests than connections.
 VISITORS, VISITS = 60, 600
 PASSWORD = "only for tests"
 
-#: A child that is forked while its parent has a connection to spare: prints whether it is one process of the server.
+#: Forks while the parent has an idle connection, and prints whether parent and child share a server process.
 FORK = """
 import os, django
 django.setup()
@@ -78,15 +78,15 @@ def run(arguments: list[str], url: str, folder: Path) -> str:
     return ended.stdout
 
 
-def test_what_is_in_the_database_works_there_as_anywhere(databases: Databases, tmp_path: Path) -> None:
-    # A database of tests could not be dropped: PgBouncer keeps connections to it.
+def test_the_database_tests_pass_behind_pgbouncer(databases: Databases, tmp_path: Path) -> None:
+    # A test database could not be dropped, because PgBouncer holds connections to it.
     tests = [f"tests/django/{name}" for name in CORE]
     options = ["-q", "--ds=tests.settings", "--reuse-db", "-p", "no:xdist", "-p", "no:cacheprovider"]
     said = run(["-m", "pytest", *options, *tests], databases.pooled, tmp_path)
     assert "skipped" not in said
 
 
-def test_a_forked_process_has_connections_of_its_own(databases: Databases, tmp_path: Path) -> None:
+def test_a_forked_process_has_its_own_connections(databases: Databases, tmp_path: Path) -> None:
     assert run(["-c", FORK], databases.direct, tmp_path) == "apart\n"
 
 
@@ -127,7 +127,7 @@ def cluster(databases: Databases, tmp_path: Path) -> Iterator[Cluster]:
         made.kill_everything()
 
 
-def test_three_web_processes_are_content_with_forty(cluster: Cluster, databases: Databases) -> None:
+def test_three_web_processes_need_no_more_than_forty_connections(cluster: Cluster, databases: Databases) -> None:
     cluster.manage("createsuperuser", "--noinput", "--username=member", "--email=member@phlare.example")
     token = cluster.manage("tokens", "create", "anonymous", "--name=test", "--scope=push", "--scope=query").strip()
     agent = Sender(cluster, {"Authorization": f"Bearer {token}"})
@@ -138,7 +138,7 @@ def test_three_web_processes_are_content_with_forty(cluster: Cluster, databases:
         asked = visitors.map(lambda _: member.request("GET", "/api/v1/whoami")[0], range(VISITS))
         assert set(asked) == {200}
     assert 0 < databases.clients() <= MAX_CONNECTIONS
-    # With the head written and the local copy gone, the catalogue alone leads to the profile.
+    # With the head flushed and the local copy gone, the profile can be found only through the catalogue.
     blocks = "SELECT count(*) FROM ingest_blockrecord"
     wait_for(lambda: databases.value(blocks) > 0, 60, "the block is in the catalogue")
     now_ms = time.time_ns() // 1_000_000

@@ -1,4 +1,4 @@
-"""Others' pushes go on while thousands of agents keep their connections open, and while large files are read.
+"""Pushes continue while thousands of agents keep their connections open, and while large files are read.
 
 ``make bench ARGS=large_files`` has the figures.
 """
@@ -46,7 +46,7 @@ def many_files() -> Iterator[None]:
     resource.setrlimit(resource.RLIMIT_NOFILE, before)
 
 
-def test_five_thousand_idle_agents_leave_a_place_for_others(cluster: Cluster, many_files: None) -> None:
+def test_five_thousand_idle_agents_do_not_block_other_clients(cluster: Cluster, many_files: None) -> None:
     address = ("127.0.0.1", cluster.port)
     with ExitStack() as opened:
         idle = [opened.enter_context(socket.create_connection(address, TIMEOUT_SECONDS)) for _ in range(IDLE_AGENTS)]
@@ -54,17 +54,17 @@ def test_five_thousand_idle_agents_leave_a_place_for_others(cluster: Cluster, ma
         with ThreadPoolExecutor(PUSHING_AGENTS) as pool:
             statuses = list(pool.map(lambda number: _push(cluster.port, number), range(PUSHING_AGENTS)))
         assert statuses == [200] * PUSHING_AGENTS
-        _ask(idle)  # none was closed for the others
+        _ask(idle)  # no idle connection was closed to make room
 
 
-def test_pushes_are_answered_while_ten_large_files_are_read(cluster: Cluster) -> None:
+def test_pushes_succeed_while_ten_large_files_are_read(cluster: Cluster) -> None:
     file = repetitive_file(FILE_BYTES)
     with measured_impact(cluster) as found, ThreadPoolExecutor(FILES) as pool:
         uploads = [pool.submit(upload, cluster, file, number) for number in range(FILES)]
         wait_for(lambda: len(cluster.processes().get("file_reader", [])) == 2, 60, "two files are being read")
         with cluster.halted("file_reader"):
             before = len(found.seconds)
-            wait_for(lambda: len(found.seconds) > before + 50, 60, "pushes are answered")
+            wait_for(lambda: len(found.seconds) > before + 50, 60, "pushes succeed")
             assert not all(one.done() for one in uploads)
             assert len(cluster.pids("file_reader")) == 2, "the others wait"
         assert [one.result() for one in uploads] == [200] * FILES
@@ -73,7 +73,7 @@ def test_pushes_are_answered_while_ten_large_files_are_read(cluster: Cluster) ->
 
 
 def _ask(connections: list[socket.socket]) -> None:
-    """Have one request answered on each of these connections."""
+    """Complete one request on each of these connections."""
     for connection in connections:
         connection.sendall(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n")
     for connection in connections:
@@ -86,7 +86,7 @@ def _ask(connections: list[socket.socket]) -> None:
 
 
 def _push(port: int, agent: int) -> int:
-    """Push on a connection of its own; returns the status."""
+    """Push on a new connection; returns the status."""
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT_SECONDS)
     try:
         body = marked_profile(f"mark-{agent}")

@@ -1,4 +1,4 @@
-"""A real cluster whose one worker has more to read for one tenant than it can in the time of this test."""
+"""A real cluster whose only worker has more to read for one tenant than it can finish during the test."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.support.cluster.stored_blocks import OF_TENANTS, put_hours
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(500)]
 
-#: Slices of a question that takes much longer than this test looks at it.
+#: Slices of a query that runs much longer than this test.
 SLICES = 500
 
 
@@ -48,16 +48,16 @@ def blocks(cluster: Cluster) -> dict[str, BlockRef]:
 
 
 class Asker:
-    """Somebody who asks for the merged profiles of a block, many times in one question, until he is told to leave."""
+    """A client that requests a block's merged profiles many times in one query, until it is cancelled."""
 
     def __init__(self, cluster: Cluster, block: BlockRef) -> None:
         self.leave = threading.Event()
         self._sources = RedisSources(client_of(cluster))
-        # So large that each is a slice of its own.
+        # Large enough that each request is a separate slice.
         self._block = BlockRef(block.part_id, block.tenant, block.prefix, SLICE_BYTES)
 
     def ask(self, slices: int) -> ReadReply:
-        """Return the answer; raises UnavailableError when he left before."""
+        """Return the result. Raises UnavailableError if the query was cancelled first."""
         request = ReadRequest(ReadOp.DIGESTS, self._block.tenant, "[]", 0, 2**62, blocks=[self._block])
         (digest,) = self._answer(request).digests
         parts = [PartSelection(digest.part_id, whole=digest.fingerprint)]
@@ -72,7 +72,7 @@ class Asker:
 
 
 def reads(cluster: Cluster) -> float:
-    """Return how many slices the worker has answered."""
+    """Return how many slices the worker has completed."""
     found = re.search(r'^phlare_bucket_reads_total\{outcome="answered"\} (\S+)', metrics(cluster), re.MULTILINE)
     return 0.0 if found is None else float(found[1])
 
@@ -81,7 +81,7 @@ def metrics(cluster: Cluster) -> str:
     return cluster.request("GET", "/metrics")[1].decode()
 
 
-def test_others_are_answered_meanwhile_and_nobody_works_for_those_who_left(
+def test_other_tenants_are_served_meanwhile_and_cancelled_queries_stop(
     cluster: Cluster, blocks: dict[str, BlockRef]
 ) -> None:
     before = reads(cluster)
@@ -89,7 +89,7 @@ def test_others_are_answered_meanwhile_and_nobody_works_for_those_who_left(
     with ThreadPoolExecutor(len(askers)) as pool:
         long = [pool.submit(one.ask, SLICES) for one in askers]
         try:
-            wait_for(lambda: reads(cluster) > before + len(askers), 120, "the long questions are worked on")
+            wait_for(lambda: reads(cluster) > before + len(askers), 120, "the long queries are running")
             assert Asker(cluster, blocks["small"]).ask(1).rows > 0
             assert not any(one.done() for one in long)
         finally:

@@ -1,4 +1,4 @@
-"""A Redis at its memory bound, and messages that come too late: senders are told to wait, and nothing breaks."""
+"""Redis at its memory limit, and messages that arrive too late. Clients are asked to retry, and nothing breaks."""
 
 from __future__ import annotations
 
@@ -59,18 +59,16 @@ def memory_share(cluster: Cluster) -> float:
 
 
 def refusal(cluster: Cluster) -> str:
-    """Push a profile at the plain endpoint; returns the reason it is refused for, or nothing."""
+    """Push a profile to the plain endpoint. Returns the rejection reason, if any."""
     raw = marked_profile("mark-probe")
     status, body, _ = cluster.request("POST", "/api/v1/profiles?__name__=process_cpu&service_name=probe", raw)
     return "" if status == 200 else str(json.loads(body)["reason"])
 
 
-def test_pushes_get_503_with_retry_after_and_are_taken_again_once_memory_is_free(
-    cluster: Cluster, client: redis.Redis
-) -> None:
+def test_pushes_get_503_with_retry_after_until_memory_is_free(cluster: Cluster, client: redis.Redis) -> None:
     marks = {"mark-before": 1}
     assert push(cluster, marked_profile("mark-before"), {"service_name": "full"}) == 200
-    # It begins once pushes are taken, and one that meets a full Redis at its start is started again.
+    # The worker starts once pushes are accepted, and is restarted if Redis is full at its start.
     wait_for(lambda: bool(re.search(r"worker@\S+ ready", cluster.log())), 60, "the worker is ready")
     before = cluster.processes()
     enough = client.config_get("maxmemory")["maxmemory"]
@@ -84,20 +82,20 @@ def test_pushes_get_503_with_retry_after_and_are_taken_again_once_memory_is_free
             )
             assert status == 503, body
             assert int({name.lower(): value for name, value in headers.items()}["retry-after"]) >= 1
-            # Until the web process has looked again, the attempt itself fails.
+            # Until the web process polls the memory again, the write itself fails.
             assert json.loads(body)["reason"] in ("ingester_unavailable", "redis_full")
             assert client.llen(write_queue("ingester-0")) == 0, "nothing waits that nobody can answer"
-        wait_for(lambda: refusal(cluster) == "redis_full", 90, "pushes are refused at the endpoint")
-        # Long enough for every ingester to miss a heartbeat, and for the periodic work to come round.
+        wait_for(lambda: refusal(cluster) == "redis_full", 90, "pushes are rejected at the endpoint")
+        # Long enough for every ingester to miss a heartbeat, and for the periodic work to run.
         met = [*(f"ring heartbeat failed instance=ingester-{number}" for number in range(3)), "scheduled task tick"]
-        wait_for(lambda: all(words in cluster.log() for words in met), 60, "others meet the full Redis too")
+        wait_for(lambda: all(words in cluster.log() for words in met), 60, "other processes hit the full Redis too")
     finally:
         client.config_set("maxmemory", enough)
 
     def is_taken() -> bool:
         return push(cluster, marked_profile("mark-after"), {"service_name": "full"}) == 200
 
-    wait_for(is_taken, 90, "pushes are taken again")
+    wait_for(is_taken, 90, "pushes are accepted again")
     marks["mark-after"] = 1
     for number in range(3):
         assert push(cluster, marked_profile(f"mark-{number}"), {"service_name": "full"}) == 200
@@ -105,13 +103,13 @@ def test_pushes_get_503_with_retry_after_and_are_taken_again_once_memory_is_free
     cluster.wait_until_whole(3)
     answered, complete = found(cluster, "full")
     assert complete
-    # A profile without a quorum that was stored nevertheless is another one: each push here has a time of its own.
+    # A profile that was stored without a quorum is a different profile, because each push here has its own timestamp.
     assert {mark: count for mark, count in answered.items() if mark in marks}.keys() == marks.keys()
     assert cluster.processes() == before, "no process died of it"
 
 
 def test_a_full_redis_is_drained_by_ingesters_that_have_messages_waiting(cluster: Cluster, client: redis.Redis) -> None:
-    """Taking a message must need no memory in Redis, or it would stay full of what nobody can take."""
+    """Taking a message must need no Redis memory, or a full Redis could never be drained."""
     (slow,) = cluster.processes()["ingester-1"]
     os.kill(slow, signal.SIGSTOP)
     try:
@@ -124,8 +122,8 @@ def test_a_full_redis_is_drained_by_ingesters_that_have_messages_waiting(cluster
     finally:
         os.kill(slow, signal.SIGCONT)
     try:
-        wait_for(lambda: client.llen(write_queue("ingester-1")) == 0, 90, "the slow ingester takes what waited")
-        wait_for(lambda: '"acks_not_sent"' in cluster.log(), 90, "its answers find no room")
+        wait_for(lambda: client.llen(write_queue("ingester-1")) == 0, 90, "the slow ingester drains its queue")
+        wait_for(lambda: '"acks_not_sent"' in cluster.log(), 90, "the ingester's acks do not fit into Redis")
     finally:
         client.config_set("maxmemory", enough)
     cluster.wait_until_whole(3)
@@ -134,17 +132,19 @@ def test_a_full_redis_is_drained_by_ingesters_that_have_messages_waiting(cluster
     wait_for(
         lambda: push(cluster, marked_profile("mark-later"), {"service_name": "waiting"}) == 200,
         30,
-        "there is room again",
+        "Redis has free memory again",
     )
 
 
-def test_at_nine_tenths_both_endpoints_refuse_what_would_still_fit(cluster: Cluster, client: redis.Redis) -> None:
+def test_at_ninety_percent_both_endpoints_reject_pushes_that_would_still_fit(
+    cluster: Cluster, client: redis.Redis
+) -> None:
     enough = client.config_get("maxmemory")["maxmemory"]
-    # The buffers of its clients come and go by a tenth of an empty Redis, which would take it below the mark.
+    # Client buffers vary by a tenth of an empty Redis' memory, which would drop usage below the threshold.
     client.setrange("ballast", 32 << 20, b"x")
     client.config_set("maxmemory", int(client.info("memory")["used_memory"] / 0.95))
     try:
-        wait_for(lambda: refusal(cluster) == "redis_full", 90, "the plain endpoint refuses")
+        wait_for(lambda: refusal(cluster) == "redis_full", 90, "the plain endpoint rejects pushes")
         payloads = set(client.keys("phlare:payload:*"))
         message = push_pb2.PushRequest()
         message.series.add().samples.add(raw_profile=marked_profile("mark-refused"))
@@ -160,17 +160,15 @@ def test_at_nine_tenths_both_endpoints_refuse_what_would_still_fit(cluster: Clus
         assert set(client.keys("phlare:payload:*")) <= payloads, "nothing of it reached Redis"
         page = cluster.request("GET", "/metrics")[1].decode()
         assert 'pyroscope_discarded_samples_total{reason="redis_full"' in page
-        wait_for(lambda: memory_share(cluster) > 0.8, 30, "the metric says how full it is")
+        wait_for(lambda: memory_share(cluster) > 0.8, 30, "the metric reports the memory usage")
         assert 'phlare_ingester_queue_messages{ingester="ingester-0"} 0.0' in page
     finally:
         client.config_set("maxmemory", enough)
         client.delete("ballast")
-    wait_for(lambda: refusal(cluster) == "", 90, "pushes are taken again")
+    wait_for(lambda: refusal(cluster) == "", 90, "pushes are accepted again")
 
 
-def test_a_message_whose_payload_has_expired_is_answered_and_harms_nobody(
-    cluster: Cluster, client: redis.Redis
-) -> None:
+def test_a_message_with_an_expired_payload_is_acked_and_does_no_harm(cluster: Cluster, client: redis.Redis) -> None:
     asker = f"phlare:acks:{uuid.uuid4().hex}"
     queue = write_queue("ingester-0")
     for number in range(5):

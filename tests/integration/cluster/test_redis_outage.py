@@ -1,4 +1,6 @@
-"""While Redis hangs or is gone pushes are refused clearly and in time, the last ring stays, and all of it recovers."""
+"""While Redis hangs or is down, pushes are rejected clearly and promptly and the last ring is retained. Then everything
+recovers.
+"""
 
 from __future__ import annotations
 
@@ -52,23 +54,23 @@ def assert_refused_clearly(cluster: Cluster) -> None:
     assert waited < DEADLINE_SECONDS + MARGIN_SECONDS
 
 
-def test_pushes_are_refused_in_time_the_ring_stays_and_everything_comes_back(cluster: Cluster) -> None:
+def test_pushes_are_rejected_promptly_the_ring_is_retained_and_the_cluster_recovers(cluster: Cluster) -> None:
     started_ms = time.time_ns() // 1_000_000 - 1000
     assert push(cluster, marked_profile("mark-before"), {"service_name": "away"}) == 200
     tokens = {one["id"]: one["tokens"] for one in ring(cluster)["instances"]}
     (redis,) = cluster.processes()["redis"]
     os.kill(redis, signal.SIGSTOP)
     assert_refused_clearly(cluster)
-    # Longer than the heartbeat timeout: nobody's heartbeat can arrive, so nobody is judged by it.
-    wait_for(lambda: ring(cluster)["stale_seconds"] > 6, 60, "the page knows for how long Redis is away")
+    # Longer than the heartbeat timeout. No heartbeat can arrive, so no ingester may be marked unhealthy.
+    wait_for(lambda: ring(cluster)["stale_seconds"] > 6, 60, "the page shows how long Redis has been unavailable")
     shown = ring(cluster)
     assert shown["healthy_count"] == 3
     assert [cause["kind"] for cause in shown["verdict"]["causes"]] == ["redis"]
     assert_refused_clearly(cluster)
 
-    os.kill(redis, signal.SIGKILL)  # and the one that is started in its place is empty
+    os.kill(redis, signal.SIGKILL)  # the replacement Redis is empty
     wait_for(
-        lambda: push(cluster, marked_profile("mark-after"), {"service_name": "away"}) == 200, 60, "pushes are taken"
+        lambda: push(cluster, marked_profile("mark-after"), {"service_name": "away"}) == 200, 60, "pushes are accepted"
     )
     cluster.wait_until_whole(3)
     wait_for(lambda: ring(cluster)["stale_seconds"] == 0, 60, "the ring is read again")
@@ -78,4 +80,4 @@ def test_pushes_are_refused_in_time_the_ring_stays_and_everything_comes_back(clu
         marks, complete = counted_marks(cluster, "away", started_ms, time.time_ns() // 1_000_000 + 60_000)
         return complete and {"mark-before", "mark-after"} <= marks.keys()
 
-    wait_for(is_complete, 60, "what was acknowledged is there")
+    wait_for(is_complete, 60, "all acknowledged profiles are queryable")

@@ -1,4 +1,4 @@
-"""A cluster with the queues of two zones on a Redis each, and those of the third on the main one."""
+"""A cluster in which two zones each have their own queue Redis, and the third zone uses the main Redis."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def asked(cluster: Cluster, name: str) -> dict[str, Any]:
 
 
 def wait_until_well(cluster: Cluster) -> None:
-    wait_for(lambda: asked(cluster, "health")["state"] == "ok", PATIENCE_SECONDS, "all is well")
+    wait_for(lambda: asked(cluster, "health")["state"] == "ok", PATIENCE_SECONDS, "the cluster is healthy")
 
 
 def command(cluster: Cluster, *arguments: str, **more: str) -> tuple[int, str]:
@@ -57,7 +57,7 @@ def command(cluster: Cluster, *arguments: str, **more: str) -> tuple[int, str]:
     return done.returncode, done.stdout + done.stderr
 
 
-def test_kill_nine_of_one_refuses_loses_and_doubles_nothing_and_all_tell_of_it(
+def test_killing_one_queue_redis_is_reported_and_affects_no_push(
     cluster: Cluster, servers: dict[str, QueueRedis]
 ) -> None:
     wait_until_well(cluster)
@@ -68,8 +68,14 @@ def test_kill_nine_of_one_refuses_loses_and_doubles_nothing_and_all_tell_of_it(
         pushers.wait_for_more(20, PATIENCE_SECONDS)
         with servers["zone-a"].lost():
             pushers.wait_for_more(20, PATIENCE_SECONDS)
-            wait_for(lambda: words in " ".join(asked(cluster, "health")["lines"]), PATIENCE_SECONDS, "it is noticed")
-            wait_for(lambda: asked(cluster, "ring")["instances"][0]["status"]["why_not_ready"], 30, "it says so itself")
+            wait_for(
+                lambda: words in " ".join(asked(cluster, "health")["lines"]), PATIENCE_SECONDS, "the outage is detected"
+            )
+            wait_for(
+                lambda: asked(cluster, "ring")["instances"][0]["status"]["why_not_ready"],
+                30,
+                "the ingester reports the outage",
+            )
             shown = {name: asked(cluster, name) for name in ("health", "status", "ring")}
             settings = cluster.request("GET", "/api/v1/status/config")[1].decode()
             told = [command(cluster, *one) for one in (["ring", "ready"], ["ring", "ready", "ingester-0"], ["queues"])]
@@ -101,38 +107,50 @@ def test_kill_nine_of_one_refuses_loses_and_doubles_nothing_and_all_tell_of_it(
         ring = client.hgetall("phlare:ring:ingesters")
         assert PASSWORD not in f"{shown} {settings} {told} {doctor} {ring} {cluster.log()}"
         stored = push_numbered(cluster, "afterwards", range(3))
-        wait_for(lambda: held_by(client, "ingester-0", "afterwards").keys() == stored, 30, "it gets pushes again")
+        wait_for(
+            lambda: held_by(client, "ingester-0", "afterwards").keys() == stored,
+            30,
+            "the ingester receives pushes again",
+        )
 
 
-def test_pushes_go_on_while_the_main_one_hangs(cluster: Cluster) -> None:
+def test_pushes_continue_while_the_main_redis_hangs(cluster: Cluster) -> None:
     wait_until_well(cluster)
     with cluster.halted("redis"):
-        wait_for(lambda: asked(cluster, "health")["queries"] == "none", PATIENCE_SECONDS, "it is noticed")
+        wait_for(lambda: asked(cluster, "health")["queries"] == "none", PATIENCE_SECONDS, "the outage is detected")
         assert (asked(cluster, "health")["pushes"], cluster.request("GET", "/ready")[0]) == ("all", 200)
         assert len(push_numbered(cluster, "meanwhile", range(5))) == 5
 
 
-def test_queues_on_other_redis_than_the_ring_names_reach_the_ingester(
+def test_messages_on_a_redis_other_than_the_one_in_the_ring_reach_the_ingester(
     cluster: Cluster, servers: dict[str, QueueRedis]
 ) -> None:
-    """On the main one from a process that knows no other, and on one from which the ingester has moved."""
+    """A process that knows only the main Redis writes there, and a queue remains on the Redis that the ingester moved
+    from.
+    """
     wait_until_well(cluster)
     with client_of(cluster) as main, servers["zone-a"].client() as own, servers["zone-b"].client() as former:
         for client in (main, former):
             service = f"through-{'main' if client is main else 'former'}"
-            # A real payload, which is taken from the Redis of ingester-0 before it can read it.
+            # A real payload, removed from the Redis of ingester-0 before the ingester can read it.
             with cluster.halted("ingester-0"):
                 before = set(own.keys(payload_key("*")))
                 stored = push_numbered(cluster, service, [1])
-                wait_for(lambda before=before: not before.issuperset(own.keys(payload_key("*"))), 30, "it is sent")
+                wait_for(
+                    lambda before=before: not before.issuperset(own.keys(payload_key("*"))), 30, "the message is sent"
+                )
                 [key] = set(own.keys(payload_key("*"))) - before
                 payload = own.getdel(key)
             name = new_name()
             publisher = RedisPublisher(client, acks_key(name), 600, 1000, RedisMemory(client, 1 << 30, tuple))
             assert publisher.publish(Batch(name, {name: payload}, {"ingester-0": (name,)})) == {}
 
-            wait_for(lambda client=client: not client.llen(write_queue("ingester-0")), PATIENCE_SECONDS, "it is taken")
-            wait_for(lambda service=service: bool(held_by(main, "ingester-0", service)), 30, "it is stored")
+            wait_for(
+                lambda client=client: not client.llen(write_queue("ingester-0")),
+                PATIENCE_SECONDS,
+                "the message is consumed",
+            )
+            wait_for(lambda service=service: bool(held_by(main, "ingester-0", service)), 30, "the profile is stored")
             assert held_by(main, "ingester-0", service).keys() == stored
 
     code, told = command(cluster, "ring", "ready", PHLARE_QUEUE_REDIS_URLS="")

@@ -1,4 +1,4 @@
-"""A queue outlives its ingester: what waits in it is stored elsewhere, whatever dies on the way, and counts once."""
+"""A dead ingester's queued pushes are rerouted and count once, whichever process dies meanwhile."""
 
 from __future__ import annotations
 
@@ -36,23 +36,23 @@ ENVIRONMENT = {
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """Four ingesters, one of which is dead and will not be started again; the worker sleeps until a test wakes it."""
+    """Four ingesters, one of which is permanently dead. The worker is suspended until a test resumes it."""
     made = Cluster(tmp_path_factory.mktemp("q") / "data", arguments=("--ingesters=4",), environment=ENVIRONMENT)
     made.start()
     try:
         made.wait_until_whole(4)
-        # Both start after the cluster is ready, and a halted supervisor starts nothing. A worker that is halted while
-        # it starts finds its connections closed and ends.
+        # Both start after the cluster is ready, and a suspended supervisor starts nothing. A worker that is suspended
+        # during start-up finds its connections closed and exits.
         workers, _ = made.pids("worker"), made.pids("beat")
         with client_of(made) as probe:
-            wait_for(lambda: probe.exists(TICK_KEY), 60, "the worker does its rounds")
+            wait_for(lambda: probe.exists(TICK_KEY), 60, "the worker runs its periodic tasks")
         os.kill(made.supervisor_pid, signal.SIGSTOP)
         for pid in workers:
             os.kill(pid, signal.SIGSTOP)
         (killed,) = map(psutil.Process, made.processes()[GONE])
         made.kill(GONE)
-        # Until Redis has seen the end of its connection, it would hand it one message more.
-        wait_for(lambda: not is_running(killed), 60, "it is dead")
+        # Until Redis sees the connection close, it would deliver one more message to the dead ingester.
+        wait_for(lambda: not is_running(killed), 60, "the ingester is dead")
         with client_of(made) as probe:
             probe.ping()
         yield made
@@ -72,7 +72,7 @@ def variables(cluster: Cluster) -> dict[str, str]:
 
 
 def run(cluster: Cluster, *arguments: str) -> tuple[int, str]:
-    """Run ``manage.py queues`` on the cluster; returns the exit code and everything it said."""
+    """Run ``manage.py queues`` on the cluster; returns the exit code and all output."""
     done = manage(["queues", *arguments], variables(cluster))
     return done.returncode, done.stdout + done.stderr
 
@@ -84,7 +84,9 @@ def row(listing: str, ingester: str) -> list[str]:
 
 
 def wait_until_all_hold(client: redis.Redis, service: str, identities: set[uuid.UUID]) -> None:
-    """Each of the three owns every series now. A message leaves the queue with its quorum, the third copy follows."""
+    """Wait until all three ingesters hold every profile. A message leaves the queue at quorum, and the third replica
+    follows.
+    """
     for ingester in LEFT:
         wait_for(
             lambda one=ingester: len(held_by(client, one, service)) == len(identities),  # type: ignore[misc]
@@ -94,7 +96,7 @@ def wait_until_all_hold(client: redis.Redis, service: str, identities: set[uuid.
         assert held_by(client, ingester, service) == Counter(identities), "each once"
 
 
-def test_a_reroute_that_is_killed_in_the_middle_is_finished_by_the_next(cluster: Cluster, client: redis.Redis) -> None:
+def test_a_killed_reroute_is_finished_by_the_next_reroute(cluster: Cluster, client: redis.Redis) -> None:
     pushed = push_numbered(cluster, "forgotten", range(160), series=40)
     waiting = client.llen(write_queue(GONE))
     assert waiting > 25, "the dead one owns about half the series of its zone"
@@ -135,7 +137,7 @@ def test_a_reroute_that_is_killed_in_the_middle_is_finished_by_the_next(cluster:
 
 
 def orphan(client: redis.Redis, instance: str, service: str, numbers: range) -> set[uuid.UUID]:
-    """Leave one push a number in the queue of an ingester that does not exist; returns the identities."""
+    """Queue one push per number for an ingester that does not exist, and return the profile ids."""
     identities = set()
     for number in numbers:
         labels = (("__name__", "process_cpu"), ("service_name", service))
@@ -150,7 +152,7 @@ def orphan(client: redis.Redis, instance: str, service: str, numbers: range) -> 
     return identities
 
 
-def test_purging_drops_what_waits_and_says_how_much(cluster: Cluster, client: redis.Redis) -> None:
+def test_purging_drops_queued_messages_and_reports_the_count(cluster: Cluster, client: redis.Redis) -> None:
     orphan(client, "ingester-8", "purged", range(5))
     code, said = run(cluster, "purge", "ingester-8")
     assert (code, "5 messages removed" in said) == (0, True), said
@@ -160,7 +162,7 @@ def test_purging_drops_what_waits_and_says_how_much(cluster: Cluster, client: re
     assert (code, "keeps its queue" in said) == (1, True), said
 
 
-def test_a_worker_reroutes_by_itself_what_nobody_owns(cluster: Cluster, client: redis.Redis) -> None:
+def test_a_worker_reroutes_orphaned_queues_automatically(cluster: Cluster, client: redis.Redis) -> None:
     identities = orphan(client, "ingester-9", "orphaned", range(20))
     client.lpush(write_queue("ingester-9"), b"not a message at all")
     client.lpush("ingester.no good:name", b"somebody else's")

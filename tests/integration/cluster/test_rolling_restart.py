@@ -21,7 +21,8 @@ LEAVE = {"PHLARE_RING_UNREGISTER_ON_SHUTDOWN": "1", "PHLARE_FLUSH_ON_SHUTDOWN": 
 
 @pytest.fixture(params=[KEEP, LEAVE], ids=["they stay in the ring", "they leave the ring"])
 def cluster(tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    # Two of three take every push while the third restarts; on a busy machine they may need longer than five seconds.
+    # Two of three ingesters accept every push while the third restarts; on a busy machine they may need longer than
+    # five seconds.
     settings = {**QUICK, **request.param, "PHLARE_PUSH_DEADLINE_SECONDS": "10"}
     made = Cluster(tmp_path_factory.mktemp("rolling") / "data", environment=settings)
     made.start()
@@ -29,14 +30,14 @@ def cluster(tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureReq
     made.kill_everything()
 
 
-def test_a_rolling_restart_refuses_loses_and_doubles_nothing(cluster: Cluster) -> None:
+def test_a_rolling_restart_rejects_loses_and_duplicates_nothing(cluster: Cluster) -> None:
     def restart_all() -> None:
         for number in range(INGESTERS):
             (pid,) = cluster.processes()[f"ingester-{number}"]
             os.kill(pid, signal.SIGTERM)
             wait_for(lambda pid=pid: not psutil.pid_exists(pid), 90, f"ingester-{number} ends")  # type: ignore[misc]
             cluster.wait_until_whole(INGESTERS, RECOVERY_SECONDS)
-            wait_for(lambda: has_caught_up(cluster), RECOVERY_SECONDS, "it takes what waited for it")
+            wait_for(lambda: has_caught_up(cluster), RECOVERY_SECONDS, "the ingester drains its queue")
 
     outcome = run_fault(cluster, "rolling restart", restart_all, lambda: None, 0.0, INGESTERS)
     assert outcome.refused == 0, outcome

@@ -1,4 +1,4 @@
-"""A worker that is stopped in the middle of a round of rules holds up no group."""
+"""A worker that is stopped in the middle of evaluating rules does not delay any group."""
 
 from __future__ import annotations
 
@@ -33,13 +33,13 @@ def test_the_next_worker_evaluates_the_group_at_once(tmp_path: Path) -> None:
     cluster.start()
     try:
         cluster.wait_until_whole(3)
-        # The evaluation waits for their answers.
+        # The evaluation waits for the ingesters' responses.
         with cluster.halted("ingester-0", "ingester-1", "ingester-2"):
             assert cluster.request("POST", "/prometheus/config/v1/rules/n", GROUP)[0] == 202
-            wait_for(is_taken, 60, "the worker has taken the group")
+            wait_for(is_taken, 60, "the worker has claimed the group")
             [worker] = cluster.pids("worker")
             os.kill(worker, signal.SIGTERM)
-            wait_for(lambda: worker not in cluster.processes().get("worker", []), 60, "the worker has ended")
+            wait_for(lambda: worker not in cluster.processes().get("worker", []), 60, "the worker has exited")
 
         wait_for(fires, 120, "the next worker has evaluated the group")
     finally:

@@ -1,4 +1,4 @@
-"""Each shipped alert: its fault is made on a real cluster, the commands of its section are typed, and it ends."""
+"""For each shipped alert: cause its fault on a real cluster, run its runbook commands, and check that it resolves."""
 
 from __future__ import annotations
 
@@ -54,12 +54,14 @@ class Scene:
         return push(self.cluster, raw, {"service_name": "shop"})
 
     def blocks_of(self, time_ms: int) -> list[Path]:
-        """Put a profile of a time long ago into the bucket, and nowhere else; returns the new blocks."""
+        """Store an old profile only in the bucket, and return the new blocks."""
         self.cluster.manage("flush")
         before = set(self.cluster.data_dir.glob("bucket/anonymous/0*"))
         assert self.push(time_ms) == 200
         self.cluster.manage("flush")
-        wait_for(lambda: not any(self.cluster.data_dir.glob("ingesters/*/blocks/*/*")), 60, "only the bucket has them")
+        wait_for(
+            lambda: not any(self.cluster.data_dir.glob("ingesters/*/blocks/*/*")), 60, "only the bucket has the blocks"
+        )
         return sorted(set(self.cluster.data_dir.glob("bucket/anonymous/0*")) - before)
 
 
@@ -76,7 +78,7 @@ def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
 
 
 class Watched:
-    """One alert, while somebody does ``use`` again and again."""
+    """Watches one alert while ``use`` is called repeatedly."""
 
     def __init__(self, cluster: Cluster, name: str) -> None:
         self.use: Callable[[], object] = lambda: None
@@ -86,13 +88,13 @@ class Watched:
         self._seconds = 0.0
 
     def fires(self) -> None:
-        """Wait until it does."""
+        """Wait until the alert fires."""
         first, began = reading(self._cluster), time.monotonic()
         wait_for(lambda: self._fires_since(first), PATIENCE_SECONDS, f"{self._name} fires")
         self._seconds = time.monotonic() - began
 
     def ends(self) -> None:
-        """Wait until it does not fire over a time in which the fault showed."""
+        """Wait until the alert stays inactive for an interval long enough to have shown the fault."""
 
         def has_ended() -> bool:
             first = reading(self._cluster)
@@ -102,7 +104,9 @@ class Watched:
         wait_for(has_ended, PATIENCE_SECONDS, f"{self._name} ends")
 
     def type(self, count: int | None = None, **names: str) -> str:
-        """Type the next lines of its section, or all that are left; ``names`` stand for those of examples."""
+        """Run the next lines of the alert's runbook section, or all remaining lines. ``names`` replace the example
+        names.
+        """
         lines, self._lines = self._lines[:count], self._lines[count:] if count else []
         assert lines
         for example, name in names.items():
@@ -144,10 +148,10 @@ def redis_fills_up(scene: Scene, alert: Watched) -> None:
 
 def database_away(scene: Scene, alert: Watched) -> None:
     with displaced(scene.cluster, "phlareweb.sqlite3", Path.mkdir):
-        scene.cluster.kill("web")  # its connection to the file would last
+        scene.cluster.kill("web")  # its connection to the file would stay open
         alert.fires()
-        # One failure is enough for the rule as it is continued here; the verdict waits for a second one.
-        wait_for(lambda: b"does not respond" in scene.cluster.request("GET", "/ready")[1], 60, "it is missed")
+        # One failure is enough for the extrapolated rule, but the health status waits for a second failure.
+        wait_for(lambda: b"does not respond" in scene.cluster.request("GET", "/ready")[1], 60, "the outage is detected")
         assert "The database does not respond" in alert.type()
     alert.ends()
 
@@ -163,7 +167,7 @@ def ingester_away(scene: Scene, alert: Watched) -> None:
 def ingester_not_ready(scene: Scene, alert: Watched) -> None:
     with scene.redis.lost():
         alert.fires()
-        wait_for(lambda: b"cannot be read" in scene.cluster.request("GET", "/api/v1/ring")[1], 30, "it has said why")
+        wait_for(lambda: b"cannot be read" in scene.cluster.request("GET", "/api/v1/ring")[1], 30, "the ring says why")
         assert "The ingester's queue on Redis zone-a cannot be read" in alert.type()
     alert.ends()
 
@@ -206,7 +210,11 @@ def merges_fail(scene: Scene, alert: Watched) -> None:
 def retention_stopped(scene: Scene, alert: Watched) -> None:
     wait_for(lambda: any(v for k, v in reading(scene.cluster).items() if "retention" in k), 60, "retention has run")
     with scene.cluster.halted("beat"):
-        wait_for(lambda: b"Start beat" in scene.cluster.request("GET", "/ready")[1], PATIENCE_SECONDS, "it is missed")
+        wait_for(
+            lambda: b"Start beat" in scene.cluster.request("GET", "/ready")[1],
+            PATIENCE_SECONDS,
+            "the outage is detected",
+        )
         alert.fires()
         assert "Start beat" in alert.type()
     alert.ends()
@@ -265,14 +273,16 @@ STORIES = {
 }  # fmt: skip
 
 
-def test_every_alert_has_its_story() -> None:
+def test_every_alert_has_a_scenario() -> None:
     assert STORIES.keys() == set(re.findall(r"- alert: (\w+)", RULES.read_text("utf-8")))
 
 
 @pytest.mark.parametrize("name", STORIES)
-def test_it_fires_at_its_fault_and_ends_as_the_runbook_says(scene: Scene, name: str) -> None:
+def test_an_alert_fires_on_its_fault_and_resolves_by_its_runbook(scene: Scene, name: str) -> None:
     scene.cluster.wait_until_whole(3)
     wait_for(
-        lambda: b'"state":"ok"' in scene.cluster.request("GET", "/api/v1/health")[1], PATIENCE_SECONDS, "all is well"
+        lambda: b'"state":"ok"' in scene.cluster.request("GET", "/api/v1/health")[1],
+        PATIENCE_SECONDS,
+        "the cluster is healthy",
     )
     STORIES[name](scene, Watched(scene.cluster, name))

@@ -1,4 +1,4 @@
-"""An operator takes an ingester out of a cluster under load, over REST: nothing is refused, lost or doubled."""
+"""An operator removes an ingester from a loaded cluster over REST. No push is rejected, lost or duplicated."""
 
 from __future__ import annotations
 
@@ -41,23 +41,27 @@ def members(cluster: Cluster) -> list[str]:
 
 
 def probe(cluster: Cluster, instance: str) -> tuple[int, str]:
-    """Run the probe of a service manager; returns its exit code and what it said."""
+    """Run the probe of a service manager; returns its exit code and its output."""
     done = manage(["ring", "ready", instance], {**clean_environment(), "PHLARE_DATA_DIR": str(cluster.data_dir)})
     return done.returncode, done.stdout
 
 
-def test_it_uploads_everything_leaves_the_ring_and_is_not_started_again(cluster: Cluster) -> None:
+def test_a_removed_ingester_uploads_everything_leaves_the_ring_and_is_not_restarted(cluster: Cluster) -> None:
     book = PushLedger(service="drain")
     started_ms = time.time_ns() // 1_000_000 - 1000
     pids = cluster.processes()[LEAVER]
-    wait_for(lambda: probe(cluster, LEAVER)[0] == 0, 120, "the probe finds it ready")
+    wait_for(lambda: probe(cluster, LEAVER)[0] == 0, 120, "the probe reports ready")
     with Pushers(cluster, book, "drained", pushers=4) as pushers:
         pushers.wait_for_more(30, 60)
         assert act(cluster, "POST", f"instances/{LEAVER}/forget")[0] == 409, "it is still running"
         assert act(cluster, "POST", f"instances/{LEAVER}/read-only")[0] == 200
         status, answer = act(cluster, "POST", f"instances/{LEAVER}/shutdown")
         assert (status, answer["outcome"]) == (200, "done"), answer
-        wait_for(lambda: members(cluster) == ["ingester-0", "ingester-1", "ingester-2"], 90, "the page shows it gone")
+        wait_for(
+            lambda: members(cluster) == ["ingester-0", "ingester-1", "ingester-2"],
+            90,
+            "the page no longer lists the ingester",
+        )
         pushers.wait_for_more(30, 60)
         assert act(cluster, "POST", f"instances/{LEAVER}/shutdown")[1]["outcome"] == "unchanged"
     wait_for(lambda: has_caught_up(cluster), 120, "every queue is drained")
@@ -65,7 +69,7 @@ def test_it_uploads_everything_leaves_the_ring_and_is_not_started_again(cluster:
     found = audit(cluster, book, started_ms)
     assert found.is_clean, (found.lost[:5], found.doubled[:5])
     assert cluster.processes()[LEAVER] == pids, "its process stays and was not started again"
-    wait_for(lambda: probe(cluster, LEAVER)[0] == 1, 60, "the probe finds it not ready")
+    wait_for(lambda: probe(cluster, LEAVER)[0] == 1, 60, "the probe reports not ready")
     assert "Left the ring" in probe(cluster, LEAVER)[1]
     lines = act(cluster, "GET", "audit")[1]["entries"]
     assert [(line["actor"], line["action"], line["outcome"]) for line in lines] == [

@@ -1,4 +1,6 @@
-"""Six ingesters in three zones: a tenant's shard shrinks and grows under load and a zone dies; nothing is hidden."""
+"""Six ingesters in three zones. Queries miss nothing while a tenant's shard shrinks and grows under load and a zone
+dies.
+"""
 
 from __future__ import annotations
 
@@ -17,12 +19,12 @@ from tests.support.cluster.marked_profiles import counted_marks, marked_profile,
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
 SERVICE = "sharded"
-#: So many new series a second that every ingester of the shard gets some between two looks.
+#: Enough new series per second that every ingester in the shard gets some between two polls.
 PAUSE_SECONDS = 0.1
 
 
 class Pusher:
-    """A thread that pushes profiles of ever new series and notes what was acknowledged."""
+    """A thread that pushes each profile to a new series and records the acknowledged pushes."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
@@ -66,7 +68,7 @@ def series_by_ingester(cluster: Cluster) -> dict[str, int]:
 
 
 def growing(cluster: Cluster) -> set[str]:
-    """Return the ingesters that take new series now: looks twice, farther apart than they tell of themselves."""
+    """Return the ingesters that currently receive new series. Polls twice, more than one status interval apart."""
     before = series_by_ingester(cluster)
     time.sleep(5)
     after = series_by_ingester(cluster)
@@ -74,7 +76,7 @@ def growing(cluster: Cluster) -> set[str]:
 
 
 def check(cluster: Cluster, pusher: Pusher, started_ms: int) -> None:
-    """Nothing that was acknowledged before the question is missing from the answer, and nothing counts twice."""
+    """Assert that the result has every push acknowledged before the query, and that nothing counts twice."""
     acknowledged = list(pusher.acknowledged)
     marks, complete = counted_marks(cluster, SERVICE, started_ms, time.time_ns() // 1_000_000 + 60_000)
     assert complete
@@ -82,26 +84,26 @@ def check(cluster: Cluster, pusher: Pusher, started_ms: int) -> None:
     assert set(marks.values()) == {1}
 
 
-def test_writes_follow_the_size_and_queries_never_miss_what_was_acknowledged(cluster: Cluster) -> None:
+def test_writes_follow_the_shard_size_and_queries_miss_no_acknowledged_push(cluster: Cluster) -> None:
     started_ms = time.time_ns() // 1_000_000 - 1000
     pusher = Pusher(cluster)
     try:
-        wait_for(lambda: len(growing(cluster)) == 6, 120, "all take writes without a shard")
+        wait_for(lambda: len(growing(cluster)) == 6, 120, "all ingesters receive writes without a shard")
         check(cluster, pusher, started_ms)
 
         cluster.manage("tenant", "set", "anonymous", "shard-size", "3")
         check(cluster, pusher, started_ms)
-        wait_for(lambda: len(growing(cluster)) == 3, 180, "three take the writes of a shard of three")
+        wait_for(lambda: len(growing(cluster)) == 3, 180, "three ingesters receive the writes of a shard of three")
         check(cluster, pusher, started_ms)
 
         cluster.manage("tenant", "set", "anonymous", "shard-size", "0")
-        wait_for(lambda: len(growing(cluster)) == 6, 180, "all take writes again")
+        wait_for(lambda: len(growing(cluster)) == 6, 180, "all ingesters receive writes again")
         check(cluster, pusher, started_ms)
 
         for ingester in ("ingester-0", "ingester-3"):  # one zone of three
             cluster.kill(ingester)
         before = len(pusher.acknowledged)
-        wait_for(lambda: len(pusher.acknowledged) > before, 60, "pushes go on without a zone")
+        wait_for(lambda: len(pusher.acknowledged) > before, 60, "pushes continue without one zone")
         check(cluster, pusher, started_ms)
     finally:
         pusher.stop()

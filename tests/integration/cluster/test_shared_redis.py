@@ -1,5 +1,5 @@
-"""Two clusters whose rings have different names use one Redis, which has a password, a replica and several databases:
-neither sees anything of the other, whatever happens, and both follow a change of the primary.
+"""Two clusters with different ring names share one Redis, which has a password, a replica and several databases. The
+clusters stay isolated under every fault, and both follow a failover.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ from tests.support.ring.servers import PASSWORD, Replicated, replicated
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(400)]
 
 RING = "second"
-#: What a name in Redis looks like that says to which ring it belongs.
+#: The pattern of a Redis key that contains its ring's name.
 OF_THE_RING = re.compile(rf"{RING}/.+|phlare:ring:{RING}(:history)?|phlare:(payload|acks|reply):{RING}/.+")
 DATABASE = 3
-#: "Within seconds": what agents retry without noticing.
+#: "Within seconds": a delay that agents' retries hide.
 RESUMED_SECONDS = 15.0
 
 
@@ -53,21 +53,21 @@ def second(pair: Replicated, tmp_path_factory: pytest.TempPathFactory) -> Iterat
 
 @pytest.fixture(scope="module")
 def first(pair: Replicated, second: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """Has the default name. Its only ingester has the same id as one of the other cluster."""
+    """The cluster with the default name. Its only ingester has the same id as an ingester of the other cluster."""
     yield from started(tmp_path_factory.mktemp("first"), f"{pair.url}?db={DATABASE}", 1)
 
 
-def test_every_key_and_queue_carries_the_name(pair: Replicated, second: Cluster) -> None:
+def test_every_key_and_queue_contains_the_ring_name(pair: Replicated, second: Cluster) -> None:
     with Pushers(second, PushLedger(service="alone"), "alone", pushers=4) as pushers:
         pushers.wait_for_more(20, 60)
         client = redis.Redis(unix_socket_path=pair.url.partition("@")[2], password=PASSWORD, db=DATABASE)
-        wait_for(lambda: bool(client.exists(f"{RING}/phlare:tick")), 60, "the worker has done a round")
+        wait_for(lambda: bool(client.exists(f"{RING}/phlare:tick")), 60, "the worker has run its periodic tasks")
         names = [key.decode() for key in client.scan_iter()]
         client.close()
     assert [name for name in names if not OF_THE_RING.fullmatch(name)] == []
 
 
-def test_kills_and_handed_over_queues_stay_in_their_cluster(first: Cluster, second: Cluster) -> None:
+def test_kills_and_rerouted_queues_affect_only_their_own_cluster(first: Cluster, second: Cluster) -> None:
     book_of_first, book_of_second = PushLedger(service="first"), PushLedger(service="second")
     started_ms = time.time_ns() // 1_000_000 - 1000
     with Pushers(first, book_of_first, "one", 4) as one, Pushers(second, book_of_second, "two", 4) as two:
@@ -78,7 +78,8 @@ def test_kills_and_handed_over_queues_stay_in_their_cluster(first: Cluster, seco
     with second.halted("ingester-2"):
         with Pushers(second, book_of_second, "three", 4) as three:
             three.wait_for_more(20, 60)
-        second.manage("ring", "forget", "ingester-2", "--force")  # what waits for it goes to the others
+        # its queued pushes are rerouted to the other ingesters
+        second.manage("ring", "forget", "ingester-2", "--force")
     assert_kept_apart(first, second, book_of_first, book_of_second, started_ms)
 
 
@@ -88,7 +89,7 @@ def test_pushes_resume_within_seconds_when_primary_and_replica_swap_roles(
     book_of_first, book_of_second = PushLedger(service="before"), PushLedger(service="after")
     started_ms = time.time_ns() // 1_000_000 - 1000
     with Pushers(first, book_of_first, "one", 4) as one, Pushers(second, book_of_second, "two", 4) as two:
-        for _ in range(2):  # there and back: the old primary is one again
+        for _ in range(2):  # fail over and back, so that the old primary is the primary again
             one.wait_for_more(20, 60)
             two.wait_for_more(20, 60)
             pair.switch_over()
@@ -100,7 +101,7 @@ def test_pushes_resume_within_seconds_when_primary_and_replica_swap_roles(
 def assert_kept_apart(
     first: Cluster, second: Cluster, of_first: PushLedger, of_second: PushLedger, started_ms: int
 ) -> None:
-    """Each has what it acknowledged, once, and nothing of the other."""
+    """Assert that each cluster has its acknowledged pushes exactly once, and none of the other cluster's."""
     wait_for(lambda: has_caught_up(first) and has_caught_up(second), 60, "every queue is drained")
     stored = [audit(first, of_first, started_ms), audit(second, of_second, started_ms)]
     seen = [

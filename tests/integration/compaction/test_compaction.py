@@ -1,6 +1,6 @@
-"""A real cluster: what three ingesters uploaded becomes one copy, while queries go on and answer the same.
+"""A real cluster compacts three ingesters' blocks into one replica, while queries keep returning the same results.
 
-What is deleted is gone from queries at once, and neither copies nor a replayed log bring it back.
+Deleted profiles disappear from queries at once, and neither replicas nor a WAL replay bring them back.
 """
 
 from __future__ import annotations
@@ -50,8 +50,8 @@ def kept_blocks(cluster: Cluster) -> list[tuple[int, Block]]:
     return [(level, Block.open(cluster.data_dir / "bucket" / prefix / ulid)) for level, prefix, ulid in found]
 
 
-def test_three_copies_become_one_without_what_was_deleted(cluster: Cluster) -> None:
-    # Hours stay by themselves for two days.
+def test_compaction_deduplicates_three_replicas_and_drops_deleted_profiles(cluster: Cluster) -> None:
+    # Hourly blocks are not compacted into days for two days.
     morning_ms = (time.time_ns() // 1_000_000 // (24 * HOUR_MS) - 4) * 24 * HOUR_MS + 5 * HOUR_MS
 
     def push_all() -> None:

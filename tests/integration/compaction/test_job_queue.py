@@ -1,4 +1,4 @@
-"""From the scheduler's message to the swap: the tasks, a real Redis between them, and the command."""
+"""Compaction from the scheduler's message to the block swap: the tasks, a real Redis between them, and the command."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def scene(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, client: redis.Redis) 
         made.upload(PROFILES, f"ingester-{number}")
     for module in (compaction, catalogue, installation):
         monkeypatch.setattr(module, "blocks_bucket", lambda: made.bucket)
-    monkeypatch.setattr(RollupBuilder, "make", lambda *_: None)  # nothing can be summed in these blocks
+    monkeypatch.setattr(RollupBuilder, "make", lambda *_: None)  # these blocks have nothing to roll up
     config = replace(settings.INGEST, data_dir=tmp_path, min_free_disk_bytes=0)
     with override(redis=client, merger=SetMerger()), override_settings(INGEST=config):
         yield made
@@ -59,7 +59,7 @@ def sent(client: redis.Redis) -> list[tuple[str, Any]]:
     return [(one["headers"]["task"], json.loads(base64.b64decode(one["body"]))[0]) for one in messages]
 
 
-def test_a_round_sends_the_id_and_each_job_that_ends_the_next(scene: Scene, client: redis.Redis) -> None:
+def test_a_planning_run_sends_a_job_id_and_each_finished_job_sends_the_next(scene: Scene, client: redis.Redis) -> None:
     tasks.compact()
     assert sent(client) == [], "not before the database is known to belong to the bucket"
     catalogue.get_storage_maintenance().check()
@@ -77,19 +77,19 @@ def test_a_round_sends_the_id_and_each_job_that_ends_the_next(scene: Scene, clie
     assert not CompactionJob.objects.exists()
 
 
-def test_without_redis_a_job_stays_to_be_sent_again(scene: Scene) -> None:
+def test_without_redis_a_job_stays_pending_and_is_sent_again(scene: Scene) -> None:
     with override(redis=redis.Redis(unix_socket_path="/nowhere/redis.sock")):
         compaction.plan()
     assert [row.state for row in CompactionJob.objects.all()] == ["sent"]
 
 
-def test_switched_off_nothing_is_planned(scene: Scene) -> None:
+def test_nothing_is_planned_while_compaction_is_disabled(scene: Scene) -> None:
     with override_settings(INGEST=replace(settings.INGEST, compaction_enabled=False)):
         compaction.plan()
     assert not CompactionJob.objects.exists()
 
 
-def test_the_command_merges_hours_and_days_at_once(scene: Scene, capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_command_compacts_hours_and_days_immediately(scene: Scene, capsys: pytest.CaptureFixture[str]) -> None:
     call_command("compaction", "run")
     assert capsys.readouterr().out.splitlines()[0].endswith("3 blocks of ours: done, 2 blocks")
     assert scene.visible() == PROFILES

@@ -11,7 +11,7 @@ import pytest
 from tests.support.cluster.launcher import ROOT
 from tests.support.hosts.images import Image, build
 
-#: They download Debian and compile all kernels, which takes ten minutes: ``make containers`` runs them.
+#: These tests download Debian and compile all kernels, which takes ten minutes: ``make containers`` runs them.
 collect_ignore_glob = [] if os.environ.get("PHLARE_CONTAINERS") else ["test_*.py"]
 
 

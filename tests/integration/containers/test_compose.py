@@ -32,7 +32,7 @@ ENV PATH=/usr/lib/postgresql/17/bin:$PATH
 RUN install -d -o 10001 /data /var/lib/postgresql/data /run/postgresql && useradd --uid 10001 service
 USER 10001:10001
 """
-#: What the entry point of PostgreSQL's image does with its variables.
+#: Imitates how the entry point of PostgreSQL's image handles its variables.
 POSTGRES = """
 export PGDATA=/var/lib/postgresql/data
 if [ ! -e $PGDATA/PG_VERSION ]; then
@@ -114,7 +114,9 @@ def test_the_cluster_starts_survives_a_restart_and_is_restored_from_a_backup(
     def assert_stored() -> None:
         now_ms, expected = time.time_ns() // 1_000_000, ({"mark-compose": 1}, True)
         web = host.port("web-1", 4040)
-        wait_for(lambda: counted_marks(web, "shop", now_ms - 3_600_000, now_ms) == expected, 120, "it is stored")
+        wait_for(
+            lambda: counted_marks(web, "shop", now_ms - 3_600_000, now_ms) == expected, 120, "the profile is stored"
+        )
 
     def manage(*arguments: str) -> None:
         done = project.containers["worker"].execute("python", "manage.py", *arguments)

@@ -58,7 +58,9 @@ def test_docker_run_compiles_nothing_and_keeps_its_data_in_the_volume(host: Engi
     script = re.search(r'"(/static/[^"]+\.[0-9a-f]{12}\.js)"', web.request("GET", "/explore")[1].decode())
     assert script is not None
     assert web.request("GET", script[1])[0] == 200
-    wait_for(lambda: json.loads(web.request("GET", "/api/v1/health")[1])["state"] == "ok", 60, "it is healthy")
+    wait_for(
+        lambda: json.loads(web.request("GET", "/api/v1/health")[1])["state"] == "ok", 60, "the container is healthy"
+    )
     assert list((container.folder / "upper").rglob("*.nbc")) == [], "kernels were compiled at run time"
     container.stop(30, signal.SIGKILL)
 

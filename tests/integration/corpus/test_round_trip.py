@@ -1,7 +1,7 @@
-"""Profiles recorded by other people's profilers, pushed to three endpoints and read back wherever they have moved to.
+"""Third-party profiles, pushed to three endpoints and read back at every storage stage.
 
-An independent reader says what each file holds (``expected.json`` beside the files). The same must come back before
-sealing, after sealing, after the upload, and after a restart that finds the ingesters' local data deleted.
+An independent reader gives the expected contents (``expected.json`` next to the files). Queries must match before
+sealing, after sealing, after the upload, and after a restart without the ingesters' local data.
 """
 
 from __future__ import annotations
@@ -25,8 +25,8 @@ from tests.unit.profiles.formats.jfr.test_corpus import TICKS_PER_SECOND
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
-#: Files whose stacks are named otherwise here than by the independent reader, by rules of the field. Totals and the
-#: number of stacks agree all the same.
+#: Files whose stacks we name differently from the independent reader, following common conventions. Totals and stack
+#: counts still agree.
 NAMED_OTHERWISE = {
     # All its functions have id 0, so the reader found no names; here they are numbered like their locations.
     "dotnet.pb.gz",
@@ -34,10 +34,11 @@ NAMED_OTHERWISE = {
     # graph.
     "malformed_no_addr_no_line.pb.gz",
 }
-#: Stacks of these that Go's runtime cut at 32 frames get the frames at their root that others have, and some are then
-#: equal. Their totals are those of the independent reader.
+#: Go's runtime truncated these files' stacks at 32 frames. We restore the root frames from other stacks, which makes
+#: some stacks equal. The totals match the independent reader.
 REPAIRED = {"go_heap_delta.pb.gz", "go_heap_medium.pb.gz", "go_heap_small.pb.gz"}
-#: Its time, 15 s after 1970, counts as none: it would be filed today, further from the others than they may come late.
+#: Its timestamp, 15 s after 1970, counts as missing. It would be stored as today, which puts the other files outside
+#: the out-of-order window.
 WITHOUT_TIME = "invalid_utf8.pb.gz"
 SPEEDSCOPE_STACKS = {("a", "b"): 5, ("a", "b", "c"): 5, ("a", "b", "d"): 4}
 ALL_TIME = (1, 4_102_444_800_000)  # 1970 to 2100 in ms
@@ -50,9 +51,10 @@ def files_of(corpus: Path) -> dict[str, Path]:
 
 
 def in_order(files: dict[str, Path], time_ns: dict[str, int]) -> list[str]:
-    """Return the names by time, those without one, which get the time of their push, at the end.
+    """Return the names in time order. Files without a timestamp get the push time, so they come last.
 
-    The recordings are of many years, more than profiles may come late; two of one year are exchanged, so that some do.
+    The recordings span more years than the out-of-order window. Two from the same year are swapped, so that some arrive
+    out of order.
     """
     names = sorted(files, key=lambda name: (time_ns[name] or ALL_TIME[1] * 1_000_000, name))
     one, other = (names.index(f"{name}.pb.gz") for name in ("go_heap_delta", "span_ids"))
@@ -87,7 +89,7 @@ def connect(cluster: Cluster, path: Path, service: str, time_ns: int) -> int:
 
 def ingest(cluster: Cluster, path: Path, service: str, time_ns: int, **query: str) -> int:
     if time_ns:
-        # Smaller numbers are no times there, though some profilers write such into their files.
+        # Smaller numbers are not treated as timestamps, although some profilers write them.
         query["from"] = str(max(time_ns // 10**9, 10**9))
     query = {"name": f"{service}{{endpoint=ingest}}", "format": "pprof", **query}
     return cluster.request("POST", f"/ingest?{urlencode(query)}", path.read_bytes())[0]
@@ -169,7 +171,7 @@ class Sums(NamedTuple):
 
 @cache
 def sums(answered: bytes) -> Sums:
-    """Return what an answer says. Endpoints and stages that agree give the same bytes, which are read once."""
+    """Summarize a response. Endpoints and stages that agree return the same bytes, which are parsed once."""
     graph = json.loads(answered).get("flamegraph", {})
     stacks = folded(graph)
     own: dict[str, int] = {}
@@ -216,7 +218,7 @@ def check(cluster: Cluster, expected: dict[str, Any], files: dict[str, Path], st
     return compared
 
 
-def test_every_file_gives_what_an_independent_reader_found(cluster: Cluster, corpus_dir: Path) -> None:
+def test_every_file_matches_the_independent_reader(cluster: Cluster, corpus_dir: Path) -> None:
     expected = json.loads((corpus_dir / "expected.json").read_text())
     files = files_of(corpus_dir)
     time_ns = {name: expected[name]["time_nanos"] for name in files}
@@ -235,7 +237,7 @@ def test_every_file_gives_what_an_independent_reader_found(cluster: Cluster, cor
     assert check(cluster, expected, files, "after sealing") == compared
 
     obstacle.unlink()
-    # Recordings of many years: each ingester has a block of those in order and one of those that came late.
+    # The recordings span years, so each ingester has one in-order block and one out-of-order block.
     wait_for(lambda: len(levels(cluster)) == 6, 60, "six blocks are in the bucket")
     assert check(cluster, expected, files, "after the upload") == compared
 
@@ -270,9 +272,7 @@ def test_speedscope_files_keep_their_totals(cluster: Cluster, corpus_dir: Path) 
 
 
 @pytest.mark.parametrize("recording", ["kafka_cpu", "kafka_cpu_lock_alloc"])
-def test_recordings_of_java_are_what_pyroscope_makes_of_them(
-    cluster: Cluster, corpus_dir: Path, recording: str
-) -> None:
+def test_java_recordings_match_the_output_of_pyroscope(cluster: Cluster, corpus_dir: Path, recording: str) -> None:
     folder, service = corpus_dir / "jfr", f"jfr-{recording}"
     assert ingest(cluster, folder / f"{recording}.jfr.gz", service, 0, format="jfr", sampleRate="100") == 200
     ids = ask(

@@ -1,5 +1,5 @@
-"""One host loses its power or has a wrong clock, or all ingesters are restarted one by one: no push is refused or waits
-for it, nothing acknowledged is lost or counted twice, and the ingester catches up by itself.
+"""One host loses power or has a wrong clock, or all ingesters restart in turn. No push is rejected or delayed, no
+acknowledged push is lost or duplicated, and the ingester catches up by itself.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ SKEW_SECONDS = 60
 
 
 def power_lost(fleet: Fleet, traffic: Traffic) -> None:
-    """The host of a zone is gone without a word, and back with its disk as it was."""
+    """A zone's host disappears silently, and returns with its disk intact."""
     fleet.power_off("ingester-1")
     traffic.goes_on(CUT_SECONDS)
     fleet.power_on("ingester-1")
@@ -27,7 +27,7 @@ def power_lost(fleet: Fleet, traffic: Traffic) -> None:
 
 
 def rolling_restart(fleet: Fleet, traffic: Traffic) -> None:
-    """Each is stopped as a service manager does it, and the next one's turn comes when it is back."""
+    """Stop each ingester as a service manager does, and wait for it to return before stopping the next."""
     for ingester in INGESTERS:
         assert fleet.stop(ingester) == 0
         fleet.start_ingester(ingester)
@@ -36,7 +36,7 @@ def rolling_restart(fleet: Fleet, traffic: Traffic) -> None:
 
 
 @pytest.mark.parametrize("trouble", [power_lost, rolling_restart], ids=lambda trouble: trouble.__name__)
-def test_no_push_notices(fleet: Fleet, trouble: Callable[[Fleet, Traffic], None]) -> None:
+def test_a_host_fault_affects_no_push(fleet: Fleet, trouble: Callable[[Fleet, Traffic], None]) -> None:
     assert_pushes_unaffected(fleet, trouble)
 
 

@@ -1,4 +1,4 @@
-"""The network of the other tests does what its words say, and nothing of it stays."""
+"""The simulated network behaves as documented and leaves nothing behind."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def arrives(network: Network, source: socket.socket, receiver: socket.socket, ho
     return time.monotonic() - started
 
 
-def test_a_way_is_cut_in_one_direction_only_and_mended(network: Network) -> None:
+def test_a_link_is_cut_in_one_direction_only_and_restored(network: Network) -> None:
     with (
         listening(network, "here", socket.SOCK_DGRAM) as here,
         listening(network, "there", socket.SOCK_DGRAM) as there,
@@ -65,7 +65,7 @@ def test_a_way_is_cut_in_one_direction_only_and_mended(network: Network) -> None
         assert arrives(network, here, there, "there") is not None
 
 
-def test_packets_of_a_slow_way_are_held_as_long_as_said(network: Network) -> None:
+def test_a_slow_link_delays_packets_by_the_given_time(network: Network) -> None:
     with (
         listening(network, "here", socket.SOCK_DGRAM) as here,
         listening(network, "there", socket.SOCK_DGRAM) as there,
@@ -78,7 +78,7 @@ def test_packets_of_a_slow_way_are_held_as_long_as_said(network: Network) -> Non
         assert back < 0.2
 
 
-def test_an_unplugged_host_hears_of_nothing_not_even_a_closed_connection(network: Network) -> None:
+def test_an_unplugged_host_receives_nothing_not_even_a_connection_close(network: Network) -> None:
     with listening(network, "there", socket.SOCK_STREAM) as listener:
         listener.listen()
         with network.seen_from("here"):
@@ -93,14 +93,14 @@ def test_an_unplugged_host_hears_of_nothing_not_even_a_closed_connection(network
 
 
 @pytest.mark.parametrize("what", ["address", "route", "rule", "neighbour"])
-def test_the_machines_own_network_knows_nothing_of_them(network: Network, what: str) -> None:
+def test_the_network_of_the_machine_itself_is_untouched(network: Network, what: str) -> None:
     done = subprocess.run(["ip", what, "show"], capture_output=True, text=True, check=True)
     assert "10.99." not in done.stdout
     with network.seen_from("here"):
         assert [name for _, name in socket.if_nameindex()] == ["lo", "eth0"]
 
 
-def test_what_a_killed_run_left_is_removed_by_the_next(network: Network) -> None:
+def test_leftovers_of_a_killed_run_are_removed_by_the_next_run(network: Network) -> None:
     program = (
         "import os, signal, subprocess\n"
         "from tests.support.hosts.network import Network\n"

@@ -1,5 +1,5 @@
-"""One ingester of three is cut off, or hears or is heard late: no push is refused or waits for it, nothing acknowledged
-is lost or counted twice, and the ingester catches up by itself.
+"""One of three ingesters is partitioned, or its traffic is delayed. No push is rejected or delayed, no acknowledged
+push is lost or duplicated, and the ingester catches up by itself.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ def cut_both_ways(fleet: Fleet, traffic: Traffic) -> None:
 
 
 def deaf(fleet: Fleet, traffic: Traffic) -> None:
-    """It can send and does not hear."""
+    """The ingester can send but not receive."""
     with fleet.network.cuts(("redis", "ingester-1")):
         traffic.goes_on(CUT_SECONDS)
 
 
 def mute(fleet: Fleet, traffic: Traffic) -> None:
-    """It can hear and what it sends is lost."""
+    """The ingester can receive, but its packets are lost."""
     with fleet.network.cuts(("ingester-2", "redis")):
         traffic.goes_on(CUT_SECONDS)
 
@@ -43,7 +43,7 @@ def slow(fleet: Fleet, traffic: Traffic) -> None:
 
 
 def cut_from_the_data(fleet: Fleet, traffic: Traffic) -> None:
-    """It cannot reach the catalogue or the bucket."""
+    """The ingester cannot reach the catalogue or the bucket."""
     with fleet.network.cuts(("ingester-1", "data"), ("data", "ingester-1")):
         traffic.goes_on(CUT_SECONDS)
 
@@ -51,5 +51,5 @@ def cut_from_the_data(fleet: Fleet, traffic: Traffic) -> None:
 @pytest.mark.parametrize(
     "trouble", [cut_both_ways, deaf, mute, slow, cut_from_the_data], ids=lambda trouble: trouble.__name__
 )
-def test_no_push_notices(fleet: Fleet, trouble: Callable[[Fleet, Traffic], None]) -> None:
+def test_a_network_fault_affects_no_push(fleet: Fleet, trouble: Callable[[Fleet, Traffic], None]) -> None:
     assert_pushes_unaffected(fleet, trouble)

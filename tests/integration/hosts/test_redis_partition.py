@@ -1,5 +1,5 @@
-"""What all pushes need is away for a while: each is refused in seconds with a reason and a pause, and none that was
-acknowledged is lost or counted twice.
+"""Redis, which all pushes need, is unavailable for a while. Each push is rejected within seconds with a reason and a
+retry delay. No acknowledged push is lost or duplicated.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ def web_cut_from_redis(fleet: Fleet, traffic: Traffic) -> None:
 
 
 def web_does_not_hear_redis(fleet: Fleet, traffic: Traffic) -> None:
-    """Batches arrive and acks do not: what is refused here is stored, and its repeat must not count again."""
+    """Batches arrive but acks do not. A rejected push is therefore stored, and its retry must be deduplicated."""
     with fleet.network.cuts(("redis", "web")):
         time.sleep(REFUSING_CUT_SECONDS)
 
 
 def redis_lost_its_power(fleet: Fleet, traffic: Traffic) -> None:
-    """Everything in Redis is gone, and nobody was told: every connection to it is half open."""
+    """Redis loses all data without notifying its clients, so every connection is half open."""
     fleet.power_off("redis")
     time.sleep(REFUSING_CUT_SECONDS)
     fleet.power_on("redis")
@@ -40,7 +40,9 @@ def redis_lost_its_power(fleet: Fleet, traffic: Traffic) -> None:
     [web_cut_from_redis, web_does_not_hear_redis, redis_lost_its_power],
     ids=lambda trouble: trouble.__name__,
 )
-def test_refusals_are_clear_and_end(fleet: Fleet, trouble: Callable[[Fleet, Traffic], None]) -> None:
+def test_rejections_are_clear_and_stop_after_the_outage(
+    fleet: Fleet, trouble: Callable[[Fleet, Traffic], None]
+) -> None:
     traffic = Traffic(fleet, f"all-{trouble.__name__}")
     with traffic.flowing():
         traffic.wait_for_more(10)

@@ -1,5 +1,5 @@
-"""The host of the catalogue and the bucket cannot be reached by anybody: pushes go on, queries say why they cannot be
-answered, and uploads are made up for.
+"""The host of the catalogue and the bucket is unreachable. Pushes continue, queries fail with a reason, and uploads
+catch up later.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from tests.support.hosts.traffic import RECOVERY_SECONDS, Traffic
 
 pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(1200)]
 
-#: A connection that is dead is given up after 20 s. The rest is for the machine.
+#: A dead connection is dropped after 20 s. The remainder allows for a busy machine.
 REFUSED_WITHIN_SECONDS = 60.0
 
 
@@ -39,7 +39,7 @@ def asked(fleet: Fleet, service: str) -> tuple[int, str]:
     return status, body.decode()
 
 
-def test_pushes_go_on_and_queries_say_why_they_cannot(fleet: Fleet) -> None:
+def test_pushes_continue_and_queries_fail_with_a_reason(fleet: Fleet) -> None:
     others = ("web", *INGESTERS)
     traffic = Traffic(fleet, "all-data-away")
     with traffic.flowing():

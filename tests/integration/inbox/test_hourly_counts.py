@@ -1,4 +1,4 @@
-"""Counts of a day beside the push inbox, in a real Redis: added up, bounded, and gone with their tenant."""
+"""The push inbox's hourly counts for a day, in a real Redis: summed, bounded, and deleted with their tenant."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def counted(process: Process, tenant: str = "team-a") -> list[tuple[int, str, st
     return [(one.hour_ms // HOUR_MS, one.verdict.value, one.reason, one.count) for one in found]
 
 
-def test_processes_count_together_by_hour_verdict_and_reason(client: redis.Redis) -> None:
+def test_counts_of_all_processes_are_summed_by_hour_verdict_and_reason(client: redis.Redis) -> None:
     one, other = Process(client), Process(client)
     for process in (one, other):
         process.now_ms = 100 * HOUR_MS
@@ -42,7 +42,7 @@ def test_processes_count_together_by_hour_verdict_and_reason(client: redis.Redis
     assert counted(one, "team-b") == []
 
 
-def test_bytes_are_added_up_beside_the_counts(client: redis.Redis) -> None:
+def test_bytes_are_summed_with_the_counts(client: redis.Redis) -> None:
     process = Process(client)
     process.now_ms = 100 * HOUR_MS
     for raw_bytes in (300, 4_000):
@@ -56,13 +56,13 @@ def test_bytes_are_added_up_beside_the_counts(client: redis.Redis) -> None:
     assert found == {"accepted": (4, 654_300), "rejected": (1, 7)}
 
 
-def test_counts_without_bytes_of_a_version_before_are_read(client: redis.Redis) -> None:
+def test_counts_of_an_older_version_without_bytes_are_read(client: redis.Redis) -> None:
     client.hset(inbox_hours_key("team-a"), mapping={"100/accepted/": 3, "hour": 100})
     (one,) = Process(client).inbox.hours("team-a", 100 * HOUR_MS)
     assert (one.count, one.raw_bytes) == (3, 0)
 
 
-def test_hours_of_more_than_a_day_ago_are_neither_shown_nor_kept(client: redis.Redis) -> None:
+def test_hours_older_than_a_day_are_neither_shown_nor_retained(client: redis.Redis) -> None:
     process = Process(client)
     for hour in range(100, 100 + 3 * RETAINED_HOURS):
         process.now_ms = hour * HOUR_MS
@@ -75,7 +75,7 @@ def test_hours_of_more_than_a_day_ago_are_neither_shown_nor_kept(client: redis.R
     assert counted(process)[0][0] == 110 + 2 * RETAINED_HOURS
 
 
-def test_counts_of_a_tenant_go_with_its_inbox(client: redis.Redis) -> None:
+def test_the_counts_of_a_tenant_are_deleted_with_its_inbox(client: redis.Redis) -> None:
     process = Process(client, max_tenants=2)
     for number in range(4):
         process.now_ms += 1
@@ -84,14 +84,14 @@ def test_counts_of_a_tenant_go_with_its_inbox(client: redis.Redis) -> None:
     assert [client.exists(inbox_hours_key(f"team-{number}")) for number in range(4)] == [0, 0, 1, 1]
 
 
-def test_the_counts_end_a_day_after_the_last_push(client: redis.Redis) -> None:
+def test_the_counts_expire_a_day_after_the_last_push(client: redis.Redis) -> None:
     process = Process(client)
     process.push(1)
     assert process.writer.write()
     assert 0 < client.ttl(inbox_hours_key("team-a")) <= (RETAINED_HOURS + 1) * 3600
 
 
-def test_a_redis_that_is_away_is_said(server: Server, client: redis.Redis) -> None:
+def test_an_unavailable_redis_is_reported(server: Server, client: redis.Redis) -> None:
     process = Process(client)
     server.kill()
     with pytest.raises(UnavailableError):

@@ -1,4 +1,4 @@
-"""A whole cluster: pushes through both endpoints are soon in the inbox, with their reasons, and on the metrics."""
+"""On a real cluster, pushes through both endpoints soon appear in the inbox, with their reasons, and in the metrics."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def only_row(cluster: Cluster, service: str) -> dict[str, Any]:
     return row
 
 
-def test_a_profile_that_is_stored_is_shown_with_its_numbers(cluster: Cluster) -> None:
+def test_a_stored_profile_is_shown_with_its_figures(cluster: Cluster) -> None:
     body = marked_profile("stored")
     headers = {"User-Agent": "my-agent/2.1 (test)"}
     for _ in range(3):
@@ -51,7 +51,7 @@ def test_a_profile_that_is_stored_is_shown_with_its_numbers(cluster: Cluster) ->
     assert 0 <= row["skew_ms"] < 60_000
 
 
-def test_a_profile_that_is_refused_is_shown_with_what_its_sender_was_told(cluster: Cluster) -> None:
+def test_a_rejected_profile_is_shown_with_the_error_sent_to_its_client(cluster: Cluster) -> None:
     request = push_pb2.PushRequest()
     series = request.series.add()
     for name, value in (("__name__", "process_cpu"), ("service_name", "late"), ("otel.scope.name", "sdk")):
@@ -74,7 +74,7 @@ def all_zero(cluster: Cluster) -> float:
     return next((float(line.removeprefix(name)) for line in lines if line.startswith(name)), 0.0)
 
 
-def test_a_profile_of_no_use_is_accepted_shown_and_counted(cluster: Cluster) -> None:
+def test_an_empty_profile_is_accepted_shown_and_counted(cluster: Cluster) -> None:
     before = all_zero(cluster)
     assert cluster.request("POST", f"{REST}idle", marked_profile("idle", value=0))[0] == 200
     row = only_row(cluster, "idle")

@@ -1,5 +1,4 @@
-"""The push inbox in a real Redis: never more than its bounds, counts of several processes together, and no push waits
-for it."""
+"""The push inbox in a real Redis is bounded, sums the counts of several processes, and never delays a push."""
 
 from __future__ import annotations
 
@@ -34,7 +33,7 @@ def labels_of(pod: int) -> tuple[tuple[str, str], ...]:
 
 
 class Process:
-    """A web process: what it notes and what carries it to Redis."""
+    """A web process's inbox recorder, and the writer that flushes it to Redis."""
 
     def __init__(self, client: redis.Redis, max_rows: int = 10, max_tenants: int = 10, ttl_seconds: int = 60) -> None:
         self.now_ms = 1_000
@@ -43,7 +42,7 @@ class Process:
         self.writer = InboxWriter(self.buffer, self.inbox)
 
     def push(self, pod: int, tenant: str = "team-a", outcome: Outcome = Outcome.STORED, raw_bytes: int = 0) -> None:
-        """Note one profile."""
+        """Record one profile."""
         reason = Reason.SAMPLES_LIMIT if outcome is Outcome.REJECTED else None
         series = [RawSeries(labels_of(pod), (b"profile",))]
         item = ItemResult(0, 0, outcome, reason, "too many" if reason else "", raw_bytes=raw_bytes)
@@ -51,14 +50,14 @@ class Process:
         self.buffer.note(tenant, "push", "agent/1", 10, series, result)
 
     def shown(self, tenant: str = "team-a") -> list[tuple[str, str, int]]:
-        """Return the pod, verdict and count of each row, the last changed first."""
+        """Return the pod, verdict and count of each row, most recently changed first."""
         found = []
         for row in self.inbox.rows(tenant):
             found.append((row.document["labels"]["pod"], str(row.document["verdict"]), row.count))
         return found
 
 
-def test_rows_come_back_with_their_counts_the_last_changed_first(client: redis.Redis) -> None:
+def test_rows_are_returned_with_their_counts_most_recently_changed_first(client: redis.Redis) -> None:
     process = Process(client)
     for pod in (1, 2, 1, 3):
         process.push(pod)
@@ -80,7 +79,7 @@ def test_many_rows_at_once_are_written_less_often(client: redis.Redis) -> None:
     assert pauses == [PERIOD_SECONDS, BUSY_PERIOD_SECONDS, PERIOD_SECONDS]
 
 
-def test_several_processes_count_together(client: redis.Redis) -> None:
+def test_counts_of_several_processes_are_summed(client: redis.Redis) -> None:
     one, other = Process(client), Process(client)
     for process in (one, other, one):
         process.push(1)
@@ -89,7 +88,7 @@ def test_several_processes_count_together(client: redis.Redis) -> None:
     assert sorted(other.shown()) == [("1", "accepted", 3), ("1", "rejected", 3)]
 
 
-def test_a_tenant_sees_its_own_pushes_alone(client: redis.Redis) -> None:
+def test_a_tenant_sees_only_its_own_pushes(client: redis.Redis) -> None:
     process = Process(client)
     process.push(1, "team-a")
     process.push(2, "team-b")
@@ -99,7 +98,7 @@ def test_a_tenant_sees_its_own_pushes_alone(client: redis.Redis) -> None:
     assert process.shown("stranger") == []
 
 
-def test_a_busy_fleet_that_does_well_does_not_push_out_the_one_in_trouble(client: redis.Redis) -> None:
+def test_a_busy_healthy_fleet_does_not_evict_a_failing_pod(client: redis.Redis) -> None:
     process = Process(client, max_rows=5)
     process.push(0, outcome=Outcome.REJECTED)
     for pod in range(1, 40):
@@ -110,7 +109,7 @@ def test_a_busy_fleet_that_does_well_does_not_push_out_the_one_in_trouble(client
     assert ("0", "rejected", 1) in shown
 
 
-def test_the_tenants_that_pushed_longest_ago_lose_their_inbox(client: redis.Redis) -> None:
+def test_the_least_recently_active_tenants_lose_their_inbox(client: redis.Redis) -> None:
     process = Process(client, max_tenants=2)
     for tenant in ("a", "b", "a", "c"):
         process.push(1, tenant)
@@ -129,7 +128,7 @@ def test_every_key_of_a_tenant_expires(client: redis.Redis) -> None:
     assert all(0 < client.ttl(key) <= 60 for key in inbox_keys("team-a"))
 
 
-def test_whoever_follows_an_inbox_misses_nothing_although_redis_has_lost_it(client: redis.Redis) -> None:
+def test_a_follower_misses_no_row_after_redis_loses_the_inbox(client: redis.Redis) -> None:
     process = Process(client)
     for pod in range(5):
         process.push(pod)
@@ -149,7 +148,7 @@ def test_whoever_follows_an_inbox_misses_nothing_although_redis_has_lost_it(clie
     ),
     st.integers(0, 2**32),
 )
-def test_never_more_than_the_bounds_and_always_the_last(
+def test_the_inbox_stays_bounded_and_retains_the_newest_rows(
     client: redis.Redis, pushes: list[tuple[int, str, Outcome]], seed: int
 ) -> None:
     client.flushall()
@@ -180,7 +179,7 @@ def test_never_more_than_the_bounds_and_always_the_last(
         }
 
 
-def test_without_redis_pushes_are_noted_at_once_and_the_writer_goes_on_afterwards(server: Server) -> None:
+def test_without_redis_recording_does_not_block_and_the_writer_resumes_afterwards(server: Server) -> None:
     client = redis.Redis(unix_socket_path=str(server.socket), socket_timeout=1, retry=None)
     process = Process(client)
     server.kill()
@@ -196,7 +195,7 @@ def test_without_redis_pushes_are_noted_at_once_and_the_writer_goes_on_afterward
     client.close()
 
 
-def test_a_thread_carries_pushes_over_within_a_second(client: redis.Redis) -> None:
+def test_a_thread_flushes_pushes_to_redis_within_a_second(client: redis.Redis) -> None:
     process = Process(client)
     process.writer.start()
     senders = [threading.Thread(target=lambda: [process.push(1) for _ in range(100)]) for _ in range(4)]

@@ -1,4 +1,4 @@
-"""One cluster with gRPC for the senders of this folder, each a tenant of its own."""
+"""One cluster with gRPC for the senders of this folder, each of which uses its own tenant."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.cluster.cluster import Cluster, free_port
 
-#: Recordings are older than what the defaults let in.
+#: The recordings are older than the default limits allow.
 LIMITS = {
     "PHLARE_MULTITENANCY_ENABLED": "1",
     "PHLARE_LIMIT_REJECT_OLDER_THAN": "0",
@@ -31,7 +31,7 @@ class Asked:
     tenant: str
 
     def ask(self, method: str, question: dict[str, Any]) -> dict[str, Any]:
-        """Ask about all time by Connect with JSON."""
+        """Query the whole time range by Connect with JSON."""
         status, body, _ = self.cluster.request(
             "POST",
             f"/querier.v1.QuerierService/{method}",
@@ -47,7 +47,7 @@ class Asked:
         return set(self.ask("LabelValues", {"name": label}).get("names", []))
 
     def totals(self, profile_type: str, selector: str = "{}") -> dict[str, int]:
-        """Return the total of each name of the flame graph; of all of it under ``total``."""
+        """Return the total of each name in the flame graph. The overall total is under ``total``."""
         question = {"profileTypeID": profile_type, "labelSelector": selector, "maxNodes": 100_000}
         graph = self.ask("SelectMergeStacktraces", question).get("flamegraph", {})
         names, totals = graph.get("names", []), dict[str, int]()

@@ -1,6 +1,6 @@
 """The exporters of the OpenTelemetry Collector, unmodified and in both releases of the protocol, over HTTP and gRPC.
 
-They take minutes to build: ``make collector`` runs these tests. What they send is recorded for all others.
+They take minutes to build: ``make collector`` runs these tests. The other tests use recordings of their requests.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ def export(cluster: Cluster, source: str, transport: str, tenant: str, *more: st
 
 @pytest.mark.parametrize("transport", ["grpc", "http"])
 @pytest.mark.parametrize("source", ["collector", "collector_previous"])
-def test_what_it_sends_comes_back(cluster: Cluster, source: str, transport: str) -> None:
+def test_exported_profiles_can_be_queried(cluster: Cluster, source: str, transport: str) -> None:
     tenant = f"{source}-{transport}"
     done = export(cluster, source, transport, tenant)
     assert done.returncode == 0, done.stderr
@@ -37,7 +37,7 @@ def test_what_it_sends_comes_back(cluster: Cluster, source: str, transport: str)
 
 
 @pytest.mark.parametrize("transport", ["grpc", "http"])
-def test_it_logs_what_was_refused(cluster: Cluster, transport: str) -> None:
+def test_the_collector_logs_partial_rejections(cluster: Cluster, transport: str) -> None:
     done = export(cluster, "collector", transport, f"broken-{transport}", "broken")
     assert done.returncode == 0, done.stderr
     assert "Partial success" in done.stdout
@@ -48,7 +48,7 @@ def test_it_logs_what_was_refused(cluster: Cluster, transport: str) -> None:
 @pytest.mark.parametrize(
     ("transport", "says"), [("grpc", "code = Unauthenticated desc = "), ("http", "HTTP Status Code 401")]
 )
-def test_it_is_told_why_nothing_was_taken(cluster: Cluster, transport: str, says: str) -> None:
+def test_the_collector_gets_the_reason_for_a_full_rejection(cluster: Cluster, transport: str, says: str) -> None:
     done = export(cluster, "collector", transport, "")
     assert (done.returncode, says in done.stderr) == (1, True), done.stderr
     assert "X-Scope-OrgID" in done.stderr

@@ -1,4 +1,4 @@
-"""A recording of OpenTelemetry's eBPF profiler, over HTTP and gRPC: every sum is that of a plain reading."""
+"""A recording of OpenTelemetry's eBPF profiler, over HTTP and gRPC: every sum matches a naive reader."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def by_grpc(cluster: Cluster, data: bytes, tenant: str) -> bytes:
 
 
 @pytest.mark.parametrize("send", [by_http, by_grpc])
-def test_every_sum_is_that_of_a_plain_reading(cluster: Cluster, corpus_dir: Path, send: object) -> None:
+def test_every_sum_matches_a_naive_reader(cluster: Cluster, corpus_dir: Path, send: object) -> None:
     data = (corpus_dir / "otlp" / "ebpf_cpu.pb").read_bytes()
     asked = Asked(cluster, f"ebpf-{send.__name__}")
 
@@ -73,7 +73,7 @@ def test_every_sum_is_that_of_a_plain_reading(cluster: Cluster, corpus_dir: Path
     for profile_type, wanted in sums.items():
         found = asked.totals(profile_type)
         assert found["total"] == wanted["total"], profile_type
-        # A function that calls itself counts once a stack here, and on each of its levels in a graph.
+        # A recursive function counts once per stack here, but once per level in a graph.
         once = {name for name in wanted if found[name] == wanted[name]}
         assert len(once) > 0.9 * len(wanted), {name: (found[name], wanted[name]) for name in wanted.keys() - once}
         assert all(found[name] >= wanted[name] for name in wanted)

@@ -1,4 +1,4 @@
-"""connect-go, which profilecli and Grafana are built with: the same answers over Connect, gRPC-Web and gRPC."""
+"""connect-go, which profilecli and Grafana are built with: the same responses over Connect, gRPC-Web and gRPC."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def call(cluster: Cluster, protocol: str, path: str, message: bytes) -> subproce
 
 
 @pytest.mark.parametrize("protocol", PROTOCOLS)
-def test_a_push_and_a_query(two_processes: Cluster, protocol: str) -> None:
+def test_a_push_can_be_queried(two_processes: Cluster, protocol: str) -> None:
     pushed = call(two_processes, protocol, PUSH, push_of(f"by-{protocol}", 3))
     assert (pushed.returncode, pushed.stdout) == (0, "\n"), pushed.stderr
     now_ms = time.time_ns() // 1_000_000
@@ -45,7 +45,7 @@ def test_a_push_and_a_query(two_processes: Cluster, protocol: str) -> None:
 
 
 @pytest.mark.parametrize("protocol", PROTOCOLS)
-def test_a_refusal_has_code_message_and_reason(two_processes: Cluster, protocol: str) -> None:
+def test_a_rejection_has_a_code_a_message_and_a_reason(two_processes: Cluster, protocol: str) -> None:
     request = push_pb2.PushRequest()
     series = request.series.add()
     series.labels.add(name="__name__", value="process_cpu")

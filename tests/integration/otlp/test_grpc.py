@@ -51,14 +51,14 @@ def push_of(service: str, value: int) -> bytes:
 
 
 def call(port: int, path: str, message: bytes) -> bytes:
-    """Call over a connection of its own."""
+    """Make a call on a new connection."""
     options = [("grpc.use_local_subchannel_pool", 1)]
     with grpc.insecure_channel(f"127.0.0.1:{port}", options=options) as channel:
         answer: bytes = channel.unary_unary(path)(message, timeout=60)
     return answer
 
 
-def test_what_is_pushed_is_asked_for(two_processes: Cluster) -> None:
+def test_a_pushed_profile_can_be_queried(two_processes: Cluster) -> None:
     port = two_processes.grpc_port
     for number in range(6):
         call(port, PUSH, push_of("by-grpc", 10 + number))
@@ -73,12 +73,12 @@ def test_what_is_pushed_is_asked_for(two_processes: Cluster) -> None:
     assert (answer.flamegraph.total, list(answer.flamegraph.names)) == (75, ["total", "main", "work"])
 
 
-def test_health_is_readiness(two_processes: Cluster) -> None:
+def test_the_health_check_reports_readiness(two_processes: Cluster) -> None:
     state = health_pb2.HealthCheckResponse.FromString(call(two_processes.grpc_port, HEALTH, b"")).status
     assert state == health_pb2.HealthCheckResponse.SERVING
 
 
-def test_a_client_at_the_http_port_is_told_where_to_go(two_processes: Cluster) -> None:
+def test_a_client_at_the_http_port_is_pointed_to_the_grpc_port(two_processes: Cluster) -> None:
     with pytest.raises(grpc.RpcError) as failed:
         call(two_processes.port, PUSH, push_of("lost", 1))
     assert failed.value.code() is grpc.StatusCode.UNIMPLEMENTED
@@ -96,8 +96,8 @@ def frozen(pids: list[int]) -> Iterator[None]:
             os.kill(pid, signal.SIGCONT)
 
 
-def test_a_call_under_way_is_answered_when_its_process_is_stopped(two_processes: Cluster) -> None:
-    """Without ingesters a push waits for its deadline; meanwhile the web processes are told to end."""
+def test_an_in_flight_call_completes_when_its_process_is_stopped(two_processes: Cluster) -> None:
+    """Without ingesters a push waits for its deadline; meanwhile the web processes are asked to stop."""
     processes = two_processes.processes()
     ingesters = [pid for role, pids in processes.items() if role.startswith("ingester") for pid in pids]
     web = set(processes["web"])
@@ -107,7 +107,7 @@ def test_a_call_under_way_is_answered_when_its_process_is_stopped(two_processes:
     ):
         started = time.monotonic()
         under_way = channel.unary_unary(PUSH).future(push_of("stopped", 1), timeout=60)
-        wait_for(lambda: under_way.running() and time.monotonic() - started > 0.5, 10, "the call is under way")
+        wait_for(lambda: under_way.running() and time.monotonic() - started > 0.5, 10, "the call is in flight")
         (parent,) = [pid for pid in web if psutil.Process(pid).ppid() not in web]
         os.kill(parent, signal.SIGTERM)
         error = under_way.exception(timeout=60)
@@ -116,7 +116,7 @@ def test_a_call_under_way_is_answered_when_its_process_is_stopped(two_processes:
     assert error.code() is grpc.StatusCode.UNAVAILABLE
     assert "did not confirm the profile in time" in error.details()
     assert {one.key: one.value for one in error.trailing_metadata()}["retry-after"]
-    wait_for(lambda: not any(psutil.pid_exists(pid) for pid in web), 90, "the old processes have ended")
+    wait_for(lambda: not any(psutil.pid_exists(pid) for pid in web), 90, "the old processes have exited")
     two_processes.wait_until_ready()
     call(two_processes.grpc_port, PUSH, push_of("again", 1))
 

@@ -1,4 +1,4 @@
-"""What the Collector's exporters send, recorded from two releases with different revisions of the protocol.
+"""Requests of the Collector's exporters, recorded from two releases with different revisions of the protocol.
 
 The programs beside this file made the requests; ``make collector`` runs them against a server.
 """
@@ -35,7 +35,7 @@ def assert_all_came_back(asked: Asked) -> None:
 
 
 @pytest.mark.parametrize("release", ["0.165", "0.147"])
-def test_over_http(cluster: Cluster, release: str) -> None:
+def test_recorded_requests_are_stored_over_http(cluster: Cluster, release: str) -> None:
     tenant = f"http-{release}"
     body = (RECORDED / f"collector-{release}.bin").read_bytes()
     headers = {"Content-Type": "application/x-protobuf", "X-Scope-OrgID": tenant}
@@ -45,7 +45,7 @@ def test_over_http(cluster: Cluster, release: str) -> None:
 
 
 @pytest.mark.parametrize("release", ["0.165", "0.147"])
-def test_over_grpc(cluster: Cluster, release: str) -> None:
+def test_recorded_requests_are_stored_over_grpc(cluster: Cluster, release: str) -> None:
     tenant = f"grpc-{release}"
     body = (RECORDED / f"collector-{release}.bin").read_bytes()
     with grpc.insecure_channel(f"127.0.0.1:{cluster.grpc_port}") as channel:

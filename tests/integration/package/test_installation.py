@@ -1,5 +1,5 @@
-"""Installed with pip from a wheel, an sdist and a git address, in an environment of its own and with no checkout near,
-the package runs the whole database; and projects and notebooks that install it keep their own names.
+"""The package runs the whole database when pip installs it from a wheel, an sdist or a git URL, with no checkout
+nearby. It does not shadow the modules of projects and notebooks that install it.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ def installation(tmp_path_factory: pytest.TempPathFactory, built: Path) -> Insta
 
 
 def sdist(checkout: Path, target: Path) -> Path:
-    """Have the build backend make one, as ``python -m build`` does."""
+    """Build an sdist with the build backend, as ``python -m build`` does."""
     code = "import sys, setuptools.build_meta as backend; backend.build_sdist(sys.argv[1])"
     variables = {**os.environ, "PYTHONPATH": str(build_backend())}
     subprocess.run(
@@ -64,7 +64,7 @@ def sdist(checkout: Path, target: Path) -> Path:
 
 
 def push_and_look(installation: Installation) -> None:
-    """Profile a program with a real agent, and find what it did."""
+    """Profile a program with a real agent, and find its work in the flame graph."""
     installation.run("python", "-c", AGENT, installation.url)
     installation.wait_for_function("agent", "count_for_a_while")
 
@@ -87,7 +87,7 @@ def test_a_wheel_installs_what_it_needs_and_serves_every_page(installation: Inst
     assert (installation.folder / "share" / "phlareweb" / "phlareweb.sqlite3").is_file()
 
 
-def test_an_sdist_and_a_git_address_install_the_same_files(
+def test_an_sdist_and_a_git_url_install_the_same_files(
     installation: Installation, checkout: Path, tmp_path: Path
 ) -> None:
     of_the_wheel = installation.files()
@@ -98,8 +98,8 @@ def test_an_sdist_and_a_git_address_install_the_same_files(
     assert installation.files() == of_the_wheel
 
 
-def test_a_checkout_that_may_not_be_written_to_is_installed(checkout: Path, tmp_path: Path) -> None:
-    # Root may write anywhere, unless it gives that up.
+def test_a_read_only_checkout_can_be_installed(checkout: Path, tmp_path: Path) -> None:
+    # Root can write anywhere unless it drops that capability.
     as_anybody = ["setpriv", "--inh-caps=-all", "--bounding-set=-all"] if os.geteuid() == 0 else []
     code = "import sys, setuptools.build_meta as backend; getattr(backend, sys.argv[1])(*sys.argv[2:])"
     hooks = [
@@ -118,7 +118,9 @@ def test_a_checkout_that_may_not_be_written_to_is_installed(checkout: Path, tmp_
     assert list(tmp_path.glob("phlareweb-*.whl"))
 
 
-def test_data_is_where_it_is_asked_for_and_commands_find_it(installation: Installation, tmp_path: Path) -> None:
+def test_data_is_stored_in_the_requested_folder_and_commands_find_it(
+    installation: Installation, tmp_path: Path
+) -> None:
     elsewhere = tmp_path / "elsewhere"
     elsewhere.mkdir()
     prepare(elsewhere, clean_environment())
@@ -133,14 +135,14 @@ def test_data_is_where_it_is_asked_for_and_commands_find_it(installation: Instal
 
 
 def the_project_is_profiled(installation: Installation) -> None:
-    """A project has applications called as the server's packages are."""
+    """Profile a project whose applications have the same names as the server's packages."""
     project = Path(__file__).parent / "project"
     service = {"PHLARE_AGENT_URL": installation.url, "PHLARE_AGENT_UPLOAD_SECONDS": "1", "PYTHONPATH": str(project)}
     installation.run("python", "-m", "bakery.visit", DJANGO_SETTINGS_MODULE="bakery.settings", **service)
     installation.wait_for_function("bakery", "knead")
 
 
-def test_an_archive_is_read_beside_modules_called_as_ours(built: Path, tmp_path: Path) -> None:
+def test_an_archive_is_read_alongside_user_modules_with_the_same_names(built: Path, tmp_path: Path) -> None:
     upload(tmp_path / "bucket" / "team-a", map(profile, range(6)), 1)
     installed, notebook = tmp_path / "installed", tmp_path / "notebook"
     with zipfile.ZipFile(built) as packed:

@@ -1,4 +1,4 @@
-"""A data folder of 0.5.0 opens whole, and a script that was written against that release runs as it stands."""
+"""A data folder of 0.5.0 opens completely, and a script that was written against that release runs unchanged."""
 
 from __future__ import annotations
 
@@ -21,7 +21,9 @@ pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(150
 
 
 def is_part(expected: Any, got: Any, within: int) -> bool:
-    """Return whether all that was answered is still answered, numbers ``within`` so much; more may have come to it."""
+    """Return whether the new response contains the old response, with numbers equal to ``within``. Additions are
+    allowed.
+    """
     if isinstance(expected, dict):
         return isinstance(got, dict) and all(is_part(value, got.get(name), within) for name, value in expected.items())
     if isinstance(expected, list):
@@ -32,12 +34,12 @@ def is_part(expected: Any, got: Any, within: int) -> bool:
 def unpack_data(folder: Path) -> None:
     """Make the data folder of the release in ``folder``."""
     with tarfile.open(RELEASE / "data.tar.xz") as archive:
-        # Debian 12 has a Python that knows no filters yet.
+        # Debian 12's Python has no extraction filters yet.
         archive.extraction_filter = getattr(tarfile, "data_filter", None)
         archive.extractall(folder)
 
 
-def test_data_settings_commands_and_routes_of_0_5_0(tmp_path: Path) -> None:
+def test_data_settings_commands_and_routes_of_0_5_0_still_work(tmp_path: Path) -> None:
     unpack_data(tmp_path)
     prepare(tmp_path / "data", clean_environment())
 
@@ -52,7 +54,7 @@ def test_data_settings_commands_and_routes_of_0_5_0(tmp_path: Path) -> None:
     assert done.returncode == 0, done.stdout + done.stderr[-4000:]
 
 
-def test_the_blocks_of_0_5_0_are_merged_and_answer_as_before(tmp_path: Path) -> None:
+def test_blocks_of_0_5_0_are_compacted_and_give_the_same_results(tmp_path: Path) -> None:
     unpack_data(tmp_path)
     recorded = json.loads((RELEASE / "answers.json").read_text())
     settings = {
@@ -64,8 +66,8 @@ def test_the_blocks_of_0_5_0_are_merged_and_answer_as_before(tmp_path: Path) -> 
     cluster = Cluster(tmp_path / "data", environment=settings)
     cluster.start()
     try:
-        # Some profiles are in merged blocks then, others in the logs of the ingesters.
-        wait_for(lambda: min(levels(cluster), default=0) > 1, 240, "the blocks are merged")
+        # Some profiles are then in compacted blocks, and others in the ingesters' WALs.
+        wait_for(lambda: min(levels(cluster), default=0) > 1, 240, "the blocks are compacted")
         for one in recorded["asked"]:
             headers = {"Authorization": f"Bearer {recorded['tokens'][one['tenant']]}"}
             status, body, _ = cluster.request("GET", one["path"], headers=headers)

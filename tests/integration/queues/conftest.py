@@ -14,7 +14,7 @@ __all__ = ["server"]
 
 @pytest.fixture
 def client(server: Server) -> Iterator[redis.Redis]:
-    """A client of it."""
+    """A client of the server."""
     made = server.client()
     yield made
     made.close()

@@ -1,4 +1,4 @@
-"""What every process expects of a connection: a primary at the other end, a server that is new enough, and one URL."""
+"""What every process requires of a Redis connection: a primary, a recent enough server, and one URL syntax."""
 
 from __future__ import annotations
 
@@ -36,20 +36,20 @@ def broker(url: str) -> kombu.Connection:
     return kombu.Connection(url, transport=TRANSPORT)
 
 
-def test_a_write_finds_the_new_primary_and_takes_those_that_only_read_along(pair: Replicated) -> None:
+def test_a_write_finds_the_new_primary_and_moves_read_only_connections_too(pair: Replicated) -> None:
     writer, reader = redis_client(pair.url, 2, 2), redis_client(pair.url, 2, 2)
     writer.set("key", "old")
     assert reader.get("key") == b"old"
     pair.switch_over()
     writer.set("key", "new")
-    pair.client(0).replicaof("127.0.0.1", "1")  # a replica that has lost its primary: what it says is old for ever
+    pair.client(0).replicaof("127.0.0.1", "1")  # a replica that has lost its primary, so its data stays stale
     writer.set("key", "newer")
     assert reader.get("key") == b"newer"
     writer.close()
     reader.close()
 
 
-def test_a_blocking_read_goes_on_at_the_new_primary(pair: Replicated) -> None:
+def test_a_blocking_read_continues_on_the_new_primary(pair: Replicated) -> None:
     reader = redis_client(pair.url, 20, 2)
 
     def read() -> object:
@@ -84,7 +84,7 @@ def test_celery_drops_a_connection_whose_server_became_a_replica(pair: Replicate
 
 
 @pytest.mark.parametrize("options", ["?db=3", "?db=3&protocol=2"])
-def test_celery_and_our_clients_read_a_url_alike(server: Server, options: str) -> None:
+def test_celery_and_our_clients_parse_a_url_the_same_way(server: Server, options: str) -> None:
     owner = server.client()
     owner.config_set("requirepass", "s/cret")
     url = f"unix://:s%2Fcret@{server.socket}{options}"
@@ -109,7 +109,7 @@ def test_there_is_a_connection_for_every_thread(server: Server) -> None:
 
 
 class OldServer(socketserver.StreamRequestHandler):
-    """Says of itself what an old Redis says, and nothing else."""
+    """Reports an old Redis version and supports nothing else."""
 
     greeting = b""
 
@@ -134,7 +134,7 @@ REDIS_5 = b"-ERR unknown command `HELLO`, with args beginning with: `3`, \r\n"
 
 
 @pytest.mark.parametrize(("greeting", "version"), [(REDIS_6_0, "6.0.16"), (REDIS_5, "5 or older")], ids=["6.0", "5"])
-def test_a_server_that_is_too_old_is_refused_with_its_version(greeting: bytes, version: str) -> None:
+def test_a_server_that_is_too_old_is_rejected_with_its_version(greeting: bytes, version: str) -> None:
     message = rf"too old: Redis 6.2 or later, or Valkey, is required.*{version}"
     with (
         old_server(greeting) as url,
@@ -163,7 +163,7 @@ def test_no_process_starts_on_a_server_that_is_too_old(role: str, module: str, t
     )
 
 
-def test_one_refused_write_does_not_stop_pushes_where_nobody_may_ask_for_the_memory(server: Server) -> None:
+def test_one_rejected_write_does_not_stop_pushes_when_memory_usage_cannot_be_read(server: Server) -> None:
     server.client().execute_command("ACL", "SETUSER", "app", "on", ">x", "~*", "&*", "+@all", "-info")
     client = redis_client(f"unix://app:x@{server.socket}", 2, 2)
     memory = RedisMemory(client, 1 << 30, tuple)

@@ -1,4 +1,4 @@
-"""All distributors go on from the same total of a series, and none from an earlier one."""
+"""All distributors continue from the latest total of a series, never from an earlier total."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from ingest.distributor.deltas import TTL_SECONDS, TotalsUnavailableError
 pytestmark = pytest.mark.integration
 
 
-def test_a_total_is_replaced_only_by_who_read_it_last(client: redis.Redis) -> None:
+def test_a_total_is_replaced_only_if_unchanged_since_it_was_read(client: redis.Redis) -> None:
     one, other = RedisTotals(client), RedisTotals(client)
     names = [str(number) for number in range(1200)]
     assert one.swap("team-a", [(name, b"", b"\0\xff" + name.encode()) for name in names]) == [True] * 1200
@@ -22,13 +22,13 @@ def test_a_total_is_replaced_only_by_who_read_it_last(client: redis.Redis) -> No
     assert 0 < client.ttl(totals_key("team-a", "0")) <= TTL_SECONDS
 
 
-def test_a_total_from_another_run_of_redis_is_lost(client: redis.Redis) -> None:
+def test_a_total_from_an_earlier_redis_run_is_discarded(client: redis.Redis) -> None:
     client.set(totals_key("team-a", "0"), b"snapshot: an earlier total")
     totals = RedisTotals(client)
     assert (totals.read("team-a", ["0"]), totals.swap("team-a", [("0", b"", b"new")])) == ([b""], [True])
 
 
-def test_nothing_is_guessed_while_redis_is_away() -> None:
+def test_no_total_is_guessed_while_redis_is_unavailable() -> None:
     away = RedisTotals(redis.Redis(unix_socket_path="/nowhere", retry=None))
     with pytest.raises(TotalsUnavailableError):
         away.read("team-a", ["0"])

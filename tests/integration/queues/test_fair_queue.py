@@ -1,4 +1,4 @@
-"""Questions to block workers over a real Redis: whose turn it is, and what is not worked on."""
+"""Fair scheduling and cancellation of block worker queries, over a real Redis."""
 
 from __future__ import annotations
 
@@ -27,18 +27,18 @@ from tests.support.reading.compacting_cluster import profile
 from tests.support.storage.pushes import push
 
 pytestmark = pytest.mark.integration
-#: Of questions that read no samples.
+#: For queries that read no samples.
 BLOCKS_A_SLICE = LIGHT_TIMES * SLICE_BLOCKS
 
 
 class Unwritten(HeadView):
-    """Stands in for a block, and keeps no answers."""
+    """A fake block that caches no results."""
 
     answers = BlockResultCache(0)
 
 
 class Cache:
-    """A cache of empty blocks that notes which were read. ``then`` runs before each."""
+    """A cache of empty blocks that records which were read. ``then`` runs before each read."""
 
     def __init__(self) -> None:
         self.read: list[str] = []
@@ -56,7 +56,7 @@ class Cache:
 
 
 class Worker:
-    """A block worker that takes its messages when it is told to."""
+    """A block worker that takes messages only when the test calls it."""
 
     def __init__(self, client: redis.Redis) -> None:
         self.cache = Cache()
@@ -79,25 +79,25 @@ def worker(client: redis.Redis) -> Worker:
 
 
 def ask(client: redis.Redis, tenant: str, slices: int, name: str = "") -> None:
-    """Leave a question behind, as an asker does that still waits."""
+    """Queue a query as if its caller were still waiting."""
     blocks = [BlockRef(f"{name or tenant}{number}", tenant, tenant, 1) for number in range(slices * BLOCKS_A_SLICE)]
     request = ReadRequest(ReadOp.LABEL_NAMES, tenant, "[]", 0, 1, blocks=blocks)
     waiting = RedisSources(client)
     with waiting._round(60.0) as asked:
         waiting._send(asked, {BUCKET: request})
         asked.line.ask(*asked.unsent)
-        asked.unanswered.clear()  # so that nothing is taken back
+        asked.unanswered.clear()  # so that nothing is withdrawn
 
 
 def turns(worker: Worker, count: int) -> str:
-    """Return whose slices a worker answers in this many turns, by their first letters."""
+    """Return the initials of the tenants whose slices a worker serves in this many steps."""
     worker.cache.read.clear()
     for _ in range(count):
         worker.take()
     return "".join(name[0] for name in worker.cache.read[::BLOCKS_A_SLICE])
 
 
-def test_a_small_question_waits_for_one_slice_of_each_other_tenant(client: redis.Redis, worker: Worker) -> None:
+def test_a_small_query_waits_for_one_slice_of_each_other_tenant(client: redis.Redis, worker: Worker) -> None:
     for _ in range(10):
         ask(client, "large", 5)
     assert turns(worker, 2) == "ll"
@@ -106,7 +106,7 @@ def test_a_small_question_waits_for_one_slice_of_each_other_tenant(client: redis
     assert turns(worker, 6) == "lsolsl"
 
 
-def test_questions_of_one_tenant_take_turns_as_well(client: redis.Redis, worker: Worker) -> None:
+def test_queries_of_one_tenant_are_also_scheduled_fairly(client: redis.Redis, worker: Worker) -> None:
     ask(client, "team", 6, "a")
     assert turns(worker, 2) == "aa"
     ask(client, "team", 2, "b")
@@ -114,7 +114,7 @@ def test_questions_of_one_tenant_take_turns_as_well(client: redis.Redis, worker:
     assert turns(worker, 2) == "aa"
 
 
-def test_every_slice_is_answered_once_and_nothing_is_left(client: redis.Redis, worker: Worker) -> None:
+def test_every_slice_is_served_once_and_nothing_is_left(client: redis.Redis, worker: Worker) -> None:
     for tenant, slices in (("a", 3), ("b", 1), ("c", 2)):
         ask(client, tenant, slices)
     names = []
@@ -125,7 +125,7 @@ def test_every_slice_is_answered_once_and_nothing_is_left(client: redis.Redis, w
     assert client.keys("*turns*") == client.keys("*payload*") == []
 
 
-def test_a_question_that_was_taken_back_is_not_worked_on(client: redis.Redis, worker: Worker) -> None:
+def test_a_withdrawn_query_is_not_run(client: redis.Redis, worker: Worker) -> None:
     blocks = [BlockRef("a", "team", "team", 1)]
     request = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1, blocks=blocks)
     replies = RedisSources(client).ask({BUCKET: request}, 0.01, lambda silent: False)
@@ -134,7 +134,7 @@ def test_a_question_that_was_taken_back_is_not_worked_on(client: redis.Redis, wo
     assert (worker.cache.read, worker.outcomes) == ([], [])
 
 
-def test_a_question_leaves_in_one_piece_with_the_wait_for_its_answer(
+def test_a_query_is_sent_in_one_round_trip_with_the_wait_for_its_response(
     client: redis.Redis, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     sent, execute_each = [], PinnedConnection.execute_each
@@ -149,7 +149,7 @@ def test_a_question_leaves_in_one_piece_with_the_wait_for_its_answer(
     assert sent[0] == ["SET", "EVAL", "LPUSH", "BLPOP"]
 
 
-def test_reading_stops_soon_after_the_asker_left(client: redis.Redis, worker: Worker) -> None:
+def test_reading_stops_soon_after_the_caller_cancels(client: redis.Redis, worker: Worker) -> None:
     ask(client, "team", 1)
     worker.cache.is_endless = True
     (request,) = client.keys("phlare:payload:*")
@@ -159,7 +159,7 @@ def test_reading_stops_soon_after_the_asker_left(client: redis.Redis, worker: Wo
     assert client.keys("phlare:reply:*") == []
 
 
-def test_askers_that_know_no_turns_are_answered(client: redis.Redis, worker: Worker) -> None:
+def test_callers_without_fair_scheduling_are_served(client: redis.Redis, worker: Worker) -> None:
     ask(client, "large", 3)
     request = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1, blocks=[BlockRef("old", "team", "team", 1)])
     client.set(payload_key("earlier.0"), encode_request(request))
@@ -168,8 +168,8 @@ def test_askers_that_know_no_turns_are_answered(client: redis.Redis, worker: Wor
     assert client.llen(reply_key("earlier")) == 1
 
 
-def test_workers_that_know_no_turns_find_a_call_for_every_slice(client: redis.Redis, worker: Worker) -> None:
-    """Such a worker answers the slice that a message names, so each slice needs one until it is answered."""
+def test_workers_without_fair_scheduling_get_a_message_for_every_slice(client: redis.Redis, worker: Worker) -> None:
+    """Such a worker serves the slice that a message names, so each slice needs a message until it is served."""
     ask(client, "large", 3)
     ask(client, "small", 1)
     worker.take()

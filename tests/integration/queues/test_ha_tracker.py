@@ -1,4 +1,6 @@
-"""Of each cluster of Prometheus servers all distributors listen to the same one, and to another once it is silent."""
+"""All distributors elect the same replica of each Prometheus HA cluster, and fail over when that replica
+stops sending.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +16,7 @@ pytestmark = pytest.mark.integration
 A, B, ELSEWHERE = Replica("eu", "a"), Replica("eu", "b"), Replica("us", "b")
 
 
-def test_the_first_is_elected_for_all(client: redis.Redis) -> None:
+def test_all_distributors_elect_the_first_replica(client: redis.Redis) -> None:
     one, other = RedisLimits(client), RedisLimits(client)
     assert one.elect("team-a", [A, B, ELSEWHERE]) == {A, ELSEWHERE}
     assert other.elect("team-a", [B]) == set()
@@ -22,7 +24,7 @@ def test_the_first_is_elected_for_all(client: redis.Redis) -> None:
     assert other.elect("team-b", [B]) == {B}, "tenants have clusters of their own"
 
 
-def test_another_takes_over_from_one_that_is_silent(client: redis.Redis) -> None:
+def test_another_replica_takes_over_when_the_elected_replica_stops(client: redis.Redis) -> None:
     shared = RedisLimits(client, failover_seconds=0.5)
     assert shared.elect("team-a", [A]) == {A}
     eventually(lambda: shared.elect("team-a", [B]) == {B}, "the other replica")
@@ -30,6 +32,6 @@ def test_another_takes_over_from_one_that_is_silent(client: redis.Redis) -> None
     assert shared.elect("team-a", [A]) == set(), "it comes back and waits"
 
 
-def test_all_are_stored_while_redis_is_away() -> None:
+def test_all_replicas_are_stored_while_redis_is_unavailable() -> None:
     away = RedisLimits(redis.Redis(unix_socket_path="/nowhere", retry=None))
     assert set(away.elect("team-a", [A, B])) == {A, B}

@@ -1,5 +1,5 @@
-"""Messages in queues without a ring's name go to those of the ring, but never what another cluster put there. Older
-ingesters are reached where they are.
+"""Messages in legacy queues without a ring name move to the ring's queues, unless another cluster sent them. Older
+ingesters are reached on their legacy queues.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def earlier(client: redis.Redis) -> LegacyQueues:
     return LegacyQueues(client, "prod/", TTL_SECONDS, [OURS])
 
 
-def test_all_that_waits_is_taken_in_its_order(client: redis.Redis, earlier: LegacyQueues) -> None:
+def test_all_queued_messages_are_moved_in_order(client: redis.Redis, earlier: LegacyQueues) -> None:
     pushes = [message(acks_key("0a1b"), number) for number in range(250)]
     waiting = [*pushes, message(reply_key("0a1b")), task_message("ingest.maintain", [False], EARLIER)]
     client.lpush(EARLIER, *waiting)
@@ -48,14 +48,16 @@ def test_all_that_waits_is_taken_in_its_order(client: redis.Redis, earlier: Lega
     assert not client.exists(EARLIER)
 
 
-def test_messages_that_name_a_ring_stay_and_hide_none_behind_them(client: redis.Redis, earlier: LegacyQueues) -> None:
+def test_messages_that_name_a_ring_stay_and_do_not_block_later_messages(
+    client: redis.Redis, earlier: LegacyQueues
+) -> None:
     foreign = [*(message(acks_key(new_name()), number) for number in range(150)), b"no message"]
     client.lpush(EARLIER, *foreign, message(reply_key("0a1b")))
     assert earlier.take([OURS]) == 1
     assert client.lrange(EARLIER, 0, -1) == foreign[::-1]
 
 
-def test_nothing_is_taken_from_a_cluster_with_the_default_name_until_its_pushes_have_expired(
+def test_nothing_is_moved_from_a_cluster_with_the_default_name_until_its_pushes_expire(
     client: redis.Redis, earlier: LegacyQueues
 ) -> None:
     store = RedisRingStore(client, DEFAULT_NAME)
@@ -69,14 +71,14 @@ def test_nothing_is_taken_from_a_cluster_with_the_default_name_until_its_pushes_
     assert LegacyQueues(client, "prod/", ttl_seconds=0).take([OURS]) == 1
 
 
-def test_it_is_known_since_when_an_ingester_that_is_down_holds_data(client: redis.Redis, earlier: LegacyQueues) -> None:
+def test_the_age_of_the_data_of_a_stopped_ingester_is_known(client: redis.Redis, earlier: LegacyQueues) -> None:
     client.zadd(UNUPLOADED_KEY, {"a": 5, "somebody": 6})
     earlier.take_marks(["a", "b"])
     assert client.zrange(f"prod/{UNUPLOADED_KEY}", 0, -1, withscores=True) == [(b"a", 5.0)]
     assert client.zrange(UNUPLOADED_KEY, 0, -1) == [b"somebody"]
 
 
-def test_a_thread_takes_what_comes(client: redis.Redis, earlier: LegacyQueues) -> None:
+def test_a_thread_moves_newly_arriving_messages(client: redis.Redis, earlier: LegacyQueues) -> None:
     earlier.start()
     try:
         for number in range(3):
@@ -86,9 +88,7 @@ def test_a_thread_takes_what_comes(client: redis.Redis, earlier: LegacyQueues) -
         earlier.close()
 
 
-def test_what_is_left_for_an_ingester_that_is_gone_is_taken_to_be_rerouted(
-    client: redis.Redis, earlier: LegacyQueues
-) -> None:
+def test_messages_for_a_departed_ingester_are_moved_for_rerouting(client: redis.Redis, earlier: LegacyQueues) -> None:
     ring = RingClient(client, RingConfig(name="prod"))
     for instance in ("a", "gone"):
         entry = Instance(instance, f"prod/ingester.{instance}", "", InstanceState.ACTIVE, (1,), registered_ms=1)
@@ -96,12 +96,12 @@ def test_what_is_left_for_an_ingester_that_is_gone_is_taken_to_be_rerouted(
     ring.store.remove("gone", "it is forgotten")
     ring.refresh()
     client.lpush("ingester.gone", message(acks_key("0a1b")))
-    rerouter: Any = None  # nobody has been gone for long enough
+    rerouter: Any = None  # no ingester has been gone long enough
     Orphans(ring, RedisQueues(client, TTL_SECONDS), rerouter, AbsenceWatch(60), earlier).round(5)
     assert (client.llen("ingester.gone"), client.llen("prod/ingester.gone")) == (0, 1)
 
 
-def test_an_ingester_is_reached_where_it_says_that_it_listens(client: redis.Redis) -> None:
+def test_an_ingester_is_reached_on_the_queue_that_it_announces(client: redis.Redis) -> None:
     ring = RingClient(client, RingConfig(name="prod"))
     for instance, queue in (("older", "ingester.older"), ("newer", "prod/ingester.newer")):
         entry = Instance(instance, queue, "", InstanceState.ACTIVE, (1,), registered_ms=1)
@@ -113,6 +113,6 @@ def test_an_ingester_is_reached_where_it_says_that_it_listens(client: redis.Redi
     assert (client.llen("ingester.older.read"), client.llen("prod/ingester.newer.read")) == (1, 1)
 
 
-def test_names_of_the_default_ring_are_as_they_always_were() -> None:
+def test_key_names_of_the_default_ring_are_unchanged() -> None:
     assert (write_queue("a"), UNUPLOADED_KEY) == (EARLIER, "phlare:unuploaded")
     assert payload_key("x") == "phlare:payload:x"

@@ -1,4 +1,4 @@
-"""Commands of pushes share a round trip and a connection, which may end at any time."""
+"""Push commands are pipelined on one connection, which may close at any time."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def line(server: Server) -> PinnedConnection:
     return PinnedConnection(redis_client(f"unix://{server.socket}", 5.0, 5.0))
 
 
-def test_each_command_has_its_answer_whatever_becomes_of_the_others(line: PinnedConnection) -> None:
+def test_each_command_gets_its_reply_even_if_other_commands_fail(line: PinnedConnection) -> None:
     stored, refused, found = line.execute_each(("SET", "key", b"\x00\xff"), ("LPUSH", "key", 1), ("GET", "key"))
     assert (stored, found) == (b"OK", b"\x00\xff")
     assert isinstance(refused, redis.ResponseError)
@@ -26,13 +26,13 @@ def test_each_command_has_its_answer_whatever_becomes_of_the_others(line: Pinned
     assert line.ask(("GET", "key")) == [b"\x00\xff"]
 
 
-def test_a_connection_that_the_server_closed_is_made_again(line: PinnedConnection, client: redis.Redis) -> None:
+def test_a_connection_closed_by_the_server_is_reopened(line: PinnedConnection, client: redis.Redis) -> None:
     line.ask(("SET", "key", "here"))
     client.execute_command("CLIENT", "KILL", "TYPE", "normal")
     assert line.ask(("GET", "key")) == [b"here"]
 
 
-def test_without_a_server_it_says_so_and_goes_on_with_the_next(line: PinnedConnection, server: Server) -> None:
+def test_a_missing_server_raises_an_error_and_the_connection_recovers(line: PinnedConnection, server: Server) -> None:
     line.ask(("PING",))
     server.kill()
     with pytest.raises(redis.ConnectionError):

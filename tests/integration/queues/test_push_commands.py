@@ -1,4 +1,4 @@
-"""How many commands the way of a push takes, there and back: a count that no machine changes."""
+"""The number of Redis commands in a push's round trip, a cost that does not depend on the machine."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ pytestmark = pytest.mark.integration
 
 #: SET and LPUSH, BRPOP, RPOP and MGET, RPUSH and EXPIRE, BLPOP, LPOP and UNLINK.
 COMMANDS_A_BATCH = 10
-#: All of them but those for the payload, which is there once.
+#: The same commands except those for the payload, which is stored once.
 COMMANDS_A_COPY = 8
 BATCHES = 50
 
 
 class Log:
-    """Takes everything."""
+    """A WAL that accepts and discards everything."""
 
     def commit(self, payloads: Sequence[bytes]) -> list[bytes]:
         return [bytes([AckCode.STORED])] * len(payloads)
@@ -42,7 +42,7 @@ class Log:
 
 @contextmanager
 def on_its_way_to(server: Server, instances: str) -> Iterator[Batcher]:
-    """A batcher, and ingesters that take from their queues what it sends."""
+    """A batcher, and ingesters that consume its messages."""
     numbers = itertools.count()
     with ExitStack() as stack:
 
@@ -66,8 +66,8 @@ def on_its_way_to(server: Server, instances: str) -> Iterator[Batcher]:
 
 
 def commands_a_batch(server: Server, client: redis.Redis, copies: int, writes: int) -> float:
-    """Send batches one after the other; returns what each asked of the server."""
-    replicas = ReplicaSet(tuple("abc"[:copies]), 0)  # all have to answer before the next is sent
+    """Send batches one after the other; returns the Redis commands of each."""
+    replicas = ReplicaSet(tuple("abc"[:copies]), 0)  # all ingesters must ack before the next batch is sent
     with on_its_way_to(server, "abc"[:copies]) as batcher:
         for number in range(BATCHES + 1):
             wait = PushWait(writes)
@@ -82,7 +82,7 @@ def commands_a_batch(server: Server, client: redis.Redis, copies: int, writes: i
 
 @pytest.mark.parametrize("copies", [1, 3])
 @pytest.mark.parametrize("writes", [pytest.param(1, id="one push"), pytest.param(20, id="twenty pushes")])
-def test_a_batch_takes_no_more_commands_than_it_did_however_many_pushes_share_it(
+def test_the_command_count_of_a_batch_does_not_grow_with_its_pushes(
     server: Server, client: redis.Redis, copies: int, writes: int
 ) -> None:
     bound = COMMANDS_A_BATCH + (copies - 1) * COMMANDS_A_COPY

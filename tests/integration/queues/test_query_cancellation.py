@@ -1,4 +1,4 @@
-"""Questions over a real Redis whose asker leaves before the answer, or wants to know how far it is."""
+"""Query cancellation and progress over a real Redis."""
 
 from __future__ import annotations
 
@@ -31,16 +31,20 @@ REQUEST = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1)
 
 
 def ask(client: redis.Redis, query: UUID) -> object:
-    """Ask an ingester and the bucket, neither of which answers."""
+    """Query an ingester and the bucket, neither of which responds."""
     bucket = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1, blocks=[BlockRef("a", "team", "team", 1)])
     with reading_while(CancelledQueries(client).watch(query)):
         return RedisSources(client).ask({"ingester-0": REQUEST, BUCKET: bucket}, 60.0, lambda silent: False)
 
 
-def test_the_asking_process_stops_within_a_second_and_takes_its_requests_back(client: redis.Redis) -> None:
+def test_a_cancelled_query_stops_within_a_second_and_withdraws_its_requests(client: redis.Redis) -> None:
     with ThreadPoolExecutor(1) as pool:
         asked = pool.submit(ask, client, QUERY)
-        wait_for(lambda: client.llen(read_queue("ingester-0")) and client.llen(BLOCKS_QUEUE), 90, "both are asked")
+        wait_for(
+            lambda: client.llen(read_queue("ingester-0")) and client.llen(BLOCKS_QUEUE),
+            90,
+            "both sources get a request",
+        )
         assert len(client.keys("phlare:payload:*")) == 2
         started = time.monotonic()
         CancelledQueries(client).add(QUERY)
@@ -49,7 +53,7 @@ def test_the_asking_process_stops_within_a_second_and_takes_its_requests_back(cl
     assert client.keys("phlare:payload:*") == []
 
 
-def test_another_query_goes_on(client: redis.Redis) -> None:
+def test_another_query_is_not_cancelled(client: redis.Redis) -> None:
     CancelledQueries(client).add(UUID(int=8))
     watch = CancelledQueries(client).watch(QUERY)
     with reading_while(watch):
@@ -58,7 +62,7 @@ def test_another_query_goes_on(client: redis.Redis) -> None:
     assert watch()
 
 
-def test_each_answered_slice_is_progress(client: redis.Redis, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_each_completed_slice_counts_as_progress(client: redis.Redis, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(query_progress, "UPDATE_SECONDS", 0)
     progress = QueryProgress(client)
     blocks = [BlockRef(str(number), "team", "team", 1) for number in range(SLICE_BLOCKS + 2)]
@@ -75,5 +79,5 @@ def test_each_answered_slice_is_progress(client: redis.Redis, monkeypatch: pytes
             taken = take_turn(PinnedConnection(client))
             assert taken is not None
             send_reply(PinnedConnection(client), taken.reply_to, taken.source, ReadReply(), taken.request_name)
-            wait_for(lambda read=read: progress.of(QUERY) == (read, len(blocks)), 30, "it is told")
+            wait_for(lambda read=read: progress.of(QUERY) == (read, len(blocks)), 30, "the progress is reported")
         assert asked.result(30)

@@ -1,4 +1,4 @@
-"""What waits in Redis, seen from outside: in the order in which a worker would take it, and left where it is."""
+"""Inspecting Redis queues shows the messages in consumption order and does not remove them."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def put(client: redis.Redis, instance: str, *names: str) -> bytes:
     return message
 
 
-def test_the_oldest_is_what_a_worker_takes_next(client: redis.Redis, queues: RedisQueues) -> None:
+def test_the_oldest_message_is_the_one_that_a_worker_takes_next(client: redis.Redis, queues: RedisQueues) -> None:
     first, second = put(client, "a", "p.0", "p.1"), put(client, "a", "q.0")
     oldest = queues.oldest("a")
     assert oldest is not None
@@ -57,7 +57,7 @@ def test_the_oldest_is_what_a_worker_takes_next(client: redis.Redis, queues: Red
         b"[" * 100_000,
     ],
 )
-def test_what_is_no_message_of_pushes_has_no_payloads(client: redis.Redis, queues: RedisQueues, raw: bytes) -> None:
+def test_a_message_that_is_not_a_push_has_no_payloads(client: redis.Redis, queues: RedisQueues, raw: bytes) -> None:
     client.lpush(write_queue("a"), raw)
     oldest = queues.oldest("a")
     assert oldest is not None
@@ -71,7 +71,7 @@ def test_a_message_reads_back_as_it_was_written() -> None:
     assert parse_task_message(task_message("ingest.write", arguments, "queue")) == ("ingest.write", arguments)
 
 
-def test_ingesters_are_known_by_their_queues_of_either_kind(client: redis.Redis, queues: RedisQueues) -> None:
+def test_ingesters_are_discovered_from_either_kind_of_queue(client: redis.Redis, queues: RedisQueues) -> None:
     put(client, "one", "p.0")
     client.lpush(read_queue("two"), b"x")
     client.lpush("ingester.bad name", b"x")
@@ -95,13 +95,11 @@ def test_ingesters_are_known_by_their_queues_of_either_kind(client: redis.Redis,
         ("phlare.general", None),
     ],
 )
-def test_whose_queue_a_key_is(key: str, instance: str | None) -> None:
+def test_a_key_is_mapped_to_the_owner_of_its_queue(key: str, instance: str | None) -> None:
     assert instance_of_queue(key) == instance
 
 
-def test_the_age_of_the_oldest_push_follows_from_what_its_payload_has_left(
-    client: redis.Redis, queues: RedisQueues
-) -> None:
+def test_the_age_of_the_oldest_push_is_derived_from_its_payload_ttl(client: redis.Redis, queues: RedisQueues) -> None:
     put(client, "a", "p.0")
     client.set(payload_key("p.0"), b"x", ex=500)
     put(client, "b", "gone.0")
@@ -113,7 +111,7 @@ def test_the_age_of_the_oldest_push_follows_from_what_its_payload_has_left(
     assert third == QueueInfo("c", 0, 2, None)
 
 
-def test_dropping_says_how_much_it_was(client: redis.Redis, queues: RedisQueues) -> None:
+def test_dropping_reports_the_amount_dropped(client: redis.Redis, queues: RedisQueues) -> None:
     put(client, "a", "p.0")
     put(client, "a", "p.1")
     client.lpush(read_queue("a"), b"x")
@@ -131,7 +129,7 @@ def test_messages_can_be_taken_out_of_a_full_redis(client: redis.Redis, queues: 
     assert queues.drop("a") == 1
 
 
-def test_a_redis_that_is_away_is_said_to_be(server: Server, queues: RedisQueues) -> None:
+def test_an_unavailable_redis_is_reported(server: Server, queues: RedisQueues) -> None:
     server.kill()
     for call in (
         queues.instances,

@@ -1,4 +1,4 @@
-"""Questions to as few sources as an answer needs, over a real Redis, with threads that answer in place of ingesters."""
+"""Quorum reads query as few sources as needed. Uses a real Redis, and threads in place of ingesters."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ pytestmark = pytest.mark.integration
 
 SOURCES = ("a", "b", "c")
 REQUEST = ReadRequest(ReadOp.DIGESTS, "team-a", "[]", 0, 1)
-#: How long one that hangs stays silent: longer than any test waits for it.
+#: How long a hung source takes to respond: longer than any test waits.
 HANGS = "hangs"
 BREAKS = "breaks"
 ANSWERS = "answers"
@@ -33,7 +33,7 @@ ANSWERS = "answers"
 
 @contextmanager
 def answering(server: Server, behaviour: Mapping[str, str]) -> Iterator[list[str]]:
-    """Run a thread for each source; yields the list of those that were asked, in order."""
+    """Run a thread per source, and yield the list of queried sources in order."""
     stopping = threading.Event()
     asked: list[str] = []
 
@@ -70,39 +70,41 @@ def ask(client: redis.Redis, hedge_seconds: float = 30.0, timeout_seconds: float
     return {source: reply if isinstance(reply, str) else reply.rows for source, reply in replies.items()}
 
 
-def test_two_answers_of_three_are_enough_and_the_third_is_never_asked(server: Server, client: redis.Redis) -> None:
+def test_two_responses_of_three_suffice_and_the_third_source_is_not_queried(
+    server: Server, client: redis.Redis
+) -> None:
     with answering(server, dict.fromkeys(SOURCES, ANSWERS)) as asked:
         assert ask(client) == {"a": ord("a"), "b": ord("b")}
     assert sorted(asked) == ["a", "b"]
     assert client.keys("phlare:*") == [], "nothing is left of the questions"
 
 
-def test_one_that_answers_with_an_error_is_replaced_at_once(server: Server, client: redis.Redis) -> None:
+def test_a_failing_source_is_replaced_immediately(server: Server, client: redis.Redis) -> None:
     with answering(server, {"a": ANSWERS, "b": BREAKS, "c": ANSWERS}):
         assert ask(client) == {"a": ord("a"), "b": "it broke", "c": ord("c")}
 
 
-def test_one_that_is_silent_is_replaced_after_the_delay_and_named(server: Server, client: redis.Redis) -> None:
+def test_an_unresponsive_source_is_replaced_after_the_delay_and_reported(server: Server, client: redis.Redis) -> None:
     with answering(server, {"a": HANGS, "b": ANSWERS, "c": ANSWERS}):
         found = ask(client, hedge_seconds=0.2)
     assert (found["b"], found["c"]) == (ord("b"), ord("c"))
     assert str(found["a"]).startswith("no response within")
 
 
-def test_at_the_deadline_what_is_there_is_the_answer(server: Server, client: redis.Redis) -> None:
+def test_at_the_deadline_the_responses_so_far_are_returned(server: Server, client: redis.Redis) -> None:
     with answering(server, dict.fromkeys(SOURCES, HANGS)) as asked:
         found = ask(client, hedge_seconds=0.1, timeout_seconds=1.0)
     assert sorted(asked) == ["a", "b", "c"]
     assert all(str(reply).startswith("no response within") for reply in found.values())
 
 
-def test_without_redis_nobody_can_be_asked(server: Server, client: redis.Redis) -> None:
+def test_without_redis_no_source_can_be_queried(server: Server, client: redis.Redis) -> None:
     server.kill()
     with pytest.raises(UnavailableError, match="Redis cannot be reached"):
         ask(client)
 
 
-def test_the_oldest_data_that_waits_for_the_bucket_is_that_of_any_ingester_of_the_ring(client: redis.Redis) -> None:
+def test_the_oldest_unuploaded_data_is_taken_over_all_ring_members(client: redis.Redis) -> None:
     clock = itertools.count(step=TTL_SECONDS)
     unuploaded = PendingUploads(client, lambda: next(clock))
     assert unuploaded.oldest_ms(SOURCES) is None

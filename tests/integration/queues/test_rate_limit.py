@@ -1,4 +1,4 @@
-"""Several processes and one Redis: together they take a tenant's rate, and not one each."""
+"""Several processes share one tenant's rate limit through Redis."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ RATE, BURST, SIZE = 4_000_000, 2_000_000, 5_000
 SECONDS = 3.0
 
 
-def test_processes_together_take_burst_and_rate_within_what_each_may_borrow_ahead(server: Server) -> None:
+def test_processes_share_the_burst_and_rate_up_to_their_leases(server: Server) -> None:
     command = [sys.executable, "-m", "tests.support.ring.rate_child", str(server.socket)]
     command += [str(number) for number in (RATE, BURST, SIZE)]
     pipe = subprocess.PIPE
@@ -43,14 +43,15 @@ def test_processes_together_take_burst_and_rate_within_what_each_may_borrow_ahea
     allowed = BURST + RATE * SECONDS
     slack = PROCESSES * (RATE * LEASE_SECONDS + SIZE)
     assert total <= allowed + slack
-    assert total >= 0.85 * allowed  # pushes are tried all the time: what is missing is what nobody tried to take
+    # pushes are attempted continuously, so any shortfall is rate that no process tried to use
+    assert total >= 0.85 * allowed
     questions = sum(asked for _, _, asked in found)
-    # After each pause one question that takes what little there is, and one that is refused; leases besides. A process
-    # that had to wait for its turn may find a little more in between.
+    # Besides the leases, each pause is followed by one request that takes the few tokens left and one that is denied. A
+    # process that waited for the CPU may find a few more tokens in between.
     assert questions <= PROCESSES * SECONDS * (3 / PAUSE_SECONDS + 1 / LEASE_SECONDS)
 
 
-def test_the_bucket_is_right_by_the_clock_of_redis(client: redis.Redis) -> None:
+def test_the_bucket_refills_by_the_redis_clock(client: redis.Redis) -> None:
     shared = RedisLimits(client)
     lease = shared.lend("team-a", 400, 500, 1000, 2000)
     assert lease is not None
@@ -65,11 +66,11 @@ def test_the_bucket_is_right_by_the_clock_of_redis(client: redis.Redis) -> None:
     before = refused.level_bytes
     while (now := shared.level_bytes("team-a", 1000, 2000)) is not None and now < before + 100:
         assert time.monotonic() - started < 10
-    assert time.monotonic() - started > 0.09  # 100 bytes at 1000 a second, less what the looks took
+    assert time.monotonic() - started > 0.09  # 100 bytes at 1000 per second, minus the time that the checks took
     assert 0 < client.pttl("phlare:rate:team-a") <= 62_000
 
 
-def test_a_lowered_burst_counts_for_what_was_saved_up(client: redis.Redis) -> None:
+def test_a_lowered_burst_also_caps_accumulated_tokens(client: redis.Redis) -> None:
     shared = RedisLimits(client)
     shared.lend("team-a", 1, 1, 1, 10_000)
     lease = shared.lend("team-a", 300, 300, 1, 200)
@@ -77,7 +78,7 @@ def test_a_lowered_burst_counts_for_what_was_saved_up(client: redis.Redis) -> No
     assert (lease.granted_bytes, lease.level_bytes) == (0, 200)
 
 
-def test_without_redis_nobody_can_be_asked(server: Server) -> None:
+def test_without_redis_the_limit_store_is_unavailable(server: Server) -> None:
     shared = RedisLimits(redis.Redis(unix_socket_path=str(server.socket), retry=Retry(NoBackoff(), 1)))
     server.kill()
     assert shared.lend("team-a", 1, 1, 1, 1) is None

@@ -1,4 +1,6 @@
-"""Workers tell receivers of alerts; over a real Redis everybody knows how that goes, and can have them tested."""
+"""Workers send alerts to receivers. Through a real Redis, every process sees the delivery status and can request a
+test.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +29,7 @@ TAXES = NotificationSubject("team-a", "SlowTaxes")
 
 @pytest.fixture
 def chat(client: redis.Redis, settings) -> Iterator[Script]:  # type: ignore[no-untyped-def]
-    """A chat that refuses three messages and takes the next ones, as the settings name it."""
+    """A configured chat that rejects three messages and accepts the later messages."""
     with (
         serving(*[ScriptedResponse(404, f"no hook {PASSWORD}")] * 3, ScriptedResponse(200, "ok")) as server,
         processes.override(redis=client),
@@ -39,7 +41,7 @@ def chat(client: redis.Redis, settings) -> Iterator[Script]:  # type: ignore[no-
 
 
 def carry_out_one(client: redis.Redis) -> None:
-    """Do what a worker does with the next message."""
+    """Process the next message as a worker does."""
     found = client.brpop([GENERAL_QUEUE], 20)
     assert found is not None
     parsed = parse_task_message(found[1])  # type: ignore[index]
@@ -49,7 +51,7 @@ def carry_out_one(client: redis.Redis) -> None:
     receivers.carry_out_test(*arguments)
 
 
-def test_a_failure_is_said_once_and_known_until_a_message_arrives(chat: Script, client: redis.Redis) -> None:
+def test_a_failure_is_logged_once_and_shown_until_a_delivery_succeeds(chat: Script, client: redis.Redis) -> None:
     assert receivers.listed() is None
     receivers.announce()
     (endpoint,) = receivers.endpoints(ReceiverKind.WEBHOOK)
@@ -78,7 +80,7 @@ def test_a_failure_is_said_once_and_known_until_a_message_arrives(chat: Script, 
     assert recovered.told_ms > 0
 
 
-def test_a_refused_message_is_said_once_beside_those_that_are_taken(chat: Script, client: redis.Redis) -> None:
+def test_a_rejected_message_among_accepted_messages_is_logged_once(chat: Script, client: redis.Redis) -> None:
     other = NotificationSubject("team-a", "Busy")
     chat.answers = [ScriptedResponse(status, "so") for status in (400, 200, 400, 200, 200)]
     receivers.announce()
@@ -94,7 +96,9 @@ def test_a_refused_message_is_said_once_beside_those_that_are_taken(chat: Script
 
 
 @pytest.mark.parametrize("name", ["alertmanager-2", "webhook", "release-webhook"])
-def test_a_worker_sends_a_test_and_its_asker_sees_the_answer(chat: Script, client: redis.Redis, name: str) -> None:
+def test_a_worker_sends_a_test_notification_and_the_caller_sees_the_result(
+    chat: Script, client: redis.Redis, name: str
+) -> None:
     chat.answers = [ScriptedResponse(200, "thanks")]
     receivers.announce()
     named = next(named for named, _ in receivers.listed() or () if named.name == name)

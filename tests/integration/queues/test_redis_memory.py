@@ -1,4 +1,4 @@
-"""Hints stop at half of Redis' memory, pushes at nine tenths, whatever the queues are like."""
+"""Hints stop at 50 % of Redis' memory and pushes at 90 %, regardless of the queues."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ MOST_MESSAGES = 3
 
 @pytest.fixture
 def memory(client: redis.Redis) -> RedisMemory:
-    """Looks only when told to."""
+    """A memory monitor that polls only when the test calls it."""
     return RedisMemory(client, 512 * MIB, lambda: ("a", "b", "c"))
 
 
@@ -45,12 +45,12 @@ def depths(client: redis.Redis) -> dict[str, int]:
 
 
 def fill_to(client: redis.Redis, memory: RedisMemory, share: float) -> None:
-    """Make the server's bound such that this share of it is in use."""
+    """Set the server's memory limit so that this share of it is in use."""
     client.config_set("maxmemory", int(client.info("memory")["used_memory"] / share))
     memory.look()
 
 
-def test_a_hint_is_a_message_like_any_other_and_its_payload_is_stored_once(
+def test_a_hint_is_an_ordinary_message_and_its_payload_is_stored_once(
     client: redis.Redis, publisher: RedisPublisher
 ) -> None:
     assert publisher.publish(batch(hints="c")) == {}
@@ -59,7 +59,7 @@ def test_a_hint_is_a_message_like_any_other_and_its_payload_is_stored_once(
     assert 590 < client.ttl(payload_key("batch0.0")) <= 600
 
 
-def test_a_payload_goes_once_its_answer_was_read(
+def test_a_payload_is_deleted_once_its_ack_is_read(
     server: Server, client: redis.Redis, publisher: RedisPublisher
 ) -> None:
     publisher.publish(batch())
@@ -78,7 +78,7 @@ def test_a_payload_goes_once_its_answer_was_read(
         reader.close()
 
 
-def test_beyond_half_of_the_memory_only_who_is_there_gets_messages(
+def test_above_half_of_the_memory_only_live_ingesters_get_messages(
     client: redis.Redis, memory: RedisMemory, publisher: RedisPublisher
 ) -> None:
     fill_to(client, memory, HINTS_BELOW + 0.05)
@@ -90,7 +90,7 @@ def test_beyond_half_of_the_memory_only_who_is_there_gets_messages(
     assert depths(client)["c"] == 1
 
 
-def test_who_is_behind_is_not_waited_for_until_it_has_caught_up(
+def test_a_lagging_ingester_is_not_waited_for_until_it_catches_up(
     client: redis.Redis,
     memory: RedisMemory,
     publisher: RedisPublisher,
@@ -110,7 +110,7 @@ def test_who_is_behind_is_not_waited_for_until_it_has_caught_up(
     assert depths(client)["a"] == 2
 
 
-def test_hints_alone_make_nobody_wait_and_no_empty_round_trip(
+def test_hints_alone_cause_no_wait_and_no_empty_round_trip(
     client: redis.Redis, memory: RedisMemory, publisher: RedisPublisher
 ) -> None:
     fill_to(client, memory, HINTS_BELOW + 0.05)
@@ -118,7 +118,7 @@ def test_hints_alone_make_nobody_wait_and_no_empty_round_trip(
     assert not client.exists(payload_key("batch0.0"))
 
 
-def test_pushes_are_refused_from_nine_tenths_on(client: redis.Redis, memory: RedisMemory) -> None:
+def test_pushes_are_rejected_from_ninety_percent(client: redis.Redis, memory: RedisMemory) -> None:
     fill_to(client, memory, PUSHES_BELOW - 0.05)
     assert memory.refusal() is None
     fill_to(client, memory, PUSHES_BELOW + 0.05)
@@ -127,7 +127,7 @@ def test_pushes_are_refused_from_nine_tenths_on(client: redis.Redis, memory: Red
     assert refused.reason is Reason.REDIS_FULL
 
 
-def test_a_redis_that_refuses_a_write_counts_as_full_until_the_next_look(
+def test_a_redis_that_rejects_a_write_counts_as_full_until_the_next_poll(
     client: redis.Redis, memory: RedisMemory, publisher: RedisPublisher
 ) -> None:
     memory.look()
@@ -139,7 +139,7 @@ def test_a_redis_that_refuses_a_write_counts_as_full_until_the_next_look(
     assert memory.refusal() is None
 
 
-def test_a_redis_that_would_drop_pushes_when_full_is_named_once(client: redis.Redis, memory: RedisMemory) -> None:
+def test_an_eviction_policy_that_would_drop_pushes_is_logged_once(client: redis.Redis, memory: RedisMemory) -> None:
     with capture_logs() as lines:
         memory.look()
         client.config_set("maxmemory-policy", "allkeys-lru")
@@ -148,7 +148,7 @@ def test_a_redis_that_would_drop_pushes_when_full_is_named_once(client: redis.Re
     assert [(line["event"], line["policy"]) for line in lines] == [("redis_drops_keys_when_full", "allkeys-lru")]
 
 
-def test_while_redis_is_away_the_last_look_stands_and_nobody_is_reached(
+def test_while_redis_is_unavailable_the_last_reading_applies_and_no_ingester_is_reached(
     server: Server, client: redis.Redis, memory: RedisMemory, publisher: RedisPublisher
 ) -> None:
     fill_to(client, memory, 0.3)
@@ -158,7 +158,7 @@ def test_while_redis_is_away_the_last_look_stands_and_nobody_is_reached(
     assert publisher.publish(batch(hints="c")) == dict.fromkeys("abc", AckCode.UNREACHABLE)
 
 
-def test_it_looks_by_itself(client: redis.Redis, memory: RedisMemory) -> None:
+def test_memory_is_polled_in_the_background(client: redis.Redis, memory: RedisMemory) -> None:
     memory.start()
     try:
         client.config_set("maxmemory", int(client.info("memory")["used_memory"] / 0.95))
@@ -178,5 +178,5 @@ def test_it_looks_by_itself(client: redis.Redis, memory: RedisMemory) -> None:
     ],
     ids=["its own bound", "no bound", "a server that does not say"],
 )
-def test_a_server_without_a_bound_has_the_configured_one(info: dict[str, int], share: float) -> None:
+def test_a_server_without_maxmemory_uses_the_configured_limit(info: dict[str, int], share: float) -> None:
     assert share_of(info, 200) == share

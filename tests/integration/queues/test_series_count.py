@@ -1,4 +1,4 @@
-"""The count of active series in a real Redis equals that of a dictionary, window after window."""
+"""The active series count in a real Redis matches a dictionary model, window after window."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def refused(shared: RedisLimits, groups: list[GroupSeries], limit: int) -> tuple
     return answer.refused
 
 
-def test_any_groups_are_taken_and_refused_as_by_a_set(client: redis.Redis) -> None:
+def test_groups_are_accepted_and_rejected_as_by_a_set_model(client: redis.Redis) -> None:
     drawn = random.Random(1)
     shared = RedisLimits(client, LONG_SECONDS)
     known: set[int] = set()
@@ -48,7 +48,7 @@ def test_any_groups_are_taken_and_refused_as_by_a_set(client: redis.Redis) -> No
         assert shared.active_series("team-a", limit) == len(known)
 
 
-def test_tenants_are_counted_apart(client: redis.Redis) -> None:
+def test_tenants_are_counted_separately(client: redis.Redis) -> None:
     shared = RedisLimits(client, LONG_SECONDS)
     refused(shared, [group(1), group(2)], 5)
     assert shared.active_series("team-a", 5) == 2
@@ -70,7 +70,7 @@ def test_a_series_is_active_for_one_to_two_windows(client: redis.Redis) -> None:
 
     client.delete("phlare:series:team-b")
     eventually(lambda: shared.register("team-b", [], 5).window == window + 1, "the next window")  # type: ignore[union-attr]
-    kept = shared.register("team-a", [group(1), group(3)], 5)  # 2 stays silent
+    kept = shared.register("team-a", [group(1), group(3)], 5)  # series 2 sends nothing
     if kept is None or kept.window != window + 1:
         pytest.fail("the test was held up for a whole window")
     assert kept.active == 3
@@ -83,7 +83,7 @@ def test_a_series_is_active_for_one_to_two_windows(client: redis.Redis) -> None:
     eventually(lambda: shared.active_series("team-a", 5) == 0, "all are silent")
 
 
-def test_a_large_request_is_registered_in_runs_and_keeps_its_indexes(
+def test_a_large_request_is_registered_in_chunks_and_keeps_its_indexes(
     client: redis.Redis, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(redis_limits, "MAX_MEMBERS_A_RUN", 7)

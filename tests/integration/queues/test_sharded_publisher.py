@@ -1,4 +1,4 @@
-"""Pushes over three real Redis: each gets what is for its own ingesters, and its faults stay its own."""
+"""Pushes over three real Redis servers. Each gets only its own ingesters' messages, and its faults are isolated."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.support.cluster.sharded_write_path import ShardedWritePath, push
 
 pytestmark = pytest.mark.integration
 
-#: The Redis of each ingester. Senders have not been told of that of ``d``.
+#: The Redis of each ingester. The publishers do not know the Redis of ``d``.
 PLACED = {"a": "x", "b": "y", "c": "main", "d": "new"}
 QUORUM, ALL = ReplicaSet(("a", "b", "c"), 1), ReplicaSet(("a", "b", "c"), 0)
 
@@ -47,7 +47,7 @@ def scene() -> Iterator[Scene]:
             one.kill()  # or each reader would wait for the end of its blocking read
 
 
-def test_an_ingester_that_is_away_fills_its_own_redis_only(scene: Scene) -> None:
+def test_an_unavailable_ingester_fills_only_its_own_redis(scene: Scene) -> None:
     scene.lanes.read("b", "c")
     batcher = scene.lanes.batcher()
     for _ in range(5):
@@ -60,14 +60,14 @@ def test_an_ingester_that_is_away_fills_its_own_redis_only(scene: Scene) -> None
     eventually(lambda: scene.payloads("x") == batcher.hinted_batches == 0, "they are dropped once it has them")
 
 
-def test_a_redis_that_this_process_does_not_know_is_replaced_by_the_main_one(scene: Scene) -> None:
+def test_an_unknown_redis_falls_back_to_the_main_redis(scene: Scene) -> None:
     scene.lanes.read("c")
     push(scene.lanes.batcher(), ReplicaSet(("c",), 0, absent=("d",)))
     assert scene.depth("main", "d") == 1
     assert scene.lanes.redises.fault("new").trouble is RedisFaultKind.UNKNOWN
 
 
-def test_a_redis_that_hangs_holds_up_no_push_and_gets_a_bounded_part_later(scene: Scene) -> None:
+def test_a_hung_redis_delays_no_push_and_later_gets_a_bounded_backlog(scene: Scene) -> None:
     scene.lanes.read("b", "c")
     batcher = scene.lanes.batcher(max_waiting_bytes=1000)
     with scene.servers["x"].halted():
@@ -78,7 +78,7 @@ def test_a_redis_that_hangs_holds_up_no_push_and_gets_a_bounded_part_later(scene
     assert scene.depth("x", "a") <= 20, "one round trip was under way, and one waited"
 
 
-def test_a_redis_that_is_gone_is_said_to_be_and_is_used_again_when_it_is_back(scene: Scene) -> None:
+def test_a_lost_redis_is_reported_and_used_again_when_it_returns(scene: Scene) -> None:
     scene.lanes.read("a", "b", "c")
     batcher, redises = scene.lanes.batcher(), scene.lanes.redises
     with scene.servers["x"].lost():
@@ -92,7 +92,7 @@ def test_a_redis_that_is_gone_is_said_to_be_and_is_used_again_when_it_is_back(sc
     assert redises.fault("x") is None
 
 
-def test_a_redis_that_is_nearly_full_gets_nothing_more(scene: Scene) -> None:
+def test_a_nearly_full_redis_gets_no_more_messages(scene: Scene) -> None:
     scene.lanes.read("b", "c")
     batcher = scene.lanes.batcher()
     with scene.servers["x"].client() as client:

@@ -1,4 +1,4 @@
-"""Messages for Celery, taken from their queue without it."""
+"""Celery messages consumed directly from their queue, without Celery."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from ingest.adapters.redis.redis_pipeline import PinnedConnection
 pytestmark = pytest.mark.integration
 
 
-def test_messages_are_followed_in_their_order_and_a_bad_one_keeps_nobody_waiting(client: redis.Redis) -> None:
+def test_messages_are_handled_in_order_and_a_bad_message_blocks_no_other(client: redis.Redis) -> None:
     followed: queue.Queue[object] = queue.Queue()
 
     def fail(_argument: object) -> None:

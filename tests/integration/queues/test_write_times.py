@@ -1,4 +1,4 @@
-"""No write since a mark is earlier than Redis says, whatever it has dropped or lost."""
+"""The earliest write time since a mark is a true lower bound, whatever Redis has dropped or lost."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from ingest.querier.types import UnavailableError
 pytestmark = pytest.mark.integration
 
 
-def test_the_earliest_write_of_the_tenant_since_a_mark_is_told(client: redis.Redis) -> None:
+def test_the_earliest_write_of_a_tenant_since_a_mark_is_returned(client: redis.Redis) -> None:
     times = WriteTimes(client, lambda: 0.0)
     times.note({"shop": 10_000})
     assert not client.exists(write_times_key("shop")), "nobody asks"
@@ -25,7 +25,7 @@ def test_the_earliest_write_of_the_tenant_since_a_mark_is_told(client: redis.Red
     assert client.ttl(write_times_key("shop")) > 0
 
 
-def test_what_was_dropped_or_lost_counts_as_a_change_of_everything(client: redis.Redis) -> None:
+def test_dropped_or_lost_entries_invalidate_everything(client: redis.Redis) -> None:
     times = WriteTimes(client, lambda: 0.0)
     marks = []
     for number in range(1, 400):
@@ -38,7 +38,7 @@ def test_what_was_dropped_or_lost_counts_as_a_change_of_everything(client: redis
     assert times.since("shop", last)[1] == 0
 
 
-def test_what_redis_did_not_take_is_noted_later(client: redis.Redis) -> None:
+def test_a_write_time_that_redis_rejected_is_recorded_later(client: redis.Redis) -> None:
     seconds = 0.0
     times = WriteTimes(client, lambda: seconds)
     client.set(write_times_key("broken"), "no sorted set")
@@ -50,6 +50,6 @@ def test_what_redis_did_not_take_is_noted_later(client: redis.Redis) -> None:
     assert times.since("shop", mark)[1] == 20_000
 
 
-def test_nothing_is_guessed_while_redis_is_away() -> None:
+def test_no_write_time_is_guessed_while_redis_is_unavailable() -> None:
     with pytest.raises(UnavailableError):
         WriteTimes(redis.Redis(unix_socket_path="/nowhere", retry=None), lambda: 0.0).since("shop", 0)

@@ -1,4 +1,6 @@
-"""A real cluster with a local bucket: old profiles go from queries, then from the bucket; others stay as they are."""
+"""Retention on a real cluster removes old profiles from queries, then from the bucket, and leaves other profiles
+unchanged.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +28,7 @@ ENVIRONMENT = {
     "PHLARE_LOCAL_RETENTION_SECONDS": "0",
     "PHLARE_QUERY_DEADLINE_SECONDS": "4",
     "PHLARE_RETENTION_INTERVAL_SECONDS": "1",
-    "PHLARE_RETENTION_DELAY_SECONDS": "25",  # a mark is taken back by a command, whose start takes seconds
+    "PHLARE_RETENTION_DELAY_SECONDS": "25",  # a command reverts the mark, and takes seconds to start
 }
 
 
@@ -47,7 +49,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 @dataclass(frozen=True)
 class Tenant:
-    """One tenant of the cluster, through the same endpoint as everybody."""
+    """A client of one tenant, using the shared endpoint."""
 
     cluster: Cluster
     name: str
@@ -84,7 +86,7 @@ class Tenant:
             connection.close()
 
     def marks(self) -> dict[str, int]:
-        """Return what queries of all times count; nothing while there is no complete answer, as without a worker."""
+        """Return the mark counts over all time. Empty while results are incomplete, for example without a worker."""
         now_ms = time.time_ns() // 1_000_000
         try:
             found, complete = counted_marks(self.sender, "kept", now_ms - 300 * DAY_MS, now_ms + DAY_MS)
@@ -105,31 +107,31 @@ def metrics(cluster: Cluster) -> str:
     return cluster.request("GET", "/metrics")[1].decode()
 
 
-def test_old_blocks_are_hidden_come_back_and_go_and_nothing_else_changes(cluster: Cluster) -> None:
+def test_expired_blocks_are_hidden_can_be_restored_and_are_finally_deleted(cluster: Cluster) -> None:
     ours, theirs = Tenant(cluster, "ours"), Tenant(cluster, "theirs")
     old = ours.push_block("mark-old", 40, 3)
     young = ours.push_block("mark-young", 1, 4)
     others = theirs.push_block("mark-old", 40, 2)
     everything = {"mark-old": 3, "mark-young": 4}
-    wait_for(lambda: ours.marks() == everything, 60, "all of it is in queries")
+    wait_for(lambda: ours.marks() == everything, 60, "all profiles are queryable")
 
     told = cluster.manage("retention", "preview", "--tenant", "ours", "--period", "30d")
     assert "The next run hides 1 block of" in told
     wait_for(lambda: ours.marks() == everything, 60, "a preview changes nothing")
 
     ours.keep("30d")
-    wait_for(lambda: ours.marks() == {"mark-young": 4}, 60, "the old ones are hidden")
+    wait_for(lambda: ours.marks() == {"mark-young": 4}, 60, "the old profiles are hidden")
     ours.keep("default")
-    wait_for(lambda: ours.marks() == everything, 60, "a longer period brings them back")
+    wait_for(lambda: ours.marks() == everything, 60, "a longer period restores the old profiles")
 
     ours.keep("30d")
     wait_for(lambda: ours.blocks()[old] == "marked", 60, "the block is marked")
     cluster.kill("worker")
     wait_for(lambda: not (ours.folder / old).exists(), 120, "the objects are deleted by the next worker")
-    wait_for(lambda: ours.marks() == {"mark-young": 4}, 60, "what is kept is unchanged")
-    wait_for(lambda: theirs.marks() == {"mark-old": 2}, 60, "nothing of another tenant went")
+    wait_for(lambda: ours.marks() == {"mark-young": 4}, 60, "the retained profiles are unchanged")
+    wait_for(lambda: theirs.marks() == {"mark-old": 2}, 60, "the other tenant lost nothing")
     assert len(list((ours.folder / young).iterdir())) == len(list((theirs.folder / others).iterdir())) == 7
-    wait_for(lambda: deleted_blocks(cluster) == 1, 60, "it is counted")
+    wait_for(lambda: deleted_blocks(cluster) == 1, 60, "the deletion is counted")
     assert "phlare_retention_last_success_timestamp_seconds" in metrics(cluster)
 
     assert cluster.manage("catalogue", "rebuild").strip().endswith("0 left out, 0 removed")

@@ -1,4 +1,6 @@
-"""Rounds of several workers take turns by a lock in a real Redis; one that was killed holds it for half a minute."""
+"""A lock in a real Redis serializes the retention runs of several workers. A killed worker holds the lock for half a
+minute.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +20,7 @@ pytestmark = pytest.mark.integration
 
 
 class Counted:
-    """Stands for the use case: says how often a round was run, and tries another one meanwhile."""
+    """A fake retention service that counts its runs, and attempts a second run during each."""
 
     def __init__(self) -> None:
         self.rounds = 0
@@ -31,7 +33,7 @@ class Counted:
 
 
 class Idle:
-    """Stands for the same of roll-ups and metrics: has nothing to do."""
+    """A fake of roll-up and metrics retention that has nothing to do."""
 
     def round(self, budget_ns: int) -> RetentionResult:
         return RetentionResult()
@@ -46,7 +48,7 @@ def client() -> Iterator[redis.Redis]:
         server.kill()
 
 
-def test_a_round_keeps_others_away_until_it_ends(client: redis.Redis) -> None:
+def test_a_run_excludes_other_runs_until_it_ends(client: redis.Redis) -> None:
     counted = Counted()
     with processes.override(redis=client, retention=counted, rollup_retention=Idle(), metric_retention=Idle()):
         assert retention.retain() == RetentionResult()
@@ -55,7 +57,7 @@ def test_a_round_keeps_others_away_until_it_ends(client: redis.Redis) -> None:
     assert not client.exists(RETENTION_KEY)
 
 
-def test_the_turn_of_a_worker_that_was_killed_ends_by_itself(client: redis.Redis) -> None:
+def test_the_lock_of_a_killed_worker_expires(client: redis.Redis) -> None:
     counted = Counted()
     assert client.lock(RETENTION_KEY, timeout=retention.LOCK_SECONDS, blocking=False).acquire()
     with processes.override(redis=client, retention=counted, rollup_retention=Idle(), metric_retention=Idle()):

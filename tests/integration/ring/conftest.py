@@ -20,7 +20,7 @@ from ring.lifecycler import Lifecycler
 
 
 def eventually(condition: Callable[[], bool], what: str, timeout_seconds: float = 15.0) -> None:
-    """Wait until ``condition`` holds; fails naming ``what`` otherwise."""
+    """Wait until ``condition`` is true. On timeout, fail with the description ``what``."""
     deadline = time.monotonic() + timeout_seconds
     while not condition():
         if time.monotonic() > deadline:
@@ -50,7 +50,7 @@ class Server:
         self._process: subprocess.Popen[bytes] | None = None
 
     def start(self) -> None:
-        """Start and wait until it answers."""
+        """Start the server and wait until it responds."""
         command = [str(server_binary()), "--port", "0", "--unixsocket", str(self.socket), "--save", "", "--appendonly"]
         self._process = subprocess.Popen(
             [*command, "no", "--dir", str(self._folder)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
@@ -67,19 +67,19 @@ class Server:
         probe.close()
 
     def kill(self) -> None:
-        """End it at once, as a crash would."""
+        """Kill the server immediately, as in a crash."""
         if self._process is not None:
             self._process.kill()
             self._process.wait()
             self._process = None
 
     def pause(self) -> None:
-        """Let it hang: connections stay open and nothing is answered."""
+        """Suspend the server: connections stay open but get no replies."""
         assert self._process is not None
         self._process.send_signal(signal.SIGSTOP)
 
     def resume(self) -> None:
-        """End the hang."""
+        """Resume the server."""
         assert self._process is not None
         self._process.send_signal(signal.SIGCONT)
 
@@ -91,7 +91,7 @@ class Server:
 
 @pytest.fixture
 def server() -> Iterator[Server]:
-    """A running server with nothing in it."""
+    """A running, empty server."""
     with tempfile.TemporaryDirectory(prefix="ring-") as folder:  # the path of a socket must be short
         running = Server(Path(folder))
         running.start()
@@ -119,14 +119,14 @@ class Cluster:
         return self._connections[-1]
 
     def member(self, instance_id: str, zone: str = "", config: RingConfig | None = None) -> Lifecycler:
-        """Return a lifecycler that is started."""
+        """Return a started lifecycler."""
         made = Lifecycler(self._connection(), config or self.config, instance_id, f"ingester.{instance_id}", zone)
         self._lifecyclers.append(made)
         made.start()
         return made
 
     def active(self, *instance_ids: str) -> list[Lifecycler]:
-        """Return lifecyclers that are active."""
+        """Return active lifecyclers."""
         members = [self.member(instance_id) for instance_id in instance_ids]
         for member in members:
             wait_until_active(member, 10)
@@ -135,7 +135,7 @@ class Cluster:
     def reader(
         self, config: RingConfig | None = None, poll_seconds: float = 0.1, socket_timeout_seconds: float = 1.0
     ) -> RingClient:
-        """Return a ring client that is started."""
+        """Return a started ring client."""
         made = RingClient(self._connection(socket_timeout_seconds), config or self.config, poll_seconds)
         self._clients.append(made)
         made.start()

@@ -1,5 +1,6 @@
-"""A thousand instances that start at once: every change is told to every reader, which must not read a large ring for
-each of them."""
+"""A thousand instances start at once. Every reader is notified of every change, but must not reload the large ring each
+time.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +13,11 @@ from tests.integration.ring.conftest import Cluster, eventually
 
 pytestmark = pytest.mark.integration
 
-#: How long it takes to read a large ring, and how many times as long a reader pauses after it.
+#: The time to read a large ring, and the multiple of that time for which a reader then pauses.
 READ_SECONDS, PAUSES = 0.05, 4
 
 
-def test_changes_gather_while_a_reader_pauses_and_the_last_one_is_seen(
+def test_changes_are_coalesced_while_a_reader_pauses_and_the_last_change_is_seen(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (member,) = cluster.active("i-0")
@@ -32,7 +33,7 @@ def test_changes_gather_while_a_reader_pauses_and_the_last_one_is_seen(
     monkeypatch.setattr(reader.store, "load", slow_load)
     for number in range(200):
         member.store.set_read_only("i-0", number % 2 == 0, "storm")
-        time.sleep(0.005)  # spread over a second, as instances that start
+        time.sleep(0.005)  # spread over a second, like starting instances
     last = member.store.load().view.revision
     eventually(lambda: reader.revision == last, "the last change is seen")
     monkeypatch.undo()

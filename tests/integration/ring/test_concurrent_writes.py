@@ -1,6 +1,6 @@
-"""One authoritative copy instead of merged ones: writers in any order come to the same ring, and old news changes none.
+"""The ring has one authoritative copy. Writers converge in any order, and stale writes change nothing.
 
-What gossiping stores reach by merge rules and tombstones follows here from conditions on each write.
+Gossip-based stores need merge rules and tombstones for this. Here it follows from conditional writes.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def contents(store: RedisRingStore) -> RingDesc:
     return RingDesc.of(replace(one, heartbeat_ms=0) for one in store.load().view.ring)
 
 
-def test_three_writers_come_to_the_same_ring_in_every_order_and_however_often_they_try(store: RedisRingStore) -> None:
+def test_three_writers_converge_in_every_order_and_with_any_retries(store: RedisRingStore) -> None:
     old = [entry("a", JOINING, 5), entry("b", ACTIVE, 6), entry("c", ACTIVE, 7)]
     new = [entry("a", ACTIVE, 5, 8), entry("b", LEAVING, 6), entry("c", ACTIVE, 7, 9)]
     for order in permutations(range(3)):
@@ -50,7 +50,7 @@ def test_three_writers_come_to_the_same_ring_in_every_order_and_however_often_th
         assert store.load().view.revision == 6
 
 
-def test_what_was_removed_stays_removed_whatever_its_former_owner_still_believes(store: RedisRingStore) -> None:
+def test_a_removed_entry_stays_removed_despite_a_stale_former_owner(store: RedisRingStore) -> None:
     joining = entry("a", JOINING, 5, 10, 20)
     assert store.publish(joining, None, "joined")
     assert store.remove("a", "left")
@@ -66,7 +66,7 @@ def test_what_was_removed_stays_removed_whatever_its_former_owner_still_believes
     assert store.load().view.revision == revision
 
 
-def test_a_removal_is_told_once_with_its_time_and_a_second_one_changes_nothing(store: RedisRingStore) -> None:
+def test_a_removal_is_recorded_once_with_its_time_and_a_repeat_changes_nothing(store: RedisRingStore) -> None:
     for name in "ab":
         store.publish(entry(name, ACTIVE, ord(name)), None, "started")
     before_ms = store.load().view.ring_ms

@@ -1,4 +1,4 @@
-"""With the default settings, 32 s after an ingester hung: the ring, the status and the history say the same of it."""
+"""With the default settings, the ring, the status and the history agree about an ingester 32 s after it hung."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.support.site.health import FixedHealth
 
 pytestmark = pytest.mark.integration
 
-#: A reader that a busy machine held up for some polls thinks that Redis was away, and notes nobody's silence for 20 s.
+#: A reader that a busy machine delays for several polls assumes a Redis outage, and ignores missed heartbeats for 20 s.
 LONGEST_SECONDS = 45
 
 

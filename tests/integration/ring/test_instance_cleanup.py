@@ -1,4 +1,4 @@
-"""The end of an instance: final sleep, the tokens file, and entries that never come back by themselves."""
+"""Instance shutdown: the final sleep, the tokens file, and entries that never reappear by themselves."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ def member_with_file(cluster: Cluster, folder: Path, clear: bool) -> Lifecycler:
     return member
 
 
-def test_without_a_final_sleep_the_end_is_at_once(cluster: Cluster) -> None:
+def test_without_a_final_sleep_shutdown_is_immediate(cluster: Cluster) -> None:
     (member,) = cluster.active("a")
     assert member.leave(5)
     assert member.finish(5)
     assert stored(cluster, "a") is None
 
 
-def test_heartbeats_go_on_through_the_final_sleep(cluster: Cluster) -> None:
+def test_heartbeats_continue_during_the_final_sleep(cluster: Cluster) -> None:
     member = cluster.member("a", config=replace(cluster.config, final_sleep_seconds=1.5))
     wait_until_active(member, 10)
     member.leave(5)
@@ -70,7 +70,7 @@ def test_the_tokens_file_after_a_stop(
     assert (stored(cluster, "a") is None) is unregister
 
 
-def test_after_clearing_it_comes_back_as_a_new_instance(cluster: Cluster, tmp_path: Path) -> None:
+def test_a_cleared_instance_returns_as_a_new_instance(cluster: Cluster, tmp_path: Path) -> None:
     member = member_with_file(cluster, tmp_path, clear=True)
     before = stored(cluster, "a")
     member.leave(5)
@@ -81,7 +81,7 @@ def test_after_clearing_it_comes_back_as_a_new_instance(cluster: Cluster, tmp_pa
     assert after.registered_ms > before.registered_ms
 
 
-def test_number_two_joins_after_number_one_or_when_its_patience_ends(cluster: Cluster) -> None:
+def test_the_second_instance_joins_after_the_first_or_after_a_timeout(cluster: Cluster) -> None:
     ordered = replace(
         cluster.config,
         token_strategy="spread-minimizing",

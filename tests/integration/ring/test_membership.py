@@ -40,7 +40,7 @@ def test_instances_join_and_a_reader_places_keys_on_them(cluster: Cluster) -> No
     assert not reader.snapshot.topology.has_conflicts
 
 
-def test_many_that_join_at_once_never_share_a_token(cluster: Cluster) -> None:
+def test_instances_that_join_concurrently_never_share_a_token(cluster: Cluster) -> None:
     crowded = replace(cluster.config, tokens_per_instance=64)
     members = [cluster.member(f"i-{number}", config=crowded) for number in range(12)]
     for member in members:
@@ -49,7 +49,7 @@ def test_many_that_join_at_once_never_share_a_token(cluster: Cluster) -> None:
     assert len(tokens) == len(set(tokens)) == 12 * 64
 
 
-def test_a_leaver_takes_no_writes_keeps_beating_and_then_is_gone(cluster: Cluster) -> None:
+def test_a_leaving_instance_takes_no_writes_keeps_its_heartbeat_and_then_is_removed(cluster: Cluster) -> None:
     reader = cluster.reader()
     leaver, _ = cluster.active("a", "b")
     reader.wait_for(lambda: len(reader.snapshot) == 2, 5)
@@ -63,7 +63,7 @@ def test_a_leaver_takes_no_writes_keeps_beating_and_then_is_gone(cluster: Cluste
     reader.wait_for(lambda: list(reader.snapshot.ring.instances) == ["b"], 5)
 
 
-def test_a_leaver_that_stays_registered_comes_back_with_its_tokens(cluster: Cluster) -> None:
+def test_an_instance_that_stays_registered_returns_with_its_tokens(cluster: Cluster) -> None:
     config = replace(cluster.config, unregister_on_shutdown=False)
     first = cluster.member("a", config=config)
     wait_until_active(first, 5)
@@ -78,14 +78,14 @@ def test_a_leaver_that_stays_registered_comes_back_with_its_tokens(cluster: Clus
 
 
 @pytest.mark.parametrize(("unregister", "remains"), [(True, False), (False, True)])
-def test_whether_to_unregister_can_be_decided_at_the_end(cluster: Cluster, unregister: bool, remains: bool) -> None:
+def test_whether_to_unregister_can_be_decided_at_shutdown(cluster: Cluster, unregister: bool, remains: bool) -> None:
     (member,) = cluster.active("a")
     member.leave(5)
     assert member.finish(5, unregister=unregister)
     assert (stored(cluster, "a") is not None) is remains
 
 
-def test_a_crashed_instance_takes_up_its_entry_again(cluster: Cluster) -> None:
+def test_a_crashed_instance_reclaims_its_entry(cluster: Cluster) -> None:
     (first,) = cluster.active("a")
     before = stored(cluster, "a")
     first.stop()
@@ -96,7 +96,7 @@ def test_a_crashed_instance_takes_up_its_entry_again(cluster: Cluster) -> None:
     assert second.entry is not None
 
 
-def test_an_outage_is_in_the_history_once_however_many_look(cluster: Cluster) -> None:
+def test_an_outage_is_recorded_once_by_any_number_of_observers(cluster: Cluster) -> None:
     (first,) = cluster.active("a")
     reader = cluster.reader()
     cluster.reader()
@@ -145,7 +145,7 @@ def test_a_reader_never_sees_an_emptied_ring(cluster: Cluster) -> None:
     eventually(registered_again, "all registered again")
 
 
-def test_one_that_did_not_survive_the_emptying_is_dropped_after_the_grace(cluster: Cluster) -> None:
+def test_an_instance_that_died_with_the_store_is_dropped_after_the_grace_period(cluster: Cluster) -> None:
     reader = cluster.reader()
     gone, _ = cluster.active("a", "b")
     reader.wait_for(lambda: len(reader.snapshot) == 2, 5)
@@ -154,7 +154,7 @@ def test_one_that_did_not_survive_the_emptying_is_dropped_after_the_grace(cluste
     reader.wait_for(lambda: list(reader.snapshot.ring.instances) == ["b"], 15)
 
 
-def test_a_forgotten_instance_that_lives_registers_again(cluster: Cluster) -> None:
+def test_a_forgotten_live_instance_registers_again(cluster: Cluster) -> None:
     (member,) = cluster.active("a")
     before = stored(cluster, "a")
     assert member.store.remove("a", "forgotten")
@@ -165,7 +165,7 @@ def test_a_forgotten_instance_that_lives_registers_again(cluster: Cluster) -> No
     assert "registered again" in member.store.history()[0].reason
 
 
-def test_a_killed_redis_stops_no_time_and_loses_no_ring_for_readers(cluster: Cluster) -> None:
+def test_readers_keep_their_ring_and_clock_when_redis_is_killed(cluster: Cluster) -> None:
     reader = cluster.reader()
     members = cluster.active("a", "b", "c")
     reader.wait_for(lambda: len(healthy_instances(reader.snapshot, WRITE, reader.now_ms())) == 3, 5)
@@ -188,7 +188,7 @@ def test_a_killed_redis_stops_no_time_and_loses_no_ring_for_readers(cluster: Clu
 
 
 @pytest.mark.parametrize("socket_timeout_seconds", [0.2, 30], ids=["gives up", "gets its answer in the end"])
-def test_a_redis_that_hangs_is_an_absent_one(cluster: Cluster, socket_timeout_seconds: float) -> None:
+def test_a_hung_redis_counts_as_unavailable(cluster: Cluster, socket_timeout_seconds: float) -> None:
     reader = cluster.reader(socket_timeout_seconds=socket_timeout_seconds)
     (member,) = cluster.active("a")
     reader.wait_for(lambda: len(healthy_instances(reader.snapshot, WRITE, reader.now_ms())) == 1, 5)
@@ -203,7 +203,7 @@ def test_a_redis_that_hangs_is_an_absent_one(cluster: Cluster, socket_timeout_se
     assert len(healthy_instances(reader.snapshot, WRITE, reader.now_ms())) == 1
 
 
-def test_a_silent_instance_grows_stale_while_redis_lives(cluster: Cluster) -> None:
+def test_an_instance_without_heartbeats_goes_stale_while_redis_is_up(cluster: Cluster) -> None:
     reader = cluster.reader()
     silent, _ = cluster.active("a", "b")
     reader.wait_for(lambda: len(healthy_instances(reader.snapshot, WRITE, reader.now_ms())) == 2, 5)
@@ -238,7 +238,7 @@ def test_a_start_without_redis_waits_for_it(cluster: Cluster) -> None:
     reader.wait_until_ready(10)
 
 
-def test_the_first_read_is_waited_for_and_a_dead_redis_is_not(cluster: Cluster) -> None:
+def test_a_reader_waits_for_its_first_read_but_not_for_a_dead_redis(cluster: Cluster) -> None:
     cluster.active("a")
     reader = cluster.reader()
     reader.wait_for_first_read(10)
@@ -250,7 +250,7 @@ def test_the_first_read_is_waited_for_and_a_dead_redis_is_not(cluster: Cluster) 
     assert "ConnectionError" in late.last_error
 
 
-def test_a_wrong_zone_in_the_entry_is_put_right_by_a_heartbeat(cluster: Cluster) -> None:
+def test_a_heartbeat_corrects_a_wrong_zone_in_the_entry(cluster: Cluster) -> None:
     (member,) = cluster.active("a")
     entry = stored(cluster, "a")
     assert member.store.publish(replace(entry, zone="wrong", addr="nowhere"), entry, "someone meddles")
@@ -297,7 +297,7 @@ def test_an_observed_join_passes_through_joining(cluster: Cluster) -> None:
     assert states == ["PENDING", "JOINING", "ACTIVE"]
 
 
-def test_ready_means_active_and_stays_so(cluster: Cluster) -> None:
+def test_an_instance_is_ready_once_active_and_stays_ready(cluster: Cluster) -> None:
     config = replace(cluster.config, join_after_seconds=0.3, min_ready_seconds=0.3)
     member = cluster.member("a", config=config)
     eventually(lambda: member.state is InstanceState.PENDING, "it is waiting to join")
@@ -309,7 +309,7 @@ def test_ready_means_active_and_stays_so(cluster: Cluster) -> None:
     assert member.why_not_ready() is None
 
 
-def test_ready_can_mean_that_all_others_are_well_too(cluster: Cluster) -> None:
+def test_readiness_can_require_all_other_instances_to_be_healthy(cluster: Cluster) -> None:
     config = replace(cluster.config, readiness_checks_ring=True)
     slow = cluster.member("b", config=replace(config, join_after_seconds=1.0))
     eventually(lambda: slow.state is InstanceState.PENDING, "the other one is waiting to join")
@@ -320,7 +320,7 @@ def test_ready_can_mean_that_all_others_are_well_too(cluster: Cluster) -> None:
     eventually(lambda: member.why_not_ready() is None, "ready")
 
 
-def test_the_silent_are_forgotten_only_if_that_is_configured(cluster: Cluster) -> None:
+def test_instances_without_heartbeats_are_forgotten_only_if_configured(cluster: Cluster) -> None:
     forgetful = replace(cluster.config, auto_forget_seconds=1.5)
     (silent,) = cluster.active("silent")
     watcher = cluster.member("watcher", config=forgetful)
@@ -332,12 +332,12 @@ def test_the_silent_are_forgotten_only_if_that_is_configured(cluster: Cluster) -
     assert "forgotten by watcher" in watcher.store.history()[0].reason
 
 
-def test_a_configuration_that_cannot_work_is_refused(server: Server, cluster: Cluster) -> None:
+def test_an_invalid_configuration_is_rejected(server: Server, cluster: Cluster) -> None:
     with pytest.raises(RingConfigError, match="heartbeat period"):
         Lifecycler(server.client(), replace(cluster.config, heartbeat_period_seconds=0.0), "a", "q")
 
 
-def test_heartbeats_cost_readers_no_topology(cluster: Cluster) -> None:
+def test_heartbeats_do_not_make_readers_rebuild_the_topology(cluster: Cluster) -> None:
     reader = cluster.reader()
     cluster.active("a", "b")
     reader.wait_for(lambda: len(reader.snapshot) == 2 and len(reader.snapshot.topology.tokens) == 32, 5)
@@ -346,7 +346,7 @@ def test_heartbeats_cost_readers_no_topology(cluster: Cluster) -> None:
     assert reader.snapshot.topology is topology
 
 
-def test_time_is_that_of_the_store(cluster: Cluster) -> None:
+def test_time_comes_from_the_store(cluster: Cluster) -> None:
     reader = cluster.reader()
     cluster.active("a")
     reader.wait_until_ready(5)
@@ -354,9 +354,7 @@ def test_time_is_that_of_the_store(cluster: Cluster) -> None:
     assert abs(reader.now_ms() - (seconds * 1000 + microseconds // 1000)) < 1000
 
 
-def test_a_reader_says_once_what_the_shape_of_the_ring_gives_up(
-    cluster: Cluster, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_a_reader_warns_once_about_a_degraded_ring_topology(cluster: Cluster, caplog: pytest.LogCaptureFixture) -> None:
     cluster.active("a", "b")
     reader = RingClient(cluster.server.client(), cluster.config, poll_seconds=0.02, settled_seconds=0.2)
     reader.start()

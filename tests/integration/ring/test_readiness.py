@@ -1,4 +1,4 @@
-"""How long it takes until an instance is ready, and until others know its new address."""
+"""How long it takes until an instance is ready, and until other instances know its new address."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.integration
 
 
 class Clock:
-    """Stands still until a test moves it; an instance reads it, its server does not."""
+    """A clock that only the test advances. The instance uses it, but its Redis server does not."""
 
     def __init__(self) -> None:
         self.seconds = 1000.0
@@ -50,7 +50,7 @@ def test_a_restart_at_another_address_is_known_before_the_first_heartbeat(cluste
         again.store.client.close()
 
 
-def test_the_time_to_stay_well_before_being_ready_counts_from_the_first_moment_of_being_well(cluster: Cluster) -> None:
+def test_the_minimum_ready_duration_counts_from_the_first_healthy_check(cluster: Cluster) -> None:
     clock = Clock()
     config = replace(cluster.config, min_ready_seconds=1.0)
     member = Lifecycler(cluster.server.client(), config, "a", "ingester.a", clock_seconds=clock)
@@ -67,13 +67,13 @@ def test_the_time_to_stay_well_before_being_ready_counts_from_the_first_moment_o
         member.store.client.close()
 
 
-def test_without_such_a_time_it_is_ready_at_once(cluster: Cluster) -> None:
+def test_without_a_minimum_duration_an_instance_is_ready_immediately(cluster: Cluster) -> None:
     (member,) = cluster.active("a")
     assert member.config.min_ready_seconds == 0
     assert member.why_not_ready() is None
 
 
-def test_while_the_ring_cannot_be_read_nobody_becomes_ready_and_the_time_begins_anew(cluster: Cluster) -> None:
+def test_an_unreadable_ring_blocks_readiness_and_restarts_the_minimum_duration(cluster: Cluster) -> None:
     clock = Clock()
     config = replace(cluster.config, min_ready_seconds=1.0)
     member = Lifecycler(cluster.server.client(), config, "a", "ingester.a", clock_seconds=clock)

@@ -28,7 +28,7 @@ def store(server: Server) -> RedisRingStore:
     return RedisRingStore(server.client(), "test")
 
 
-def test_what_was_published_is_loaded_with_a_heartbeat_of_the_store(store: RedisRingStore) -> None:
+def test_a_published_entry_is_loaded_with_a_heartbeat_from_the_store_clock(store: RedisRingStore) -> None:
     one = entry("a", read_only=True, read_only_updated_ms=7, versions=(("ingester", 3),))
     assert store.publish(one, None, "started")
     loaded = store.load()
@@ -40,7 +40,7 @@ def test_what_was_published_is_loaded_with_a_heartbeat_of_the_store(store: Redis
     assert loaded.epoch
 
 
-def test_a_ring_nobody_registered_in_is_empty_and_has_a_time(store: RedisRingStore) -> None:
+def test_a_ring_without_registrations_is_empty_and_has_a_time(store: RedisRingStore) -> None:
     loaded = store.load()
     assert len(loaded.view.ring) == 0
     assert loaded.view.ring_ms > 1_600_000_000_000
@@ -55,7 +55,7 @@ def test_nothing_in_the_ring_ever_expires(store: RedisRingStore) -> None:
     assert all(store.client.ttl(key) == -1 for key in keys)
 
 
-def test_a_publish_needs_the_entry_to_be_as_expected(store: RedisRingStore) -> None:
+def test_a_publish_requires_the_expected_entry(store: RedisRingStore) -> None:
     one, other = entry("a"), entry("a", tokens=(9,))
     assert not store.publish(one, other, "expected another"), "absent"
     assert store.publish(one, None, "started")
@@ -68,7 +68,7 @@ def test_a_publish_needs_the_entry_to_be_as_expected(store: RedisRingStore) -> N
     assert found.tokens == (9,)
 
 
-def test_a_publish_bound_to_a_revision_fails_when_anybody_changed_anything(store: RedisRingStore) -> None:
+def test_a_publish_bound_to_a_revision_fails_after_any_change(store: RedisRingStore) -> None:
     store.publish(entry("a"), None, "started")
     revision = store.load().view.revision
     store.heartbeat("a")
@@ -85,7 +85,7 @@ def test_a_heartbeat_of_an_unknown_instance_writes_nothing(store: RedisRingStore
     assert store.client.exists(store.key) == 0
 
 
-def test_heartbeats_of_twenty_instances_and_changes_among_them_lose_nothing(server: Server) -> None:
+def test_concurrent_heartbeats_and_changes_of_twenty_instances_lose_nothing(server: Server) -> None:
     names = [f"i-{number}" for number in range(20)]
     errors: list[Exception] = []
     start = threading.Barrier(len(names))
@@ -139,7 +139,7 @@ def test_the_read_only_flag_is_set_once_and_keeps_its_time(store: RedisRingStore
     assert not store.set_read_only("nobody", True, "test")
 
 
-def test_removing_is_bound_to_the_heartbeat_it_was_decided_on(store: RedisRingStore) -> None:
+def test_removal_is_conditional_on_the_observed_heartbeat(store: RedisRingStore) -> None:
     store.publish(entry("a"), None, "started")
     found, _ = store.entry("a")
     assert found is not None
@@ -149,7 +149,7 @@ def test_removing_is_bound_to_the_heartbeat_it_was_decided_on(store: RedisRingSt
     assert len(store.load().view.ring) == 0
 
 
-def test_the_history_tells_what_changed_and_why_newest_first(store: RedisRingStore) -> None:
+def test_the_history_lists_changes_and_reasons_newest_first(store: RedisRingStore) -> None:
     one = entry("a")
     store.publish(one, None, "started")
     store.publish(replace(one, state=InstanceState.LEAVING), one, "leaving")
@@ -172,7 +172,7 @@ def test_the_history_is_bounded(store: RedisRingStore) -> None:
     assert [line.reason for line in store.history()] == ["started"], "lines of another version are skipped"
 
 
-def test_a_damaged_entry_is_named_and_hides_no_other(store: RedisRingStore) -> None:
+def test_a_damaged_entry_is_reported_and_hides_no_other_entry(store: RedisRingStore) -> None:
     store.publish(entry("a"), None, "started")
     store.client.hset(store.key, "instance:b", "{")
     loaded = store.load()
@@ -182,7 +182,7 @@ def test_a_damaged_entry_is_named_and_hides_no_other(store: RedisRingStore) -> N
     assert store.load().damaged == ()
 
 
-def test_two_rings_in_one_server_do_not_meet(store: RedisRingStore, server: Server) -> None:
+def test_two_rings_on_one_server_are_isolated(store: RedisRingStore, server: Server) -> None:
     other = RedisRingStore(server.client(), "other")
     store.publish(entry("a"), None, "started")
     other.publish(entry("b"), None, "started")
@@ -190,7 +190,7 @@ def test_two_rings_in_one_server_do_not_meet(store: RedisRingStore, server: Serv
     assert list(other.load().view.ring.instances) == ["b"]
 
 
-def test_a_client_that_decodes_answers_reads_the_same(store: RedisRingStore, server: Server) -> None:
+def test_a_client_that_decodes_responses_reads_the_same_ring(store: RedisRingStore, server: Server) -> None:
     store.publish(entry("a"), None, "started")
     decoding = RedisRingStore(redis.Redis(unix_socket_path=str(server.socket), decode_responses=True), "test")
     assert decoding.load().view.ring == store.load().view.ring

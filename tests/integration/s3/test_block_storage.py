@@ -1,5 +1,5 @@
-"""A cluster whose blocks lie in S3: few objects for many profiles, which are read back from there alone, also after the
-store was away.
+"""A cluster with its blocks in S3 writes few objects for many profiles, and reads them back from S3 alone, also after
+an outage.
 """
 
 from __future__ import annotations
@@ -69,12 +69,12 @@ def metas(s3: S3Server) -> list[str]:
 
 
 def listed(cluster: Cluster) -> list[str]:
-    """The lines of the catalogue, one a block, without the count below them."""
+    """Return the catalogue listing, one line per block, without the final count."""
     return sorted(cluster.manage("catalogue", "list").splitlines()[:-1])
 
 
 def forget_local_data(cluster: Cluster) -> None:
-    """Leave a cluster that knows nothing but its catalogue and its bucket."""
+    """Delete all of the cluster's data except its catalogue and its bucket."""
     cluster.kill_everything()
     shutil.rmtree(cluster.data_dir / "ingesters")
     shutil.rmtree(cluster.data_dir / "block-cache", ignore_errors=True)
@@ -82,9 +82,7 @@ def forget_local_data(cluster: Cluster) -> None:
     cluster.wait_until_whole(REPLICAS)
 
 
-def test_what_is_in_s3_survives_an_outage_the_loss_of_all_local_data_and_of_the_catalogue(
-    cluster: Cluster, s3: S3Server
-) -> None:
+def test_s3_data_survives_an_outage_and_the_loss_of_local_data_and_catalogue(cluster: Cluster, s3: S3Server) -> None:
     marks = push_marks(cluster, 0, MANY_PROFILES)
     assert metric(cluster, "phlare_uploaded_objects_per_profile") is None
     cluster.manage("flush")
@@ -98,7 +96,7 @@ def test_what_is_in_s3_survives_an_outage_the_loss_of_all_local_data_and_of_the_
     assert metric(cluster, "phlare_uploaded_bytes_per_profile") == pytest.approx(size / MANY_PROFILES)
     assert all(key.startswith(f"{PREFIX}/anonymous/") for key in objects)
 
-    # The store is away while more is flushed: pushes and reads go on, and nothing reaches the catalogue.
+    # S3 is down during another flush. Pushes and reads continue, and nothing reaches the catalogue.
     s3.gate.shut()
     marks |= push_marks(cluster, MANY_PROFILES)
     with pytest.raises(AssertionError, match="Nothing could be uploaded"):
@@ -108,11 +106,11 @@ def test_what_is_in_s3_survives_an_outage_the_loss_of_all_local_data_and_of_the_
     marks |= push_marks(cluster, MANY_PROFILES + PROFILES)
     assert found(cluster)[0] == marks
 
-    # An ingester that dies during the outage still has what it owes.
+    # An ingester that dies during the outage still has the blocks that it must upload.
     cluster.kill("ingester-1")
     cluster.wait_until_whole(REPLICAS)
     s3.gate.open()
-    wait_for(lambda: len(metas(s3)) >= 2 * REPLICAS, 120, "the uploads are made up for")
+    wait_for(lambda: len(metas(s3)) >= 2 * REPLICAS, 120, "the uploads catch up")
     cluster.manage("flush")
     wait_for(lambda: len(metas(s3)) >= 3 * REPLICAS, 120, "the last blocks are uploaded")
     wait_for(lambda: len(levels(cluster)) == len(metas(s3)), 60, "the catalogue lists every block")
@@ -129,7 +127,7 @@ def test_what_is_in_s3_survives_an_outage_the_loss_of_all_local_data_and_of_the_
         path.unlink()
     cluster.start()
     cluster.wait_until_whole(REPLICAS)
-    wait_for(lambda: listed(cluster) == before, 120, "a worker adds what the catalogue lacks")
+    wait_for(lambda: listed(cluster) == before, 120, "a worker adds the missing blocks to the catalogue")
     assert found(cluster) == (marks, True)
     damaged = f"{PREFIX}/anonymous/01ARZ3NDEKTSV4RRFFQ69G5FAV/meta.json"
     s3.client.put_object(Bucket=BUCKET, Key=damaged, Body=json.dumps({"version": 1}).encode())

@@ -1,4 +1,4 @@
-"""What is promised of a bucket, over Django storages: a folder, memory, and S3 by way of a real server."""
+"""The bucket contract, over Django storages: a folder, memory, and a real S3 server."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _numbers = itertools.count()
 
 
 class OverwritingMemory(InMemoryStorage):
-    """Django's storage in memory has no option to replace what it has."""
+    """Django's in-memory storage has no option to overwrite files."""
 
     def get_available_name(self, name: str, max_length: int | None = None) -> str:
         if self.exists(name):
@@ -64,12 +64,12 @@ def test_bytes_and_files_are_stored_and_read_back(bucket: Bucket, tmp_path: Path
     assert local.exists(), "a put copies, it does not move"
 
 
-def test_a_part_is_read(bucket: Bucket) -> None:
+def test_a_byte_range_is_read(bucket: Bucket) -> None:
     bucket.put("t/k", b"0123456789")
     assert (bucket.read("t/k", 0, 1), bucket.read("t/k", 3, 4), bucket.read("t/k", 9, 1)) == (b"0", b"3456", b"9")
 
 
-def test_putting_the_same_again_is_harmless(bucket: Bucket) -> None:
+def test_put_is_idempotent(bucket: Bucket) -> None:
     for _ in range(2):
         bucket.put("t/k", b"same")
     assert bucket.get("t/k") == b"same"
@@ -79,7 +79,7 @@ def test_putting_the_same_again_is_harmless(bucket: Bucket) -> None:
 @pytest.mark.parametrize(
     "key", [pytest.param("absent", id="nothing"), pytest.param("t", id="a folder"), pytest.param("t/1", id="a deeper")]
 )
-def test_what_is_not_there_is_not_found(bucket: Bucket, key: str, tmp_path: Path) -> None:
+def test_a_missing_object_is_not_found(bucket: Bucket, key: str, tmp_path: Path) -> None:
     bucket.put("t/1/a", b"x")
     assert not bucket.exists(key)
     for read in (
@@ -94,7 +94,7 @@ def test_what_is_not_there_is_not_found(bucket: Bucket, key: str, tmp_path: Path
     assert not (tmp_path / "out").exists()
 
 
-def test_deleting_is_repeatable_and_leaves_the_others(bucket: Bucket) -> None:
+def test_delete_is_idempotent_and_leaves_other_objects(bucket: Bucket) -> None:
     bucket.put("t/1/a", b"x")
     bucket.put("t/2/a", b"x")
     for _ in range(2):
@@ -114,7 +114,7 @@ def test_keys_are_listed_in_order_below_any_prefix(bucket: Bucket) -> None:
         assert list(bucket.list(prefix)) == sorted(key for key in keys if key.startswith(prefix)), prefix
 
 
-def test_more_keys_than_one_page_of_an_answer_are_all_listed(s3: S3Server) -> None:
+def test_listing_follows_pagination(s3: S3Server) -> None:
     bucket = StorageBucket(S3Blocks(**s3.options("pages")))
     client = s3.client
     for number in range(PAGE_KEYS + 1):
@@ -123,7 +123,7 @@ def test_more_keys_than_one_page_of_an_answer_are_all_listed(s3: S3Server) -> No
     assert len(list(bucket.list("t/"))) == PAGE_KEYS + 1
 
 
-def test_a_key_that_could_leave_its_place_is_refused(bucket: Bucket, tmp_path: Path) -> None:
+def test_a_key_that_could_escape_the_bucket_is_rejected(bucket: Bucket, tmp_path: Path) -> None:
     calls: tuple[Callable[[str], object], ...] = (
         lambda key: bucket.put(key, b"x"),
         bucket.get,
@@ -138,13 +138,13 @@ def test_a_key_that_could_leave_its_place_is_refused(bucket: Bucket, tmp_path: P
                 call(key)
 
 
-def test_a_prefix_cannot_lead_outside(bucket: Bucket) -> None:
+def test_a_prefix_cannot_escape_the_bucket(bucket: Bucket) -> None:
     for prefix in ("../", "a/../../", "/etc/"):
         with pytest.raises(InvalidKeyError):
             list(bucket.list(prefix))
 
 
-def test_a_local_file_that_is_missing_is_not_taken_for_a_missing_object(bucket: Bucket, tmp_path: Path) -> None:
+def test_a_missing_local_file_is_not_mistaken_for_a_missing_object(bucket: Bucket, tmp_path: Path) -> None:
     with pytest.raises(BucketError) as caught:
         bucket.put("t/a", tmp_path / "absent")
     assert not isinstance(caught.value, ObjectNotFoundError)
@@ -152,7 +152,7 @@ def test_a_local_file_that_is_missing_is_not_taken_for_a_missing_object(bucket: 
     assert list(bucket.list("")) == []
 
 
-def test_a_storage_that_renames_is_refused_and_keeps_no_stray_copy(tmp_path: Path) -> None:
+def test_a_storage_that_renames_is_rejected_and_keeps_no_stray_copy(tmp_path: Path) -> None:
     bucket = StorageBucket(FileSystemStorage(location=tmp_path))
     bucket.put("t/a", b"first")
     with pytest.raises(BucketError, match="overwrite existing objects") as caught:
@@ -162,7 +162,7 @@ def test_a_storage_that_renames_is_refused_and_keeps_no_stray_copy(tmp_path: Pat
     assert bucket.get("t/a") == b"first"
 
 
-def test_a_server_that_is_away_may_come_back_and_one_that_refuses_will_not(s3: S3Server) -> None:
+def test_an_unavailable_server_is_a_transient_error_and_a_denial_is_permanent(s3: S3Server) -> None:
     bucket = StorageBucket(S3Blocks(**s3.options("away")))
     bucket.put("t/a", b"x")
     s3.gate.shut()
@@ -186,7 +186,7 @@ def test_a_server_that_is_away_may_come_back_and_one_that_refuses_will_not(s3: S
     assert not caught.value.transient
 
 
-def test_a_server_that_hangs_is_given_up_within_seconds(s3: S3Server) -> None:
+def test_a_hung_server_times_out_within_seconds(s3: S3Server) -> None:
     config = S3Blocks(**s3.options()).connection.meta.client.meta.config
     assert (config.connect_timeout, config.read_timeout) == (
         s3_blocks.CONNECT_TIMEOUT_SECONDS,

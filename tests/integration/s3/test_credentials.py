@@ -1,5 +1,5 @@
-"""Blocks reach a store with credentials of every kind that boto3 knows, with no more permissions than they need, and
-over HTTPS to servers that know nothing of Amazon's newer checksums.
+"""Uploads work with every kind of boto3 credentials, with minimal permissions, and over HTTPS to servers that lack
+Amazon's newer checksums.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from tests.support.cluster.strict_s3 import KEY_ID, SECRET, TOKEN, StrictS3
 pytestmark = pytest.mark.integration
 
 BLOCK_ID = "01JD0000000000000000000000"
-#: The largest is sent in parts.
+#: The largest file needs a multipart upload.
 FILES = {"profiles.parquet": b"p" * (9 << 20), "strings.parquet": b"s" * 20}
 
 #: Ships a block and copies it back as a worker does, in a process with the settings of the environment.
@@ -134,12 +134,12 @@ def test_a_role_of_the_shared_configuration_is_assumed(store: StrictS3, block: P
     assert store.assumed[0]["Action"] == "AssumeRole"
 
 
-def test_an_endpoint_that_only_boto3_knows_gets_no_checksums_of_amazon_either(store: StrictS3, block: Path) -> None:
+def test_an_endpoint_configured_only_in_boto3_gets_no_amazon_checksums_either(store: StrictS3, block: Path) -> None:
     assert ship_and_read(store, block, {**KEYS, "PHLARE_S3_ENDPOINT_URL": "", "AWS_ENDPOINT_URL_S3": store.endpoint})
     assert store.refused == []
 
 
-def test_who_asks_for_checksums_gets_them(store: StrictS3, block: Path, tmp_path: Path) -> None:
+def test_checksums_are_sent_when_configured(store: StrictS3, block: Path, tmp_path: Path) -> None:
     ended = run(store, SHIP_AND_READ, {**KEYS, "AWS_REQUEST_CHECKSUM_CALCULATION": "when_supported"}, block, tmp_path)
     assert ended.returncode != 0
     assert set(store.refused) == {"NotImplemented"}
@@ -160,7 +160,7 @@ def test_uploads_and_reads_need_no_permission_to_list(store: StrictS3, block: Pa
         pytest.param({}, {}, "Unable to locate credentials", id="no credentials"),
     ],
 )
-def test_what_is_missing_is_named(
+def test_missing_credentials_or_permissions_are_named(
     store: StrictS3, allowed: dict[str, bool], variables: dict[str, str], said: str
 ) -> None:
     for name, value in allowed.items():
@@ -169,6 +169,6 @@ def test_what_is_missing_is_named(
     assert said in ended.stdout + ended.stderr
 
 
-def test_no_test_asks_a_metadata_address() -> None:
+def test_no_test_contacts_a_metadata_endpoint() -> None:
     assert os.environ["AWS_EC2_METADATA_DISABLED"] == "true"
     assert clean_environment()["AWS_EC2_METADATA_DISABLED"] == "true"

@@ -1,4 +1,6 @@
-"""``up`` with kernels missing: pages at once, no push acknowledged too early, and pushes before all is compiled."""
+"""``up`` without compiled kernels serves pages at once, acknowledges no push too early, and accepts pushes before all
+kernels are compiled.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +26,7 @@ AS_A_BROWSER = {"Accept": "text/html"}
 
 
 class Unfinished:
-    """A kernel module that takes as long as the test wants: its files in the cache are pipes that nobody writes to."""
+    """A kernel module that loads only when the test allows it: its cache files are pipes without a writer."""
 
     def __init__(self, cache: Path, module: str) -> None:
         self._folder = cache / kernel_cache.content_key(kernel_cache.source_file(module))
@@ -40,7 +42,7 @@ class Unfinished:
         return any(self._folder.glob("compiled.*"))
 
     def finish(self) -> None:
-        """Put the files back, and give one to whoever waits for it."""
+        """Restore the files, and feed any reader that is blocked on a pipe."""
         for path, content in self._indexes.items():
             pipe = path.with_suffix(".pipe")
             os.link(path, pipe)
@@ -48,7 +50,7 @@ class Unfinished:
             path.with_suffix(".whole").replace(path)
             with suppress(OSError), open(os.open(pipe, os.O_WRONLY | os.O_NONBLOCK), "wb") as waiting:
                 waiting.write(content)
-        wait_for(lambda: self.is_compiled, START_SECONDS, "the compiler goes on")
+        wait_for(lambda: self.is_compiled, START_SECONDS, "the compiler continues")
 
 
 @pytest.fixture
@@ -85,7 +87,7 @@ def test_pages_come_first_then_pushes_then_the_rest(cluster: Cluster, cache: Pat
     with ThreadPoolExecutor(1) as pool:
         starting = pool.submit(cluster.start)
         try:
-            wait_for(serves, START_SECONDS, "the web server answers")
+            wait_for(serves, START_SECONDS, "the web server responds")
             status, page, headers = cluster.request("GET", "/explore", headers=AS_A_BROWSER)
             assert (status, headers["refresh"]) == (503, "2")
             assert f'<progress value="{total - 1}" max="{total}">' in page.decode()

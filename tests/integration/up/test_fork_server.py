@@ -1,4 +1,4 @@
-"""``up`` forks its processes from one that has loaded everything, and does without it when it has to."""
+"""``up`` forks its processes from a preloaded fork server, and works without the fork server if necessary."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def children(cluster: Cluster) -> list[psutil.Process]:
     return psutil.Process(cluster.supervisor_pid).children()
 
 
-def test_what_is_killed_comes_back_without_its_fork_server_too(tmp_path: Path) -> None:
+def test_a_killed_process_is_restarted_even_without_the_fork_server(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path / "data", arguments=("--ingesters=1",), loads_itself=True)
     cluster.start()
     try:
@@ -44,14 +44,14 @@ def test_what_is_killed_comes_back_without_its_fork_server_too(tmp_path: Path) -
         wait_for(
             lambda: all(child.status() != psutil.STATUS_ZOMBIE for child in children(cluster)),
             10,
-            "whatever a killed process leaves behind is taken care of",
+            "the leftovers of the killed process are cleaned up",
         )
         assert cluster.stop() == 0
     finally:
         cluster.kill_everything()
 
 
-def test_interrupted_while_the_code_is_loaded_nothing_is_started_any_more(tmp_path: Path) -> None:
+def test_an_interrupt_during_loading_starts_no_more_processes(tmp_path: Path) -> None:
     log = tmp_path / "up.log"
     with log.open("wb") as output:
         up = subprocess.Popen(

@@ -1,4 +1,4 @@
-"""The supervisor with real processes: small shell scripts that say what they do."""
+"""The supervisor with real processes: small shell scripts that print what they do."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ sources = SourceWatch([Path(sys.argv[1])])
 sys.exit(Supervisor(processes, supervision, children, console, environment, probes, lambda: "all ready", sources).run())
 """
 
-#: Ends when asked, and says so.
+#: Exits on SIGTERM and prints a message.
 POLITE = 'trap "echo bye; exit 0" TERM; echo "pid $$"; while :; do sleep 0.05; done'
 STUBBORN = 'trap "" TERM; echo "pid $$"; while :; do sleep 0.05; done'
 
@@ -101,7 +101,7 @@ def drive(tmp_path: Path) -> Iterator[Callable[..., Driver]]:
 
 
 def ends(pid: int) -> bool:
-    """Whether the process is gone, or is soon."""
+    """Return whether the process has exited or exits soon."""
     deadline = time.monotonic() + WAIT_SECONDS
     while psutil.pid_exists(pid) and psutil.Process(pid).status() != psutil.STATUS_ZOMBIE:
         if time.monotonic() > deadline:
@@ -110,40 +110,40 @@ def ends(pid: int) -> bool:
     return True
 
 
-def test_all_are_ready_then_sigterm_ends_them_stage_by_stage(drive):
+def test_sigterm_stops_ready_processes_stage_by_stage(drive):
     driver = drive(f"inner:0:1:{POLITE}", f"outer:1:0:{POLITE}")
     driver.wait_for_line("all ready")
-    driver.wait_for(lambda _: driver.pids("inner") and driver.pids("outer"), "both scripts running")
+    driver.wait_for(lambda _: driver.pids("inner") and driver.pids("outer"), "both scripts run")
     driver.process.terminate()
     assert driver.process.wait(WAIT_SECONDS) == 0
     assert [line for line in driver.lines() if line.endswith("bye")] == ["outer | bye", "inner | bye"]
 
 
-def test_a_task_runs_before_what_needs_it(drive):
+def test_a_task_runs_before_its_dependants(drive):
     driver = drive("task:0:0:echo prepared", f"server:1:0:{POLITE}")
     driver.wait_for_line("pid")
     lines = driver.lines()
     assert lines.index("task   | prepared") < next(i for i, line in enumerate(lines) if "pid" in line)
 
 
-def test_a_task_that_fails_ends_everything_with_its_status_in_words(drive):
+def test_a_failed_task_stops_everything_and_reports_its_status(drive):
     driver = drive("task:0:0:echo broken; exit 7", f"server:0:1:{POLITE}")
     assert driver.process.wait(WAIT_SECONDS) == 1
     assert "up     | task ended with status 7; giving up" in driver.lines()
     assert "task   | broken" in driver.lines()
 
 
-def test_a_killed_server_is_started_again_and_the_operator_is_told(drive):
+def test_a_killed_server_is_restarted_and_the_restart_is_logged(drive):
     driver = drive(f"server:0:0:{POLITE}")
-    driver.wait_for(lambda _: driver.pids("server"), "the first start")
+    driver.wait_for(lambda _: driver.pids("server"), "the server starts")
     os.kill(driver.pids("server")[0], signal.SIGKILL)
-    driver.wait_for(lambda _: len(driver.pids("server")) == 2, "the second start")
+    driver.wait_for(lambda _: len(driver.pids("server")) == 2, "the server restarts")
     assert any("server was killed by signal 9; starting it again in 0.1 s" in line for line in driver.lines())
 
 
-def test_what_does_not_end_in_time_is_killed(drive):
+def test_a_process_that_does_not_exit_in_time_is_killed(drive):
     driver = drive(f"server:0:0:{STUBBORN}")
-    driver.wait_for(lambda _: driver.pids("server"), "the start")
+    driver.wait_for(lambda _: driver.pids("server"), "the server starts")
     driver.process.terminate()
     assert driver.process.wait(WAIT_SECONDS) == 1
     assert ends(driver.pids("server")[0])
@@ -152,7 +152,7 @@ def test_what_does_not_end_in_time_is_killed(drive):
 
 def test_the_second_ctrl_c_kills_at_once(drive):
     driver = drive(f"first:0:0:{STUBBORN}", f"second:0:9:{STUBBORN}")
-    driver.wait_for(lambda _: driver.pids("first") and driver.pids("second"), "the start")
+    driver.wait_for(lambda _: driver.pids("first") and driver.pids("second"), "the server starts")
     driver.process.send_signal(signal.SIGINT)
     driver.wait_for_line("stopping")
     driver.process.send_signal(signal.SIGINT)
@@ -162,39 +162,39 @@ def test_the_second_ctrl_c_kills_at_once(drive):
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux can tie a process to its parent")
-def test_killing_the_supervisor_takes_its_processes_along(drive):
+def test_killing_the_supervisor_kills_its_processes(drive):
     driver = drive(f"polite:0:0:{POLITE}", f"stubborn:0:0:{STUBBORN}")
-    driver.wait_for(lambda _: driver.pids("polite") and driver.pids("stubborn"), "the start")
+    driver.wait_for(lambda _: driver.pids("polite") and driver.pids("stubborn"), "the server starts")
     driver.process.kill()
     driver.process.wait(WAIT_SECONDS)
     assert ends(driver.pids("polite")[0])
     assert ends(driver.pids("stubborn")[0])
 
 
-def test_what_a_dead_server_started_does_not_live_on(drive):
+def test_children_of_a_dead_server_are_killed(drive):
     driver = drive(f"server:0:0:({STUBBORN}) & echo parent $$; wait")
-    driver.wait_for(lambda _: driver.pids("server"), "the start")
+    driver.wait_for(lambda _: driver.pids("server"), "the server starts")
     (parent,) = [int(line.split()[-1]) for line in driver.lines() if "parent" in line]
     child = next(process.pid for process in psutil.Process(parent).children())
     os.kill(parent, signal.SIGKILL)
     assert ends(child)
 
 
-def test_the_last_words_of_a_server_are_not_lost(drive):
+def test_the_last_output_of_a_server_is_not_lost(drive):
     driver = drive("server:0:0:echo one; printf two; exit 1")
     driver.wait_for_line("starting it again")
     lines = [line for line in driver.lines() if line.startswith("server | ")]
     assert lines[:2] == ["server | one", "server | two"]
 
 
-def test_a_changed_source_restarts_what_runs_it_and_a_syntax_error_nothing(drive):
+def test_a_source_change_restarts_its_processes_unless_it_has_a_syntax_error(drive):
     driver = drive(f"ours:0:0:{POLITE}", f"other:0:0:{POLITE}")
-    driver.wait_for(lambda _: driver.pids("ours") and driver.pids("other"), "the start")
+    driver.wait_for(lambda _: driver.pids("ours") and driver.pids("other"), "the server starts")
     source = driver.sources / "tasks.py"
     source.write_text("a = = 1\n")
     driver.wait_for_line(f"{source}, line 1")
     assert len(driver.pids("ours")) == 1
     source.write_text("a = 1\n")
-    driver.wait_for(lambda _: len(driver.pids("ours")) == 2, "the new start")
+    driver.wait_for(lambda _: len(driver.pids("ours")) == 2, "the server restarts")
     assert "ours  | bye" in driver.lines()
     assert len(driver.pids("other")) == 1

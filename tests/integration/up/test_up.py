@@ -104,7 +104,7 @@ def start(tmp_path: Path) -> Iterator[Callable[..., Up]]:
         run.process.wait()
 
 
-def test_it_gets_ready_and_ends_from_the_endpoint_inwards(start):
+def test_up_becomes_ready_and_shuts_down_from_the_endpoint_inwards(start):
     up = start("--ingesters", "2", "--replication-factor", "3", is_loaded=False)
     up.wait_until_ready()
     assert "Note: The replication factor is 3 but the ring has 2 instances: only 2 copies" in up.text()
@@ -118,7 +118,7 @@ def test_it_gets_ready_and_ends_from_the_endpoint_inwards(start):
     assert ends == sorted(ends)
 
 
-def test_a_killed_ingester_comes_back_to_the_same_place_and_the_operator_is_told(start):
+def test_a_killed_ingester_is_restarted_and_the_restart_is_logged(start):
     up = start()
     up.wait_until_ready()
     up.find("ingester-0@").send_signal(signal.SIGKILL)
@@ -136,11 +136,11 @@ def test_a_killed_web_server_comes_back_on_its_port(start):
     up.wait_for("Started worker-1", times=2)
 
     def answers() -> bool:
-        with suppress(OSError):  # a worker says that it has started before it listens
+        with suppress(OSError):  # a worker logs its start before it listens
             return up.get("/healthz") == 200
         return False
 
-    wait_for(answers, 30, "the port answers again")
+    wait_for(answers, 30, "the port responds again")
 
 
 def test_killing_the_supervisor_leaves_nothing_behind_and_the_next_start_continues(start):
@@ -154,7 +154,7 @@ def test_killing_the_supervisor_leaves_nothing_behind_and_the_next_start_continu
     assert second.stop() == 0, second.text()
 
 
-def test_a_second_one_on_the_same_data_is_refused_with_the_number_of_the_first(start):
+def test_a_second_up_on_the_same_data_fails_with_the_pid_of_the_first(start):
     first = start()
     first.wait_for("Started worker-1")
     second = start()
@@ -174,14 +174,14 @@ def test_a_second_one_on_the_same_data_is_refused_with_the_number_of_the_first(s
         pytest.param(("--bind", "192.0.2.1"), "Cannot listen on 192.0.2.1", id="an address of another machine"),
     ],
 )
-def test_what_cannot_work_is_refused_with_a_sentence(start, options, words):
+def test_an_invalid_configuration_fails_with_a_message(start, options, words):
     up = start(*options)
     assert up.process.wait(START_SECONDS) == 1
     assert words in up.text()
     assert "Traceback" not in up.text()
 
 
-def test_a_taken_port_is_refused_with_a_sentence(start, tmp_path):
+def test_a_port_in_use_fails_with_a_message(start, tmp_path):
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()
@@ -190,7 +190,7 @@ def test_a_taken_port_is_refused_with_a_sentence(start, tmp_path):
     assert "Choose another with --port" in up.text()
 
 
-def test_without_its_port_grpc_is_left_out_with_a_sentence(start):
+def test_grpc_is_disabled_with_a_message_if_its_port_is_unavailable(start):
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()

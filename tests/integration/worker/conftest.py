@@ -1,4 +1,4 @@
-"""Real Celery workers of one ingester each, on a real Redis of the test's own."""
+"""Real Celery workers of one ingester each, on a real Redis private to the test."""
 
 from __future__ import annotations
 
@@ -20,21 +20,21 @@ SERVING = "ingester_serving"
 
 @dataclass
 class Worker:
-    """A worker process that believes to be an ingester, and its log."""
+    """A worker process configured as an ingester, and its log."""
 
     process: LaunchedProcess
     path: Path
 
     def events(self) -> list[dict[str, object]]:
-        """Return the events of the log so far, the exceptions of Celery's own lines included as text."""
+        """Return the log events so far, including Celery's own exceptions as text."""
         return [json.loads(line) for line in self.path.read_text().splitlines() if line.startswith("{")]
 
     def serves(self) -> bool:
-        """Whether it takes pushes."""
+        """Return whether the ingester accepts pushes."""
         return any(event["event"] == SERVING for event in self.events())
 
     def end(self) -> int:
-        """Wait for its end; returns the exit code."""
+        """Wait for the process to exit, and return the exit code."""
         return self.process.wait(120)
 
 

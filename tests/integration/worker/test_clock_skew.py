@@ -1,4 +1,4 @@
-"""A worker whose clock is far ahead of the scheduler's runs every round, and says by how much it is wrong."""
+"""A worker whose clock is far ahead of the scheduler's still runs every periodic task, and reports the skew."""
 
 from __future__ import annotations
 
@@ -74,13 +74,15 @@ def log(tmp_path: Path, environment: dict[str, str]) -> Iterator[Path]:
 
 
 def retained_seconds(folder: str) -> float:
-    """Return when the last round of retention went through, by the worker's clock."""
+    """Return when the last retention run succeeded, by the worker's clock."""
     registry = CollectorRegistry()
     MultiProcessCollector(registry, path=folder)
     return registry.get_sample_value("phlare_retention_last_success_timestamp_seconds") or 0.0
 
 
-def test_every_round_is_run_and_the_difference_is_told(log: Path, environment: dict[str, str], server: Server) -> None:
+def test_every_periodic_task_runs_and_the_skew_is_logged(
+    log: Path, environment: dict[str, str], server: Server
+) -> None:
     client = server.client()
     eventually(lambda: client.exists(TICK_KEY) == 1, "a tick is run", 90)
     first = int(client.get(TICK_KEY))

@@ -1,4 +1,4 @@
-"""A real ingester and the orders that reach it over its queue: each is answered, and none is carried out late."""
+"""Commands sent to a real ingester over its queue. Each gets a response, and none is executed late."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def token_files(machine: Machine) -> list[Path]:
 
 
 def ready_reason(client: redis.Redis) -> str | None:
-    """What the ingester last said keeps it from being ready; None when it said nothing."""
+    """Return the ingester's last reported reason for not being ready, or None if it has reported nothing."""
     raw = client.get(ingester_status_key(ID))
     return msgspec.json.decode(raw)["why_not_ready"] if raw else None  # type: ignore[arg-type]
 
@@ -81,7 +81,7 @@ def test_a_prepared_shutdown_survives_a_restart_and_the_next_stop_hands_over(
     assert not list((machine.folder / "data" / "ingesters" / ID).glob("prepare*")), "the marker has done its work"
 
 
-def test_whether_a_stop_unregisters_is_switched_while_it_runs(machine: Machine, client: redis.Redis) -> None:
+def test_unregister_on_stop_can_be_toggled_at_run_time(machine: Machine, client: redis.Redis) -> None:
     worker = started(machine)
     ingesters = RedisIngesters(client)
     assert ingesters.tell(ID, IngesterCommand.GET_UNREGISTER, SECONDS).details == {"unregister": True}
@@ -92,16 +92,16 @@ def test_whether_a_stop_unregisters_is_switched_while_it_runs(machine: Machine, 
     assert entry(client).state == "LEAVING"
 
 
-def test_a_shutdown_leaves_the_ring_and_the_process_stays_takes_nothing_and_is_not_ready(
+def test_after_a_shutdown_the_process_stays_up_outside_the_ring_and_is_not_ready(
     machine: Machine, client: redis.Redis
 ) -> None:
     worker = started(machine)
-    wait_for(lambda: ready_reason(client) == "", 60, "it says that it is ready")
+    wait_for(lambda: ready_reason(client) == "", 60, "the ingester reports ready")
     ingesters = RedisIngesters(client)
     assert ingesters.tell(ID, IngesterCommand.SHUTDOWN, SECONDS).outcome is ActionOutcome.DONE
     assert entry(client) is None
     assert worker.process.poll() is None
-    wait_for(lambda: "Left the ring" in (ready_reason(client) or ""), 60, "it says that it has left")
+    wait_for(lambda: "Left the ring" in (ready_reason(client) or ""), 60, "the ingester reports that it has left")
     assert ingesters.tell(ID, IngesterCommand.SHUTDOWN, SECONDS).outcome is ActionOutcome.UNCHANGED
     client.set(payload_key("late.0"), b"anything")
     queue = write_queue(ID)
@@ -122,7 +122,7 @@ def test_a_restart_ends_only_a_process_that_was_shut_down(machine: Machine, clie
     assert worker.end() == 0
 
 
-def test_an_order_whose_asker_gave_up_is_never_carried_out(machine: Machine, client: redis.Redis) -> None:
+def test_a_command_whose_caller_gave_up_is_never_executed(machine: Machine, client: redis.Redis) -> None:
     ingesters = RedisIngesters(client)
     given_up = ingesters.tell(ID, IngesterCommand.SHUTDOWN, 0.3)
     assert given_up.outcome is ActionOutcome.NO_ANSWER
@@ -131,7 +131,7 @@ def test_an_order_whose_asker_gave_up_is_never_carried_out(machine: Machine, cli
     worker = started(machine)
     wait_for(lambda: client.llen(read_queue(ID)) == 0, 60, "the message is taken")
     assert ingesters.tell(ID, IngesterCommand.GET_PREPARED, SECONDS).outcome is ActionOutcome.DONE
-    wait_for(lambda: entry(client) is not None, 60, "it joins the ring")
+    wait_for(lambda: entry(client) is not None, 60, "the ingester joins the ring")
     assert "ingester_ordered" not in [event["event"] for event in worker.events() if event.get("order") == "shutdown"]
 
 

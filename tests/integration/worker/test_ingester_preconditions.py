@@ -1,4 +1,4 @@
-"""Real Celery workers that must not become ingesters: each says why in one sentence and ends with an error."""
+"""Real Celery workers that must not become ingesters: each prints the reason and exits with an error."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.support.cluster.cluster import wait_for
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
 
-def test_a_pool_of_processes_is_refused_because_each_would_hold_a_part_of_the_heads(machine: Machine) -> None:
+def test_a_process_pool_is_rejected_because_it_would_split_the_heads(machine: Machine) -> None:
     worker = machine.start("-P", "prefork", "-c", "2")
     assert worker.end() != 0
     said = worker.path.read_text()
@@ -19,14 +19,14 @@ def test_a_pool_of_processes_is_refused_because_each_would_hold_a_part_of_the_he
     assert not (machine.folder / "data" / "ingesters").exists(), "nothing was opened"
 
 
-def test_an_ingester_without_a_name_is_refused(machine: Machine) -> None:
+def test_an_ingester_without_a_name_is_rejected(machine: Machine) -> None:
     worker = machine.start("-P", "solo", instance="")
     assert worker.end() != 0
     assert "set PHLARE_INSTANCE_ID" in worker.path.read_text()
     assert not (machine.folder / "data" / "ingesters").exists(), "nothing was opened"
 
 
-def test_a_second_ingester_on_the_same_data_is_refused_until_the_first_is_killed(machine: Machine) -> None:
+def test_a_second_ingester_on_the_same_data_is_rejected_until_the_first_is_killed(machine: Machine) -> None:
     first = machine.start("-P", "solo")
     wait_for(first.serves, 120, "the first ingester serves")
     second = machine.start("-P", "solo")

@@ -1,4 +1,4 @@
-"""A push from a process that does not know of names yet is stored and answered, whatever the ring is called."""
+"""A push from a version that predates ring names is stored and acked, whatever the ring's name."""
 
 from __future__ import annotations
 
@@ -17,20 +17,20 @@ pytestmark = pytest.mark.integration
 QUEUE, ACKS = "ingester.ingester-0", "phlare:acks:0a1b2c"
 
 
-def test_what_waited_and_what_comes_is_answered(machine: Machine) -> None:
+def test_queued_and_new_legacy_pushes_are_acked(machine: Machine) -> None:
     client = machine.redis.client()
     machine.settings["PHLARE_RING_NAME"] = "prod"
     push(client, "waited")
     worker = machine.start("-P", "solo")
     assert answer(client) == {"waited.0": bytes([AckCode.DAMAGED])}
-    wait_for(worker.serves, 60, "it serves")
+    wait_for(worker.serves, 60, "the ingester serves")
     push(client, "comes")
     assert answer(client) == {"comes.0": bytes([AckCode.DAMAGED])}
     assert [key for key in client.scan_iter() if b"prod" not in key and not key.startswith(b"phlare:payload:")] == []
 
 
 def push(client: redis.Redis, name: str) -> None:
-    """Leave a message as version 0.5 does."""
+    """Queue a message as version 0.5 does."""
     client.set(f"phlare:payload:{name}.0", b"no record", ex=60)
     client.lpush(QUEUE, task_message("ingest.write", [name, ACKS, [f"{name}.0"]], QUEUE))
 
@@ -42,5 +42,5 @@ def answer(client: redis.Redis) -> dict[str, bytes]:
         found.append(client.lpop(ACKS))
         return found[-1] is not None
 
-    wait_for(came, 100, "an answer")
+    wait_for(came, 100, "the ack arrives")
     return dict(msgspec.msgpack.decode(found[-1], type=WireAck).codes)  # type: ignore[arg-type]

@@ -1,4 +1,4 @@
-"""An ingester that did not upload everything never unregisters, whatever its settings and its operator say."""
+"""An ingester that did not upload everything never unregisters, regardless of its settings and of operator commands."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def state_after_stop(worker: Worker, client: redis.Redis) -> InstanceState | Non
 
 
 def break_the_bucket(machine: Machine) -> None:
-    """Have the folder of the blocks lie where a file is."""
+    """Put a file where the bucket's folder should be."""
     (machine.folder / "file").write_text("")
     machine.settings["PHLARE_BUCKET_DIR"] = str(machine.folder / "file" / "bucket")
 
@@ -90,7 +90,7 @@ def test_a_prepared_shutdown_that_cannot_upload_stays_prepared(machine: Machine,
     assert list((machine.folder / "data" / "ring").iterdir()), "and it comes back as itself"
 
 
-def test_a_shutdown_that_cannot_upload_says_so_and_can_be_repeated(machine: Machine, client: redis.Redis) -> None:
+def test_a_shutdown_that_cannot_upload_reports_it_and_can_be_repeated(machine: Machine, client: redis.Redis) -> None:
     break_the_bucket(machine)
     worker = started_with_a_profile(machine, client)
     for _ in range(2):

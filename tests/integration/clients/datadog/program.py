@@ -1,4 +1,4 @@
-"""A program that counts, keeps memory and waits for a lock; it prints what it did as JSON.
+"""A program that computes, retains memory and waits for a lock; it prints what it did as JSON.
 
 ``program.py <seconds>``
 """

@@ -1,4 +1,4 @@
-"""Takes a processor for some seconds in one function, and writes how long that was by both clocks to ``did.json``."""
+"""Burns CPU in one function for a few seconds, and writes the CPU and wall time to ``did.json``."""
 
 import json
 import os

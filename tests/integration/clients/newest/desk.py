@@ -55,7 +55,7 @@ class Desk:
         self.version = self.run("bin/python", "-c", f"import importlib.metadata as m; print(m.version({package!r}))")
 
     def npm(self, package: str) -> None:
-        """Install the newest release that runs on this Node; one that does not would do nothing, without a word."""
+        """Install the newest release that supports this Node.js. An incompatible release would silently do nothing."""
         self.run(require("npm"), "install", "--prefix=.", "--no-audit", "--no-fund", package)
         self.version = json.loads((self.folder / "node_modules" / package / "package.json").read_bytes())["version"]
 

@@ -1,6 +1,6 @@
-"""Formats move: the newest release of each profiler runs a small program, and the server shows what that program did.
+"""Formats change, so the newest release of each profiler runs a small program, and the server must show its work.
 
-`make clients` runs this and writes the table of docs/versions.md. Nothing is pinned, so it is no part of other runs.
+`make clients` runs this and writes the table in docs/versions.md. Nothing is pinned, so other test runs exclude it.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from tests.support.cluster.cluster import ROOT, Cluster, wait_for
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 
 PAGE = ROOT / "docs" / "versions.md"
-#: How profile types begin; their periods differ.
+#: Prefixes of profile types, whose periods differ.
 CPU, WALL, IN_USE = "process_cpu:cpu:nanoseconds:", "wall:wall:nanoseconds:", "memory:inuse_space:bytes:"
 #: Profilers estimate from a few hundred samples. A wrong unit or interval is off by a factor of two at least.
 TOLERANCE = 0.2
@@ -52,7 +52,7 @@ def datadog_python(desk: Desk) -> None:
 def py_spy(form: str, **parameters: str) -> Callable[[Desk], None]:
     def record(desk: Desk) -> None:
         desk.pip("py-spy")
-        # It fails now and then for a child that has ended, after it has written its file.
+        # The profiler sometimes fails on an exited child, after it has written its file.
         with suppress(AssertionError):
             desk.run("bin/py-spy", "record", "-f", form, "-o", "profile", "--", "bin/python", "burn.py")
         desk.upload(**parameters)
@@ -137,15 +137,15 @@ def async_profiler(desk: Desk) -> None:
 
 @dataclass(frozen=True)
 class Profiler:
-    """A profiler, and what it has to say of the program."""
+    """A profiler, and the figures that it must report for the program."""
 
     name: str
     run: Callable[[Desk], None]
     profile_type: str
-    measure: str  #: the figure of the program that it samples
+    measure: str  #: the program's own figure that the profiler samples
 
 
-#: Samplers that look from outside take a thread that waits for a processor for one that runs: they measure wall time.
+#: External samplers count a thread that waits for a CPU as running, so they measure wall time.
 PROFILERS = [
     Profiler("`phlare run`, with ddtrace installed", phlare_run, CPU, "cpu"),
     Profiler("pyroscope-io", pyroscope_python, CPU, "wall"),
@@ -172,7 +172,7 @@ MEASURES = {"cpu": "CPU time", "wall": "wall time", "bytes": "memory"}
 
 @pytest.fixture(scope="module")
 def rows() -> Iterator[dict[str, str]]:
-    """The rows of the page by their profiler. Those of profilers that do not run now stay."""
+    """The page's table rows by profiler. Rows of profilers that are not run are preserved."""
     text = PAGE.read_text("utf-8")
     head = text[: text.index("\n", text.index("| ---")) + 1]
     found = {row.split("|")[1].strip(): row for row in text.removeprefix(head).splitlines()}
@@ -181,7 +181,7 @@ def rows() -> Iterator[dict[str, str]]:
 
 
 @pytest.mark.parametrize("profiler", PROFILERS, ids=lambda one: re.sub(r"\W+", "-", one.name).strip("-"))
-def test_the_server_shows_what_the_program_did(
+def test_the_server_shows_the_work_of_the_program(
     profiler: Profiler, shared_cluster: Cluster, tmp_path: Path, rows: dict[str, str]
 ) -> None:
     shutil.copytree(HERE, tmp_path, dirs_exist_ok=True, ignore=shutil.ignore_patterns("test_*", "__pycache__"))

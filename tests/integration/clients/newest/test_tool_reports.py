@@ -106,7 +106,7 @@ def pstats_report(path: Path) -> Report:
 
 
 @pytest.mark.parametrize("threads", ["0", "2"])
-def test_cprofile(desk: Desk, threads: str) -> None:
+def test_upload_matches_cprofile(desk: Desk, threads: str) -> None:
     desk.run(sys.executable, "-m", "cProfile", "-o", "profile", "shop.py", threads)
     desk.upload()
     assert_same(shown_by_line(desk, WALL), pstats_report(desk.folder / "profile"), rounding=1)
@@ -115,7 +115,7 @@ def test_cprofile(desk: Desk, threads: str) -> None:
 @pytest.mark.parametrize(
     ("clock", "prefix", "options"), [("wall", WALL, ()), ("cpu", CPU, ()), ("wall", WALL, ("-b",))]
 )
-def test_yappi(desk: Desk, clock: str, prefix: str, options: tuple[str, ...]) -> None:
+def test_upload_matches_yappi(desk: Desk, clock: str, prefix: str, options: tuple[str, ...]) -> None:
     desk.pip("yappi")
     desk.run("bin/python", "-m", "yappi", *options, "-c", clock, "-f", "pstat", "-o", "profile", "shop.py", "2")
     desk.upload(type=clock)
@@ -124,7 +124,7 @@ def test_yappi(desk: Desk, clock: str, prefix: str, options: tuple[str, ...]) ->
 
 @pytest.mark.parametrize(("mode", "prefix"), [("wall", WALL), ("cpu", CPU)])
 @pytest.mark.parametrize("output", ["pstats", "binary", "jsonl"])
-def test_profiling_sampling(desk: Desk, output: str, mode: str, prefix: str) -> None:
+def test_upload_matches_profiling_sampling(desk: Desk, output: str, mode: str, prefix: str) -> None:
     python = require("python3.15")
     profiler = (python, "-m", "profiling.sampling")
     desk.run(*profiler, "run", "--all-threads", "--mode", mode, "--binary", "-o", "binary", "shop.py", "2")
@@ -141,7 +141,7 @@ def test_profiling_sampling(desk: Desk, output: str, mode: str, prefix: str) -> 
 
 
 @pytest.mark.parametrize("stacks", ["no stacks", "stacks"])
-def test_pytorch(desk: Desk, stacks: str) -> None:
+def test_upload_matches_pytorch(desk: Desk, stacks: str) -> None:
     python = os.environ.get("TORCH_PYTHON")
     if not python:
         desk.pip("torch")
@@ -173,7 +173,7 @@ def recursive_names(events: list[dict[str, Any]]) -> set[str]:
     ],
     ids=["call graphs", "no call graphs", "varying periods"],
 )
-def test_perf(desk: Desk, options: tuple[str, ...], prefix: str, period: int) -> None:
+def test_upload_matches_perf(desk: Desk, options: tuple[str, ...], prefix: str, period: int) -> None:
     perf = require("perf")
     desk.run(perf, "record", "-N", "-o", "data", *options, "--", sys.executable, "shop.py", "2")
     (desk.folder / "profile").write_text(desk.run(perf, "script", "-i", "data", "--no-inline"), "utf-8")
@@ -210,7 +210,7 @@ def test_perf(desk: Desk, options: tuple[str, ...], prefix: str, period: int) ->
     ],
     ids=["cpu", "heap", "block", "drop_frames"],
 )
-def test_go_tool_pprof(desk: Desk, file: str, prefix: str, unit: str, variant: dict[str, str]) -> None:
+def test_upload_matches_go_tool_pprof(desk: Desk, file: str, prefix: str, unit: str, variant: dict[str, str]) -> None:
     go, path = require("go"), desk.folder / file
     desk.run(go, "run", "shop.go")
     profile = profile_pb2.Profile.FromString(gzip.decompress(path.read_bytes()))
@@ -232,7 +232,7 @@ def test_go_tool_pprof(desk: Desk, file: str, prefix: str, unit: str, variant: d
     ("event", "prefix"),
     [("jdk.ExecutionSample", CPU), ("jdk.JavaMonitorEnter", "mutex:delay:"), ("jdk.ThreadPark", "block:delay:")],
 )
-def test_jfr_print(desk: Desk, event: str, prefix: str) -> None:
+def test_upload_matches_jfr_print(desk: Desk, event: str, prefix: str) -> None:
     desk.run(require("java"), "-XX:StartFlightRecording=filename=profile.jfr,settings=profile", "Shop.java")
     desk.upload("profile.jfr")
     printed = desk.run(require("jfr"), "print", "--json", "--stack-depth", "999", "--events", event, "profile.jfr")

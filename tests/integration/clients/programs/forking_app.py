@@ -1,6 +1,6 @@
 """A program whose work is done in a fork, which pyroscope-io does not see: ``forking_app.py <server> <service>``.
 
-It ends with its standard input.
+The program exits when its standard input closes.
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ import time
 
 import pyroscope
 
-#: Between two rounds: half of a core is enough to see what a program does.
+#: Pause between iterations. Half a core is enough to profile the program.
 PAUSE_SECONDS = 0.06
 
 

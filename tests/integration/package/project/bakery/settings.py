@@ -1,4 +1,4 @@
-"""Settings of a project whose applications are called as packages of the server."""
+"""Settings of a project whose applications have the same names as the server's packages."""
 
 SECRET_KEY = "of a test"
 ALLOWED_HOSTS = ["*"]

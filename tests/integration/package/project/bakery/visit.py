@@ -1,4 +1,4 @@
-"""Asks the project for a page a few times, as visitors do."""
+"""Requests one of the project's pages a few times."""
 
 import django
 from django.test import Client
