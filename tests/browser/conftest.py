@@ -1,8 +1,8 @@
-"""What the tests in a real browser share: one cluster with the demo's profiles, one Chromium, pages that must behave.
+"""Fixtures of the browser tests: one cluster with the demo's profiles, one Chromium, and checked pages.
 
-Chromium is the system's (``PHLARE_CHROMIUM``, or found by name); without one these tests are skipped aloud. A page that
-complains on its console, or asks another host, fails its test. With ``PICTURES=1`` they leave pictures in
-``build/pictures``, as ``make pictures`` does.
+The tests use the system's Chromium (``PHLARE_CHROMIUM``, or found by name) and are skipped without one. A console error
+or a request to another host fails the test. With ``PICTURES=1``, as in ``make pictures``, screenshots are saved in
+``build/pictures``.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from tests.support.browser.pages import PATIENCE_MS, PagePool, in_pixels
 from tests.support.browser.shared_cluster import SharedCluster
 from tests.support.cluster.cluster import Cluster
 
-#: Debian's build for programs comes first: it takes a quarter of the CPU time for a page.
+#: Prefer Debian's headless shell, which needs a quarter of the CPU time per page.
 _BUILDS = ("chromium-headless-shell", "chromium", "chromium-browser")
 CHROMIUM = os.environ.get("PHLARE_CHROMIUM") or next(filter(None, map(shutil.which, _BUILDS)), None)
 PICTURES = Path(__file__).resolve().parents[2] / "build" / "pictures"
@@ -46,7 +46,9 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.fixture(scope="session", autouse=True)
 def one_cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> SharedCluster:
-    """The place where the processes of pytest-xdist share a cluster; whoever started it stays until all have ended."""
+    """Shares one cluster between pytest-xdist workers. The worker that started it waits until all others
+    have finished.
+    """
     folder = tmp_path_factory.getbasetemp()
     if "PYTEST_XDIST_WORKER" in os.environ:
         folder = folder.parent
@@ -58,7 +60,7 @@ def one_cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPat
 
 @pytest.fixture(scope="session")
 def cluster(one_cluster: SharedCluster, kept_pages: PagePool) -> Cluster:
-    """A whole database with an hour of the demo's profiles, in which a release begins. Many tests use it at once."""
+    """A cluster with an hour of the demo's profiles, during which a release starts. Many tests use it concurrently."""
 
     def start(made: Cluster) -> None:
         made.start()
@@ -72,8 +74,8 @@ def cluster(one_cluster: SharedCluster, kept_pages: PagePool) -> Cluster:
 
 @pytest.fixture(scope="session")
 def harmed_cluster(tmp_path_factory: pytest.TempPathFactory, kept_pages: PagePool) -> Iterator[Cluster]:
-    """A database for tests that halt and kill its processes, one after the other; each leaves it whole."""
-    # A halted ingester is soon missed, and one on a busy machine is not.
+    """A cluster for tests that suspend and kill its processes. They run in sequence, and each restores the cluster."""
+    # Short enough to detect a suspended ingester soon, and long enough for a busy machine.
     beats = {"PHLARE_RING_HEARTBEAT_PERIOD_SECONDS": "1s", "PHLARE_RING_HEARTBEAT_TIMEOUT_SECONDS": "12s"}
     made = Cluster(tmp_path_factory.mktemp("harmed") / "data", environment=beats)
     made.start()
@@ -87,7 +89,7 @@ def harmed_cluster(tmp_path_factory: pytest.TempPathFactory, kept_pages: PagePoo
 
 @pytest.fixture(scope="session")
 def browser() -> Iterator[Browser]:
-    """Chromium, without a window and without a word to anybody else."""
+    """Headless Chromium without background network traffic."""
     if CHROMIUM is None:
         pytest.skip("no Chromium on this machine; install it or set PHLARE_CHROMIUM")
     with sync_playwright() as playwright:
@@ -98,7 +100,7 @@ def browser() -> Iterator[Browser]:
 
 @pytest.fixture(scope="session")
 def kept_pages(browser: Browser) -> PagePool:
-    """The pages of all tests."""
+    """The page pool of all tests."""
     return PagePool(browser)
 
 
@@ -108,7 +110,7 @@ OpenPage = Callable[..., Page]
 
 @pytest.fixture
 def open_page(kept_pages: PagePool, cluster: Cluster) -> Iterator[OpenPage]:
-    """Make pages in a theme and size; each is checked when the test ends."""
+    """Open pages with a theme and size. Each page is checked when the test ends."""
 
     def make(
         theme: str = "dark", size: tuple[int, int] = WIDE, expected: tuple[str, ...] = (), port: int = 0, **more: Any
@@ -126,7 +128,7 @@ def page(open_page: OpenPage) -> Page:
 
 
 def picture(page: Page, name: str, *, whole: bool = True) -> None:
-    """Keep what the page looks like as ``build/pictures/<name>.png``, where ``PICTURES`` is set."""
+    """Save a screenshot as ``build/pictures/<name>.png`` if ``PICTURES`` is set."""
     if "PICTURES" not in os.environ:
         return
     PICTURES.mkdir(parents=True, exist_ok=True)
@@ -134,7 +136,7 @@ def picture(page: Page, name: str, *, whole: bool = True) -> None:
 
 
 def screens(page: Page) -> Iterator[str]:
-    """Show a page on a phone and on a desk, in both themes; yields a name for each."""
+    """Show a page at phone and desktop size in both themes, and yield a name for each combination."""
     for size, theme in product((PHONE, WIDE), ("light", "dark")):
         page.set_viewport_size(in_pixels(size))
         page.emulate_media(color_scheme=theme)
@@ -142,12 +144,12 @@ def screens(page: Page) -> Iterator[str]:
 
 
 def fits_its_width(page: Page) -> bool:
-    """Whether the page has no sideways scroll."""
+    """Return whether the page has no horizontal scrolling."""
     return bool(page.evaluate("document.documentElement.scrollWidth <= document.documentElement.clientWidth"))
 
 
 def answer_with(page: Page, path: str, status: int, body: str) -> None:
-    """Answer requests of a page for a path, a glob, instead of the server."""
+    """Intercept a page's requests that match a path glob, and respond in place of the server."""
 
     def fulfil(route: Route) -> None:
         headers = {"X-Request-ID": "feedc0de", "Content-Type": "application/json"}

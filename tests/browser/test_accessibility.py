@@ -1,5 +1,5 @@
-"""Pages that compare, show files and tell of pushes, in each state but the first, which
-``test_page_layout.py`` has: nothing serious for axe in either theme.
+"""The diff, upload and inbox pages have no serious axe violation in either theme. ``test_page_layout.py`` covers their
+initial states, and this file covers the others.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def files(tmp_path: Path) -> dict[str, Path]:
 
 @pytest.fixture(scope="module", autouse=True)
 def _refusal(cluster: Cluster) -> None:
-    """Something to show where trouble is shown."""
+    """A rejected push, so that pages have a problem to show."""
     answer = cluster.request("POST", "/api/v1/profiles?__name__=process_cpu&service_name=broken", b"no profile")
     assert answer[0] == 400
 
@@ -49,7 +49,7 @@ def diff(page: Page, **state: str) -> None:
 
 
 def diff_as_a_table(page: Page, _files: dict[str, Path]) -> None:
-    """The table comes after the graph, and is dimmed until it does."""
+    """The table loads after the graph, and is dimmed until then."""
     diff(page, view="table")
     expect(page.locator("#view tbody tr").first).to_be_visible(timeout=PATIENCE_MS)
     expect(page.locator("[aria-busy=true]")).to_have_count(0, timeout=PATIENCE_MS)
@@ -132,7 +132,9 @@ STATES: dict[str, Callable[[Page, dict[str, Path]], None]] = {
 
 
 @pytest.mark.parametrize("state", STATES)
-def test_nothing_serious_for_axe_in_either_theme(open_page: OpenPage, files: dict[str, Path], state: str) -> None:
+def test_no_state_has_a_serious_axe_violation_in_either_theme(
+    open_page: OpenPage, files: dict[str, Path], state: str
+) -> None:
     page = open_page("dark", expected=("503", "400"))
     STATES[state](page, files)
     assert violations(page) == []

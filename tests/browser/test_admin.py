@@ -1,6 +1,6 @@
-"""The admin in Chromium: every page in both themes and on a phone, and the way from a tenant to a token and back.
+"""The admin in Chromium: every page in both themes and on a phone, and the path from a tenant to a token and back.
 
-The pages are django-unfold's with templates of ours among them, so what axe-core finds in either fails here.
+The pages mix django-unfold's templates with ours, and an axe-core violation in either fails these tests.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from tests.support.cluster.cluster import Cluster, wait_for
 
 pytestmark = pytest.mark.slow
 
-#: Makes the rows that the pages show, and prints the numbers of those that addresses name.
+#: Creates the rows that the pages show, and prints the ids that the URLs need.
 CREATE = """
 import json
 from django.contrib.auth.models import Group, User
@@ -43,7 +43,7 @@ print(json.dumps({
 }))
 """
 
-#: Name of the picture -> address, with the name of a row where its number belongs.
+#: URLs by screenshot name, with a row's name as the placeholder for its id.
 PAGES = {
     "overview": "/admin/",
     "tenants": "/admin/ingest/tenant/",
@@ -73,14 +73,14 @@ PAGES = {
 
 @pytest.fixture(scope="module")
 def pages(cluster: Cluster) -> dict[str, str]:
-    """The addresses, of rows that are there: a superuser, a tenant with a limit of its own, a token, a block."""
+    """The URLs, for existing rows: a superuser, a tenant with a limit override, a token and a block."""
 
     def is_uploaded() -> bool:
         _, body, _ = cluster.request("GET", "/api/v1/ring")
         return any(one["status"].get("last_upload_seconds") for one in json.loads(body)["instances"])
 
     cluster.manage("flush")
-    wait_for(is_uploaded, 120, "no ingester has uploaded a block")
+    wait_for(is_uploaded, 120, "an ingester has uploaded a block")
     rows = json.loads(cluster.manage("shell", "-c", CREATE).splitlines()[-1])
     return {name: path.format(**rows) for name, path in PAGES.items()}
 
@@ -95,12 +95,12 @@ def signed_in(page: Page) -> Page:
 
 
 def ok(response: Response | None) -> bool:
-    """Whether a page came, and not one that says why it does not."""
+    """Return whether the page loaded and is not an error page."""
     return response is not None and response.status == 200
 
 
 def reach(page: Page, wanted: Locator) -> None:
-    """Go to something by the key that goes on."""
+    """Move the focus to an element with the Tab key."""
     for _ in range(80):
         page.keyboard.press("Tab")
         if wanted.evaluate("node => node === document.activeElement"):
@@ -108,7 +108,7 @@ def reach(page: Page, wanted: Locator) -> None:
     raise AssertionError(f"no Tab reaches {wanted}")
 
 
-def test_every_page_fits_a_phone_and_can_be_used_by_everybody_in_both_themes(page: Page, pages: dict[str, str]) -> None:
+def test_every_page_fits_a_phone_and_is_accessible_in_both_themes(page: Page, pages: dict[str, str]) -> None:
     page.goto("/admin/")
     wrong = {"sign-in": violations(page)}
     signed_in(page)
@@ -121,14 +121,14 @@ def test_every_page_fits_a_phone_and_can_be_used_by_everybody_in_both_themes(pag
         expect(page.locator("html")).to_have_class("dark")
         picture(page, f"admin-{name}-dark")
         wrong[name] = violations(page)
-        page.evaluate("document.documentElement.classList.remove('dark')")  # all that a light page differs in
+        page.evaluate("document.documentElement.classList.remove('dark')")  # a light page differs only in its colours
         picture(page, f"admin-{name}-light")
         wrong[name] += violations(page, COLOURS)
     assert {name: found for name, found in wrong.items() if found} == {}
 
 
 @pytest.mark.usefixtures("pages")
-def test_menus_are_opened_gone_through_and_closed_by_keys(page: Page) -> None:
+def test_menus_are_opened_navigated_and_closed_by_keyboard(page: Page) -> None:
     signed_in(page)
     account = page.get_by_role("button", name="operator")
     reach(page, account)
@@ -164,7 +164,7 @@ def test_menus_are_opened_gone_through_and_closed_by_keys(page: Page) -> None:
 
 
 @pytest.mark.usefixtures("pages")
-def test_a_token_is_made_copied_and_revoked_after_a_question(page: Page) -> None:
+def test_a_token_is_created_copied_and_revoked_after_confirmation(page: Page) -> None:
     signed_in(page)
     page.get_by_role("link", name="API tokens").click()
     page.goto("/admin/ingest/apitoken/add/")
@@ -207,7 +207,7 @@ def test_a_retention_period_is_previewed_on_the_page_of_a_tenant(page: Page, pag
     expect(page.locator("#outcome")).to_have_count(0)
 
 
-def test_rules_are_tried_on_the_page_of_a_tenant(page: Page, pages: dict[str, str]) -> None:
+def test_rules_can_be_tested_on_the_page_of_a_tenant(page: Page, pages: dict[str, str]) -> None:
     signed_in(page)
     page.goto(pages["tenant"])
     page.get_by_role("link", name=controls.TEST_RULES).click()
@@ -220,7 +220,7 @@ def test_rules_are_tried_on_the_page_of_a_tenant(page: Page, pages: dict[str, st
 
 
 @pytest.mark.usefixtures("pages")
-def test_the_theme_chosen_on_the_pages_holds_in_the_admin(page: Page) -> None:
+def test_the_theme_chosen_on_the_pages_applies_in_the_admin(page: Page) -> None:
     signed_in(page)
     page.goto("/ring")
     page.locator("#theme").click()

@@ -1,4 +1,4 @@
-"""Five mornings: what is wrong is said on the first page, and a click or two lead to why, and to what to do."""
+"""Five incidents. The first page reports each, and one or two clicks lead to the cause and the remedy."""
 
 from __future__ import annotations
 
@@ -28,16 +28,16 @@ from tests.support.cluster.marked_profiles import push
 from tests.support.cluster.nearly_full_disk import may_fill_up
 from tests.support.profiles.pprof import pprof
 
-#: Between two looks at the profiles is a hundred times what one takes.
+#: The pause between two analyses of the profiles is a hundred times the duration of one analysis.
 PATIENCE_SECONDS = 400
 MINUTES_NS = 60 * 10**9
-#: Memory of one pod grows by so much an hour, for a day.
+#: The hourly memory growth of one pod, over a day.
 LEAK, DAY_MINUTES = 0.01, 25 * 60
 
 
 @pytest.fixture(scope="module")
 def troubled(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """A database with the demo, in which a release got slower and an alert fires, and three more kinds of trouble."""
+    """A cluster with the demo, a slower release, a firing alert and three more problems."""
     folder = tmp_path_factory.mktemp("troubled")
     full = folder / "full"
     made = Cluster(
@@ -58,8 +58,8 @@ def troubled(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 def open_shop(cluster: Cluster) -> None:
-    """Push an hour of the demo, moved so that its slower release began a quarter of an hour ago: younger ones are not
-    judged.
+    """Push an hour of the demo, shifted so that its slower release began 15 minutes ago. Newer releases are not
+    evaluated.
     """
     now_ns, turn_ns = time.time_ns(), 2 * ROLLOUT_SECONDS * NS_PER_SECOND
     end_ns = now_ns // turn_ns * turn_ns + ROLLOUT_SECONDS * NS_PER_SECOND + 15 * MINUTES_NS
@@ -125,19 +125,19 @@ def test_an_alert_leads_to_the_profiles_of_that_time(first_page: Page) -> None:
     assert int(start) <= fired.timestamp() * 1000
 
 
-def test_a_refused_sender_leads_to_its_cause(first_page: Page) -> None:
+def test_a_rejected_client_leads_to_the_cause(first_page: Page) -> None:
     first_page.get_by_role("link", name="Profiles of billing are rejected").click()
     expect(first_page.locator("#inbox tbody tr")).to_have_count(1)
     expect(first_page.locator("#inbox")).to_contain_text("not a pprof message")
 
 
-def test_a_nearly_full_disk_leads_to_what_to_do(first_page: Page) -> None:
+def test_a_nearly_full_disk_leads_to_the_remedy(first_page: Page) -> None:
     expect(first_page.locator(".finding").first).to_contain_text("Free up space on the disk, or replace the disk")
     first_page.get_by_role("link", name="ingester-1 stores no pushes").click()
     expect(first_page.locator("main")).to_contain_text("Free up space on the disk, or replace the disk")
 
 
-def test_it_looks_right_for_everybody_and_without_scripts(first_page: Page) -> None:
+def test_the_page_is_accessible_and_works_without_scripts(first_page: Page) -> None:
     for name in screens(first_page):
         assert fits_its_width(first_page)
         assert violations(first_page) == []

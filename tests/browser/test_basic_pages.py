@@ -1,4 +1,4 @@
-"""Ring and inbox in Chromium against a real cluster with the demo's profiles: seen, clicked, linked to."""
+"""The ring and inbox pages in Chromium against a real cluster with the demo's profiles: rendering, clicks and links."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
 
 
-def test_the_ring_shows_each_ingester_with_its_state_and_goes_on_refreshing(page: Page, cluster: Cluster) -> None:
+def test_the_ring_shows_each_ingester_with_its_state_and_keeps_refreshing(page: Page, cluster: Cluster) -> None:
     page.goto(f"http://127.0.0.1:{cluster.port}/ring")
     for number in range(3):
         expect(page.get_by_role("heading", name=f"ingester-{number} ACTIVE")).to_be_visible()
@@ -24,15 +24,15 @@ def test_the_ring_shows_each_ingester_with_its_state_and_goes_on_refreshing(page
     picture(page, "ring")
 
 
-def test_a_phone_has_no_sideways_scroll(open_page: OpenPage) -> None:
+def test_a_phone_has_no_horizontal_scrolling(open_page: OpenPage) -> None:
     page = open_page(size=PHONE)
     page.goto("/ring")
     has_status(page, "live")
     assert fits_its_width(page)
 
 
-def test_the_inbox_shows_a_refusal_with_its_reason_and_filters_find_it(page: Page, cluster: Cluster) -> None:
-    # Of this test alone: others leave refusals of theirs.
+def test_the_inbox_shows_a_rejection_with_its_reason_and_filters_find_it(page: Page, cluster: Cluster) -> None:
+    # Unique to this test, because other tests leave their own rejections.
     refused = cluster.request("POST", "/api/v1/profiles?__name__=process_cpu&service_name=refused-here", b"no profile")
     assert refused[0] == 400
     page.goto(f"http://127.0.0.1:{cluster.port}/inbox")

@@ -1,4 +1,4 @@
-"""A browser's clock may be hours off: ranges end at the server's now, and ages are counted from it."""
+"""A browser's clock may be hours off. Ranges and ages are relative to the server's time."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ HOUR_MS = 3_600_000
 
 
 def set_clock(page: Page, ahead_ms: int) -> None:
-    """Have everything in the page read the same wrong clock."""
+    """Make all scripts in the page read the same wrong clock."""
     page.add_init_script(f"{{ const real = Date.now.bind(Date); Date.now = () => real() + {ahead_ms}; }}")
 
 
 @pytest.mark.parametrize("ahead_ms", [5 * HOUR_MS, -5 * HOUR_MS])
-def test_the_last_hour_is_the_last_hour(open_page: OpenPage, ahead_ms: int) -> None:
+def test_the_last_hour_follows_the_server_clock(open_page: OpenPage, ahead_ms: int) -> None:
     page = open_page(is_own=True)
     set_clock(page, ahead_ms)
     explore(page)

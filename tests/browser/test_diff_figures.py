@@ -1,4 +1,6 @@
-"""Two recordings of real programs, pushed to the diff page and as files on the upload page: the numbers of the API."""
+"""Two recordings of real programs show the API's figures, both pushed on the diff page and as files on the
+upload page.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +24,7 @@ FIELDS = ("left_self", "right_self", "left_total", "right_total")
 
 @dataclass(frozen=True)
 class Pair:
-    """Two files and what of them is compared."""
+    """Two files and the profile type to compare."""
 
     left: str
     right: str
@@ -59,7 +61,7 @@ def pair(request: pytest.FixtureRequest) -> Pair:
 
 @pytest.fixture(scope="module")
 def state(cluster: Cluster, pair: Pair) -> dict[str, str]:
-    """Both files stored, each as a service of its own; returns what page and API are asked."""
+    """Store each file as its own service, and return the query parameters for the page and the API."""
     now_ms = int(time.time() * 1000)
     asked = {}
     for side, name in (("left", pair.left), ("right", pair.right)):
@@ -74,7 +76,7 @@ def state(cluster: Cluster, pair: Pair) -> dict[str, str]:
 
 @pytest.fixture(scope="module")
 def changes(cluster: Cluster, pair: Pair, state: dict[str, str]) -> list[dict[str, Any]]:
-    """The ten functions that changed most, as the API has them."""
+    """The ten functions that changed most, according to the API."""
     query = urlencode({**state, "profile_type": pair.profile_type, "limit": "10"})
     status, body, _ = cluster.request("GET", f"/api/v1/diff/top?{query}")
     assert status == 200, body
@@ -99,14 +101,16 @@ def expected(one: dict[str, Any], unit: str) -> list[str]:
     return [f"{value:,} {unit}" for value in values]
 
 
-def test_of_queries(page: Page, pair: Pair, state: dict[str, str], changes: list[dict[str, Any]]) -> None:
+def test_a_diff_of_queries_shows_the_api_figures(
+    page: Page, pair: Pair, state: dict[str, str], changes: list[dict[str, Any]]
+) -> None:
     page.goto(f"/diff?{urlencode({**state, 'type': pair.profile_type, 'view': 'table', 'mode': 'absolute'})}")
     expect(page.locator(".changes tbody tr").first).to_be_visible(timeout=PATIENCE_MS)
     for one in changes:
         assert shown(page, one["name"]) == expected(one, pair.unit)
 
 
-def test_of_files(page: Page, pair: Pair, changes: list[dict[str, Any]]) -> None:
+def test_a_diff_of_files_shows_the_api_figures(page: Page, pair: Pair, changes: list[dict[str, Any]]) -> None:
     page.goto("/upload?view=table&mode=absolute")
     page.locator("#picker").set_input_files([RECORDINGS / pair.left, RECORDINGS / pair.right])
     expect(page.locator("#compare")).to_be_visible(timeout=PATIENCE_MS)

@@ -20,16 +20,16 @@ CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 CHECKOUT = '{service_name="checkout"}'
 CATALOG = '{service_name="catalog"}'
 LOADED = re.compile("^loaded")
-#: Two ranges without profiles that queries may still look at.
+#: Two empty ranges that are still within the query limits.
 EMPTY_RANGES = {"left_from": "now-3d", "left_until": "now-68h", "right_from": "now-68h", "right_until": "now-66h"}
-#: What the timeline says once it has something to cut.
+#: The timeline's text once it has data to split.
 CUT = re.compile(r"\d:\d")
-#: A machine that does much else takes its time.
+#: Allows for a busy machine.
 PATIENCE_MS = 60_000
 
 
 def sides(**changes: str) -> dict[str, str]:
-    """Return two services over one range that does not move; the page and the API take the same names."""
+    """Return two services over one fixed range. The page and the API use the same parameter names."""
     until = int(time.time() * 1000)
     both = {f"{side}_from": str(until - 3_600_000) for side in ("left", "right")}
     both |= {f"{side}_until": str(until) for side in ("left", "right")}
@@ -42,7 +42,7 @@ def visit(page: Page, state: dict[str, str] | None = None) -> None:
 
 
 def asked(page: Page) -> dict[str, str]:
-    """Return the state in the address of the page."""
+    """Return the state in the page's URL."""
     return {name: values[0] for name, values in parse_qs(urlsplit(page.url).query).items()}
 
 
@@ -53,7 +53,7 @@ def api(cluster: Cluster, path: str, state: dict[str, str], **more: str) -> Any:
     return json.loads(body)
 
 
-def test_the_page_lands_on_a_comparison_with_profiles_on_both_sides_and_says_which(page: Page) -> None:
+def test_the_page_opens_with_a_labelled_comparison_that_has_data_on_both_sides(page: Page) -> None:
     visit(page)
     expect(page.locator("#notices .notice.info").first).to_be_visible()
     expect(page.locator("#notices .notice.warn")).to_have_count(0)
@@ -71,7 +71,7 @@ def test_the_page_lands_on_a_comparison_with_profiles_on_both_sides_and_says_whi
     picture(page, "diff")
 
 
-def test_the_numbers_on_the_page_are_those_of_the_api(page: Page, cluster: Cluster) -> None:
+def test_the_figures_on_the_page_match_the_api(page: Page, cluster: Cluster) -> None:
     state = sides()
     visit(page, {**state, "view": "table", "runtimes": "shown"})
     graph, top = api(cluster, "diff", state), api(cluster, "diff/top", state, limit="10")
@@ -95,7 +95,7 @@ def test_the_numbers_on_the_page_are_those_of_the_api(page: Page, cluster: Clust
         assert by_name[one["name"]] == wanted
 
 
-def test_shares_are_parts_of_each_sides_whole_and_the_page_says_which_is_compared(page: Page, cluster: Cluster) -> None:
+def test_shares_are_relative_to_each_side_and_the_page_shows_the_mode(page: Page, cluster: Cluster) -> None:
     state = sides()
     visit(page, {**state, "view": "table"})
     (first,) = api(cluster, "diff/top", state, limit="1")["functions"]
@@ -114,7 +114,7 @@ def test_shares_are_parts_of_each_sides_whole_and_the_page_says_which_is_compare
     expect(cells.nth(1)).to_have_text(re.compile(r" (ns|µs|ms|s|min|h)$"))
 
 
-def test_graph_table_and_search_compare_the_same(page: Page) -> None:
+def test_graph_table_and_search_use_the_same_comparison_mode(page: Page) -> None:
     visit(page, sides(left_query=CHECKOUT, right_query=CHECKOUT, right_from="now-15m", right_until="now"))
     for mode, is_shares in ((controls.PERCENT, True), (controls.ABSOLUTE, False)):
         page.get_by_role("button", name=mode, exact=True).click()
@@ -130,7 +130,7 @@ def test_graph_table_and_search_compare_the_same(page: Page) -> None:
         assert a.endswith("%") == is_shares
 
 
-def test_a_function_is_seen_between_its_callers_and_callees_on_both_sides(page: Page) -> None:
+def test_a_function_is_shown_between_its_callers_and_callees_on_both_sides(page: Page) -> None:
     visit(page, sides(left_query=CHECKOUT, right_query=CHECKOUT, view="overlay", q="^show_cart$"))
     page.locator(".diff-overlay canvas").click(button="right", position={"x": 300, "y": 90})
     page.get_by_role("menuitem", name="Sandwich view").click()
@@ -147,7 +147,7 @@ def test_a_function_is_seen_between_its_callers_and_callees_on_both_sides(page: 
     expect(page.locator(".sandwich-heading")).to_contain_text("callees")
 
 
-def test_views_filters_and_order_are_chosen_and_a_link_shows_them_again(page: Page, open_page: OpenPage) -> None:
+def test_views_filters_and_sort_order_are_restored_from_a_link(page: Page, open_page: OpenPage) -> None:
     visit(page, sides())
     page.get_by_role("button", name=controls.SIDE_BY_SIDE).click()
     expect(page.locator("figure canvas")).to_have_count(2)
@@ -165,7 +165,7 @@ def test_views_filters_and_order_are_chosen_and_a_link_shows_them_again(page: Pa
     expect(again.locator(".changes tbody td.new").first).to_be_visible()
 
 
-def test_a_time_that_can_be_two_is_told_at_its_field(page: Page) -> None:
+def test_an_ambiguous_time_is_reported_at_its_field(page: Page) -> None:
     visit(page, sides())
     field, before = page.locator("[name=left_from]"), page.url
     field.fill("01/02/2027")
@@ -175,7 +175,7 @@ def test_a_time_that_can_be_two_is_told_at_its_field(page: Page) -> None:
     assert page.url == before
 
 
-def test_presets_swap_and_the_halves_change_both_sides_and_back_takes_it_back(page: Page) -> None:
+def test_presets_swap_and_halves_change_both_sides_and_back_undoes_them(page: Page) -> None:
     visit(page, {"right_from": "now-25m", "right_until": "now", "right_query": CHECKOUT})
     page.get_by_role("button", name=controls.PREVIOUS_PERIOD).click()
     expect(page).to_have_url(re.compile("left_from=now-50m"))
@@ -193,7 +193,7 @@ def test_presets_swap_and_the_halves_change_both_sides_and_back_takes_it_back(pa
     expect(page.locator("#notices .notice.warn")).to_have_count(1)
 
 
-def test_a_click_on_the_timeline_cuts_it_and_a_drag_chooses_a_range(page: Page) -> None:
+def test_a_click_splits_the_timeline_and_a_drag_selects_a_range(page: Page) -> None:
     visit(page, sides(left_query=CHECKOUT, right_query=CHECKOUT))
     expect(page.locator("#timeline canvas")).to_have_attribute("aria-valuetext", CUT, timeout=PATIENCE_MS)
     box = page.locator("#timeline canvas").bounding_box()
@@ -227,7 +227,7 @@ def test_two_values_of_a_label_are_compared(page: Page) -> None:
     assert asked(page)["left_query"] == '{service_name="billing"}'
 
 
-def test_both_sides_change_alike_where_that_is_wanted(page: Page) -> None:
+def test_both_sides_can_be_changed_together(page: Page) -> None:
     visit(page, {"sync": "on", "left_query": CHECKOUT, "right_query": CHECKOUT})
     page.locator("input[name=left_query]").fill(CATALOG)
     page.locator("input[name=left_from]").fill("now-50m")
@@ -251,7 +251,7 @@ def test_one_side_is_opened_alone(page: Page, letter: str, query: str) -> None:
     expect(page.locator("#flame canvas, .flame-canvas").first).to_be_visible()
 
 
-def test_an_empty_side_is_said_with_what_may_help(page: Page) -> None:
+def test_an_empty_side_is_reported_with_suggestions(page: Page) -> None:
     visit(page, sides(left_query='{service_name="nobody"}'))
     expect(page.locator("#notices .notice.warn")).to_contain_text('service_name="nobody"')
     picture(page, "diff-empty-side")
@@ -261,7 +261,7 @@ def test_an_empty_side_is_said_with_what_may_help(page: Page) -> None:
     assert asked(page)["left_query"] == CATALOG
 
 
-def test_nothing_at_all_leads_to_how_to_send(page: Page) -> None:
+def test_an_empty_database_links_to_the_setup_page(page: Page) -> None:
     page.goto(f"/diff?{urlencode(EMPTY_RANGES)}")
     has_status(page, "empty")
     expect(page.locator("#notices").get_by_role("link")).to_have_attribute("href", re.compile("/start"))
@@ -280,14 +280,14 @@ def test_an_invalid_range_is_reported_with_its_side(page: Page, state: dict[str,
     has_status(page, "failed")
 
 
-def test_a_selector_that_is_none_is_answered_in_the_servers_words(open_page: OpenPage) -> None:
+def test_an_invalid_selector_shows_the_error_message_of_the_server(open_page: OpenPage) -> None:
     page = open_page(expected=("400",))
     page.goto(f"/diff?{urlencode({'left_query': '{service_name='})}")
     expect(page.locator("#notices")).to_contain_text("left")
     has_status(page, "failed")
 
 
-def test_a_failure_names_its_request_and_is_tried_again(open_page: OpenPage) -> None:
+def test_a_failure_shows_its_request_id_and_can_be_retried(open_page: OpenPage) -> None:
     page = open_page(expected=("503",))
     answer_with(page, "**/api/v1/diff?**", 503, '{"message": "No ingester answers.", "reason": "ingester_unavailable"}')
     page.goto(f"/diff?{urlencode(sides())}")
@@ -300,7 +300,7 @@ def test_a_failure_names_its_request_and_is_tried_again(open_page: OpenPage) -> 
     expect(page.locator("#notices")).to_be_empty()
 
 
-def test_what_is_still_shown_after_a_failure_is_called_old(open_page: OpenPage) -> None:
+def test_data_still_shown_after_a_failure_is_marked_stale(open_page: OpenPage) -> None:
     page = open_page(expected=("503",))
     visit(page, sides())
     answer_with(page, "**/api/v1/diff?**", 503, '{"message": "No ingester answers.", "reason": "ingester_unavailable"}')
@@ -309,7 +309,7 @@ def test_what_is_still_shown_after_a_failure_is_called_old(open_page: OpenPage) 
     expect(page.locator("#notices code")).to_have_text("feedc0de")
 
 
-def test_a_long_wait_is_shown_and_can_be_ended(page: Page) -> None:
+def test_a_long_wait_is_shown_and_can_be_cancelled(page: Page) -> None:
     held: list[Route] = []
     page.route("**/api/v1/diff?**", lambda route: held.append(route))
     page.goto(f"/diff?{urlencode(sides())}")
@@ -324,10 +324,10 @@ def test_a_long_wait_is_shown_and_can_be_ended(page: Page) -> None:
     expect(page.locator("#notices")).to_be_empty()
 
 
-def test_a_newer_question_ends_the_one_before(page: Page) -> None:
+def test_a_newer_query_cancels_the_previous_query(page: Page) -> None:
     held: list[Route] = []
     page.route("**/api/v1/diff?**", lambda route: held.append(route) if not held else route.continue_())
-    with page.expect_request("**/api/v1/diff?**"):  # the page is busy before it asks this
+    with page.expect_request("**/api/v1/diff?**"):  # the page is already busy before it sends this request
         page.goto(f"/diff?{urlencode(sides())}")
     expect(page.locator("#view")).to_have_attribute("aria-busy", "true")
     with page.expect_event("requestfailed", lambda request: "/api/v1/diff?" in request.url):
@@ -336,7 +336,7 @@ def test_a_newer_question_ends_the_one_before(page: Page) -> None:
     assert asked(page)["left_query"] == CATALOG
 
 
-def test_a_part_of_an_answer_is_called_one(page: Page) -> None:
+def test_a_partial_result_is_labelled(page: Page) -> None:
     def without_one(route: Route) -> None:
         answer = route.fetch()
         document = answer.json()
@@ -348,7 +348,7 @@ def test_a_part_of_an_answer_is_called_one(page: Page) -> None:
     expect(page.locator("#notices .notice.warn")).to_contain_text("ingester-2 (deadline)")
 
 
-def test_everything_is_reached_by_keys(page: Page) -> None:
+def test_every_control_is_reachable_by_keyboard(page: Page) -> None:
     visit(page, sides(left_query=CHECKOUT, right_query=CHECKOUT))
     expect(page.locator("#timeline canvas")).to_have_attribute("aria-valuetext", CUT, timeout=PATIENCE_MS)
     page.locator("#timeline canvas").focus()

@@ -1,4 +1,4 @@
-"""Pages without JavaScript, in the system's few colours and on paper."""
+"""Pages without JavaScript, in forced-colours mode, and in print."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def background(page: Page, selector: str) -> str:
     return str(page.locator(selector).first.evaluate("one => getComputedStyle(one).backgroundColor"))
 
 
-def test_without_javascript_a_page_says_what_tells_the_same(scriptless: BrowserContext) -> None:
+def test_without_javascript_a_page_points_to_an_alternative(scriptless: BrowserContext) -> None:
     page = scriptless.new_page()
     told = page.locator("noscript .notice")
     for path in PAGES:
@@ -39,7 +39,7 @@ def test_without_javascript_a_page_says_what_tells_the_same(scriptless: BrowserC
     expect(told).to_have_count(0)
 
 
-def test_what_is_chosen_is_told_in_the_colours_of_the_system(page: Page) -> None:
+def test_the_selection_is_visible_in_forced_colours_mode(page: Page) -> None:
     page.emulate_media(forced_colors="active")
     explore(page, query=CHECKOUT, type=CPU)
     assert background(page, '#views [aria-pressed="true"]') != background(page, '#views [aria-pressed="false"]')
@@ -51,7 +51,7 @@ def test_what_is_chosen_is_told_in_the_colours_of_the_system(page: Page) -> None
     picture(page, "explore-forced-colours")
 
 
-#: Keeps in ``printed`` what the graphs look like at the moment in which the page is to be printed, or is so no more.
+#: Records in ``printed`` how the graphs look just before and just after printing.
 KEPT = """() => {
   const all = document.querySelectorAll('#timeline canvas, #flame canvas');
   const next = () => new Promise(requestAnimationFrame);
@@ -61,10 +61,10 @@ KEPT = """() => {
 }"""
 
 
-def test_paper_is_light_whatever_the_screen_is(open_page: OpenPage) -> None:
+def test_print_uses_the_light_theme_whatever_the_screen_theme(open_page: OpenPage) -> None:
     page = open_page(theme="dark")
     explore(page, query=CHECKOUT, type=CPU)
-    expect(page.locator("#releases li").first).to_be_visible()  # the last that is drawn, as marks of the timeline
+    expect(page.locator("#releases li").first).to_be_visible()  # drawn last, as the timeline's marks
     page.evaluate(KEPT)
     dark = page.evaluate("drawn()")
     page.emulate_media(media="print")
@@ -89,7 +89,7 @@ def test_a_long_value_does_not_widen_a_small_window(open_page: OpenPage) -> None
     assert fits_its_width(page)
 
 
-def test_an_address_that_does_not_exist_leads_on(open_page: OpenPage) -> None:
+def test_the_not_found_page_has_links(open_page: OpenPage) -> None:
     page = open_page(expected=("404",))
     page.goto("/no/such/page")
     expect(page.get_by_role("heading", level=1)).to_be_visible()

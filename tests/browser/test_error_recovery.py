@@ -1,4 +1,6 @@
-"""Redis, an ingester or the server itself is away: pages that refresh say so, keep what they have, and recover."""
+"""While Redis, an ingester or the server is unavailable, refreshing pages report the outage, keep their data, and
+recover.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +15,7 @@ from tests.support.cluster.cluster import Cluster
 
 LONG_MS = 120_000
 STALE, LIVE = re.compile(r"^stale · as it was .* ago$"), re.compile(r"^live · \d+ s old$")
-#: What is on each page once it has been read.
+#: An element that each page has once it has loaded.
 PAGES = {
     "ring": "article",
     "inbox": "#inbox tbody tr",
@@ -49,11 +51,11 @@ def recovered(page: Page, name: str) -> None:
     expect(page.locator(PAGES[name]).first).to_be_visible(timeout=LONG_MS)
 
 
-def test_while_redis_hangs_each_page_keeps_what_it_has_and_says_of_when(open_page: OpenPage, cluster: Cluster) -> None:
+def test_while_redis_hangs_each_page_keeps_its_data_and_shows_its_age(open_page: OpenPage, cluster: Cluster) -> None:
     pages = all_pages(open_page)
     with cluster.halted("redis"):
         for name, page in pages.items():
-            if name == "status":  # it can tell
+            if name == "status":  # this page can detect the outage
                 row = page.get_by_role("row", name=re.compile("^redis"))
                 expect(row).to_contain_text("down", timeout=LONG_MS)
                 expect(page.locator("#figures .health-down")).to_be_visible()
@@ -68,7 +70,7 @@ def test_while_redis_hangs_each_page_keeps_what_it_has_and_says_of_when(open_pag
     expect(pages["status"].locator("#figures .health-ok")).to_be_visible(timeout=LONG_MS)
 
 
-def test_while_the_server_hangs_each_page_says_that_it_does_not_answer(open_page: OpenPage, cluster: Cluster) -> None:
+def test_while_the_server_hangs_each_page_reports_no_response(open_page: OpenPage, cluster: Cluster) -> None:
     pages = all_pages(open_page)
     with cluster.halted("web"):
         for name, page in pages.items():
@@ -80,7 +82,7 @@ def test_while_the_server_hangs_each_page_says_that_it_does_not_answer(open_page
         recovered(page, name)
 
 
-def test_an_ingester_that_hangs_is_down_before_its_heartbeat_is_missed(open_page: OpenPage, cluster: Cluster) -> None:
+def test_a_hung_ingester_is_shown_down_before_its_heartbeat_times_out(open_page: OpenPage, cluster: Cluster) -> None:
     page = open_page()
     page.goto("/status")
     row = page.locator("#components tr", has_text="ingester-2")
@@ -93,7 +95,7 @@ def test_an_ingester_that_hangs_is_down_before_its_heartbeat_is_missed(open_page
 
 
 @pytest.mark.parametrize("role", ["web", "redis"])
-def test_what_was_killed_is_found_again_when_it_is_back(open_page: OpenPage, cluster: Cluster, role: str) -> None:
+def test_pages_recover_when_a_killed_process_returns(open_page: OpenPage, cluster: Cluster, role: str) -> None:
     pages = all_pages(open_page)
     cluster.kill(role)
     for page in pages.values():

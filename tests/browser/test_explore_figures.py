@@ -1,4 +1,4 @@
-"""Every number that the explore page shows is the API's for the same query: no sum or share is of another making."""
+"""Every figure on the explore page matches the API's result for the same query."""
 
 from __future__ import annotations
 
@@ -29,21 +29,21 @@ def types_of(cluster: Cluster, service: str) -> set[str]:
 
 
 @pytest.mark.parametrize(("service", "wanted"), SERVICES, ids=[service for service, _ in SERVICES])
-def test_self_and_total_of_the_ten_largest_functions(
+def test_self_and_total_of_the_ten_largest_functions_match_the_api(
     page: Page, cluster: Cluster, tmp_path: Path, service: str, wanted: str
 ) -> None:
     known = types_of(cluster, service)
     profile_type = wanted if wanted in known else sorted(known)[0]
     query = f'{{service_name="{service}"}}'
     end = api(cluster, "timeline", query=query, profile_type=profile_type)["series"][0]["timestamps_ms"][-1]
-    # The newest profile of a gauge holds until now, so the range ends before it.
+    # The newest profile of a gauge is valid until now, so the range ends before it.
     asked = {"query": query, "from": end - 1_800_000, "until": end - 300_000}
     explore(page, view="table", type=profile_type, **{name: str(value) for name, value in asked.items()})
     top = api(cluster, "top", profile_type=profile_type, limit=10, **asked)
     expect_functions(page, top, tmp_path)
 
 
-def test_groups_of_the_timeline(page: Page, cluster: Cluster, tmp_path: Path) -> None:
+def test_timeline_groups_match_the_api(page: Page, cluster: Cluster, tmp_path: Path) -> None:
     end = api(cluster, "timeline", query=CHECKOUT, profile_type=CPU)["series"][0]["timestamps_ms"][-1]
     asked: dict[str, Any] = {"query": CHECKOUT, "from": end - 1_800_000, "until": end}
     explore(page, type=CPU, group="region", **{name: str(value) for name, value in asked.items()})
@@ -69,8 +69,8 @@ def test_groups_of_the_timeline(page: Page, cluster: Cluster, tmp_path: Path) ->
         expect(cells).to_have_text(texts)
 
 
-def test_what_a_zoom_asks_for_again_is_all_there_is(page: Page, cluster: Cluster) -> None:
-    """The server sends few frames at first; below the frame that is zoomed to, all of them come."""
+def test_a_zoom_fetches_all_frames_of_the_subtree(page: Page, cluster: Cluster) -> None:
+    """The server sends few frames at first. After a zoom, it sends all frames below the zoomed frame."""
     end = api(cluster, "timeline", query=CHECKOUT, profile_type=CPU)["series"][0]["timestamps_ms"][-1]
     asked: dict[str, Any] = {"query": CHECKOUT, "profile_type": CPU, "from": end - 1_800_000, "until": end}
     whole = api(cluster, "flamegraph", max_nodes=0, **asked)

@@ -1,4 +1,6 @@
-"""Thousands of services, hundreds of labels, ten thousand values: the page stays as tall and quick as with a few."""
+"""With thousands of services, hundreds of labels and ten thousand values, the page is as compact and fast as with a
+few.
+"""
 
 from __future__ import annotations
 
@@ -15,12 +17,12 @@ VALUES = 10_000
 
 
 def series(page: Page, pattern: str, listed: list[dict[str, str]]) -> None:
-    """Answer the question for series that ``pattern`` tells from the other one."""
+    """Respond to one of the two series requests, selected by ``pattern``."""
     sources = {"asked": [], "missing": [], "complete": True}
     answer_with(page, pattern, 200, json.dumps({"series": listed, "sources": sources}))
 
 
-def test_only_the_services_in_view_are_in_the_page(open_page: OpenPage) -> None:
+def test_only_visible_services_are_rendered(open_page: OpenPage) -> None:
     for size in ((1400, 900), PHONE):
         page = open_page(size=size)
         names = [f"service-{number:04d}" for number in range(SERVICES)]

@@ -1,4 +1,4 @@
-"""How long it takes from the address to the first flame graph, on a server that is warm."""
+"""The time from navigation to the first flame graph, on a warm server."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from playwright.sync_api import Page, Route, expect
 from tests.browser.conftest import OpenPage
 from tests.support.browser.explore_page import CHECKOUT, CPU, api_path, explore
 
-#: What is wanted is half a second; the rest is for slow machines.
+#: The target is half a second. The remainder allows for slow machines.
 BOUND_MS = 2000
 TRIES = 8
 
 
 @pytest.mark.alone
-def test_the_first_graph_comes_soon(open_page: OpenPage) -> None:
+def test_the_first_graph_appears_quickly(open_page: OpenPage) -> None:
     times: list[float] = []
     while len(times) < TRIES and (not times or min(times) > BOUND_MS):
         page = open_page(is_own=True)
@@ -27,7 +27,7 @@ def test_the_first_graph_comes_soon(open_page: OpenPage) -> None:
     assert min(times) <= BOUND_MS
 
 
-def test_the_first_questions_are_asked_before_the_page_is_complete_and_each_once(page: Page) -> None:
+def test_the_first_queries_are_sent_once_each_before_the_page_has_loaded(page: Page) -> None:
     asked: list[str] = []
     page.on("request", lambda one: asked.append(one.url))
     with page.expect_response(lambda response: "/api/v1/timeline" in response.url and "group_by" in response.url):
@@ -55,7 +55,7 @@ DIFF = {"type": CPU, "left_query": CHECKOUT, "right_query": CHECKOUT}
         ("diff", DIFF, "diff", "**/api/v1/profile-types?**"),
     ],
 )
-def test_a_complete_link_asks_for_its_graph_at_once(
+def test_a_complete_link_requests_its_graph_immediately(
     page: Page, path: str, state: dict[str, str], graph: str, lists: str
 ) -> None:
     asked: list[str] = []

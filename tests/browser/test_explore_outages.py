@@ -1,4 +1,4 @@
-"""What the explore page says while Redis hangs, while an ingester does, and before its scripts have come."""
+"""The explore page's messages while Redis or an ingester hangs, and before its scripts have loaded."""
 
 from __future__ import annotations
 
@@ -25,13 +25,11 @@ def cluster(harmed_cluster: Cluster) -> Cluster:
     return harmed_cluster
 
 
-def test_while_redis_hangs_one_sentence_says_so_and_the_old_picture_stays(
-    open_page: OpenPage, cluster: Cluster
-) -> None:
+def test_while_redis_hangs_one_message_is_shown_and_the_old_graph_stays(open_page: OpenPage, cluster: Cluster) -> None:
     page = open_page(expected=("503", "504"))
     explore(page, query=CHECKOUT, type=CPU)
     facts = page.locator("#facts").inner_text()
-    api(cluster, "series")  # for a second, the next query need not ask Redis anything before it waits for ingesters
+    api(cluster, "series")  # for one second, the next query needs no Redis request before it waits for ingesters
     with cluster.halted("redis"):
         page.get_by_role("button", name=controls.REFRESH).click()
         everything = re.compile("services, the timeline and the flame graph.*Redis")
@@ -46,7 +44,7 @@ def test_while_redis_hangs_one_sentence_says_so_and_the_old_picture_stays(
     expect(page.locator("#notices")).to_be_empty()
 
 
-def test_while_one_ingester_hangs_its_replicas_answer_and_that_is_said(page: Page, cluster: Cluster) -> None:
+def test_while_one_ingester_hangs_its_replicas_serve_the_query_with_a_notice(page: Page, cluster: Cluster) -> None:
     explore(page, query=CHECKOUT, type=CPU)
     with cluster.halted("ingester-1"):
         page.get_by_role("button", name=controls.REFRESH).click()
@@ -57,7 +55,7 @@ def test_while_one_ingester_hangs_its_replicas_answer_and_that_is_said(page: Pag
     expect(page.locator("#notices")).to_be_empty()
 
 
-def test_what_did_not_answer_is_not_called_nothing(page: Page) -> None:
+def test_a_missing_response_is_not_shown_as_no_data(page: Page) -> None:
     def by_nobody(route: Route) -> None:
         response = route.fetch()
         document = response.json()
@@ -78,7 +76,7 @@ def test_what_did_not_answer_is_not_called_nothing(page: Page) -> None:
         expect(page.locator("#facts")).to_contain_text("profiles")
 
 
-def test_on_a_slow_network_the_page_says_that_it_loads_before_its_scripts_have_come(open_page: OpenPage) -> None:
+def test_on_a_slow_network_a_loading_message_appears_before_the_scripts(open_page: OpenPage) -> None:
     page = open_page(is_own=True)
     network: CDPSession = page.context.new_cdp_session(page)
     network.send("Network.enable")

@@ -1,4 +1,4 @@
-"""What the explore page says while it waits, when there is nothing, when it fails, and when it has only a part."""
+"""The explore page's loading, empty, error and partial states."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
 
 
-def test_a_bad_selector_says_what_is_wrong(open_page: OpenPage) -> None:
-    page = open_page(expected=("400",))  # the refused request is an error on the console, and right so
+def test_an_invalid_selector_shows_the_error(open_page: OpenPage) -> None:
+    page = open_page(expected=("400",))  # the rejected request correctly logs a console error
     page.goto("/explore?query=%7Bservice_name%3D")
     expect(page.locator("#notices")).to_contain_text(re.compile("selector|expected", re.IGNORECASE))
     expect(page.locator("#notices .request-id").first).to_have_text(re.compile(r"\w+"))
     has_status(page, "failed")
-    expect(page.get_by_role("button", name=controls.RETRY)).to_have_count(0)  # the same would be refused again
+    expect(page.get_by_role("button", name=controls.RETRY)).to_have_count(0)  # a retry would be rejected again
     picture(page, "explore-bad-selector")
 
 
-def test_nothing_in_the_range_says_how_to_push(page: Page, cluster: Cluster) -> None:
+def test_an_empty_range_explains_how_to_push(page: Page, cluster: Cluster) -> None:
     explore(page, **{"from": "now-3d", "until": "now-2d"})
     expect(page.locator("#empty")).to_be_visible()
     expect(page.locator("pre code")).to_contain_text(f"127.0.0.1:{cluster.port}")
@@ -32,12 +32,12 @@ def test_nothing_in_the_range_says_how_to_push(page: Page, cluster: Cluster) -> 
     picture(page, "explore-empty")
 
 
-def test_no_profile_that_matches_says_what_to_do(page: Page) -> None:
+def test_a_selector_without_matches_suggests_what_to_do(page: Page) -> None:
     explore(page, query='{service_name="checkout", region="mars"}', type=CPU)
     expect(page.locator("#notices .notice.info")).to_be_visible()
 
 
-def test_a_failure_names_the_request_and_is_tried_again(open_page: OpenPage) -> None:
+def test_a_failure_shows_the_request_id_and_can_be_retried(open_page: OpenPage) -> None:
     page = open_page(expected=("500",))
     answer_with(
         page, "**/api/v1/flamegraph**", 500, json.dumps({"message": "Internal server error; see the server's log."})
@@ -53,7 +53,7 @@ def test_a_failure_names_the_request_and_is_tried_again(open_page: OpenPage) -> 
     expect(page.locator("#notices")).to_be_empty()
 
 
-def test_after_a_failed_refresh_the_old_picture_says_how_old_it_is(open_page: OpenPage) -> None:
+def test_after_a_failed_refresh_the_old_graph_shows_its_age(open_page: OpenPage) -> None:
     page = open_page(expected=("500",))
     explore(page, query=CHECKOUT, type=CPU)
     facts = page.locator("#facts").inner_text()
@@ -63,7 +63,7 @@ def test_after_a_failed_refresh_the_old_picture_says_how_old_it_is(open_page: Op
     assert page.locator("#facts").inner_text() == facts
 
 
-def test_a_part_of_an_answer_is_labelled_so(page: Page) -> None:
+def test_a_partial_result_is_labelled(page: Page) -> None:
     def without_an_ingester(route: Route) -> None:
         response = route.fetch()
         document = response.json()
@@ -77,7 +77,7 @@ def test_a_part_of_an_answer_is_labelled_so(page: Page) -> None:
     picture(page, "explore-partial")
 
 
-def test_what_takes_long_shows_its_time_and_can_be_cancelled(page: Page) -> None:
+def test_a_slow_query_shows_its_elapsed_time_and_can_be_cancelled(page: Page) -> None:
     held: list[Route] = []
     page.route("**/api/v1/flamegraph**", lambda route: held.append(route))
     answer_with(page, "**/api/v1/queries/*", 200, json.dumps({"blocks_read": 40, "blocks": 120}))
@@ -94,7 +94,7 @@ def test_what_takes_long_shows_its_time_and_can_be_cancelled(page: Page) -> None
     loaded(page)
 
 
-def test_an_answer_that_is_overtaken_is_not_shown(page: Page) -> None:
+def test_a_superseded_response_is_not_shown(page: Page) -> None:
     explore(page, query=CHECKOUT, type=CPU)
     held: list[Route] = []
     page.route(re.compile(r"/api/v1/flamegraph\?.*catalog"), lambda route: held.append(route))
@@ -107,7 +107,7 @@ def test_an_answer_that_is_overtaken_is_not_shown(page: Page) -> None:
     assert page.title().startswith("billing")
 
 
-def test_a_function_without_a_name_has_its_sandwich_and_is_searched_for(page: Page) -> None:
+def test_an_unnamed_function_has_a_sandwich_and_is_searchable(page: Page) -> None:
     answer = {
         "unit": "nanoseconds", "total": 4, "max_self": 3, "profiles": 1, "hidden": 0, "hidden_nodes": 0,
         "names": ["total", "main", ""], "levels": [[0, 4, 0, 0], [0, 4, 3, 1], [3, 1, 1, 2]],
@@ -125,7 +125,7 @@ def test_a_function_without_a_name_has_its_sandwich_and_is_searched_for(page: Pa
     expect(page.locator("#search-result")).to_have_text("1 function · 25.0 %")
 
 
-def test_a_name_from_a_profile_is_text(page: Page, cluster: Cluster) -> None:
+def test_a_name_from_a_profile_is_escaped(page: Page, cluster: Cluster) -> None:
     answer = {
         "unit": "nanoseconds", "total": 4, "max_self": 4, "profiles": 1, "hidden": 0, "hidden_nodes": 0,
         "names": ["total", "<img src=x onerror=alert(1)>"], "levels": [[0, 4, 0, 0], [0, 4, 4, 1]],

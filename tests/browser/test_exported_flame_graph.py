@@ -1,4 +1,4 @@
-"""The exported page in Chromium, opened from a file: it draws, tells, zooms and searches, and no name in it runs."""
+"""The exported page, opened from a file in Chromium, has a graph, tooltips, zoom and search, and executes no name."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.support.profiles.stack_model import build_profile, plain
 
 @pytest.fixture(scope="module")
 def page(browser: Browser) -> Iterator[Page]:
-    """A page that must not complain, ask anybody anything, or open a dialog."""
+    """A page that must not log errors, send requests or open a dialog."""
     opened = browser.new_page(viewport={"width": 1100, "height": 500})
     wrong: list[str] = []
     opened.on("console", lambda message: wrong.append(message.text) if message.type == "error" else None)
@@ -37,7 +37,7 @@ def show(page: Page, folder: Path, name: str, text: str) -> None:
     picture(page, f"export-{name}")
 
 
-def test_the_page_tells_zooms_and_searches(page: Page, tmp_path: Path) -> None:
+def test_the_page_has_tooltips_zoom_and_search(page: Page, tmp_path: Path) -> None:
     show(page, tmp_path, "page.html", flame_page(build_flamegraph(build_profile(STACKS), 0), CAPTION))
     canvas, told, found = page.locator("#canvas"), page.locator("#told"), page.locator("#found")
     canvas.hover(position={"x": 900, "y": 70})
@@ -51,11 +51,11 @@ def test_the_page_tells_zooms_and_searches(page: Page, tmp_path: Path) -> None:
     page.get_by_role("searchbox").fill("APP.")
     expect(found).to_have_text("2 functions, 85.6 %")
     picture(page, "export-page-search")
-    page.get_by_role("searchbox").fill("total")  # the root is no function
+    page.get_by_role("searchbox").fill("total")  # the root is not a function
     expect(found).to_have_text("0 functions, 0.0 %")
 
 
-def test_the_page_is_used_by_keys(page: Page, tmp_path: Path) -> None:
+def test_the_page_works_by_keyboard(page: Page, tmp_path: Path) -> None:
     show(page, tmp_path, "keys.html", flame_page(build_flamegraph(build_profile(STACKS), 0), CAPTION))
     page.locator("#host").focus()
     for key in ("ArrowDown", "ArrowDown", "ArrowRight"):
@@ -63,7 +63,7 @@ def test_the_page_is_used_by_keys(page: Page, tmp_path: Path) -> None:
     expect(page.locator("#told")).to_contain_text("net/http.serve: 2.5 s")
 
 
-def test_no_name_acts_in_a_page_or_a_drawing(page: Page, tmp_path: Path) -> None:
+def test_no_name_is_executed_in_the_html_or_svg_export(page: Page, tmp_path: Path) -> None:
     graph = build_flamegraph(build_profile([(plain("root", name), 1) for name in HOSTILE]), 0)
     show(page, tmp_path, "hostile.html", flame_page(graph, CAPTION))
     page.locator("#canvas").hover(position={"x": 500, "y": 50})

@@ -1,4 +1,4 @@
-"""The sandwich view tells of a function: its lines, its share of its service day by day, and by release."""
+"""The sandwich view shows a function's lines, and its share of its service by day and by release."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ DAY_MS = 86_400_000
 
 
 def history(shares: list[int]) -> str:
-    """Return an answer with a point a day, in percent, the last one today."""
+    """Return a response with one point per day, in percent, ending today."""
     today_ms = time.time_ns() // 1_000_000 // DAY_MS * DAY_MS
     start_ms = today_ms - (len(shares) - 1) * DAY_MS
     points = [
@@ -29,7 +29,7 @@ def history(shares: list[int]) -> str:
     return json.dumps({"unit": "nanoseconds", **span, "missing": [], "series": series})
 
 
-def test_its_share_is_told_and_drawn(page: Page) -> None:
+def test_the_share_of_a_function_is_stated_and_charted(page: Page) -> None:
     answer_with(page, "**/api/v1/history?**", 200, history([2] * 20 + [44] * 5))
     with page.expect_request("**/api/v1/history?**") as asked:
         explore(page, query=CHECKOUT, type=CPU, view="sandwich", fn="show_cart")
@@ -44,7 +44,7 @@ def test_its_share_is_told_and_drawn(page: Page) -> None:
     expect(caption).to_have_text(re.compile(r"show_cart[^%]*\b44\.0 %[^%]*$"))
 
 
-def test_its_lines_open_in_the_repository_and_releases_say_when_it_changed(open_page: OpenPage) -> None:
+def test_lines_link_to_the_repository_and_releases_show_when_the_share_changed(open_page: OpenPage) -> None:
     page = open_page(size=PHONE)
     url = "https://github.com/acme/shop/blob/3f2a9c1/cart.py#L14"
     line = {"file": "/srv/shop/cart.py", "line": 14, "self_value": 10, "total_value": 44, "url": url}
@@ -82,7 +82,7 @@ def test_its_lines_open_in_the_repository_and_releases_say_when_it_changed(open_
     assert violations(page, COLOURS) == []
 
 
-def test_a_refresh_does_not_ask_for_it_again_but_trying_again_does(open_page: OpenPage) -> None:
+def test_a_retry_reloads_the_history_but_a_refresh_does_not(open_page: OpenPage) -> None:
     page = open_page(expected=("500",))
     asked: list[str] = []
     page.on(
@@ -102,7 +102,7 @@ def test_a_refresh_does_not_ask_for_it_again_but_trying_again_does(open_page: Op
     assert len(asked) == 2
 
 
-def test_nothing_is_there_before_anything_is_stored(page: Page) -> None:
+def test_no_history_is_shown_before_anything_is_stored(page: Page) -> None:
     with page.expect_response("**/api/v1/history?**") as answered:
         explore(page, query=CHECKOUT, type=CPU, view="sandwich", fn="show_cart")
     assert answered.value.status == 200

@@ -1,4 +1,4 @@
-"""The inbox says whose functions are shown as addresses, whose agent may not see the work, and what helps."""
+"""The inbox lists binaries without symbols and agents that may miss work, with advice."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ ANSWERS = {
 
 
 def serve(route: Route) -> None:
-    """Answer in place of a server: the page's own markup and scripts, two binaries and two agents."""
+    """Respond in place of a server with the page's own markup and scripts, two binaries and two agents."""
     path = urlsplit(route.request.url).path
     if path == "/inbox":
         template = (ROOT / "templates" / "ingest" / "inbox.html").read_text(encoding="utf-8")
@@ -51,7 +51,7 @@ def serve(route: Route) -> None:
         route.fulfill(path=ROOT / path.lstrip("/"))
 
 
-def test_only_binaries_without_names_are_listed_and_their_names_are_text(browser: Browser) -> None:
+def test_only_binaries_without_symbols_are_listed_and_their_names_are_escaped(browser: Browser) -> None:
     page = browser.new_page()
     page.route("**/*", serve)  # nothing leaves the browser
     page.goto("http://127.0.0.1/inbox")
@@ -61,7 +61,7 @@ def test_only_binaries_without_names_are_listed_and_their_names_are_text(browser
     page.close()
 
 
-def test_services_are_listed_below_the_advice_that_they_share_and_known_faults_are_open(browser: Browser) -> None:
+def test_services_are_grouped_by_advice_and_known_faults_are_expanded(browser: Browser) -> None:
     page = browser.new_page()
     page.route("**/*", serve)
     page.goto("http://127.0.0.1/inbox")

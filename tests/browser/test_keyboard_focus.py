@@ -1,4 +1,4 @@
-"""Keys alone: what closes, goes or is drawn anew hands the focus on to where one was."""
+"""When an element closes, disappears or is re-rendered, the keyboard focus moves to a nearby element."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from tests.support.cluster.marked_profiles import push
 
 def test_a_row_of_the_inbox_keeps_the_focus_while_the_inbox_is_refreshed(page: Page, cluster: Cluster) -> None:
     assert push(cluster, b"no profile", {"service_name": "focus"}) == 400
-    page.goto("/inbox?show=rejected&service_name=focus")  # others push to the same cluster
+    page.goto("/inbox?show=rejected&service_name=focus")  # other tests push to the same cluster
     more = page.locator("#inbox summary").first
     more.press("Enter")
     expect(page.locator("#inbox details[open]")).to_have_count(1)
     more.evaluate("one => { one.dataset.old = 'yes'; }")
-    expect(page.locator("#inbox summary[data-old]")).to_have_count(0, timeout=30_000)  # it was drawn anew
+    expect(page.locator("#inbox summary[data-old]")).to_have_count(0, timeout=30_000)  # the row was re-rendered
     expect(more).to_be_focused()
 
 
@@ -32,21 +32,21 @@ def test_the_limits_keep_the_focus_while_they_are_refreshed(page: Page) -> None:
     expect(second).to_be_focused()
 
 
-def test_a_condition_that_is_taken_away_leaves_the_focus_among_the_labels(page: Page) -> None:
+def test_removing_a_matcher_leaves_the_focus_among_the_labels(page: Page) -> None:
     explore(page, query='{service_name="checkout", region="eu"}', type=CPU)
     page.get_by_role("button", name="Remove region = eu").press("Enter")
     loaded(page)
     assert page.evaluate("document.activeElement.closest('#labels') !== null")
 
 
-def test_steps_that_are_taken_back_leave_the_focus_at_the_graph(page: Page) -> None:
+def test_undoing_steps_leaves_the_focus_on_the_graph(page: Page) -> None:
     for button in (controls.UNDO, controls.ALL_FRAMES):
         explore(page, query=CHECKOUT, type=CPU, view="flame", steps='[{"kind": "collapse"}]')
         page.get_by_role("button", name=button, exact=True).press("Enter")
         expect(page.locator("#flame")).to_be_focused()
 
 
-def test_a_view_that_goes_hands_the_focus_to_the_one_that_comes(page: Page) -> None:
+def test_switching_views_moves_the_focus_to_the_new_view(page: Page) -> None:
     explore(page, query=CHECKOUT, type=CPU, view="flame")
     page.locator("#flame").press("2")
     expect(page.locator("#functions .function-grid")).to_be_focused()

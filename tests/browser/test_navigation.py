@@ -1,4 +1,4 @@
-"""Ordinary ways through the pages, against a real cluster: each ends where there is something to see."""
+"""Common navigation paths, against a real cluster. Each ends on a page with data."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ SIDES = {"left": "checkout", "right": "catalog"}
 SOME_PROFILES = re.compile(r"in [1-9]\d* profiles?")
 
 
-def test_a_service_without_the_type_that_is_shown_opens_with_one_that_it_has(page: Page) -> None:
+def test_a_service_without_the_current_type_opens_with_a_type_that_it_has(page: Page) -> None:
     explore(page, query=CHECKOUT, type=CPU)
     page.locator("#services .pick", has_text="storefront").click()
     has_state(page, query='{service_name="storefront"}', type=WALL)
@@ -28,7 +28,7 @@ def test_a_service_without_the_type_that_is_shown_opens_with_one_that_it_has(pag
 
 def test_the_page_opens_with_a_service_that_has_data_though_another_comes_first(page: Page) -> None:
     def with_an_old_one(route: Route) -> None:
-        """A service is listed while a part of what is stored overlaps the range; its profiles may lie before it."""
+        """A service is listed if one of its stored parts overlaps the range, even if its profiles are all older."""
         response = route.fetch()
         document = response.json()
         document["series"].append({"service_name": "a-night-job", "__profile_type__": CPU})
@@ -41,7 +41,7 @@ def test_the_page_opens_with_a_service_that_has_data_though_another_comes_first(
     expect(page.locator("#facts")).to_have_text(SOME_PROFILES)
 
 
-def test_the_menu_leads_to_what_was_looked_at(page: Page) -> None:
+def test_the_menu_returns_to_the_last_viewed_selection(page: Page) -> None:
     query = '{service_name="storefront"}'
     explore(page, query=query, type=WALL, **{"from": "now-30m"})
     menu = page.get_by_role("navigation", name="Pages")
@@ -58,8 +58,8 @@ def test_the_menu_leads_to_what_was_looked_at(page: Page) -> None:
     expect(page.locator("#facts")).to_have_text(SOME_PROFILES)
 
 
-def test_a_service_on_the_list_of_all_leads_to_its_graph(page: Page) -> None:
-    # The demo rolls 1.5.0 out and back by the clock, so page and API are asked about the same hour.
+def test_a_service_on_the_services_page_leads_to_its_graph(page: Page) -> None:
+    # The demo deploys and reverts 1.5.0 by the clock, so the page and the API must query the same hour.
     until_ms = time.time_ns() // 10**6
     hour = urlencode({"from": until_ms - 3_600_000, "until": until_ms})
     services = page.request.get(f"/api/v1/overview?{hour}").json()["services"]
@@ -75,7 +75,7 @@ def test_a_service_on_the_list_of_all_leads_to_its_graph(page: Page) -> None:
     expect(page.locator("#facts")).to_have_text(SOME_PROFILES)
 
 
-def test_table_tree_and_sandwich_are_of_the_frame_that_is_zoomed_on(page: Page) -> None:
+def test_table_tree_and_sandwich_follow_the_zoomed_frame(page: Page) -> None:
     name = "Billing.packInvoice"
     steps = json.dumps([{"kind": "zoom", "path": ["Billing.main", "Billing.invoiceOrder", name]}])
     explore(page, query='{service_name="billing"}', type=CPU, view="table", steps=steps, q="Billing", fn=name)
@@ -126,11 +126,11 @@ def test_a_comparison_reaches_back_as_far_as_the_limits_allow(page: Page) -> Non
     expect(page.get_by_role("button", name=controls.DAY_EARLIER)).to_be_visible()
 
 
-def test_two_queries_over_one_range_have_a_timeline_without_shade(page: Page) -> None:
+def test_two_queries_over_one_range_have_an_unshaded_timeline(page: Page) -> None:
     both = {f"{side}_query": f'{{service_name="{name}"}}' for side, name in SIDES.items()}
     page.goto(f"/diff?{urlencode({**both, 'left_from': 'now-1h', 'left_until': 'now', 'right_from': 'now-1h'})}")
     loaded(page)
     chart = page.locator("#timeline canvas")
     expect(chart).to_have_attribute("aria-valuetext", re.compile(r"\d:\d"))
-    # Where no line is: the profiles are of the last quarter of an hour.
+    # A point without a line, because the profiles cover only the last 15 minutes.
     assert chart.evaluate("(canvas) => canvas.getContext('2d').getImageData(canvas.width / 3, 25, 1, 1).data[3]") == 0

@@ -1,4 +1,4 @@
-"""The start page from waiting to green, its refusals in words, its snippets; and what the limits page says after."""
+"""The start page from waiting to success, its rejection messages and snippets, and the limits page afterwards."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ STACKS = b"main;work 90\nmain;rest 10\n"
 
 @pytest.fixture(scope="module")
 def empty(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """A database that nobody has sent anything."""
+    """An empty cluster."""
     if CHROMIUM is None:
         pytest.skip("no Chromium on this machine; install it or set PHLARE_CHROMIUM")
     one = ("--ingesters=1", "--zones=1", "--replication-factor=1")
@@ -28,7 +28,9 @@ def empty(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     made.kill_everything()
 
 
-def test_it_waits_tells_of_a_refusal_and_turns_green_when_a_profile_came(open_page: OpenPage, empty: Cluster) -> None:
+def test_the_start_page_waits_reports_a_rejection_and_turns_green_on_a_profile(
+    open_page: OpenPage, empty: Cluster
+) -> None:
     page = open_page(port=empty.port)
     page.goto("/start")
     expect(page.locator("#waiting")).to_have_text(re.compile(r" \d\d:\d\d:\d\d$"))
@@ -45,7 +47,7 @@ def test_it_waits_tells_of_a_refusal_and_turns_green_when_a_profile_came(open_pa
     expect(page).to_have_url(re.compile("explore.*shop"))
 
 
-def test_the_limits_page_counts_what_was_stored_and_what_was_refused(open_page: OpenPage, empty: Cluster) -> None:
+def test_the_limits_page_counts_stored_and_rejected_profiles(open_page: OpenPage, empty: Cluster) -> None:
     page = open_page(port=empty.port)
     assert empty.request("POST", "/api/v1/profiles?__name__=process_cpu&service_name=broken", b"no profile")[0] == 400
     page.goto("/limits")
@@ -66,7 +68,7 @@ def test_a_demo_profile_is_sent_by_a_button(open_page: OpenPage, empty: Cluster)
     expect(page.locator("#received .ok", has_text="demo")).to_be_visible(timeout=20_000)
 
 
-def test_why_a_button_did_nothing_stays_to_be_read(open_page: OpenPage, empty: Cluster) -> None:
+def test_the_error_of_a_failed_button_stays_visible(open_page: OpenPage, empty: Cluster) -> None:
     page = open_page(port=empty.port, expected=("503",))
     answer_with(
         page, "**/api/v1/upload**", 503, '{"message": "No ingester is ACTIVE.", "reason": "ingester_unavailable"}'
@@ -74,7 +76,7 @@ def test_why_a_button_did_nothing_stays_to_be_read(open_page: OpenPage, empty: C
     page.goto("/start")
     page.get_by_role("button", name=controls.SEND_DEMO).click()
     expect(page.locator("#outcome")).to_contain_text("No ingester is ACTIVE.")
-    for _ in range(2):  # what has come is read again meanwhile
+    for _ in range(2):  # the page polls for new pushes meanwhile
         page.wait_for_event("requestfinished", lambda one: "/api/v1/inbox" in one.url)
     expect(page.locator("#outcome")).to_contain_text("No ingester is ACTIVE.")
     page.unroute("**/api/v1/upload**")
@@ -82,7 +84,7 @@ def test_why_a_button_did_nothing_stays_to_be_read(open_page: OpenPage, empty: C
     expect(page.locator("#outcome")).to_be_empty(timeout=20_000)
 
 
-def test_snippets_name_this_server_and_nothing_that_it_does_not_ask_for(page: Page, cluster: Cluster) -> None:
+def test_snippets_name_this_server_and_omit_credentials_that_it_does_not_need(page: Page, cluster: Cluster) -> None:
     page.goto("/start")
     for name in ("Python", "Django", "Go", "Node", "Java", "Ruby", "Rust", ".NET", "OpenTelemetry", "Alloy", "curl"):
         page.get_by_role("tab", name=name, exact=True).click()

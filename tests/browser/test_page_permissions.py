@@ -1,4 +1,4 @@
-"""Signing in, the switch of tenants, and a start page that makes tokens for those who may and no button for others."""
+"""Signing in, switching tenants, and a start page that offers token creation only to authorized users."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ for name, roles in {"ada": {"team-a": "admin", "team-b": "member"}, "eve": {"tea
 
 @pytest.fixture(scope="module")
 def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """A database that asks who one is, with two tenants and two users."""
+    """A cluster with access control, two tenants and two users."""
     if CHROMIUM is None:
         pytest.skip("no Chromium on this machine; install it or set PHLARE_CHROMIUM")
     made = Cluster(
@@ -35,7 +35,7 @@ def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         environment={
             "PHLARE_ACCESS_ENABLED": "1",
             "PHLARE_MULTITENANCY_ENABLED": "1",
-            "PHLARE_ALERTMANAGER_URL": f"http://ops:right@127.0.0.1:{free_port()}",  # nobody is there
+            "PHLARE_ALERTMANAGER_URL": f"http://ops:right@127.0.0.1:{free_port()}",  # no user is signed in
         },
     )
     made.start()
@@ -53,9 +53,7 @@ def sign_in(page: Page, name: str, path: str) -> None:
     expect(page.get_by_role("button", name=controls.SIGN_OUT)).to_be_visible()
 
 
-def test_an_administrator_makes_a_token_with_which_the_first_profile_comes(
-    open_page: OpenPage, guarded: Cluster
-) -> None:
+def test_an_administrator_creates_a_token_that_pushes_the_first_profile(open_page: OpenPage, guarded: Cluster) -> None:
     page = open_page(port=guarded.port)
     sign_in(page, "ada", "/start?tenant=team-a")
     page.get_by_role("button", name=controls.CREATE_TOKEN).click()
@@ -74,7 +72,7 @@ def test_an_administrator_makes_a_token_with_which_the_first_profile_comes(
     expect(page.locator("#received .ok")).to_contain_text("shop", timeout=30_000)
 
 
-def test_the_tenant_is_switched_in_the_bar_and_goes_along(open_page: OpenPage, guarded: Cluster) -> None:
+def test_the_tenant_is_switched_in_the_bar_and_persists_across_pages(open_page: OpenPage, guarded: Cluster) -> None:
     page = open_page(port=guarded.port)
     sign_in(page, "ada", "/limits?tenant=team-a")
     expect(page.locator("#figures")).to_contain_text("team-a")
@@ -88,7 +86,7 @@ def test_the_tenant_is_switched_in_the_bar_and_goes_along(open_page: OpenPage, g
     expect(page.locator("#empty section")).to_be_visible()
 
 
-def test_a_switch_in_another_tab_leaves_a_page_with_its_tenant(open_page: OpenPage, guarded: Cluster) -> None:
+def test_switching_tenants_in_another_tab_does_not_affect_an_open_page(open_page: OpenPage, guarded: Cluster) -> None:
     page = open_page(port=guarded.port)
     sign_in(page, "ada", "/limits?tenant=team-a")
     page.get_by_role("combobox", name="Tenant").fill("team-b")
@@ -96,19 +94,19 @@ def test_a_switch_in_another_tab_leaves_a_page_with_its_tenant(open_page: OpenPa
     expect(page).to_have_url(re.compile("tenant=team-b"))
     with page.expect_popup() as opened:
         page.evaluate("window.open('/limits')")
-    other = opened.value  # of the session's tenant, which the address names from then on
+    other = opened.value  # of the session's tenant, which is then added to the URL
     expect(other).to_have_url(re.compile("tenant=team-b"))
     expect(other.locator("#figures")).to_contain_text("team-b")
     page.get_by_role("combobox", name="Tenant").fill("team-a")
     page.keyboard.press("Enter")
     expect(page.locator("#figures")).to_contain_text("team-a")
     with other.expect_response(lambda response: "/api/v1/limits" in response.url, timeout=60_000) as again:
-        other.bring_to_front()  # it is read every ten seconds while it is seen
+        other.bring_to_front()  # the page polls every ten seconds while it is visible
     assert again.value.json()["tenant"] == "team-b"
     expect(other.locator("#figures")).to_contain_text("team-b")
 
 
-def test_a_reader_sees_no_button_that_would_be_refused(open_page: OpenPage, guarded: Cluster) -> None:
+def test_a_reader_sees_no_button_for_a_forbidden_action(open_page: OpenPage, guarded: Cluster) -> None:
     page = open_page(port=guarded.port)
     sign_in(page, "eve", "/start?tenant=team-a")
     expect(page.locator("#token-hint")).to_be_visible()
@@ -119,11 +117,11 @@ def test_a_reader_sees_no_button_that_would_be_refused(open_page: OpenPage, guar
     expect(page.get_by_role("heading", name=controls.SIGN_IN)).to_be_visible()
 
 
-def test_who_may_change_rules_tests_who_is_told_of_alerts(open_page: OpenPage, guarded: Cluster) -> None:
+def test_a_user_who_may_change_rules_can_test_receivers(open_page: OpenPage, guarded: Cluster) -> None:
     page = open_page(port=guarded.port)
     sign_in(page, "ada", "/alerts?tenant=team-a")
     test = page.get_by_role("button", name="Test alertmanager")
-    expect(test).to_be_visible(timeout=60_000)  # a worker has to name it after the start
+    expect(test).to_be_visible(timeout=60_000)  # a worker must announce the receiver after the start
     test.click()
     expect(page.locator("#outcome")).to_contain_text(
         "alertmanager: The receiver cannot be reached: Connection refused."
@@ -147,7 +145,7 @@ def sign_in_elsewhere(page: Page, name: str) -> None:
     assert page.request.post("/accounts/login/", form=form, max_redirects=0).status == 302
 
 
-def test_a_session_that_ends_says_so_and_what_was_open_goes_on_after_the_next(
+def test_an_expired_session_is_reported_and_the_page_resumes_after_signing_in(
     open_page: OpenPage, guarded: Cluster
 ) -> None:
     page = open_page(port=guarded.port, expected=("401", "403"))
@@ -163,7 +161,7 @@ def test_a_session_that_ends_says_so_and_what_was_open_goes_on_after_the_next(
     expect(page.locator("#file-list")).to_contain_text("collapsed")
 
 
-def test_somebody_with_several_tenants_is_asked_for_one(open_page: OpenPage, guarded: Cluster) -> None:
+def test_a_user_with_several_tenants_must_choose_one(open_page: OpenPage, guarded: Cluster) -> None:
     page = open_page(port=guarded.port, expected=("401",))
     sign_in(page, "ada", "/limits")
     page.locator("#notices").get_by_role("button", name="Select tenant").click()

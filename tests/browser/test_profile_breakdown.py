@@ -1,4 +1,4 @@
-"""An area of the heatmap, libraries, values side by side, source lines in Diff, and a file in the order of time."""
+"""Heatmap areas, libraries, side-by-side values, source lines in Diff, and a file's flame chart."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ def state_of(page: Page) -> dict[str, str]:
 
 
 def point(page: Page, chart: Locator, right: float, down: float) -> None:
-    """Move the pointer to a place of a chart, in parts of its size."""
+    """Move the pointer to a position in a chart, given in fractions of its size."""
     box = chart.bounding_box()
     assert box is not None
     page.mouse.move(box["x"] + right * box["width"], box["y"] + down * box["height"], steps=2)
 
 
-def test_an_area_of_the_heatmap_has_the_flame_graph_of_the_profiles_counted_there(page: Page, cluster: Cluster) -> None:
+def test_a_heatmap_area_shows_the_flame_graph_of_its_profiles(page: Page, cluster: Cluster) -> None:
     explore(page, query=CHECKOUT, type=CPU, chart="profiles")
     chart = page.locator("#heatmap canvas")
     point(page, chart, 0.1, 0.02)
@@ -63,7 +63,7 @@ def test_libraries_are_hidden_focused_on_and_grouped(page: Page) -> None:
     expect(table).not_to_contain_text("raw_decode")
     page.get_by_role("button", name="Focus random").click()
     page.get_by_label("Group frames by this list").check()
-    # Until the answer comes, the table has several functions of that library.
+    # Until the response arrives, the table has several functions of that library.
     expect(table.get_by_role("row").filter(has_text="random")).to_have_text([re.compile(r"100\.0 %")])
     has_state(page, hide="library:json", focus="library:random", frames="library")
     picture(page, "explore-libraries")
@@ -76,7 +76,9 @@ def test_libraries_are_hidden_focused_on_and_grouped(page: Page) -> None:
     expect(table).to_contain_text("raw_decode")
 
 
-def test_three_values_stand_side_by_side_and_a_row_leads_to_its_lines(open_page: OpenPage, cluster: Cluster) -> None:
+def test_three_values_are_shown_side_by_side_and_a_row_leads_to_its_lines(
+    open_page: OpenPage, cluster: Cluster
+) -> None:
     page = open_page("light", PHONE)
     explore(page, query=CHECKOUT, type=CPU)
     page.get_by_role("button", name=controls.SIDE_BY_SIDE).click()
@@ -84,7 +86,8 @@ def test_three_values_stand_side_by_side_and_a_row_leads_to_its_lines(open_page:
     page.get_by_label("Compare by").select_option("route")
     expect(page.locator("#across figcaption")).to_have_text(["/cart", "/checkout", "/search"])
     rows = page.locator("#across tbody tr")
-    expect(rows.first).to_contain_text(re.compile("search_products|place_order"))  # each is nearly all of one route
+    # each accounts for nearly all of one route
+    expect(rows.first).to_contain_text(re.compile("search_products|place_order"))
     row = rows.filter(has_text="search_products")
     top = api(cluster, "top", query=CPU + '{service_name="checkout", route="/search"}')
     share = next(one["total"] for one in top["functions"] if one["name"] == "search_products") / top["total"]
@@ -106,7 +109,7 @@ def test_headline_and_rows_of_a_diff_lead_to_the_lines_of_each_side(open_page: O
     page.goto(f"/diff?{urlencode(RELEASES)}")
     row = page.locator(".changes tbody tr", has_text="load_tax_rate")
     headline = page.locator("#cause").get_by_role("button", name="load_tax_rate")
-    expect(headline).to_be_visible()  # the table is drawn anew with it
+    expect(headline).to_be_visible()  # this also re-renders the table
     expect(row.locator("th, td")).to_have_count(7)
     for cell in row.locator("th, td").all():
         box = cell.bounding_box()
@@ -128,9 +131,9 @@ def test_headline_and_rows_of_a_diff_lead_to_the_lines_of_each_side(open_page: O
     expect(page.locator(".sandwich-heading")).to_contain_text("json")
 
 
-def test_width_is_explained_until_that_is_closed_and_the_pointer_moves_nothing(open_page: OpenPage) -> None:
+def test_the_width_hint_stays_until_closed_and_hovering_shifts_no_layout(open_page: OpenPage) -> None:
     page = open_page("light", PHONE)
-    # Bars of an hour are shorter than the time between two profiles: the pointer would meet every second one empty.
+    # Over an hour, bars are shorter than the interval between profiles, so every second bar would be empty.
     explore(page, query=CHECKOUT, type=CPU, **{"from": "now-3h"})
     expect(page.get_by_role("list", name="Releases")).to_be_visible()
     expect(page.locator("#labels")).to_contain_text("region")
@@ -147,7 +150,7 @@ def test_width_is_explained_until_that_is_closed_and_the_pointer_moves_nothing(o
     expect(page.get_by_text("Each bar is a function")).to_be_hidden()
 
 
-def test_a_file_is_seen_in_the_order_of_time_by_thread(page: Page) -> None:
+def test_a_file_is_shown_as_a_flame_chart_per_thread(page: Page) -> None:
     calls = [("main", 0, 1000, 1), ("query", 100, 100, 1), ("query", 600, 300, 1), ("flush", 500, 200, 2)]
     events = [
         {"ph": "X", "name": name, "pid": 1, "tid": thread, "ts": 1000 * start_ms, "dur": 1000 * length_ms}

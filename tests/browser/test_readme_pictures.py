@@ -1,4 +1,4 @@
-"""The views that the README shows, with something in each of them."""
+"""The views that the README shows, each with data."""
 
 from __future__ import annotations
 
@@ -27,7 +27,9 @@ SIDES = {
         ("diff", f"/diff?{urlencode(SIDES)}", "text=load_tax_rate is new", "loaded"),
     ],
 )
-def test_a_view_has_what_it_is_about(open_page: OpenPage, name: str, address: str, shown: str, status: str) -> None:
+def test_each_readme_view_shows_its_subject(
+    open_page: OpenPage, name: str, address: str, shown: str, status: str
+) -> None:
     page = open_page()
     page.goto(address)
     has_status(page, status)

@@ -1,6 +1,6 @@
-"""Profiles of other people's profilers: what the pages show is what the API says, and what an independent reader says.
+"""For third-party profiles, the pages match both the API and an independent reader.
 
-The files are those of ``PHLARE_CORPUS_DIR``; ``expected.json`` beside them is the reader's.
+The files are in ``PHLARE_CORPUS_DIR``, and ``expected.json`` there has the reader's results.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
 pytestmark = pytest.mark.skipif(NODE is None, reason="no node on this machine; install Node 20 or later")
 
 SPACE = "memory:inuse_space:bytes:space:bytes"
-#: Files, the profile type that is looked at, and the type of value it is in the file.
+#: Each file, the profile type to view, and the corresponding sample type in the file.
 FILES = {
     "go_cpu.pb.gz": (CPU, "cpu"),
     "go_heap_small.pb.gz": ("memory:alloc_space:bytes:space:bytes", "alloc_space"),
@@ -34,7 +34,7 @@ FILES = {
     "1644509272337470000.pb.gz": (SPACE, "inuse_space"),
     "1644509299337903000.pb.gz": (SPACE, "inuse_space"),
 }
-#: Go's runtime cut its stacks; they get their roots back, so totals by function are other ones than the reader's.
+#: Go's runtime truncated this file's stacks. We restore their roots, so totals by function differ from the reader's.
 REPAIRED = {"go_heap_small.pb.gz"}
 ALL_TIME = {"from": 1_262_304_000_000, "until": 4_102_444_800_000}  # 2010 to 2100 in ms
 
@@ -72,13 +72,13 @@ def cluster(corpus_dir: Path, reader: dict[str, Any], tmp_path_factory: pytest.T
 
 @pytest.fixture(scope="module")
 def reader(corpus_dir: Path) -> dict[str, Any]:
-    """What the independent reader says."""
+    """The independent reader's results."""
     said: dict[str, Any] = json.loads((corpus_dir / "expected.json").read_text("utf-8"))
     return said
 
 
 @pytest.mark.parametrize("file", FILES)
-def test_self_and_total_of_the_ten_largest_functions(
+def test_self_and_total_of_the_ten_largest_functions_are_correct(
     page: Page, cluster: Cluster, reader: dict[str, Any], tmp_path: Path, file: str
 ) -> None:
     profile_type, value_type = FILES[file]
@@ -93,7 +93,7 @@ def test_self_and_total_of_the_ten_largest_functions(
     expect_functions(page, {**top, "functions": top["functions"][:10]}, tmp_path)
 
 
-def test_the_difference_of_two_has_the_numbers_of_each(page: Page, cluster: Cluster) -> None:
+def test_a_diff_of_two_profiles_has_the_figures_of_each(page: Page, cluster: Cluster) -> None:
     left, right = (file for file, (profile_type, _) in FILES.items() if profile_type == SPACE)
     sides = {"left": query_of(left), "right": query_of(right)}
     tops = {

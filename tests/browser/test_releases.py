@@ -32,7 +32,7 @@ RELEASES |= {"left_query": '{version="1.4.0"}', "right_query": '{version="1.5.0"
 
 
 @pytest.mark.parametrize("size", [(1440, 900), PHONE], ids=["wide", "phone"])
-def test_one_click_from_explore_names_what_a_release_made_slower(open_page: OpenPage, size: tuple[int, int]) -> None:
+def test_one_click_from_explore_shows_the_regression_of_a_release(open_page: OpenPage, size: tuple[int, int]) -> None:
     page = open_page("light", size)
     page.goto("/explore")
     link = page.get_by_role("list", name="Releases").get_by_role("link", name="Compare 1.5.0 with 1.4.0").first
@@ -47,7 +47,7 @@ def test_one_click_from_explore_names_what_a_release_made_slower(open_page: Open
     assert violations(page) == []
 
 
-def test_what_may_be_chance_is_grey_in_the_table(page: Page) -> None:
+def test_insignificant_changes_are_grey_in_the_table(page: Page) -> None:
     answer_with(page, "**/api/v1/compare?**", 200, json.dumps(FOUND))
     page.goto(f"/diff?{urlencode(RELEASES)}")
     expect(page.locator("#cause")).to_have_text(FOUND["sentence"])
@@ -57,7 +57,7 @@ def test_what_may_be_chance_is_grey_in_the_table(page: Page) -> None:
     assert violations(page) == []
 
 
-def test_without_the_sentence_the_comparison_is_complete(open_page: OpenPage) -> None:
+def test_the_comparison_is_complete_without_the_summary(open_page: OpenPage) -> None:
     page = open_page(expected=("503",))
     answer_with(page, "**/api/v1/compare?**", 503, '{"message": "No ingester answers."}')
     page.goto(f"/diff?{urlencode(RELEASES)}")

@@ -16,7 +16,7 @@ from tests.support.browser.explore_page import CHECKOUT, CPU, explore
 
 @pytest.fixture
 def offline(browser: Browser) -> Iterator[Page]:
-    """A phone without network and without JavaScript, on which a page asks for nothing but itself."""
+    """A phone without network and without JavaScript, on which a page must request no other resource."""
     page = browser.new_page(offline=True, java_script_enabled=False, viewport={"width": 390, "height": 844})
     asked: list[str] = []
     page.on("request", lambda one: asked.append(one.url))

@@ -1,4 +1,4 @@
-"""The ring page on documents of rings that are large, empty, alone, too few, starting, or not to be read."""
+"""The ring page for rings that are large, empty, single, too small, starting or unreadable."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_thirty_two_ingesters_of_512_tokens_are_drawn(open_page: OpenPage) -> No
     assert colours >= 32
 
 
-def test_the_table_has_the_same_ingesters_and_the_address_says_so(open_page: OpenPage) -> None:
+def test_the_table_view_has_the_same_ingesters_and_is_stored_in_the_url(open_page: OpenPage) -> None:
     page = open_ring(open_page(size=(1440, 960)), ring_document(large()))
     page.get_by_role("button", name=controls.TABLE).click()
     expect(page).to_have_url(re.compile("view=table"))
@@ -90,7 +90,7 @@ def test_an_ingester_keeps_its_colour_while_others_come_and_go(open_page: OpenPa
         assert all(now[name] == colour for name, colour in before.items() if name in now)
 
 
-def test_whether_uploads_go_well_is_said_and_what_fails_is_marked(open_page: OpenPage) -> None:
+def test_upload_status_is_shown_and_failures_are_marked(open_page: OpenPage) -> None:
     said = {
         "i001": {"is_upload_failing": True, "last_error": "StorageError: the bucket is away"},
         "i002": {"is_upload_failing": True, "last_upload_seconds": None},
@@ -109,7 +109,7 @@ def test_whether_uploads_go_well_is_said_and_what_fails_is_marked(open_page: Ope
     expect(page.locator("#figures")).to_contain_text("482/s")
 
 
-def test_tokens_are_listed_when_asked_for(open_page: OpenPage) -> None:
+def test_tokens_are_listed_on_request(open_page: OpenPage) -> None:
     page = open_ring(open_page(), ring_document(snapshot(random_ring(3, tokens=16))), "?tokens=true")
     expect(page.get_by_text("i000: 16 tokens")).to_be_visible()
     expect(page.locator(".token-list").first).to_have_text(re.compile(r"^\d+( \d+){15}$"))
@@ -132,19 +132,19 @@ def test_tokens_are_listed_when_asked_for(open_page: OpenPage) -> None:
         ),
     ],
 )
-def test_what_fails_now_is_said_in_a_sentence(open_page: OpenPage, name: str, ring: Snapshot, sentence: str) -> None:
+def test_current_failures_are_summarized(open_page: OpenPage, name: str, ring: Snapshot, sentence: str) -> None:
     page = open_ring(open_page(), ring_document(ring))
     expect(page.get_by_role("alert")).to_contain_text(sentence)
     picture(page, f"ring-{name}")
 
 
-def test_an_empty_ring_says_how_one_starts(open_page: OpenPage) -> None:
+def test_an_empty_ring_explains_how_to_start_an_ingester(open_page: OpenPage) -> None:
     page = open_ring(open_page(), ring_document(snapshot([])))
     expect(page.locator("#members article")).to_have_count(0)
     expect(page.locator("#members pre")).to_have_text("make up")
 
 
-def test_states_are_words_and_ages_change_colour_before_they_are_lost(open_page: OpenPage) -> None:
+def test_states_are_text_and_heartbeat_ages_change_colour_before_the_timeout(open_page: OpenPage) -> None:
     half_late = instance("late", (10,), heartbeat_ms=1_000_000_000 - 40_000)
     members = [
         instance("fine", (1,)), half_late, instance("gone", (20,), "S"), instance("joins", (30,), "J"),
@@ -165,7 +165,7 @@ def test_states_are_words_and_ages_change_colour_before_they_are_lost(open_page:
     picture(page, "ring-states")
 
 
-def test_the_last_known_ring_is_grey_while_redis_is_away_and_says_since_when(open_page: OpenPage) -> None:
+def test_while_redis_is_unavailable_the_last_ring_is_grey_and_dated(open_page: OpenPage) -> None:
     page = open_ring(open_page(), ring_document(snapshot(random_ring(3)), stale_seconds=42))
     expect(page.get_by_role("alert")).to_contain_text("Redis does not respond")
     has_status(page, "stale")
@@ -175,7 +175,7 @@ def test_the_last_known_ring_is_grey_while_redis_is_away_and_says_since_when(ope
     picture(page, "ring-redis-away")
 
 
-def test_a_server_that_fails_leaves_the_last_ring_with_its_age_and_a_way_to_ask_again(open_page: OpenPage) -> None:
+def test_a_server_failure_leaves_the_last_ring_with_its_age_and_a_retry_button(open_page: OpenPage) -> None:
     page = open_page(expected=("503",))
     document = ring_document(snapshot(random_ring(3)))
     open_ring(page, document)
@@ -201,7 +201,7 @@ def test_a_server_that_fails_leaves_the_last_ring_with_its_age_and_a_way_to_ask_
     expect(page.locator("#notices")).not_to_contain_text("Not now.")
 
 
-def test_a_first_request_that_fails_says_so(open_page: OpenPage) -> None:
+def test_a_failed_first_request_is_reported(open_page: OpenPage) -> None:
     page = open_page(expected=("503",))
     page.route("**/api/v1/ring", lambda route: route.fulfill(status=503, json={"message": "Not now."}))
     page.goto("/ring")
@@ -210,7 +210,7 @@ def test_a_first_request_that_fails_says_so(open_page: OpenPage) -> None:
     expect(page.locator("#waiting")).to_be_empty()
 
 
-def test_nothing_is_asked_while_the_page_is_hidden(open_page: OpenPage) -> None:
+def test_a_hidden_page_sends_no_requests(open_page: OpenPage) -> None:
     page = open_page()
     asked: list[str] = []
     page.on("request", lambda one: asked.append(one.url) if one.url.endswith("/api/v1/ring") else None)
@@ -230,14 +230,14 @@ def test_nothing_is_asked_while_the_page_is_hidden(open_page: OpenPage) -> None:
     has_status(page, "live")
 
 
-def test_somebody_who_is_not_staff_sees_no_buttons_to_act(open_page: OpenPage) -> None:
+def test_a_user_who_is_not_staff_sees_no_action_buttons(open_page: OpenPage) -> None:
     page = open_ring(open_page(), ring_document(snapshot(random_ring(3))))
     expect(page.locator("main").get_by_role("link", name=controls.SIGN_IN)).to_be_visible()
     expect(page.locator(".actions, #confirm")).to_have_count(0)
 
 
 @pytest.mark.parametrize("query", ["", "?view=table", "?group=zone"])
-def test_it_fits(open_page: OpenPage, query: str) -> None:
+def test_the_ring_page_fits_the_screen(open_page: OpenPage, query: str) -> None:
     page = open_ring(open_page(size=PHONE), ring_document(large()), query)
     expect(page.locator("article, .members tbody tr")).to_have_count(32)
     for size in (PHONE, HUGE):

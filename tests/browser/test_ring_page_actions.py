@@ -1,4 +1,6 @@
-"""The ring page of staff on a real cluster whose processes are halted and killed: seen, acted on, by keyboard."""
+"""The staff's ring page on a real cluster whose processes are suspended and killed: display, actions and
+keyboard use.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +33,7 @@ def cluster(harmed_cluster: Cluster) -> Cluster:
 
 
 def signed_in(page: Page) -> Page:
-    """Go to the ring page by way of its own link to sign in."""
+    """Open the ring page through its own sign-in link."""
     page.goto("/ring")
     page.locator("main").get_by_role("link", name=controls.SIGN_IN).click()
     expect(page.get_by_text("phlareweb createsuperuser")).to_be_visible()
@@ -48,13 +50,15 @@ def card(page: Page, instance: str) -> Locator:
 
 
 def act(page: Page, instance: str, name: str) -> Locator:
-    """Press a button of a card; returns the dialog that asks."""
+    """Press a button on a card, and return the confirmation dialog."""
     card(page, instance).get_by_role("button", name=name).click()
     return page.get_by_role("dialog")
 
 
 @pytest.mark.parametrize("theme", ["dark", "light"])
-def test_an_action_asks_first_shows_what_came_of_it_and_is_audited_on_the_card(open_page: OpenPage, theme: str) -> None:
+def test_an_action_needs_confirmation_shows_its_result_and_is_audited_on_the_card(
+    open_page: OpenPage, theme: str
+) -> None:
     page = signed_in(open_page(theme=theme, expected=("404",)))
     dialog = act(page, "ingester-1", controls.READ_ONLY)
     expect(dialog).to_contain_text("ingester-1")
@@ -83,7 +87,7 @@ def test_an_action_asks_first_shows_what_came_of_it_and_is_audited_on_the_card(o
     picture(page, f"ring-staff-{theme}")
 
 
-def test_everything_is_done_by_keyboard_alone(open_page: OpenPage, cluster: Cluster) -> None:
+def test_everything_works_by_keyboard(open_page: OpenPage, cluster: Cluster) -> None:
     page = signed_in(open_page(expected=("404",)))
     assert cluster.request("POST", "/ingest?name=web&format=folded", b"main;work 5\n")[0] == 200
     expect(card(page, "ingester-2")).to_contain_text(re.compile(r"\d[\d.]* profiles/s"))
@@ -109,7 +113,7 @@ def test_everything_is_done_by_keyboard_alone(open_page: OpenPage, cluster: Clus
     expect(card(page, "ingester-2")).to_contain_text(re.compile(r"Last upload\d.* ago ✓"))
 
 
-def test_the_owners_of_a_series_are_those_of_the_api_and_a_link_shows_them(
+def test_the_owners_of_a_series_match_the_api_and_are_restored_from_a_link(
     open_page: OpenPage, cluster: Cluster
 ) -> None:
     page = open_page()
@@ -133,20 +137,20 @@ def test_the_owners_of_a_series_are_those_of_the_api_and_a_link_shows_them(
     expect(result).to_be_empty()
 
 
-def test_what_is_no_series_is_said_beside_the_field(open_page: OpenPage) -> None:
+def test_an_invalid_series_is_reported_at_its_field(open_page: OpenPage) -> None:
     page = open_page(expected=("400",))
     page.goto("/ring?series=%7Bservice_name%3D%22web%22%7D")
     expect(page.locator("#lookup-notices")).to_contain_text("__name__")
 
 
-def test_a_halted_ingester_grows_old_its_queue_waits_and_it_is_forgotten_by_its_name(
+def test_a_suspended_ingester_goes_stale_builds_a_queue_and_is_forgotten_by_name(
     open_page: OpenPage, cluster: Cluster
 ) -> None:
     page = signed_in(open_page(expected=("404", "409")))
     two = card(page, "ingester-2")
     expect(two.get_by_role("button", name=controls.FORGET)).to_be_disabled()
     with cluster.halted("ingester-2"):
-        for _ in range(3):  # one message may be with the halted process already
+        for _ in range(3):  # the suspended process may already hold one message
             assert cluster.request("POST", "/ingest?name=web&format=folded", b"main;work 7\n")[0] == 200
         expect(two).to_contain_text(re.compile(r"Queue\d · oldest \d"), timeout=LONG_MS)
         expect(two.get_by_role("heading")).to_have_text("ingester-2UNHEALTHY", timeout=LONG_MS)
@@ -173,7 +177,7 @@ def test_a_halted_ingester_grows_old_its_queue_waits_and_it_is_forgotten_by_its_
     expect(two.get_by_role("heading")).to_have_text("ingester-2ACTIVE", timeout=LONG_MS)
 
 
-def test_an_ingester_that_was_shut_down_is_offered_and_comes_back(open_page: OpenPage) -> None:
+def test_an_ingester_that_was_shut_down_can_be_restarted(open_page: OpenPage) -> None:
     page = signed_in(open_page(expected=("404",)))
     act(page, "ingester-0", controls.SHUT_DOWN).get_by_role("button", name=controls.SHUT_DOWN).click()
     expect(page.locator("article")).to_have_count(2, timeout=LONG_MS)
@@ -185,7 +189,7 @@ def test_an_ingester_that_was_shut_down_is_offered_and_comes_back(open_page: Ope
     expect(left).to_be_hidden()
 
 
-def test_a_killed_ingester_is_seen_to_come_back(open_page: OpenPage, cluster: Cluster) -> None:
+def test_a_killed_ingester_is_shown_returning(open_page: OpenPage, cluster: Cluster) -> None:
     page = open_page()
     page.goto("/ring")
     expect(page.locator("article")).to_have_count(3)
@@ -197,7 +201,7 @@ def test_a_killed_ingester_is_seen_to_come_back(open_page: OpenPage, cluster: Cl
     expect(card(page, "ingester-1").get_by_role("heading")).to_have_text("ingester-1ACTIVE", timeout=LONG_MS)
 
 
-def test_while_redis_hangs_the_last_ring_stays_grey_and_it_recovers(open_page: OpenPage, cluster: Cluster) -> None:
+def test_while_redis_hangs_the_last_ring_stays_grey_and_then_recovers(open_page: OpenPage, cluster: Cluster) -> None:
     page = open_page(expected=("503", "504"))
     page.goto("/ring")
     has_status(page, "live")

@@ -1,4 +1,4 @@
-"""The pages about all services: typing filters them, and each row leads on, as far as the lines of the source."""
+"""The services and libraries pages. Typing filters them, and each row links onwards, down to source lines."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_a_function_of_all_services_leads_to_its_lines(page: Page) -> None:
     expect(page.locator("#lines")).to_contain_text("python_checkout/app.py")
 
 
-def test_services_are_filtered_by_typing_and_stay_so_in_another_order(page: Page) -> None:
+def test_the_service_filter_persists_when_the_sort_order_changes(page: Page) -> None:
     page.goto("/overview")
     for name in screens(page):
         picture(page, f"services-{name}")

@@ -1,4 +1,4 @@
-"""Inbox, limits and status go on asking: what they show when the server is away is called old, and is renewed after."""
+"""Inbox, limits and status poll the server. Their data is marked stale during an outage and refreshed afterwards."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.support.cluster.cluster import Cluster, wait_for
 PATIENCE_MS = 60_000
 AWAY = '{"message": "Redis cannot be reached.", "reason": "unavailable"}'
 FRESH = re.compile("^(refreshed|live)")
-#: Each page's path, the address it asks, and what of it is there when it has been read.
+#: Each page's path, the endpoint that it polls, and an element that it has once it has loaded.
 PAGES = {
     "inbox": ("**/api/v1/inbox?**", "#inbox tbody tr"),
     "limits": ("**/api/v1/limits", "table.limits tbody tr"),
@@ -31,7 +31,7 @@ def _refusal(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("path", PAGES)
-def test_what_was_read_stays_and_is_called_old_until_it_is_renewed(open_page: OpenPage, path: str) -> None:
+def test_loaded_data_is_marked_stale_until_it_is_refreshed(open_page: OpenPage, path: str) -> None:
     asked, rows = PAGES[path]
     page = open_page(expected=("503",))
     page.goto(f"/{path}")
@@ -49,7 +49,7 @@ def test_what_was_read_stays_and_is_called_old_until_it_is_renewed(open_page: Op
 
 
 @pytest.mark.parametrize("path", PAGES)
-def test_a_first_wait_that_lasts_is_shown_and_can_be_ended(page: Page, path: str) -> None:
+def test_a_long_first_wait_is_shown_and_can_be_cancelled(page: Page, path: str) -> None:
     asked, rows = PAGES[path]
     held: list[Route] = []
     page.route(asked, lambda route: held.append(route))
@@ -61,7 +61,7 @@ def test_a_first_wait_that_lasts_is_shown_and_can_be_ended(page: Page, path: str
     expect(page.locator(rows).first).to_be_visible(timeout=PATIENCE_MS)
 
 
-def test_an_inbox_that_is_not_to_refresh_says_so_and_is_read_when_it_is_asked_for(page: Page) -> None:
+def test_a_paused_inbox_shows_that_it_is_paused_and_refreshes_on_request(page: Page) -> None:
     page.goto("/inbox")
     has_status(page, "live")
     page.get_by_label(controls.AUTO_REFRESH).uncheck()
@@ -85,7 +85,7 @@ def test_a_row_of_the_inbox_is_a_card_on_a_phone(open_page: OpenPage) -> None:
     picture(page, "inbox-phone-cards", whole=False)
 
 
-def test_settings_that_are_not_set_are_found_or_asked_for(page: Page) -> None:
+def test_unset_settings_are_shown_by_search_or_on_request(page: Page) -> None:
     page.goto("/status")
     settings = page.locator("#settings tbody tr")
     expect(settings.filter(has_text="PHLARE_DATA_DIR")).to_be_visible(timeout=PATIENCE_MS)
@@ -98,7 +98,7 @@ def test_settings_that_are_not_set_are_found_or_asked_for(page: Page) -> None:
     expect(settings.filter(has_text="PHLARE_TICK_SECONDS")).to_be_visible()
 
 
-def test_the_status_page_charts_what_the_server_counted(page: Page, cluster: Cluster) -> None:
+def test_the_status_page_charts_the_server_metrics(page: Page, cluster: Cluster) -> None:
     def rounds() -> int:
         query = "count_over_time(phlare_ingester_head_bytes{ingester=%22ingester-2%22}[1h])"
         found = json.loads(cluster.request("GET", f"/prometheus/api/v1/query?query={query}")[1])["data"]["result"]

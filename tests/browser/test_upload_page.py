@@ -1,4 +1,4 @@
-"""The upload page against a real database: files are drawn, compared and refused there, and stored only when kept."""
+"""The upload page against a real cluster. Files are drawn, compared or rejected, and stored only on request."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
 from tests.support.profiles.pprof_model import Profile, Sample
 
-#: A machine that does much else takes its time.
+#: Allows for a busy machine.
 PATIENCE_MS = 60_000
 BEFORE = "main;work;parse 30\nmain;work;hash 20\nmain;idle 50\nmain;work;old 5\n"
 AFTER = "main;work;parse 60\nmain;work;hash 20\nmain;idle 30\nmain;work;new 12\n"
-#: Two threads that took time: one profile for each.
+#: Two threads with samples, which give one profile each.
 SPEEDSCOPE = {
     "$schema": "https://www.speedscope.app/file-format-schema.json",
     "shared": {"frames": [{"name": "run"}, {"name": "wait"}]},
@@ -40,7 +40,7 @@ SPEEDSCOPE = {
 
 #: What `go tool pprof -diff_base` writes: one function takes 40 more, another 20 less.
 DIFFERENCE = Profile([Sample((("more", "a.go", 1),), (40,)), Sample((("less", "a.go", 2),), (-20,))]).encode()
-#: Of which all is less.
+#: A diff in which every value is negative.
 FALL = Profile([Sample((("less", "a.go", 2),), (-20,))]).encode()
 
 
@@ -69,7 +69,7 @@ def services(cluster: Cluster) -> list[str]:
     return names
 
 
-def test_values_below_zero_are_said_to_be_left_out_and_what_to_bring_instead(page: Page, tmp_path: Path) -> None:
+def test_negative_values_are_omitted_with_a_warning_and_advice(page: Page, tmp_path: Path) -> None:
     for name, data in (("difference.pb", DIFFERENCE), ("fall.pb", FALL)):
         (tmp_path / name).write_bytes(data)
     page.goto("/upload")
@@ -115,7 +115,7 @@ def test_a_file_is_drawn_with_its_own_numbers_and_not_stored(
     assert services(cluster) == before
 
 
-def test_a_rate_with_two_readings_is_told_at_its_field(page: Page, files: dict[str, Path]) -> None:
+def test_an_ambiguous_rate_is_reported_at_its_field(page: Page, files: dict[str, Path]) -> None:
     page.goto("/upload")
     rate = page.get_by_label("Samples per second")
     rate.fill("1.000")
@@ -174,7 +174,7 @@ def test_several_profiles_of_a_file_are_tabs(page: Page, files: dict[str, Path])
         ("letter.txt", "supported formats: pprof, collapsed"),
     ],
 )
-def test_a_file_that_cannot_be_read_is_refused_in_words(
+def test_an_unreadable_file_is_rejected_with_a_message(
     open_page: OpenPage, files: dict[str, Path], name: str, said: str
 ) -> None:
     page = open_page(expected=("400",))
@@ -196,7 +196,7 @@ def test_a_file_that_is_too_large_is_not_even_sent(page: Page, tmp_path: Path) -
     assert sent == []
 
 
-def test_reading_can_be_ended_and_a_file_that_joins_is_not_an_end(page: Page, files: dict[str, Path]) -> None:
+def test_reading_can_be_cancelled_and_adding_a_file_does_not_cancel_it(page: Page, files: dict[str, Path]) -> None:
     held: list[Route] = []
     page.route("**/api/v1/inspect?**", lambda route: held.append(route))
     page.goto("/upload")
@@ -234,7 +234,7 @@ def test_a_profile_is_pasted_or_dropped(page: Page) -> None:
     expect(page.locator("#file-list")).to_contain_text("dropped.folded")
 
 
-def test_a_file_is_stored_when_it_is_kept(page: Page, cluster: Cluster, files: dict[str, Path]) -> None:
+def test_a_file_is_stored_on_request(page: Page, cluster: Cluster, files: dict[str, Path]) -> None:
     page.goto("/upload")
     bring(page, files["after.folded"])
     page.get_by_role("button", name=controls.SAVE_FILE).click()

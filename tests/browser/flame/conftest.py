@@ -1,4 +1,4 @@
-"""A server of the stage, and a page that must not complain nor ask any other host."""
+"""A server of the flame graph test page, and a page that must not log errors or contact other hosts."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def address(kept_pages: PagePool) -> Iterator[str]:
 
 @pytest.fixture
 def page(kept_pages: PagePool, address: str) -> Iterator[Page]:
-    """A page of a person who wants no motion, so that a zoom is where it leads at once."""
+    """A page with reduced motion, so that a zoom completes immediately."""
     opened = kept_pages.open(address, (1200, 900), reduced_motion="reduce")
     opened.goto(address)
     opened.wait_for_function("window.stage")

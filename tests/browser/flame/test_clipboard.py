@@ -1,4 +1,4 @@
-"""Names and stacks are copied, also where pages have no clipboard, and what was not copied is not called so."""
+"""Names and stacks are copied, also without the Clipboard API, and a failed copy is not reported as a success."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from playwright.sync_api import Page, expect
 
 from tests.support.browser.flame.stage import show
 
-#: What a page finds in place of the clipboard of a secure one.
+#: Replacements for the Clipboard API of a secure context.
 ABSENT = "Object.defineProperty(Navigator.prototype, 'clipboard', { get: () => undefined })"
 
 
 def copied(page: Page) -> str:
-    """Return what is pasted into a field."""
+    """Return the clipboard's text by pasting it into a field."""
     page.evaluate("document.body.append(Object.assign(document.createElement('textarea'), { id: 'paste' }))")
     page.locator("#paste").focus()
     page.keyboard.press("Control+V")
@@ -41,7 +41,7 @@ def test_a_name_is_copied_by_a_key_and_a_stack_from_the_menu(page: Page, address
     assert copied(page).splitlines()[-1] == "main.main"
 
 
-def test_what_was_not_copied_is_not_called_so(page: Page, address: str) -> None:
+def test_a_failed_copy_is_not_reported_as_a_success(page: Page, address: str) -> None:
     page.evaluate(f"{ABSENT}; document.execCommand = () => false")
     show(page, address, "go")
     page.locator("#flame").focus()

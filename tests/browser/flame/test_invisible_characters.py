@@ -1,4 +1,4 @@
-"""A name that turns the text around it, or shows nothing, is written out; copies have it as it is."""
+"""Bidirectional controls and invisible characters in a name are shown escaped, and copied unchanged."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ import pytest
 from playwright.sync_api import Page, expect
 
 TURNED = "\u202egnp.exe"
-#: What a page copies, in ``got``.
+#: Records in ``got`` the text that the page copies.
 CLIPBOARD = (
     "Object.defineProperty(navigator, 'clipboard', { value: { writeText: async (text) => { window.got = text; } } })"
 )
-#: Spies on what is written on the canvas.
+#: Records the text that is drawn on the canvas.
 WRITTEN = """() => {
   const { context } = stage.flame;
   const told = [];
@@ -24,7 +24,7 @@ WRITTEN = """() => {
 
 
 @pytest.mark.parametrize(("name", "written"), [(TURNED, "[U+202E]gnp.exe"), ("", "(no name)"), ("a\tb", "a[U+0009]b")])
-def test_it_is_written_out_in_graph_table_tree_tooltip_menu_and_sandwich(page: Page, name: str, written: str) -> None:
+def test_invisible_characters_are_escaped_in_every_view(page: Page, name: str, written: str) -> None:
     answer = json.dumps({"names": ["total", name, "x"], "levels": [[0, 5, 0, 0], [0, 5, 3, 1], [3, 2, 2, 2]]})
     page.evaluate("(text) => stage.paint(text)", answer)
     assert written in page.evaluate(WRITTEN)

@@ -1,4 +1,4 @@
-"""The flame graph in Chromium: what a click, the menu, a key and the pointer do, and what is seen of it."""
+"""The flame graph in Chromium: the visible effects of clicks, the menu, keys and the pointer."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def flame(page: Page, address: str) -> Page:
 
 
 def place_of(page: Page, name: str) -> tuple[float, float]:
-    """Return where on the canvas the widest frame of a function is."""
+    """Return the canvas position of a function's widest frame."""
     found = page.evaluate(
         """(name) => {
           const { graph, from, until, width } = stage.flame, at = graph.names.indexOf(name);
@@ -44,7 +44,7 @@ def click(page: Page, name: str, **options: Any) -> None:
 
 
 def trail(page: Page) -> list[str]:
-    """Return the kinds of the steps so far, each with the last name that it is about."""
+    """Return the kind of each step so far, with the last function name that the step refers to."""
     steps: list[dict[str, Any]] = page.evaluate("stage.flame.transforms")
     return [" ".join([step["kind"], *step.get("path", [step.get("name", "")])[-1:]]).strip() for step in steps]
 
@@ -59,7 +59,7 @@ def test_a_left_click_zooms_and_escape_goes_back(flame: Page) -> None:
     assert flame.evaluate("[stage.flame.from, stage.flame.until]") == [0, flame.evaluate("stage.flame.whole")]
 
 
-def test_a_zoom_is_seen_to_go_where_it_leads_by_whoever_wants_motion(flame: Page) -> None:
+def test_a_zoom_is_animated_unless_motion_is_reduced(flame: Page) -> None:
     flame.emulate_media(reduced_motion="no-preference")
     first, last, wanted = flame.evaluate(
         """async () => {
@@ -73,7 +73,7 @@ def test_a_zoom_is_seen_to_go_where_it_leads_by_whoever_wants_motion(flame: Page
     assert first > last == wanted
 
 
-def test_a_right_click_has_the_menu_and_each_transform_can_be_taken_back(flame: Page) -> None:
+def test_a_right_click_opens_the_menu_and_each_transform_can_be_undone(flame: Page) -> None:
     whole = flame.evaluate("stage.flame.graph.total[0]")
     for item, step in [
         ("focus", "focus main.withRoute"),
@@ -92,7 +92,7 @@ def test_a_right_click_has_the_menu_and_each_transform_can_be_taken_back(flame: 
         assert flame.evaluate("stage.flame.graph.total[0]") == whole
 
 
-def test_what_a_page_does_itself_is_told_to_it(flame: Page) -> None:
+def test_actions_that_the_page_handles_are_passed_to_the_page(flame: Page) -> None:
     for item in ("search", "diff", "link", "sandwich"):
         click(flame, "main.withRoute", button="right")
         flame.locator(f"#frame-menu [value={item}]").click()
@@ -101,7 +101,7 @@ def test_what_a_page_does_itself_is_told_to_it(flame: Page) -> None:
 
 
 @pytest.mark.parametrize("opener", ["ContextMenu", "Shift+F10"])
-def test_the_menu_is_used_by_keys_alone(flame: Page, opener: str) -> None:
+def test_the_menu_works_by_keyboard(flame: Page, opener: str) -> None:
     flame.locator("#flame").focus()
     for key in ("ArrowDown", "ArrowDown", "ArrowDown", opener):
         flame.keyboard.press(key)
@@ -119,7 +119,7 @@ def test_the_menu_is_used_by_keys_alone(flame: Page, opener: str) -> None:
     assert trail(flame) == ["focus main.main"]
 
 
-def test_keys_walk_zoom_and_are_heard(flame: Page) -> None:
+def test_keys_navigate_and_zoom_and_are_announced(flame: Page) -> None:
     flame.locator("#flame").focus()
     for key in ("ArrowDown", "ArrowDown", "ArrowDown"):
         flame.keyboard.press(key)
@@ -138,7 +138,7 @@ def test_keys_walk_zoom_and_are_heard(flame: Page) -> None:
         flame.keyboard.press("u")
 
 
-def test_a_flame_stands_on_its_root_and_an_icicle_hangs_from_it(flame: Page) -> None:
+def test_a_flame_has_its_root_at_the_bottom_and_an_icicle_at_the_top(flame: Page) -> None:
     assert flame.evaluate("stage.flame.at(600, 10)") == 0
     flame.evaluate("stage.flame.view = 'flame'")
     flame.evaluate("stage.painted()")
@@ -150,7 +150,7 @@ def test_a_flame_stands_on_its_root_and_an_icicle_hangs_from_it(flame: Page) -> 
     assert flame.evaluate("stage.flame.graph.parent[stage.flame.pointed]") == 0, "up is away from the root"
 
 
-def test_the_tooltip_has_self_and_total_of_view_and_whole(flame: Page) -> None:
+def test_the_tooltip_shows_self_and_total_relative_to_view_and_profile(flame: Page) -> None:
     x, y = place_of(flame, "main.main")
     flame.locator("#flame canvas").hover(position={"x": x, "y": y})
     rows = flame.locator("#flame .flame-tooltip tr")
@@ -164,7 +164,7 @@ def test_the_tooltip_has_self_and_total_of_view_and_whole(flame: Page) -> None:
     assert 0 <= box["x"] <= 1200 - box["width"]
 
 
-def test_frames_too_narrow_to_draw_say_how_many_they_are(page: Page, address: str) -> None:
+def test_frames_too_narrow_to_draw_show_their_count(page: Page, address: str) -> None:
     show(page, address, "large")
     found = page.evaluate("stage.flame.runs.find((run) => run.right - run.left > 90)")
     y = page.evaluate("(node) => stage.flame.rowBottom(node) - 10", found["first"])
@@ -178,7 +178,7 @@ def test_frames_too_narrow_to_draw_say_how_many_they_are(page: Page, address: st
     assert seen[0] == pytest.approx(seen[1])
 
 
-def test_a_search_tells_its_share_marks_and_leads_through_its_hits(flame: Page) -> None:
+def test_a_search_shows_its_share_highlights_matches_and_steps_through_them(flame: Page) -> None:
     stacks = list(graphs.stacks_of(graph("go")))
     whole = sum(value for _, value in stacks)
     under = sum(value for path, value in stacks if any("mallocgc" in name for name in path))
@@ -198,7 +198,7 @@ def test_a_search_tells_its_share_marks_and_leads_through_its_hits(flame: Page) 
     assert flame.evaluate("stage.flame.nextMatch(-1).node") == first[0]
 
 
-def test_an_inverted_tree_says_of_a_function_what_it_said_before(flame: Page) -> None:
+def test_inverting_the_tree_preserves_the_figures_of_a_function(flame: Page) -> None:
     rows = "stage.table.rows.map(({ name, self, total }) => [name, self, total])"
     before = flame.evaluate(rows)
     flame.locator("#flame").press("i")
@@ -216,7 +216,7 @@ def test_an_inverted_tree_says_of_a_function_what_it_said_before(flame: Page) ->
     expect(rows.nth(3)).to_have_text(re.compile("^In "))
 
 
-def test_dragging_and_the_wheel_move_a_part_and_take_no_step(flame: Page) -> None:
+def test_dragging_and_the_wheel_pan_the_view_without_adding_a_step(flame: Page) -> None:
     canvas = flame.locator("#flame canvas")
     canvas.hover(position={"x": 600, "y": 200})
     flame.keyboard.down("Control")
@@ -242,7 +242,7 @@ def test_a_link_carries_the_steps(flame: Page) -> None:
     assert flame.evaluate(state) == before
 
 
-def test_a_difference_marks_what_is_new_and_what_is_gone(page: Page, address: str) -> None:
+def test_a_diff_marks_added_and_removed_functions(page: Page, address: str) -> None:
     show(page, address, "diff")
     sides = page.evaluate("(({ left, right }) => [left[0], right[0]])(stage.flame.graph.sides)")
     assert sides == [sum(graph("diff")["levels"][0][at::7]) for at in (1, 4)]
@@ -255,7 +255,7 @@ def test_a_difference_marks_what_is_new_and_what_is_gone(page: Page, address: st
     expect(page.locator("#flame .flame-tooltip tr").first).to_have_text("ABChange")
 
 
-def test_names_are_text_wherever_they_are_shown(page: Page) -> None:
+def test_names_are_escaped_wherever_they_are_shown(page: Page) -> None:
     name = "<img src=x onerror=alert(1)>"
     page.evaluate(
         "(name) => stage.paint(JSON.stringify({ names: ['total', name], levels: [[0, 5, 0, 0], [0, 5, 5, 1]] }))", name
@@ -282,21 +282,21 @@ def test_a_name_and_a_stack_are_copied(flame: Page, is_secure: bool) -> None:
     flame.locator("#flame").focus()
     for key in ("ArrowDown", "ArrowDown", "ArrowDown", "c", "Shift+C"):
         flame.keyboard.press(key)
-    wait_for(lambda: flame.evaluate("stage.actions.length") == 2, 90, "both are told")
+    wait_for(lambda: flame.evaluate("stage.actions.length") == 2, 90, "both copies are reported")
     assert flame.evaluate("copied") == ["main.main", "runtime.main\nmain.main"]
     assert flame.evaluate("stage.actions") == [["copied", None], ["copied", None]]
     expect(flame.locator("#flame")).to_be_focused()
 
 
-def test_what_the_browser_does_not_copy_is_told(flame: Page) -> None:
+def test_a_copy_that_the_browser_denies_is_reported(flame: Page) -> None:
     flame.evaluate("Object.defineProperty(navigator, 'clipboard', {}); document.execCommand = () => false;")
     click(flame, "main.main", button="right")
     flame.get_by_role("menuitem", name="Copy name").click()
-    wait_for(lambda: flame.evaluate("stage.actions.length") == 1, 90, "it is told")
+    wait_for(lambda: flame.evaluate("stage.actions.length") == 1, 90, "the failure is reported")
     assert flame.evaluate("stage.actions") == [["not copied", None]]
 
 
-def test_a_canvas_has_the_pixels_of_the_screen_and_of_no_more_than_the_view(browser: Browser, address: str) -> None:
+def test_the_canvas_uses_device_pixels_and_is_no_larger_than_the_view(browser: Browser, address: str) -> None:
     page = browser.new_page(viewport={"width": 800, "height": 700}, device_scale_factor=2)
     page.goto(address)
     page.wait_for_function("window.stage")

@@ -1,4 +1,4 @@
-"""What a preset leaves out of a real profile of its language, and that the program itself stays."""
+"""A preset hides the runtime in a real profile of its language, and keeps the program's own frames."""
 
 from __future__ import annotations
 
@@ -31,7 +31,9 @@ def names(page: Page) -> set[str]:
 
 
 @pytest.mark.parametrize("language", LANGUAGES)
-def test_the_runtime_goes_to_its_callers_and_the_program_stays(page: Page, address: str, language: str) -> None:
+def test_runtime_frames_are_merged_into_their_callers_and_program_frames_stay(
+    page: Page, address: str, language: str
+) -> None:
     preset, gone, kept = LANGUAGES[language]
     show(page, address, language)
     before = names(page)

@@ -26,7 +26,7 @@ def table(page: Page, address: str) -> Page:
     return page
 
 
-def test_the_largest_functions_have_the_numbers_of_the_stacks(table: Page) -> None:
+def test_the_largest_functions_match_the_sums_of_the_stacks(table: Page) -> None:
     rows = table.evaluate("stage.table.rows.slice(0, 10).map(({ name, self, total }) => [name, self, total])")
     expected = sums("java")
     assert [(own, total) for _, own, total in rows] == [expected[name] for name, _, _ in rows]
@@ -37,7 +37,7 @@ def test_the_largest_functions_have_the_numbers_of_the_stacks(table: Page) -> No
     expect(first.locator("small").first).to_have_text(f"{100 * rows[0][1] / whole:.1f} %")
 
 
-def test_only_rows_in_view_exist_and_scrolling_brings_the_others(table: Page) -> None:
+def test_only_visible_rows_are_rendered_and_scrolling_renders_others(table: Page) -> None:
     count = table.evaluate("stage.table.rows.length")
     body = table.locator("#functions .list-body")
     assert body.locator("[role=row]").count() < count
@@ -47,7 +47,7 @@ def test_only_rows_in_view_exist_and_scrolling_brings_the_others(table: Page) ->
     expect(table.get_by_role("grid", name="Functions")).to_have_attribute("aria-rowcount", str(count + 1))
 
 
-def test_a_column_sorts_both_ways_and_says_so(table: Page) -> None:
+def test_a_column_sorts_both_ways_and_shows_its_direction(table: Page) -> None:
     head = table.locator("#functions [role=columnheader]")
     expect(head.nth(1)).to_have_attribute("aria-sort", "descending")
     table.locator("#functions").get_by_role("button", name="Total").click()
@@ -59,7 +59,7 @@ def test_a_column_sorts_both_ways_and_says_so(table: Page) -> None:
     assert names == sorted(names)
 
 
-def test_a_filter_leaves_what_a_search_finds(table: Page) -> None:
+def test_a_filter_keeps_the_rows_that_a_search_matches(table: Page) -> None:
     found = table.evaluate("stage.flame.search('java.util').functions")
     table.evaluate("stage.table.filter('java.util')")
     assert table.evaluate("stage.table.rows.length") == found > 0
@@ -67,7 +67,7 @@ def test_a_filter_leaves_what_a_search_finds(table: Page) -> None:
     assert table.evaluate("stage.table.rows.length") > found
 
 
-def test_pointing_marks_the_function_in_graph_and_table(table: Page) -> None:
+def test_hovering_highlights_the_function_in_graph_and_table(table: Page) -> None:
     row = table.locator("#functions .list-body [role=row]").nth(2)
     row.hover()
     name = table.evaluate("stage.table.rows[2].name")
@@ -80,7 +80,7 @@ def test_pointing_marks_the_function_in_graph_and_table(table: Page) -> None:
     expect(table.locator("#functions .hovered")).to_contain_text(name)
 
 
-def test_the_table_is_used_by_keys(table: Page) -> None:
+def test_the_table_works_by_keyboard(table: Page) -> None:
     table.locator("#functions .function-grid").focus()
     table.keyboard.press("ArrowDown")
     table.keyboard.press("ArrowDown")
@@ -93,7 +93,7 @@ def test_the_table_is_used_by_keys(table: Page) -> None:
     expect(table.locator("#functions .active")).to_contain_text(table.evaluate("stage.table.rows.at(-1).name"))
 
 
-def test_the_call_tree_opens_the_heaviest_way_and_is_used_by_keys(page: Page, address: str) -> None:
+def test_the_call_tree_expands_the_heaviest_path_and_works_by_keyboard(page: Page, address: str) -> None:
     show(page, address, "go")
     grid = page.get_by_role("treegrid", name=controls.CALL_TREE)
     first = grid.locator(".list-body [role=row]").first
@@ -125,7 +125,7 @@ def test_the_sandwich_has_callers_above_and_callees_below(page: Page, address: s
     expect(page.get_by_role("application", name=f"Callees of {name}")).to_be_visible()
 
 
-def test_a_name_with_little_room_keeps_its_end_and_is_read_whole(table: Page) -> None:
+def test_a_truncated_name_keeps_its_end_and_its_full_accessible_name(table: Page) -> None:
     table.evaluate("document.querySelector('#functions').style.width = '460px'")
     names = table.evaluate("stage.table.rows.slice(0, 12).map(({ name }) => name)")
     row = table.locator("#functions .list-body [role=row]").nth(
@@ -142,7 +142,7 @@ def test_a_name_with_little_room_keeps_its_end_and_is_read_whole(table: Page) ->
 
 
 @pytest.mark.parametrize("width", [440, 480, 520])
-def test_a_type_is_cut_only_when_nothing_is_left_of_its_package(table: Page, width: int) -> None:
+def test_a_type_name_is_truncated_only_after_its_package(table: Page, width: int) -> None:
     table.evaluate("(width) => { document.querySelector('#functions').style.width = `${width}px`; }", width)
     rows = table.locator("#functions .list-body .frame-name")
     expect(rows.first).to_be_visible()

@@ -1,4 +1,4 @@
-"""Fingers on a flame graph in Chromium: a tap, a press that rests, two fingers, and one that drags."""
+"""Touch input on a flame graph in Chromium: tap, long press, pinch and drag."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def touch(fingers: CDPSession, kind: str, *points: Point) -> None:
 
 
 def frame(page: Page, name: str) -> Point:
-    """Return where in the window the widest frame of a function is."""
+    """Return the window position of a function's widest frame."""
     x, y = page.evaluate(
         """(name) => {
           const { graph, from, until, width, canvas } = stage.flame, at = graph.names.indexOf(name);
@@ -60,7 +60,9 @@ def view(page: Page) -> tuple[float, float]:
 
 
 def comes_true(page: Page, expression: str) -> None:
-    """Wait for the page, from out here: its policy lets nothing in it evaluate a text again and again."""
+    """Poll a condition from the test, because the page's content security policy forbids evaluating strings in the
+    page.
+    """
     wait_for(lambda: bool(page.evaluate(expression)), 30, expression)
 
 
@@ -75,7 +77,7 @@ def test_a_tap_zooms(phone: Page) -> None:
     assert steps(phone) == ["zoom"]
 
 
-def test_a_finger_that_rests_has_the_menu_with_the_numbers_of_the_frame(phone: Page, fingers: CDPSession) -> None:
+def test_a_long_press_opens_the_menu_with_the_figures_of_the_frame(phone: Page, fingers: CDPSession) -> None:
     place = frame(phone, "main.withRoute")
     touch(fingers, "Start", place)
     comes_true(phone, "stage.flame.frame(stage.flame.pointed)?.name === 'main.withRoute'")
@@ -89,7 +91,7 @@ def test_a_finger_that_rests_has_the_menu_with_the_numbers_of_the_frame(phone: P
     expect(menu).to_be_hidden()
 
 
-def test_two_fingers_zoom_and_one_moves_what_is_in_view(phone: Page, fingers: CDPSession) -> None:
+def test_a_pinch_zooms_and_a_drag_pans(phone: Page, fingers: CDPSession) -> None:
     x, y = frame(phone, "main.main")
     touch(fingers, "Start", (x - 20, y), (x + 20, y))
     for apart in (30, 40, 60):
