@@ -1,4 +1,4 @@
-"""What holds for every test of the site without servers."""
+"""Automatic fixtures for every Django test."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.support.site.upload_times import MemoryUploadTimes
 
 @pytest.fixture(autouse=True)
 def _all_is_well() -> Iterator[None]:
-    """The process has served for an hour, and looks for no services: there are none."""
+    """Pretend that the process has served for an hour, and skip service checks because no services run."""
     with processes.override(
         health_watch=FixedHealth(), started_seconds=time.monotonic() - 3600, upload_times=MemoryUploadTimes()
     ):
@@ -27,7 +27,7 @@ def _all_is_well() -> Iterator[None]:
 
 @pytest.fixture(autouse=True)
 def _answers_are_as_described(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Every answer that a test looks at has the form that the description of the API gives it."""
+    """Validate every response in a test against the OpenAPI document."""
     ask = Client.request
 
     def request(client: Client, **environ: Any) -> HttpResponse:

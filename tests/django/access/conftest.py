@@ -1,4 +1,4 @@
-"""The site with access control on: two tenants, tokens and users, and a database of profiles in memory behind it."""
+"""The site with access control on: two tenants, tokens and users, and an in-memory profile database."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def make_token(tenant: str, *scopes: Scope, expires_at: datetime | None = None) 
 
 @dataclass
 class Site:
-    """Who can call, and what is behind the endpoints."""
+    """The callers, and the fakes behind the endpoints."""
 
     tokens: dict[Persona, str]
     table: TokenTable
@@ -59,7 +59,7 @@ class Site:
     receivers: MemoryReceivers = field(default_factory=MemoryReceivers)
 
     def as_(self, persona: Persona) -> tuple[Client, dict[str, str]]:
-        """Return a client and the headers that make it the persona, without any tenant."""
+        """Return a client and the headers that authenticate it as the persona, without a tenant."""
         client = Client()
         if persona in (Persona.MEMBER, Persona.ADMIN):
             client.force_login(User.objects.get(username=persona.value))
@@ -76,7 +76,7 @@ class Site:
         content_type: str = "application/json",
         tenant: str = "ours",
     ) -> HttpResponse:
-        """Send a request as the persona, in the name of a tenant."""
+        """Send a request as the persona, for a tenant."""
         client, headers = self.as_(persona)
         named = {"X-Scope-OrgID": tenant} if tenant else {}
         return client.generic(

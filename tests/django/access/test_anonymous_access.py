@@ -1,4 +1,4 @@
-"""Real profiles of two tenants behind every route: whoever has no right to one learns nothing of it from any answer."""
+"""Two tenants with real profiles. No response of any route reveals a tenant's data to an unauthorized caller."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, samples
 
 TYPE = f"process_cpu:{CPU[0].name}:{CPU[0].unit}:{CPU_PERIOD.name}:{CPU_PERIOD.unit}"
 START_MS = NOW_MS - HOUR_MS // 2
-#: In the name, value and stacks of everything that ``ours`` has, and in nothing else.
+#: Appears in the names, values and stacks of all data of ``ours``, and nowhere else.
 SECRET = "coelacanth"
-#: Routes whose answer to somebody of the tenant has the secret in it: the others would prove nothing.
+#: Routes whose response to a tenant member contains the secret. Other routes would prove nothing.
 TELLING = {
     "querier.v1.QuerierService/LabelNames",
     "querier.v1.QuerierService/LabelValues",
@@ -64,7 +64,7 @@ RENDER = {
     **dict.fromkeys(("until", "leftUntil", "rightUntil"), NOW_MS),
 }
 _SELECTION = {"start": START_MS, "end": NOW_MS, "profileTypeID": TYPE, "labelSelector": "{}"}
-#: Asks a tool for coding agents, the one with most in its answer.
+#: Calls the MCP tool with the most detailed result.
 TOOL_CALL = {
     "jsonrpc": "2.0",
     "id": 1,
@@ -99,7 +99,7 @@ def stored(site: Site) -> Site:
 
 
 def message_for(route: str) -> dict[str, object]:
-    """Return the fields of MESSAGE that a route takes: the querier rejects those of other methods."""
+    """Return the fields of MESSAGE that a route accepts, because the querier rejects other methods' fields."""
     rpc = next((one for one in RPCS if one.path == route), None)
     if rpc is None:
         return MESSAGE
@@ -108,7 +108,7 @@ def message_for(route: str) -> dict[str, object]:
 
 
 def ask(site: Site, persona: Persona, row: Row, tenant: str) -> HttpResponse:
-    """Ask a route for all it has, naming the tenant, or nobody."""
+    """Request all data of a route, with or without naming the tenant."""
     path = row.path.replace("/labels/x/", "/labels/asked/")
     if row.body:
         message = TOOL_CALL if row.route == "mcp" else message_for(row.route)
@@ -119,7 +119,7 @@ def ask(site: Site, persona: Persona, row: Row, tenant: str) -> HttpResponse:
 
 
 def everything(response: HttpResponse) -> str:
-    """Return an answer whole, but for the name that every request gets anew and the time."""
+    """Return a whole response, except for the request id and the time."""
     body = (b"".join(response) if response.streaming else response.content).decode("latin-1")
     headers = " ".join(f"{name}: {value}" for name, value in response.items() if name != "X-Request-ID")
     return f"{headers} {re.sub(r'(?<=name=.phlare-now. content=.)[0-9]+', '', body)}"
@@ -128,7 +128,7 @@ def everything(response: HttpResponse) -> str:
 ASKED = [row for row in ROWS if row.kind is not Kind.STAFF or row.method == "GET"]
 
 
-def test_nothing_of_it_is_in_any_answer(stored: Site) -> None:
+def test_no_response_leaks_tenant_data(stored: Site) -> None:
     callers = [(Persona.STRANGER, tenant) for tenant in ("ours", "ours|theirs", "", "theirs")]
     callers += [(other, "ours") for other in (Persona.ANONYMOUS, Persona.EXPIRED_TOKEN, Persona.PUSH_TOKEN)]
     telling = [row for row in ASKED if row.route in TELLING]
@@ -143,7 +143,7 @@ def test_nothing_of_it_is_in_any_answer(stored: Site) -> None:
     assert told == []
 
 
-def test_a_tenant_that_exists_is_refused_like_one_that_does_not(stored: Site) -> None:
+def test_an_existing_tenant_is_rejected_like_an_unknown_tenant(stored: Site) -> None:
     for row in ASKED:
         real = ask(stored, Persona.STRANGER, row, "ours")
         invented = ask(stored, Persona.STRANGER, row, "none")
@@ -152,8 +152,8 @@ def test_a_tenant_that_exists_is_refused_like_one_that_does_not(stored: Site) ->
             assert re.sub(r"\bours\b", "none", everything(real)) == everything(invented), row
 
 
-def test_what_is_asked_twice_is_answered_to_whom_it_belongs(stored: Site) -> None:
-    """A cache between the two would show here."""
+def test_a_repeated_query_returns_only_the_data_of_its_caller(stored: Site) -> None:
+    """This would expose a cache that the two callers share."""
     row = next(row for row in ROWS if row.route == "api/v1/flamegraph")
     for _ in range(2):
         assert SECRET in everything(ask(stored, Persona.QUERY_TOKEN, row, ""))
@@ -167,7 +167,7 @@ def test_a_push_token_cannot_read_back_what_it_pushed(stored: Site) -> None:
     assert {ask(stored, Persona.PUSH_TOKEN, row, "ours").status_code for row in rows} == {403}
 
 
-def test_no_cache_between_the_server_and_its_caller_may_keep_an_answer(stored: Site, settings) -> None:  # type: ignore[no-untyped-def]
+def test_responses_forbid_caching_by_proxies(stored: Site, settings) -> None:  # type: ignore[no-untyped-def]
     row = next(row for row in ROWS if row.route == "api/v1/flamegraph")
     assert ask(stored, Persona.QUERY_TOKEN, row, "")["Cache-Control"] == "private, no-store"
     assert ask(stored, Persona.STRANGER, row, "ours")["Cache-Control"] == "private, no-store"
@@ -176,7 +176,7 @@ def test_no_cache_between_the_server_and_its_caller_may_keep_an_answer(stored: S
 
 
 @pytest.mark.parametrize("tool", [tool.name for tool in TOOLS])
-def test_no_tool_for_coding_agents_tells_of_another_tenant(stored: Site, tool: str) -> None:
+def test_no_mcp_tool_reveals_another_tenant(stored: Site, tool: str) -> None:
     asked = {"service": "{}", "function": f"main__{SECRET}", **_RANGE}
     known = {field.encode_name for one in TOOLS if one.name == tool for field in fields(one.question)}
     arguments = {name: value for name, value in asked.items() if name in known}

@@ -23,7 +23,7 @@ DAY_MS = 86_400_000
 
 
 class ReadyRing:
-    """A ring that was read already."""
+    """A ring that has already been loaded."""
 
     def wait_until_ready(self, timeout_seconds: float) -> None:
         assert timeout_seconds > 0
@@ -63,7 +63,7 @@ def test_an_admin_deletes_by_rest_and_sees_what_was_deleted(site: Site) -> None:
         ({"from": "now-1d", "query": LEAKY, "until": 2_000_000_000_000_000}, "not in the future"),
     ],
 )
-def test_a_request_that_leaves_something_open_deletes_nothing(site: Site, query: dict[str, str], words: str) -> None:
+def test_an_incomplete_request_deletes_nothing(site: Site, query: dict[str, str], words: str) -> None:
     response = site.call(Persona.ADMIN, "POST", f"/api/v1/deletions?{urlencode(query)}")
     assert response.status_code == 400
     assert words in response.json()["message"]
@@ -84,7 +84,7 @@ def test_the_command_counts_deletes_and_lists(site: Site) -> None:
             run("create", "ours", *arguments)
 
 
-def test_a_superuser_deletes_in_the_admin_and_takes_nothing_back(site: Site) -> None:
+def test_a_superuser_deletes_in_the_admin_and_cannot_undo_a_deletion(site: Site) -> None:
     client = Client()
     client.force_login(User.objects.create_superuser("root", password="right"))
     form = {"tenant": "ours", "selector": LEAKY, "start": "now-1d", "end": "in a year"}

@@ -1,4 +1,4 @@
-"""Refused requests are counted one by one, and told of sparingly: nobody can flood the audit log or empty it."""
+"""Every denied request is counted, but auditing is throttled so that a client cannot flood or flush the audit log."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def lines() -> list[AuditEntry]:
     return list(AuditEntry.objects.filter(action="denied").order_by("id"))
 
 
-def test_a_refusal_is_counted_each_time_and_told_of_once(site: Site) -> None:
+def test_a_denial_is_counted_each_time_and_audited_once(site: Site) -> None:
     before = denied("forbidden")
     for _ in range(5):
         assert site.call(Persona.STRANGER, "GET", LABELS).status_code == 403
@@ -72,7 +72,7 @@ def send(sent: Sent, address: str) -> HttpResponse:
 
 
 def ways_to_send(secret: str) -> Iterator[Sent]:
-    """Yield requests that have a credential where credentials are sent, rightly or not."""
+    """Yield requests with a credential in each place where clients send one, correctly or not."""
     for headers in (
         {"Authorization": f"Bearer {secret}"},
         {"Authorization": secret},
@@ -95,7 +95,7 @@ def bearer(scope: Scope) -> dict[str, str]:
 
 
 def everything_kept() -> str:
-    """Return all rows of all tables, and what pages of the admin and the API tell of them."""
+    """Return all rows of all tables, and the admin pages and API responses that show them."""
     rows = [list(model.objects.values()) for model in apps.get_models()]
     client = Client()
     client.force_login(User.objects.create_superuser("root", password="right"))
@@ -115,9 +115,7 @@ def log() -> Iterator[io.StringIO]:
 
 
 @pytest.mark.parametrize("is_on", [True, False], ids=["access control on", "off"])
-def test_nothing_that_was_sent_as_a_credential_is_found_anywhere(
-    site: Site, log: io.StringIO, settings, is_on: bool
-) -> None:  # type: ignore[no-untyped-def]
+def test_no_submitted_credential_is_stored_or_logged(site: Site, log: io.StringIO, settings, is_on: bool) -> None:  # type: ignore[no-untyped-def]
     settings.ACCESS_ENABLED = is_on
     token, password = new_token(bytes(range(RANDOM_BYTES))).text, "hunter-2-and-3"
     sent = [*ways_to_send(token), *ways_to_send(password)]
@@ -133,14 +131,14 @@ def test_nothing_that_was_sent_as_a_credential_is_found_anywhere(
         assert password not in place
 
 
-def test_a_user_who_fails_to_sign_in_is_named_and_nobody_else(site: Site) -> None:
+def test_a_failed_sign_in_records_the_name_only_of_an_existing_user(site: Site) -> None:
     for number, name in enumerate(("member", "nobody")):
         send(sign_in(name, "x"), f"192.0.2.{number}")
     told = AuditEntry.objects.filter(action="login-failed").order_by("id").values_list("actor", flat=True)
     assert list(told) == ["member", "unknown"]
 
 
-def test_an_update_takes_credentials_out_of_older_lines(site: Site) -> None:
+def test_an_upgrade_removes_credentials_from_older_audit_entries(site: Site) -> None:
     token = new_token(bytes(range(RANDOM_BYTES)))
     for name in (token.text, "hunter-2", "member"):
         AuditEntry.objects.create(actor=name, action="login-failed", detail="Wrong user name or password.")
@@ -156,7 +154,7 @@ def test_an_update_takes_credentials_out_of_older_lines(site: Site) -> None:
     assert token.text not in repr(told.values())
 
 
-def test_no_credentials_are_counted_and_not_told_of(site: Site) -> None:
+def test_requests_without_credentials_are_counted_but_not_audited(site: Site) -> None:
     before = denied("unauthenticated")
     Client().get("/")
     Client().get(LABELS)
@@ -164,13 +162,13 @@ def test_no_credentials_are_counted_and_not_told_of(site: Site) -> None:
     assert lines() == []
 
 
-def test_a_flood_from_many_addresses_makes_few_lines(site: Site) -> None:
+def test_a_flood_from_many_addresses_creates_few_audit_entries(site: Site) -> None:
     for number in range(100):
         Client(REMOTE_ADDR=f"192.0.2.{number}").get(LABELS, headers={"Authorization": "Bearer wrong"})
     assert len(lines()) == AUDIT_LINES
 
 
-def test_lines_of_strangers_displace_only_one_another(db: None, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_anonymous_entries_evict_only_anonymous_entries(db: None, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(orm_audit, "MAX_UNAUTHENTICATED_ENTRIES", 5)
     number = OrmAuditLog().begin(BY, RingAction.FLUSH, "ingester-0")
     record_access(BY, AccessAction.CREATE_TOKEN, "ours", "x")
@@ -183,9 +181,7 @@ def test_lines_of_strangers_displace_only_one_another(db: None, monkeypatch: pyt
     assert MAX_UNAUTHENTICATED_ENTRIES == 1000
 
 
-def test_lines_of_what_the_system_does_by_itself_displace_only_one_another(
-    db: None, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_system_entries_evict_only_system_entries(db: None, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(orm_audit, "MAX_AUTOMATIC_ENTRIES", 3)
     record_access(BY, AccessAction.CREATE_TOKEN, "ours", "by hand")
     record_access(STRANGER, AccessAction.DENIED, "ours", "no role")
@@ -195,7 +191,7 @@ def test_lines_of_what_the_system_does_by_itself_displace_only_one_another(
     assert kept == ["by hand", "no role", "round 7", "round 8", "round 9"]
 
 
-def test_lines_of_operators_are_bounded_as_well(db: None) -> None:
+def test_operator_entries_are_bounded_too(db: None) -> None:
     record_access(STRANGER, AccessAction.DENIED, "", "first")
     log = OrmAuditLog(max_entries=3)
     for number in range(6):
@@ -204,7 +200,7 @@ def test_lines_of_operators_are_bounded_as_well(db: None) -> None:
     assert list(kept) == [("denied", ""), *(("flush", f"ingester-{number}") for number in (3, 4, 5))]
 
 
-def test_a_database_that_is_away_changes_no_answer(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unavailable_database_changes_no_response(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(*_args: object) -> None:
         raise DatabaseError("away")
 
@@ -215,7 +211,7 @@ def test_a_database_that_is_away_changes_no_answer(site: Site, monkeypatch: pyte
     assert "refusal_not_written" in [line["event"] for line in said]
 
 
-def test_changed_settings_of_a_tenant_are_told_of(db: None) -> None:
+def test_changes_to_tenant_settings_are_audited(db: None) -> None:
     tenant = Tenant(name="ours", ingestion_tenant_shard_size=6)
     save_tenant(tenant, "ada in the admin")
     tenant.ingestion_tenant_shard_size = 3
@@ -229,7 +225,7 @@ def test_changed_settings_of_a_tenant_are_told_of(db: None) -> None:
     ]
 
 
-def test_the_log_is_read_over_rest_and_that_of_the_ring_is_a_part_of_it(site: Site) -> None:
+def test_the_audit_log_is_served_over_rest_and_includes_the_ring_entries(site: Site) -> None:
     OrmAuditLog().begin(BY, RingAction.FLUSH, "ingester-0")
     headers = {"Authorization": f"Bearer {ADMIN_TOKEN}"}
     whole = Client().get("/api/v1/audit", headers=headers).json()["entries"]

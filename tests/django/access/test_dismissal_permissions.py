@@ -1,4 +1,4 @@
-"""Everybody puts aside for oneself, administrators of a tenant for all."""
+"""Members dismiss findings for themselves, and tenant administrators dismiss them for all members."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def sees(site: Site, persona: Persona) -> bool:
     return not found[0]["is_aside"]
 
 
-def test_a_member_hides_from_itself_and_an_administrator_from_all(site: Site) -> None:
+def test_a_member_dismisses_for_themselves_and_an_administrator_for_all(site: Site) -> None:
     attention_records.write_state("ours", AttentionState(judged_ms=1, hourly=(ONE,)))
     seen = f"finding={ONE.id}"
     assert site.call(Persona.MEMBER, "POST", "/aside?tenant=ours", seen, FORM).status_code == 302
@@ -28,7 +28,7 @@ def test_a_member_hides_from_itself_and_an_administrator_from_all(site: Site) ->
     assert not sees(site, Persona.QUERY_TOKEN)
 
 
-def test_a_page_of_another_tenant_says_nothing_of_this_one(site: Site) -> None:
+def test_the_page_of_another_tenant_reveals_nothing_of_this_tenant(site: Site) -> None:
     attention_records.write_state("ours", AttentionState(judged_ms=1, hourly=(ONE,)))
     answer = site.call(Persona.STRANGER, "GET", "/?tenant=ours")
     assert "may not query tenant ours" in answer.content.decode()

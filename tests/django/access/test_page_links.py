@@ -1,4 +1,4 @@
-"""With access control on, the bar has no page that would refuse whoever looks, and the admin says why it asks again."""
+"""With access control on, the navigation bar links to no forbidden page, and the admin explains a repeated sign-in."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ def client_of(**user: object) -> Client:
 
 
 def in_the_bar(client: Client) -> set[str]:
-    """Return where the links of the bar lead to."""
+    """Return the targets of the navigation bar's links."""
     bar = client.get("/start").content.decode().split("<nav", 1)[1].split("</nav>", 1)[0]
     return set(re.findall(r'href="([^"]+)"', bar))
 
 
 @pytest.mark.usefixtures("site")
-def test_a_member_has_no_link_to_a_page_of_staff_and_those_refuse() -> None:
+def test_a_member_has_no_links_to_staff_pages_and_cannot_open_them() -> None:
     client = client_of()
     assert in_the_bar(client) >= {"/explore", "/diff", "/limits"}
     assert not in_the_bar(client) & STAFF_PAGES
@@ -32,17 +32,17 @@ def test_a_member_has_no_link_to_a_page_of_staff_and_those_refuse() -> None:
 
 
 @pytest.mark.usefixtures("site")
-def test_staff_has_all_of_them() -> None:
+def test_staff_has_all_links() -> None:
     assert in_the_bar(client_of(is_staff=True)) >= STAFF_PAGES
 
 
 @pytest.mark.usefixtures("site")
-def test_the_admin_tells_a_member_why_it_asks_again_and_a_stranger_nothing() -> None:
+def test_the_admin_explains_a_repeated_sign_in_only_to_a_member() -> None:
     told = client_of().get("/admin/", follow=True)
     assert "somebody is not a staff user" in told.content.decode()
     assert "not a staff user" not in Client().get("/admin/login/", follow=True).content.decode()
 
 
-def test_without_access_control_the_bar_is_whole_for_everybody(db: None) -> None:
+def test_without_access_control_the_bar_has_all_links(db: None) -> None:
     assert in_the_bar(Client()) >= STAFF_PAGES
     assert in_the_bar(client_of()) >= STAFF_PAGES

@@ -1,4 +1,4 @@
-"""The endpoint that goes around the site asks by itself: tokens, from memory, and nothing that needs the database."""
+"""The push endpoint bypasses Django's middleware. It authenticates tokens from memory and never uses the database."""
 
 from __future__ import annotations
 
@@ -54,9 +54,7 @@ def basic(name: str, password: str) -> str:
     return "Basic " + base64.b64encode(f"{name}:{password}".encode()).decode()
 
 
-def test_a_token_pushes_to_its_tenant_without_a_question_to_the_database(
-    site: Site, django_assert_num_queries: Any
-) -> None:
+def test_a_token_pushes_to_its_tenant_without_a_database_query(site: Site, django_assert_num_queries: Any) -> None:
     token = site.tokens[Persona.PUSH_TOKEN]
     with django_assert_num_queries(0):
         assert push(AUTHORIZATION=f"Bearer {token}")[0] == 200
@@ -76,7 +74,9 @@ def test_a_token_pushes_to_its_tenant_without_a_question_to_the_database(
         pytest.param(Persona.EXPIRED_TOKEN, "ours", 401, b"unauthenticated", id="an expired token"),
     ],
 )
-def test_what_a_token_may_not_is_refused(site: Site, persona: Persona, tenant: str, status: int, code: bytes) -> None:
+def test_a_push_beyond_the_rights_of_a_token_is_rejected(
+    site: Site, persona: Persona, tenant: str, status: int, code: bytes
+) -> None:
     answer = push(AUTHORIZATION=f"Bearer {site.tokens[persona]}", X_SCOPE_ORGID=tenant)
     assert (answer[0], code in answer[2]) == (status, True)
     assert site.distributor.pushes == []
@@ -94,14 +94,14 @@ def test_what_a_token_may_not_is_refused(site: Site, persona: Persona, tenant: s
         pytest.param("Bearer " + "x" * 5000, id="a long one"),
     ],
 )
-def test_everything_else_is_unauthenticated(site: Site, header: str) -> None:
+def test_other_credentials_are_unauthenticated(site: Site, header: str) -> None:
     status, headers, content = push(AUTHORIZATION=header)
     assert (status, headers["Phlare-Reason"]) == (401, "unauthenticated")
     assert b'"unauthenticated"' in content
     assert site.distributor.pushes == []
 
 
-def test_a_session_is_not_looked_at(site: Site) -> None:
+def test_a_session_is_ignored(site: Site) -> None:
     user = User.objects.get(username="admin")
     session = SessionStore()
     session.update(
@@ -111,29 +111,27 @@ def test_a_session_is_not_looked_at(site: Site) -> None:
     assert push(COOKIE=f"sessionid={session.session_key}")[0] == 401
 
 
-def test_the_token_of_the_administration_pushes_to_the_tenant_it_names(site: Site) -> None:
+def test_the_admin_token_pushes_to_the_named_tenant(site: Site) -> None:
     assert push(AUTHORIZATION=f"Bearer {ADMIN_TOKEN}", X_SCOPE_ORGID="new")[0] == 200
     assert push(AUTHORIZATION=f"Bearer {ADMIN_TOKEN}")[0] == 401
     assert [tenant for tenant, _ in site.distributor.pushes] == ["new"]
 
 
-def test_before_the_tokens_were_ever_read_a_sender_is_told_to_come_again(site: Site) -> None:
+def test_before_tokens_are_loaded_a_client_is_asked_to_retry(site: Site) -> None:
     unread = TokenTable(Database(away=True), lambda: 0)
     with override(token_table=unread):
         status, headers, _ = push(AUTHORIZATION=f"Bearer {site.tokens[Persona.PUSH_TOKEN]}")
     assert (status, headers["Phlare-Reason"]) == (503, Reason.DATABASE_UNAVAILABLE.value)
 
 
-def test_a_process_that_never_read_the_tokens_is_not_prepared(site: Site, settings) -> None:  # type: ignore[no-untyped-def]
+def test_a_process_that_never_loaded_the_tokens_is_not_ready(site: Site, settings) -> None:  # type: ignore[no-untyped-def]
     with override(token_table=TokenTable(Database(away=True), lambda: 0)):
         assert access_problems() == ["API tokens have not been loaded yet: the database is unavailable."]
         settings.ACCESS_ENABLED = False
         assert access_problems() == []
 
 
-def test_other_endpoints_ask_the_database_nothing_for_a_token_either(
-    site: Site, django_assert_num_queries: Any
-) -> None:
+def test_other_endpoints_also_check_a_token_without_the_database(site: Site, django_assert_num_queries: Any) -> None:
     headers = {"Authorization": f"Bearer {site.tokens[Persona.QUERY_TOKEN]}"}
     with django_assert_num_queries(0):
         assert Client().get("/api/v1/labels", headers=headers).status_code == 200
@@ -154,7 +152,7 @@ def test_a_session_cannot_be_checked_without_the_database(site: Site, monkeypatc
     ("persona", "status"),
     [(Persona.PUSH_TOKEN, 200), (Persona.QUERY_TOKEN, 403), (Persona.EXPIRED_TOKEN, 401), (Persona.ANONYMOUS, 401)],
 )
-def test_the_key_of_a_datadog_profiler_may_be_a_token(site: Site, persona: Persona, status: int) -> None:
+def test_the_api_key_of_a_datadog_profiler_may_be_a_token(site: Site, persona: Persona, status: int) -> None:
     body, content_type = recorded("go")
     headers = {"DD-API-KEY": site.tokens.get(persona, "0123456789abcdef0123456789abcdef")}
 

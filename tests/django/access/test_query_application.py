@@ -1,4 +1,4 @@
-"""Queries in PromQL that go around most of the site get what it would have answered, and nothing more."""
+"""PromQL queries on the fast path, which bypasses most middleware, get the same responses as through the site."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from phlareweb.query_application import PATHS, QueryApplication
 from tests.django.access.conftest import Site
 from tests.support.site.routes import Persona
 
-#: Made anew for each answer, or for pages alone.
+#: Headers that differ per response, or that only pages need.
 MAY_DIFFER = {"X-Request-ID", "X-Frame-Options"}
 
 
@@ -24,7 +24,7 @@ def answer(application: Any, method: str, path: str, query: str, **meta: str) ->
     content = b"".join(application({**environ, **meta}, lambda *told: started.append(told)))
     [(status, headers)] = started
     assert "X-Request-ID" in dict(headers)
-    # The site looks for a session, and says so, where there is none.
+    # Without a session, the site reports that it looked for one.
     return status, {name: text.replace(", Cookie", "") for name, text in headers if name not in MAY_DIFFER}, content
 
 
@@ -34,7 +34,7 @@ def no_site(*_arguments: object) -> list[bytes]:
 
 @pytest.mark.parametrize("path", PATHS)
 @pytest.mark.parametrize("method", ["get", "post"])
-def test_status_headers_and_body_are_those_of_the_site(site: Site, settings: Any, method: str, path: str) -> None:
+def test_status_headers_and_body_match_the_site(site: Site, settings: Any, method: str, path: str) -> None:
     settings.ALLOWED_HOSTS = ["testserver"]
     tokens = [{"HTTP_AUTHORIZATION": f"Bearer {token}"} for token in (*site.tokens.values(), "wrong")]
     reader = {"HTTP_AUTHORIZATION": f"Bearer {site.tokens[Persona.QUERY_TOKEN]}"}
@@ -52,12 +52,12 @@ def test_status_headers_and_body_are_those_of_the_site(site: Site, settings: Any
 @pytest.mark.parametrize(
     "meta", [{"HTTP_COOKIE": "sessionid=1"}, {"HTTP_AUTHORIZATION": f"Basic {base64.b64encode(b'a:b').decode()}"}]
 )
-def test_who_may_be_a_user_goes_through_the_site(meta: dict[str, str]) -> None:
+def test_a_request_that_may_have_a_session_takes_the_slow_path(meta: dict[str, str]) -> None:
     with pytest.raises(AssertionError, match="through the site"):
         answer(QueryApplication(no_site), "get", PATHS[0], "1", **meta)
 
 
-def test_a_connection_that_threads_share_is_given_back_after_each_query(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_pooled_connection_is_returned_after_each_query(monkeypatch: pytest.MonkeyPatch) -> None:
     given_back = []
     monkeypatch.setitem(connection.settings_dict, "MAX_CONNECTIONS", 1)
     monkeypatch.setattr("ingest.adapters.db.database.renew", lambda: given_back.append(True))

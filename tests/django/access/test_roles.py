@@ -1,4 +1,4 @@
-"""Users of the site by their session: roles, the tenant a session works with, and forged requests."""
+"""Session users: roles, the session's tenant, and forged requests."""
 
 from __future__ import annotations
 
@@ -41,13 +41,15 @@ def status(client: Client, method: str, path: str, **headers: str) -> int:
     ("role", "reads", "stores", "administers"),
     [(Role.MEMBER, 200, 403, 403), (Role.PUSHER, 200, 200, 403), (Role.ADMIN, 200, 200, 200)],
 )
-def test_a_role_opens_its_endpoints(site: Site, role: Role, reads: int, stores: int, administers: int) -> None:
+def test_a_role_grants_access_to_its_endpoints(
+    site: Site, role: Role, reads: int, stores: int, administers: int
+) -> None:
     client = signed_in(user("ada", ours=role))
     found = [status(client, "GET", LABELS), status(client, "POST", PUSH), status(client, "GET", "/api/v1/tokens")]
     assert found == [reads, stores, administers]
 
 
-def test_a_role_that_is_taken_away_is_gone_at_the_next_request(site: Site) -> None:
+def test_a_revoked_role_is_gone_at_the_next_request(site: Site) -> None:
     ada = user("ada", ours=Role.MEMBER)
     client = signed_in(ada)
     assert status(client, "GET", LABELS) == 200
@@ -95,14 +97,14 @@ def test_two_tenants_are_read_together_only_with_a_role_in_each(site: Site) -> N
         ("GET", "/api/v1/limits", ""),
     ],
 )
-def test_what_is_about_one_tenant_is_refused_for_several(site: Site, method: str, path: str, body: str) -> None:
+def test_single_tenant_endpoints_reject_several_tenants(site: Site, method: str, path: str, body: str) -> None:
     client = signed_in(user("ada", ours=Role.ADMIN, theirs=Role.ADMIN))
     answer = client.generic(method, path, body, "application/json", headers={"X-Scope-OrgID": "ours|theirs"})
     assert (answer.status_code, answer.json()["code"]) == (400, "invalid_argument")
     assert site.distributor.pushes == []
 
 
-def test_who_one_is_and_what_one_may_do(site: Site) -> None:
+def test_a_caller_can_read_its_identity_and_permissions(site: Site) -> None:
     ada = signed_in(user("ada", theirs=Role.PUSHER, ours=Role.MEMBER)).get("/api/v1/whoami").json()
     assert ada == {
         "access_enabled": True,
@@ -120,7 +122,7 @@ def test_who_one_is_and_what_one_may_do(site: Site) -> None:
     )
 
 
-def test_while_access_control_is_off_nobody_is_anybody(site: Site, settings) -> None:  # type: ignore[no-untyped-def]
+def test_without_access_control_there_is_no_identity(site: Site, settings) -> None:  # type: ignore[no-untyped-def]
     settings.ACCESS_ENABLED = False
     found = Client().get("/api/v1/whoami").json()
     assert (found["access_enabled"], found["name"], found["grants"]) == (False, "", [])
@@ -135,34 +137,36 @@ def test_while_access_control_is_off_nobody_is_anybody(site: Site, settings) -> 
         pytest.param({}, 403, 403, id="others at nothing"),
     ],
 )
-def test_staff_is_for_machines(site: Site, who: dict[str, bool], status_of_data: int, status_of_ring: int) -> None:
+def test_staff_may_administer_the_cluster(
+    site: Site, who: dict[str, bool], status_of_data: int, status_of_ring: int
+) -> None:
     client = signed_in(User.objects.create_user("root", password="right", **who))
     assert status(client, "GET", LABELS, **{"X-Scope-OrgID": "ours"}) == status_of_data
     assert status(client, "GET", "/api/v1/audit") == status_of_ring
     assert status(client, "GET", "/metrics") == status_of_ring
 
 
-def test_the_token_of_the_administration_opens_everything(site: Site) -> None:
+def test_the_admin_token_grants_access_to_everything(site: Site) -> None:
     headers = {"Authorization": f"Bearer {ADMIN_TOKEN}", "X-Scope-OrgID": "ours|theirs"}
     assert status(Client(), "GET", LABELS, **headers) == 200
     assert status(Client(), "GET", "/metrics", **headers) == 200
 
 
-def test_the_token_for_metrics_opens_those_alone(site: Site) -> None:
+def test_the_metrics_token_grants_access_only_to_metrics(site: Site) -> None:
     headers = {"Authorization": "Bearer the token for metrics, for tests"}
     assert status(Client(), "GET", "/metrics", **headers) == 200
     for path in (LABELS, "/ring", "/api/v1/whoami", "/"):
         assert status(Client(), "GET", path, **headers) == 401
 
 
-def test_with_one_tenant_for_all_a_role_in_another_counts_nothing(site: Site, settings) -> None:  # type: ignore[no-untyped-def]
+def test_in_single_tenant_mode_a_role_in_another_tenant_is_ignored(site: Site, settings) -> None:  # type: ignore[no-untyped-def]
     settings.INGEST = dataclasses.replace(current.INGEST, multitenancy_enabled=False)
     assert status(signed_in(user("ada", ours=Role.ADMIN)), "GET", LABELS) == 403
     assert status(signed_in(user("joe", anonymous=Role.MEMBER)), "GET", LABELS, **{"X-Scope-OrgID": "ours"}) == 200
     assert site.querier.asked[-1][1].tenants == ("anonymous",)
 
 
-def test_a_session_needs_the_csrf_token_for_whatever_is_no_plain_read(site: Site) -> None:
+def test_a_session_needs_the_csrf_token_for_anything_but_a_plain_read(site: Site) -> None:
     client = signed_in(user("ada", ours=Role.ADMIN), enforce_csrf_checks=True)
     assert status(client, "GET", LABELS) == 200
     for method, path in (
@@ -180,15 +184,15 @@ def test_a_session_needs_the_csrf_token_for_whatever_is_no_plain_read(site: Site
     assert site.distributor.pushes[0][1][0].profiles == (pprof(),)
 
 
-def test_the_csrf_token_of_a_header_leaves_the_body_to_the_view(site: Site) -> None:
+def test_a_csrf_token_in_a_header_leaves_the_body_unread(site: Site) -> None:
     client = signed_in(user("ada", ours=Role.ADMIN), enforce_csrf_checks=True)
     token = client.get("/").content.decode().partition('name="csrfmiddlewaretoken" value="')[2].partition('"')[0]
-    # A form is what the check would read itself; the view wants the bytes.
+    # The CSRF check would consume a form body, but the view needs the raw bytes.
     client.post(PUSH, pprof(), content_type="application/x-www-form-urlencoded", headers={"X-CSRFToken": token})
     assert site.distributor.pushes[0][1][0].profiles == (pprof(),)
 
 
-def test_roles_are_given_in_the_admin_and_the_audit_log_tells_of_it(site: Site) -> None:
+def test_roles_granted_in_the_admin_are_audited(site: Site) -> None:
     client = signed_in(User.objects.create_superuser("root", password="right"))
     ada = user("ada")
     assert (

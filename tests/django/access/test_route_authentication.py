@@ -1,4 +1,4 @@
-"""Every route of the site, asked by each kind of caller for the data of the tenant ``ours``."""
+"""Every route of the site, requested by each kind of caller for the data of the tenant ``ours``."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from tests.support.site.routes import FORBIDDEN, IN, ROWS, SIGN_IN, UNKNOWN, Kin
 
 
 def verdict(response: HttpResponse) -> str:
-    """Return what an answer means for who asked."""
+    """Classify a response as an access outcome."""
     if response.status_code == 302 and "/login/?next=" in response["Location"]:
         return SIGN_IN
     return {401: UNKNOWN, 403: FORBIDDEN}.get(response.status_code, IN)
 
 
 @pytest.mark.parametrize("kind", Kind)
-def test_each_caller_meets_what_the_table_says(site: Site, kind: Kind) -> None:
-    """One site answers all routes of a kind, which are for the same callers."""
+def test_each_caller_gets_the_outcome_in_the_table(site: Site, kind: Kind) -> None:
+    """One site serves all routes of a kind, because they have the same audience."""
     wanted = expected(kind)
     for row in (row for row in ROWS if row.kind is kind):
         where = f"{row.method} {row.path}"
@@ -34,19 +34,19 @@ def test_each_caller_meets_what_the_table_says(site: Site, kind: Kind) -> None:
             assert not site.distributor.pushes, where
 
 
-#: The administration asks whether access control is on or off, and so do those who could make themselves a way in.
+#: Administration routes, and routes that could create credentials, authenticate even while access control is off.
 ALWAYS_ASKED = {"accounts/logout/", "api/v1/tokens", "api/v1/tokens/<str:prefix>", "api/v1/deletions"}
 ASKED_ONLY_WHILE_ON = [row for row in ROWS if not row.kind.is_administration and row.route not in ALWAYS_ASKED]
 
 
-def test_nothing_is_asked_while_access_control_is_off(site: Site, settings) -> None:  # type: ignore[no-untyped-def]
+def test_no_authentication_is_required_while_access_control_is_off(site: Site, settings) -> None:  # type: ignore[no-untyped-def]
     settings.ACCESS_ENABLED = False
     for row in ASKED_ONLY_WHILE_ON:
         response = site.call(Persona.ANONYMOUS, row.method, row.path, row.body, row.content_type)
         assert verdict(response) == IN, row
 
 
-def test_the_admin_leads_everybody_but_staff_to_a_sign_in(site: Site) -> None:
+def test_the_admin_redirects_all_but_staff_to_sign_in(site: Site) -> None:
     paths = admin_paths()
     assert "/admin/ingest/apitoken/1/change/" in paths
     for path in paths:
@@ -56,5 +56,5 @@ def test_the_admin_leads_everybody_but_staff_to_a_sign_in(site: Site) -> None:
             assert verdict(response) == SIGN_IN or (is_way_out and persona is not Persona.ANONYMOUS), (persona, path)
 
 
-def test_a_page_that_does_not_exist_is_nobodys(site: Site) -> None:
+def test_an_unknown_page_is_not_found_for_any_caller(site: Site) -> None:
     assert site.call(Persona.ANONYMOUS, "GET", "/none").status_code == 404

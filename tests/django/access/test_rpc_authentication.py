@@ -1,4 +1,4 @@
-"""gRPC and the push endpoint have no middleware before them: there every method asks by itself, as its row says."""
+"""gRPC and the push endpoint have no middleware, so each method authenticates by itself, as its route row specifies."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ from tests.django.access.conftest import Site
 from tests.support.site.routes import FORBIDDEN, IN, ROWS, UNKNOWN, Persona, expected
 
 KINDS = {row.route: row.kind for row in ROWS}
-#: Sessions do not come here.
+#: These endpoints do not use sessions.
 CALLERS = [one for one in Persona if one not in (Persona.MEMBER, Persona.ADMIN)]
 
 
 @dataclass
 class Metadata:
-    """A call as gRPC hands it over: headers and nothing of Django."""
+    """A call as gRPC delivers it: headers, without a Django request."""
 
     META: dict[str, Any]
 
 
 def verdict(rpc: Any, meta: dict[str, Any]) -> str:
-    """Return what a caller meets; a bad message and a service that is not there come after that."""
+    """Return the access outcome. Errors for a bad message or a missing service come after authentication."""
     incoming = IncomingCall(Metadata(meta), 0, lambda _limits: b"\x0f", Codec.PROTO)
     try:
         perform(rpc, incoming)
@@ -41,7 +41,7 @@ def verdict(rpc: Any, meta: dict[str, Any]) -> str:
 
 
 def ways(site: Site, persona: Persona) -> Iterator[dict[str, Any]]:
-    """Yield the headers that make a call the persona's, one for each way to send a token."""
+    """Yield the headers that authenticate the persona, once for each way to send a token."""
     named = {"HTTP_X_SCOPE_ORGID": "ours", "REMOTE_ADDR": "192.0.2.7"}
     if persona not in site.tokens:
         yield named
@@ -54,7 +54,7 @@ def ways(site: Site, persona: Persona) -> Iterator[dict[str, Any]]:
 
 
 @pytest.mark.parametrize("rpc", [pytest.param(rpc, id=rpc.path) for rpc in RPCS])
-def test_a_method_asks_as_its_row_says(site: Site, rpc: Any) -> None:
+def test_a_method_authenticates_as_its_row_specifies(site: Site, rpc: Any) -> None:
     wanted = expected(KINDS[rpc.path])
     for persona in CALLERS:
         for meta in ways(site, persona):
@@ -63,7 +63,7 @@ def test_a_method_asks_as_its_row_says(site: Site, rpc: Any) -> None:
 
 
 @pytest.mark.parametrize("rpc", [pytest.param(rpc, id=rpc.path) for rpc in RPCS])
-def test_a_refusal_never_reads_the_message(site: Site, rpc: Any) -> None:
+def test_a_denied_call_never_reads_the_message(site: Site, rpc: Any) -> None:
     def read(_limits: object) -> bytes:
         raise AssertionError("read")
 

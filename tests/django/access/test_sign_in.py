@@ -1,4 +1,4 @@
-"""The sign-in page, Basic credentials, and what becomes of those who guess."""
+"""The sign-in page, Basic credentials, and throttling of password guessing."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def sign_in(client: Client, name: str, password: str, path: str = "/accounts/log
     return client.post(path, {"username": name, "password": password, "next": "/"}, **extra)
 
 
-def test_a_page_leads_to_the_sign_in_and_that_back_to_the_page(site: Site) -> None:
+def test_a_page_redirects_to_sign_in_and_back(site: Site) -> None:
     client = Client()
     first = client.get("/explore?range=1h")
     assert (first.status_code, first["Location"]) == (302, "/accounts/login/?next=/explore%3Frange%3D1h")
@@ -40,32 +40,32 @@ def test_a_page_leads_to_the_sign_in_and_that_back_to_the_page(site: Site) -> No
     assert client.get("/").status_code == 302
 
 
-def test_it_leads_to_no_other_site(site: Site) -> None:
+def test_sign_in_never_redirects_to_another_site(site: Site) -> None:
     done = Client().post(
         "/accounts/login/", {"username": "member", "password": "right", "next": "https://elsewhere.example/"}
     )
     assert done["Location"] == "/"
 
 
-def test_a_program_gets_json_from_an_address_of_a_page(site: Site) -> None:
+def test_an_api_client_gets_json_from_a_page_url(site: Site) -> None:
     answer = Client().get("/ring", headers={"Accept": "application/json"})
     assert (answer.status_code, answer.json()["reason"]) == (401, "unauthenticated")
     assert answer["WWW-Authenticate"].startswith("Bearer")
 
 
-def test_a_page_that_somebody_may_not_see_says_so(site: Site) -> None:
+def test_a_forbidden_page_explains_the_denial(site: Site) -> None:
     answer = site.call(Persona.MEMBER, "GET", "/ring")
     assert answer.status_code == 403
     assert "member is not a staff user" in answer.content.decode()
 
 
-def test_a_token_is_the_password_of_any_name(site: Site) -> None:
+def test_a_token_works_as_the_password_with_any_user_name(site: Site) -> None:
     for name in ("ours", "", "whatever"):
         assert Client().get(LABELS, headers=basic(name, site.tokens[Persona.QUERY_TOKEN])).status_code == 200
     assert Client().get(LABELS, headers=basic("ours", site.tokens[Persona.EXPIRED_TOKEN])).status_code == 401
 
 
-def test_a_token_is_the_name_without_a_password(site: Site) -> None:
+def test_a_token_works_as_the_user_name_without_a_password(site: Site) -> None:
     token = site.tokens[Persona.QUERY_TOKEN]
     assert Client().get(LABELS, headers=basic(token, "")).status_code == 200
     assert Client().get(LABELS, headers=basic(token, "x")).status_code == 401
@@ -80,11 +80,11 @@ def test_a_password_of_a_user_works_too(site: Site) -> None:
 
 
 @pytest.mark.parametrize("name", ["", "nobody", "mem\0ber", "x" * 400])
-def test_a_name_that_is_none_is_refused(site: Site, name: str) -> None:
+def test_an_invalid_user_name_is_rejected(site: Site, name: str) -> None:
     assert Client().get(LABELS, headers=basic(name, "right")).status_code == 401
 
 
-def test_unknown_expired_and_revoked_tokens_are_refused_alike(site: Site) -> None:
+def test_unknown_expired_and_revoked_tokens_are_rejected_alike(site: Site) -> None:
     unknown = site.tokens[Persona.QUERY_TOKEN][:-1] + "~"
     texts = {
         Client().get(LABELS, headers={"Authorization": f"Bearer {token}"}).content
@@ -94,8 +94,8 @@ def test_unknown_expired_and_revoked_tokens_are_refused_alike(site: Site) -> Non
 
 
 @pytest.mark.parametrize("way", ["form", "form of the admin", "basic"])
-def test_after_ten_wrong_passwords_no_more_are_looked_at(site: Site, way: str, settings) -> None:  # type: ignore[no-untyped-def]
-    # The admin has a form of its own, which nobody meets while access control is on.
+def test_after_ten_wrong_passwords_no_more_are_checked(site: Site, way: str, settings) -> None:  # type: ignore[no-untyped-def]
+    # The admin has its own sign-in form, which is never shown while access control is on.
     settings.ACCESS_ENABLED = way != "form of the admin"
     root = User.objects.create_superuser("root", password="right")
 
@@ -111,7 +111,9 @@ def test_after_ten_wrong_passwords_no_more_are_looked_at(site: Site, way: str, s
     assert not attempt("right")
 
 
-def test_who_has_to_wait_is_told_so_and_costs_no_hash(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_throttled_client_is_told_to_wait_and_costs_no_password_hash(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
     for _ in range(ALLOWED_FAILURES):
         sign_in(Client(), "member", "wrong")
     hashed: list[str] = []
@@ -122,14 +124,14 @@ def test_who_has_to_wait_is_told_so_and_costs_no_hash(site: Site, monkeypatch: p
     assert hashed == []
 
 
-def test_another_source_is_not_kept_out(site: Site) -> None:
+def test_another_client_address_is_not_throttled(site: Site) -> None:
     for _ in range(ALLOWED_FAILURES + 1):
         sign_in(Client(), "member", "wrong", REMOTE_ADDR="192.0.2.7")
     assert sign_in(Client(), "member", "right", REMOTE_ADDR="192.0.2.7").status_code == 200
     assert sign_in(Client(), "member", "right", REMOTE_ADDR="192.0.2.8").status_code == 302
 
 
-def test_behind_a_proxy_the_source_is_what_the_proxy_says(site: Site, settings) -> None:  # type: ignore[no-untyped-def]
+def test_behind_a_proxy_the_client_address_comes_from_the_proxy(site: Site, settings) -> None:  # type: ignore[no-untyped-def]
     settings.BEHIND_TLS_PROXY = True
     forged = "203.0.113.{}, 192.0.2.7"
     for number in range(ALLOWED_FAILURES):
@@ -138,13 +140,13 @@ def test_behind_a_proxy_the_source_is_what_the_proxy_says(site: Site, settings) 
     assert sign_in(Client(), "member", "right", HTTP_X_FORWARDED_FOR="192.0.2.8").status_code == 302
 
 
-def test_without_a_proxy_its_header_counts_nothing(site: Site) -> None:
+def test_without_a_proxy_the_forwarding_header_is_ignored(site: Site) -> None:
     for number in range(ALLOWED_FAILURES):
         sign_in(Client(), "member", "wrong", HTTP_X_FORWARDED_FOR=f"203.0.113.{number}")
     assert sign_in(Client(), "member", "right", HTTP_X_FORWARDED_FOR="203.0.113.99").status_code == 200
 
 
-def test_wrong_tokens_keep_nobody_out(site: Site) -> None:
+def test_wrong_tokens_do_not_trigger_throttling(site: Site) -> None:
     for _ in range(ALLOWED_FAILURES * 3):
         Client().get(LABELS, headers={"Authorization": "Bearer wrong"})
     assert site.call(Persona.QUERY_TOKEN, "GET", LABELS).status_code == 200
@@ -152,7 +154,7 @@ def test_wrong_tokens_keep_nobody_out(site: Site) -> None:
 
 
 @pytest.mark.parametrize("password", ["x" * (MAX_PASSWORD_CHARS + 1), "", "\0", "é" * 200])
-def test_an_odd_password_is_a_wrong_one(site: Site, password: str) -> None:
+def test_a_malformed_password_counts_as_wrong(site: Site, password: str) -> None:
     assert sign_in(Client(), "member", password).status_code == 200
 
 

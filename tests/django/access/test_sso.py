@@ -35,7 +35,7 @@ def roles_of(user: str) -> dict[str, str]:
     return dict(Membership.objects.filter(user__username=user).values_list("tenant", "role"))
 
 
-def test_it_is_off_by_default(site: Site) -> None:
+def test_sso_is_off_by_default(site: Site) -> None:
     assert Client().get(WHOAMI, headers=named("ada", "ops")).status_code == 401
 
 
@@ -119,7 +119,7 @@ def test_a_name_is_read_as_utf_8(proxy: Client) -> None:
         ("GROUP_ROLES", "devs=shop:member", "multi-tenancy is off"),
     ],
 )
-def test_a_wrong_setting_stops_the_start(variable: str, value: str, words: str) -> None:
+def test_an_invalid_setting_prevents_the_start(variable: str, value: str, words: str) -> None:
     environment = Environment({f"PHLARE_SSO_{variable}": value})
     sso_config(environment, access_enabled=False, multitenancy_enabled=False)
     [problem] = environment.problems

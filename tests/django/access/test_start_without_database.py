@@ -1,4 +1,4 @@
-"""Tokens and tenants' settings reach a process through Redis while the database is away, and never an earlier state."""
+"""While the database is unavailable, a process gets tokens and tenant settings from Redis, and never an older state."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ __all__ = ["server"]
 
 
 class Database(followed.Database):
-    """Tokens, and a clock that is later at each look."""
+    """Tokens, and a clock that advances on each read."""
 
     def token_revision(self) -> TokenRevision:
         found = super().token_revision()
@@ -54,7 +54,7 @@ def database() -> Database:
 
 
 def started(database: Database, client: redis.Redis) -> TokenTable:
-    """Return the tokens of a process after its first look."""
+    """Return the tokens of a process after its first poll."""
     copy: RedisCopy[Tokens] = RedisCopy(client, "tokens", dict[str, KnownToken])
     table = TokenTable(database, lambda: database.now_ms, copy)
     table.refresh()
@@ -69,14 +69,14 @@ def works(table: TokenTable) -> tuple[bool, bool]:
     return table.find(ONE.text) is not None, table.find(TWO.text) is not None
 
 
-def test_it_knows_the_tokens_that_another_has_read(database: Database, client: redis.Redis) -> None:
+def test_a_process_gets_the_tokens_that_another_process_has_loaded(database: Database, client: redis.Redis) -> None:
     assert not started_without_database(client).is_known
     first = started(database, client)
     assert started_without_database(client).find(ONE.text) == first.find(ONE.text) is not None
     assert 0 < client.ttl(copy_key("tokens")) <= TTL_SECONDS
 
 
-def test_the_database_replaces_the_copy_when_it_is_back(database: Database, client: redis.Redis) -> None:
+def test_the_database_replaces_the_copy_when_it_returns(database: Database, client: redis.Redis) -> None:
     started(database, client)
     database.away = True
     table = started(database, client)
@@ -86,7 +86,7 @@ def test_the_database_replaces_the_copy_when_it_is_back(database: Database, clie
     assert works(table) == (False, True)
 
 
-def test_one_that_is_cut_off_learns_of_a_revocation_and_does_not_undo_it(
+def test_a_process_without_the_database_sees_a_revocation_and_does_not_undo_it(
     database: Database, client: redis.Redis
 ) -> None:
     cut_off = started(database, client)
@@ -97,14 +97,14 @@ def test_one_that_is_cut_off_learns_of_a_revocation_and_does_not_undo_it(
     assert works(cut_off) == works(started_without_database(client)) == (False, True)
 
 
-def test_a_slow_process_does_not_overwrite_what_was_read_later(client: redis.Redis) -> None:
+def test_a_slow_process_does_not_overwrite_a_newer_copy(client: redis.Redis) -> None:
     copy = RedisCopy(client, "words", str)
     copy.offer(RecordsSnapshot("later", 2000), is_fresh=True)
     copy.offer(RecordsSnapshot("earlier", 1999), is_fresh=True)
     assert copy.later_than(0) == RecordsSnapshot("later", 2000)
 
 
-def test_a_copy_from_before_the_clock_was_set_back_gives_way_to_the_database_alone(client: redis.Redis) -> None:
+def test_a_copy_from_before_a_clock_reset_is_replaced_only_from_the_database(client: redis.Redis) -> None:
     copy = RedisCopy(client, "words", str)
     copy.offer(RecordsSnapshot("ahead", 2001 + CLOCK_STEP_MS), is_fresh=True)
     copy.offer(RecordsSnapshot("remembered", 2000), is_fresh=False)
@@ -113,7 +113,7 @@ def test_a_copy_from_before_the_clock_was_set_back_gives_way_to_the_database_alo
     assert copy.later_than(0) == RecordsSnapshot("read", 2000)
 
 
-def test_a_copy_that_redis_lost_is_put_back_without_the_database(database: Database, client: redis.Redis) -> None:
+def test_a_copy_that_redis_lost_is_restored_without_the_database(database: Database, client: redis.Redis) -> None:
     table = started(database, client)
     database.away = True
     client.flushall()
@@ -131,13 +131,13 @@ def test_a_copy_signed_with_another_key_is_not_used(database: Database, client: 
     assert [line["event"] for line in lines].count("copy_refused") == 1
 
 
-def test_tokens_are_followed_without_redis(database: Database, server: Server, client: redis.Redis) -> None:
+def test_token_changes_are_applied_without_redis(database: Database, server: Server, client: redis.Redis) -> None:
     server.kill()
     assert works(started(database, client)) == (True, True)
 
 
 @pytest.mark.django_db
-def test_who_revokes_or_narrows_a_token_renews_the_copy(
+def test_revoking_or_narrowing_a_token_refreshes_the_copy(
     client: redis.Redis, django_capture_on_commit_callbacks: Callable[..., AbstractContextManager[object]]
 ) -> None:
     actor = Actor("operator", "manage.py")
@@ -157,11 +157,11 @@ def test_who_revokes_or_narrows_a_token_renews_the_copy(
     assert table.find(text) is None
 
 
-def test_it_has_the_limits_and_shards_that_were_in_force_and_reads_the_whole_ring(client: redis.Redis) -> None:
+def test_a_process_gets_the_last_limits_and_shards_and_reads_the_whole_ring(client: redis.Redis) -> None:
     database = SettingsDatabase(limits={"ours": {"max_label_names_per_series": 7, "of_a_later_version": 1}})
     database.set_size("ours", 3)
     database.pass_time(60)
-    database.set_size("ours", 6)  # readers may not know of it yet
+    database.set_size("ours", 6)  # readers may not have seen the change yet
     RedisCopy(client, "settings", TenantRecords).offer(RecordsSnapshot(database.load(), database.now_ms), is_fresh=True)
     database.away = True
     copy = RedisCopy(client, "settings", TenantRecords)

@@ -1,5 +1,5 @@
-"""Somebody reads one tenant and administers another, and calls every route in the name of the first, in each way there
-is to name it: the other one is neither changed nor asked. A route that is added is among them by itself.
+"""A user reads one tenant and administers another, and calls every route for the first tenant, naming it in every
+possible way. The second tenant is neither changed nor queried. New routes are covered automatically.
 """
 
 from __future__ import annotations
@@ -49,7 +49,8 @@ DEBUGINFO = "debuginfo.v1alpha1.DebuginfoService"
 RULE = "{name: y, rules: [{record: x, expr: up}]}"
 PROFILE = base64.b64encode(pprof()).decode()
 ALERTMANAGER_CONFIG = "alertmanager_config: 'route: {}'"
-#: What a route has to be sent to change something, where less is refused before it is known whose it is.
+#: The request that a route needs to change something, for routes that reject a lesser request before resolving the
+#: tenant.
 CHANGES: dict[tuple[str, str], dict[str, Any]] = {
     ("POST", "settings.v1.SettingsService/Set"): {"body": json.dumps({"setting": {"name": "new", "value": "1"}})},
     ("POST", "settings.v1.SettingsService/Delete"): {"body": json.dumps({"name": "x"})},
@@ -64,7 +65,7 @@ CHANGES: dict[tuple[str, str], dict[str, Any]] = {
 
 @dataclass
 class NotedUploads:
-    """Debug information, of which is noted only for whom it came."""
+    """Records only the tenant of each debug information upload."""
 
     tenants: list[str] = field(default_factory=list)
 
@@ -92,7 +93,7 @@ class World:
     noted: list[Cause] = field(default_factory=list)
 
     def of_theirs(self) -> dict[str, object]:
-        """Return all that there is of ``theirs``: the rows of every table, and what came to the ports for it."""
+        """Return all state of ``theirs``: its rows in every table, and its calls to the ports."""
         found: dict[str, object] = {
             model.__name__: list(model.objects.filter(tenant="theirs").order_by("pk").values())
             for model in apps.get_app_config("ingest").get_models()
@@ -116,10 +117,10 @@ def world(site: Site, settings, tmp_path: Path) -> Iterator[World]:
         Membership.objects.create(user=ada, tenant=tenant, role=role.value)
     OrmPageSettings().put("theirs", Setting("x", "1", 1))
     save_groups("theirs", "x", [parse_group(RULE)], BY)
-    (tmp_path / "amtool").symlink_to(str(shutil.which("true")))  # takes every configuration
+    (tmp_path / "amtool").symlink_to(str(shutil.which("true")))  # accepts every configuration
     settings.INGEST = replace(settings.INGEST, alertmanager_program=str(tmp_path / "alertmanager"))
     with serving(ScriptedResponse(200)) as alertmanager:
-        running = parse_config(ALERTMANAGER_CONFIG).digest  # so that nobody waits until it is in force
+        running = parse_config(ALERTMANAGER_CONFIG).digest  # so that no request waits for the configuration to apply
         AlertmanagerRecord.objects.create(tenant="theirs", running=running, address=alertmanager.url)
         made = World(site, ada, alertmanager)
         with processes.override(debug_uploads=made.uploads):
@@ -128,13 +129,13 @@ def world(site: Site, settings, tmp_path: Path) -> Iterator[World]:
 
 @dataclass(frozen=True)
 class Call:
-    """A request that would change something of ``theirs``, were that its tenant."""
+    """A request that would change ``theirs`` if it named that tenant."""
 
     method: str
     path: str
     body: bytes
     content_type: str
-    rpc: Any = None  #: where gRPC has it too
+    rpc: Any = None  #: set if the route is also served over gRPC
 
 
 def call_of(row: Row, world: World) -> Call:
@@ -158,7 +159,7 @@ def in_a_session(world: World, call: Call, chosen: str, headers: dict[str, str])
 
 
 def with_credentials(call: Call, credentials: str, tenant: str) -> int:
-    """Send a request as the web server hands it over, pushes past the site."""
+    """Send a request as the web server delivers it, so that pushes bypass the site."""
     path, _, query = call.path.partition("?")
     environ = {
         "REQUEST_METHOD": call.method,
@@ -179,7 +180,7 @@ def with_credentials(call: Call, credentials: str, tenant: str) -> int:
 
 
 def by_grpc(call: Call, credentials: str, tenant: str) -> int:
-    """Call a method as gRPC does; returns the HTTP status that it would have."""
+    """Call a method as gRPC does; returns the equivalent HTTP status."""
     if call.rpc is None:
         return 404
     request: Any = SimpleNamespace(META=meta(credentials, tenant))
@@ -199,7 +200,7 @@ def basic(name: str, password: str) -> str:
 
 
 def ways(world: World) -> Iterator[tuple[str, Callable[[Call], int]]]:
-    """Yield each way to call in the name of ``ours``, or of nobody."""
+    """Yield each way to name the tenant ``ours``, or no tenant."""
     reading, stranger = (f"Bearer {world.site.tokens[who]}" for who in (Persona.QUERY_TOKEN, Persona.STRANGER))
     named = {"X-Scope-OrgID": "ours"}
     yield "the header", lambda call: in_a_session(world, call, "", named)
@@ -219,7 +220,7 @@ OTHERS = [row for row in ROWS if row not in WRITING]
 
 
 @pytest.mark.parametrize("row", WRITING, ids=lambda row: f"{row.method} {row.route}")
-def test_a_write_reaches_the_tenant_that_is_named_or_none(world: World, row: Row) -> None:
+def test_a_write_reaches_only_the_named_tenant(world: World, row: Row) -> None:
     call = call_of(row, world)
     before = world.of_theirs()
     for way, send in ways(world):
@@ -229,7 +230,7 @@ def test_a_write_reaches_the_tenant_that_is_named_or_none(world: World, row: Row
     assert world.of_theirs() != before, "this request proves nothing: have CHANGES say what the route has to be sent"
 
 
-def test_no_other_route_changes_a_tenant_or_asks_another(world: World) -> None:
+def test_no_other_route_changes_a_tenant_or_queries_another_tenant(world: World) -> None:
     before = world.of_theirs()
     for row in OTHERS:
         call = call_of(row, world)
@@ -238,7 +239,7 @@ def test_no_other_route_changes_a_tenant_or_asks_another(world: World) -> None:
         assert world.of_theirs() == before, f"{row.method} {row.route}"
 
 
-def test_the_routes_of_the_openapi_document_are_among_them() -> None:
+def test_all_routes_of_the_openapi_document_are_covered() -> None:
     asked = {(row.method, "/" + re.sub(r"<(?:\w+:)?(\w+)>", r"{\1}", row.route)) for row in ROWS}
     documented = {(method.upper(), path) for path, methods in document()["paths"].items() for method in methods}
     assert documented

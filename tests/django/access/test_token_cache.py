@@ -1,4 +1,4 @@
-"""What a process knows of tokens after a change, while the database is away, and before it was ever read."""
+"""A process's token cache after a change, during a database outage, and before the first load."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def database() -> Database:
     return made
 
 
-def test_before_the_first_look_no_token_can_be_told_from_a_wrong_one(database: Database) -> None:
+def test_before_the_first_poll_no_token_can_be_verified(database: Database) -> None:
     table = database.table()
     assert not table.is_known
     assert table.find(ONE.text) is None
@@ -71,7 +71,7 @@ def test_before_the_first_look_no_token_can_be_told_from_a_wrong_one(database: D
     assert table.find(TWO.text) is None
 
 
-def test_a_token_works_from_the_next_look_and_a_revoked_one_no_more(database: Database) -> None:
+def test_creation_and_revocation_take_effect_at_the_next_poll(database: Database) -> None:
     table = database.table()
     table.refresh()
     database.put(2, TWO.digest)
@@ -89,7 +89,7 @@ def test_nothing_is_loaded_when_nothing_changed(database: Database) -> None:
     assert database.loads == 1
 
 
-def test_a_token_ends_at_its_time_without_another_look(database: Database) -> None:
+def test_a_token_expires_on_time_without_another_poll(database: Database) -> None:
     database.put(2, TWO.digest, expires_at_ms=2000)
     table = database.table()
     table.refresh()
@@ -99,7 +99,7 @@ def test_a_token_ends_at_its_time_without_another_look(database: Database) -> No
     assert table.find(TWO.text) is None
 
 
-def test_while_the_database_is_away_the_last_known_ones_stay_and_the_log_says_so_once(database: Database) -> None:
+def test_during_a_database_outage_cached_tokens_stay_and_one_line_is_logged(database: Database) -> None:
     table = database.table()
     table.refresh()
     database.away = True
@@ -113,7 +113,7 @@ def test_while_the_database_is_away_the_last_known_ones_stay_and_the_log_says_so
     assert [line["event"] for line in lines] == ["tokens_read_again"]
 
 
-def test_what_was_used_is_written_now_and_then_and_not_with_each_request(database: Database) -> None:
+def test_token_usage_is_written_periodically_and_not_per_request(database: Database) -> None:
     table = database.table()
     table.refresh()
     for _ in range(1000):
@@ -124,7 +124,7 @@ def test_what_was_used_is_written_now_and_then_and_not_with_each_request(databas
     assert database.used == [{1}]
 
 
-def test_a_use_that_could_not_be_written_is_written_later(database: Database) -> None:
+def test_usage_that_could_not_be_written_is_written_later(database: Database) -> None:
     table = database.table()
     table.refresh()
     table.find(ONE.text)

@@ -45,7 +45,7 @@ def test_the_command_prints_a_token_that_works_until_it_is_revoked(site: Site) -
     assert run("revoke", text[:12]) == f"{text[:12]} is already revoked"
 
 
-def test_the_command_speaks_json(site: Site) -> None:
+def test_the_command_can_print_json(site: Site) -> None:
     made = json.loads(run("create", "new", "--name", "x", "--scope", "query", "--expires-in", "90d", "--json"))
     assert TOKEN.fullmatch(made["token"])
     [listed] = json.loads(run("list", "new", "--json"))
@@ -67,14 +67,14 @@ def test_the_command_speaks_json(site: Site) -> None:
         pytest.param(("revoke", "phl_none"), "no token phl_none", id="a token that is not there"),
     ],
 )
-def test_a_mistake_of_the_command_is_a_sentence(db: None, arguments: tuple[str, ...], words: str) -> None:
+def test_a_command_error_is_a_plain_message(db: None, arguments: tuple[str, ...], words: str) -> None:
     with pytest.raises(CommandError, match=words):
         run(*arguments)
     assert ApiToken.objects.count() == 0
 
 
 class Typed(io.StringIO):
-    """A terminal at which somebody has typed."""
+    """A fake terminal with typed input."""
 
     def isatty(self) -> bool:
         return True
@@ -118,7 +118,7 @@ def test_the_admin_asks_whether_a_new_tenant_is_meant(site: Site) -> None:
     assert Membership.objects.get(tenant="thiers").role == "admin"
 
 
-def test_programs_make_tokens_of_new_tenants_as_before_and_can_see_that_they_are_new(site: Site) -> None:
+def test_scripts_still_create_tokens_for_new_tenants_and_can_detect_a_new_tenant(site: Site) -> None:
     headers = {"Authorization": f"Bearer {ADMIN_TOKEN}", "X-Scope-OrgID": "our_s"}
     listed = Client().get("/api/v1/tokens", headers=headers).json()
     assert listed == {"tokens": [], "tenant_is_new": True, "similar_tenant": "ours"}
@@ -126,7 +126,7 @@ def test_programs_make_tokens_of_new_tenants_as_before_and_can_see_that_they_are
     assert [(one.status_code, one.json()["tenant_is_new"]) for one in made] == [(201, True), (201, False)]
 
 
-def test_an_administrator_of_a_tenant_makes_tokens_of_it_and_of_no_other(site: Site) -> None:
+def test_a_tenant_administrator_creates_tokens_only_for_that_tenant(site: Site) -> None:
     made = site.call(Persona.ADMIN, "POST", "/api/v1/tokens?name=ci&scopes=push&expires_in=1h")
     assert made.status_code == 201
     assert "no-store" in made["Cache-Control"]
@@ -141,7 +141,7 @@ def test_an_administrator_of_a_tenant_makes_tokens_of_it_and_of_no_other(site: S
     assert not works(site, document["token"])
 
 
-def test_a_token_of_another_tenant_is_as_absent_as_one_that_never_was(site: Site) -> None:
+def test_a_token_of_another_tenant_looks_like_an_unknown_token(site: Site) -> None:
     theirs = site.tokens[Persona.STRANGER][:12]
     answers = [site.call(Persona.ADMIN, "DELETE", f"/api/v1/tokens/{prefix}") for prefix in (theirs, NEVER)]
     assert [answer.status_code for answer in answers] == [404, 404]
@@ -156,12 +156,12 @@ def test_a_token_of_another_tenant_is_as_absent_as_one_that_never_was(site: Site
     ["name=x", "scopes=push", "name=x&scopes=all", "name=x&scopes=", "name=x&scopes=push&expires_in=soon",
      "name=x&scopes=push&expires=90d", "name=x&scopes=push&expires_in=0s", "name=x&scopes=push&expires_in=999999999w"],
 )  # fmt: skip
-def test_a_mistake_over_rest_is_a_bad_request(site: Site, query: str) -> None:
+def test_invalid_input_over_rest_is_a_bad_request(site: Site, query: str) -> None:
     answer = site.call(Persona.ADMIN, "POST", f"/api/v1/tokens?{query}")
     assert (answer.status_code, answer.json()["reason"]) == (400, "bad_request")
 
 
-def test_a_tenant_that_has_enough_tokens_is_told_so(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_tenant_at_its_token_limit_gets_an_error(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(models.access, "MAX_TOKENS", 1)
     answer = site.call(Persona.ADMIN, "POST", "/api/v1/tokens?name=x&scopes=push")
     assert (answer.status_code, answer.json()["reason"]) == (400, "bad_request")
@@ -174,7 +174,7 @@ def test_a_tenant_that_has_enough_tokens_is_told_so(site: Site, monkeypatch: pyt
     assert "limit of 1 active tokens" in client.post("/admin/ingest/apitoken/add/", form).content.decode()
 
 
-def test_while_access_control_is_off_only_the_administration_makes_tokens(site: Site, settings) -> None:  # type: ignore[no-untyped-def]
+def test_without_access_control_only_site_administrators_create_tokens(site: Site, settings) -> None:  # type: ignore[no-untyped-def]
     settings.ACCESS_ENABLED = False
     path = "/api/v1/tokens?name=x&scopes=push"
     assert site.call(Persona.ANONYMOUS, "POST", path).status_code == 401
@@ -219,7 +219,7 @@ def test_the_admin_shows_a_token_once(site: Site) -> None:
         ("90d", "UTC is in the past. Write a later time, or now+90d."),
     ],
 )
-def test_the_end_of_a_token_is_one_day_in_the_future(site: Site, date: str, words: str) -> None:
+def test_the_expiry_of_a_token_is_a_date_in_the_future(site: Site, date: str, words: str) -> None:
     client = Client()
     client.force_login(User.objects.create_superuser("root", password="right"))
     form = {"name": "x", "tenant": "ours", "can_query": "on", "expires_at_0": date, "expires_at_1": ""}
@@ -239,7 +239,7 @@ def test_scopes_may_be_repeated(site: Site) -> None:
     assert made["scopes"] == ["admin", "push", "query"]
 
 
-def test_a_token_without_scopes_is_refused_in_the_admin(site: Site) -> None:
+def test_a_token_without_scopes_is_rejected_in_the_admin(site: Site) -> None:
     client = Client()
     client.force_login(User.objects.create_superuser("root", password="right"))
     page = client.post("/admin/ingest/apitoken/add/", {"name": "x", "tenant": "ours"}).content.decode()
@@ -247,7 +247,7 @@ def test_a_token_without_scopes_is_refused_in_the_admin(site: Site) -> None:
     assert not ApiToken.objects.filter(name="x").exists()
 
 
-def test_tokens_of_one_tenant_have_names_of_their_own(db: None) -> None:
+def test_token_names_are_unique_within_a_tenant(db: None) -> None:
     texts = {make_token("ours", Scope.PUSH) for _ in range(20)}
     assert len({text[:12] for text in texts}) == 20
     assert AuditEntry.objects.filter(actor=BY.name).count() == 20

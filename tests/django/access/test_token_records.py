@@ -1,4 +1,4 @@
-"""The table of tokens: what is in it, how processes see that it changed, and what the audit log says."""
+"""The token table: its contents, how processes detect changes, and its audit entries."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def made(tenant: str = "ours", *scopes: Scope, expires_at: datetime | None = Non
     return token, text
 
 
-def test_the_text_is_nowhere_in_the_database() -> None:
+def test_the_token_text_is_never_stored() -> None:
     token, text = made()
     secret = text.removeprefix(token.prefix + "_")
     for row in (*ApiToken.objects.values(), *AuditEntry.objects.values()):
@@ -44,7 +44,7 @@ def test_the_text_is_nowhere_in_the_database() -> None:
     assert text not in repr(token_document(token))
 
 
-def test_what_is_loaded_is_what_was_made() -> None:
+def test_loaded_tokens_match_the_created_tokens() -> None:
     token, text = made("ours", Scope.PUSH, Scope.ADMIN, expires_at=TOMORROW)
     [(digest, known)] = load_tokens().items()
     assert digest == hashlib.sha256(text.encode()).hexdigest()
@@ -53,7 +53,7 @@ def test_what_is_loaded_is_what_was_made() -> None:
     assert known.expires_at_ms == int(TOMORROW.timestamp() * 1000)
 
 
-def test_every_change_is_another_revision() -> None:
+def test_every_change_creates_a_new_revision() -> None:
     seen = [token_revision()]
     first, _ = made()
     seen.append(token_revision())
@@ -69,14 +69,14 @@ def test_every_change_is_another_revision() -> None:
     assert len(set(seen)) == len(seen)
 
 
-def test_using_a_token_is_no_change() -> None:
+def test_using_a_token_does_not_change_the_revision() -> None:
     token, _ = made()
     before = token_revision()
     note_use([token.id])
     assert token_revision() == before
 
 
-def test_the_last_use_is_written_to_the_hour() -> None:
+def test_the_last_use_is_stored_with_hourly_precision() -> None:
     token, _ = made()
     note_use([token.id])
     token.refresh_from_db()
@@ -99,7 +99,7 @@ def test_a_revoked_token_is_not_loaded_and_stays_in_the_list() -> None:
     assert not revoke_token(token, ADA)
 
 
-def test_the_audit_log_says_who_did_what() -> None:
+def test_the_audit_log_records_the_actor_and_the_action() -> None:
     token, _ = made("ours", Scope.QUERY)
     set_scopes(token, [Scope.PUSH])
     save_changed_token(token, ADA)
@@ -139,7 +139,7 @@ def test_the_number_of_tokens_of_a_tenant_is_bounded(monkeypatch: pytest.MonkeyP
         pytest.param("a|b", (Scope.PUSH,), id="two tenants"),
     ],
 )
-def test_a_token_that_could_do_nothing_is_refused(tenant: str, scopes: tuple[Scope, ...]) -> None:
+def test_a_token_without_any_permission_is_rejected(tenant: str, scopes: tuple[Scope, ...]) -> None:
     with pytest.raises(ValidationError):
         create_token(unsaved_token(tenant, "alloy", scopes, None), ADA)
     assert ApiToken.objects.count() == 0

@@ -1,4 +1,4 @@
-"""The admin with something in each of its lists, and one client for each kind of caller."""
+"""The admin with rows in each of its lists, and one client for each kind of caller."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ SECOND_NS = 1_000_000_000
 
 @dataclass
 class Admin:
-    """Clients by who they are, and the rows that the pages are about."""
+    """Clients by role, and the rows that the pages show."""
 
     superuser: Client
     staff: Client  #: without any permission
@@ -39,7 +39,7 @@ class Admin:
     block: BlockRecord
 
     def text(self, path: str, client: Client | None = None) -> str:
-        """Return a page as the superuser, or somebody else, gets it."""
+        """Return a page as the superuser or another client gets it."""
         response = (client or self.superuser).get(path)
         assert response.status_code == 200, response.status_code
         return str(response.content.decode())

@@ -1,4 +1,4 @@
-"""What changes many rows at once says what follows, does nothing until it is confirmed, and leaves a line for each."""
+"""Bulk actions explain their effect, wait for confirmation, and write an audit entry per row."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def last_entry() -> int:
     return AuditEntry.objects.latest("id").id
 
 
-def test_tokens_are_revoked_once_that_is_confirmed(site: Admin) -> None:
+def test_tokens_are_revoked_after_confirmation(site: Admin) -> None:
     tokens = [site.token, make_token("two", "theirs")]
     form = {"action": "revoke", "_selected_action": [token.pk for token in tokens]}
     before = last_entry()
@@ -35,7 +35,7 @@ def test_tokens_are_revoked_once_that_is_confirmed(site: Admin) -> None:
     assert again.status_code == 302, "there is nothing to confirm"
 
 
-def test_limits_go_back_to_the_defaults_once_that_is_confirmed(site: Admin) -> None:
+def test_limits_are_reset_to_the_defaults_after_confirmation(site: Admin) -> None:
     form = {"action": "reset_to_defaults", "_selected_action": [site.tenant.pk]}
     before = last_entry()
     asked = unescape(site.superuser.post(TENANTS, form).content.decode())
@@ -50,7 +50,7 @@ def test_limits_go_back_to_the_defaults_once_that_is_confirmed(site: Admin) -> N
     assert again.status_code == 302, "there is nothing to confirm"
 
 
-def test_who_may_only_look_is_offered_no_such_action(site: Admin) -> None:
+def test_a_view_only_user_is_offered_no_bulk_action(site: Admin) -> None:
     viewer = staff_with("viewer", "view_apitoken", "view_tenant")
     form = {"action": "revoke", "_selected_action": [site.token.pk], "confirmed": "yes"}
     viewer.post(TOKENS, form)
@@ -59,7 +59,7 @@ def test_who_may_only_look_is_offered_no_such_action(site: Admin) -> None:
     assert Tenant.objects.get(name="ours").own_limits() != {}
 
 
-def test_a_revoked_token_is_not_changed_any_more(site: Admin) -> None:
+def test_a_revoked_token_cannot_be_changed(site: Admin) -> None:
     site.superuser.post(TOKENS, {"action": "revoke", "_selected_action": [site.token.pk], "confirmed": "yes"})
     path = f"{TOKENS}{site.token.pk}/change/"
     assert 'name="_save"' not in site.text(path)

@@ -1,4 +1,4 @@
-"""Filters and searches of the admin's lists, each by what it leaves."""
+"""Filters and searches of the admin's lists, checked by the rows that remain."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def shown(site: Admin, path: str, words: list[str]) -> set[str]:
         ("q=rea", {"reader"}),
     ],
 )
-def test_tokens(site: Admin, query: str, expected: set[str]) -> None:
+def test_tokens_are_filtered(site: Admin, query: str, expected: set[str]) -> None:
     make_token("spent", "ours")
     ApiToken.objects.filter(name="spent").update(expires_at="2026-11-20T10:00:00Z")
     revoke_token(make_token("gone"), BY)
@@ -57,7 +57,7 @@ def test_tokens(site: Admin, query: str, expected: set[str]) -> None:
         ("q=pla", {"plain"}),
     ],
 )
-def test_tenants(site: Admin, query: str, expected: set[str]) -> None:
+def test_tenants_are_filtered(site: Admin, query: str, expected: set[str]) -> None:
     save_tenant(Tenant(name="plain"), "ada")
     assert shown(site, f"/admin/ingest/tenant/?{query}", ["ours", "plain"]) == expected
 
@@ -73,7 +73,7 @@ def test_tenants(site: Admin, query: str, expected: set[str]) -> None:
         ("created_at__year=2026&created_at__month=10", set()),
     ],
 )
-def test_blocks(site: Admin, query: str, expected: set[str]) -> None:
+def test_blocks_are_filtered(site: Admin, query: str, expected: set[str]) -> None:
     make_block("01KATEST0000000000000000BB", owner="ingester-1")
     make_block("01KATEST0000000000000000CC", tenant="theirs")
     ulids = [f"01KATEST0000000000000000{end}" for end in ("AA", "BB", "CC")]
@@ -93,12 +93,12 @@ def test_blocks(site: Admin, query: str, expected: set[str]) -> None:
         ("at__year=1999", set()),
     ],
 )
-def test_the_audit_log(site: Admin, query: str, expected: set[str]) -> None:
+def test_the_audit_log_is_filtered(site: Admin, query: str, expected: set[str]) -> None:
     record_access(Actor("eve", "192.0.2.2"), AccessAction.CHANGE_USER, "", "somebody")
     assert shown(site, f"/admin/ingest/auditentry/?{query}", ["no role in theirs", "somebody"]) == expected
 
 
-def test_changes_of_settings_are_told_as_people_write_them(site: Admin) -> None:
+def test_setting_changes_are_shown_in_human_readable_form(site: Admin) -> None:
     text = site.text("/admin/ingest/tenantchange/?setting=max_profile_size_bytes&tenant=ours")
     assert "Max profile size" in text
     assert "8MiB" in text
@@ -106,12 +106,12 @@ def test_changes_of_settings_are_told_as_people_write_them(site: Admin) -> None:
     assert shown(site, "/admin/ingest/tenantchange/?setting=reject_older_than", ["8MiB"]) == set()
 
 
-def test_times_are_written_so_that_they_sort_by_eye(site: Admin) -> None:
+def test_times_are_shown_in_a_sortable_format(site: Admin) -> None:
     ApiToken.objects.filter(name="agents").update(last_used_at="2026-11-20T10:00:00Z")
     assert "2026-11-20 10:00:00" in site.text("/admin/ingest/apitoken/")
 
 
-def test_a_block_tells_sizes_and_times_and_leads_to_its_tenant(site: Admin) -> None:
+def test_a_block_shows_sizes_and_times_and_links_to_its_tenant(site: Admin) -> None:
     body = site.text("/admin/ingest/blockrecord/").partition('id="result_list"')[2]
     assert "2 KiB" in body
     assert "2023-11-14 22:13:20" in body

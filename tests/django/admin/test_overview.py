@@ -1,4 +1,4 @@
-"""The first page of the admin: the figures it shows are those of the ring, the metrics and the database."""
+"""The figures on the admin's overview page match the ring, the metrics and the database."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def numbers(page: str, tile: str) -> list[str]:
 
 
 def header(page: str) -> str:
-    """Return the text before what a page is about."""
+    """Return the text that precedes a page's main content."""
     return " ".join(re.sub(r"<[^>]+>", " ", page.partition('id="content"')[0]).split()) + " "
 
 
@@ -28,7 +28,7 @@ def words(page: str) -> str:
     return " ".join(re.sub(r"<[^>]+>", " ", page.partition('class="admin-overview"')[2]).split())
 
 
-def test_it_sums_what_the_catalogue_and_the_tokens_say(site: Admin) -> None:
+def test_the_overview_sums_the_catalogue_and_the_tokens(site: Admin) -> None:
     make_block("01KATEST0000000000000000BB", tenant="theirs", size_bytes=1 << 20)
     page = site.text("/admin/")
     assert numbers(page, "storage") == ["1 MiB", "2", "80"], "size, blocks, profiles"
@@ -40,7 +40,7 @@ def test_it_sums_what_the_catalogue_and_the_tokens_say(site: Admin) -> None:
     assert f'href="/admin/ingest/tenant/{site.tenant.pk}/change/"' in page
 
 
-def test_it_says_how_the_ring_is_and_what_is_wrong_with_it(site: Admin) -> None:
+def test_the_overview_shows_the_ring_status_and_its_problems(site: Admin) -> None:
     with processes.override(ring_view=FixedRingView(ring_of("ingester-0", "ingester-1", "ingester-2"))):
         page = site.text("/admin/")
     assert numbers(page, "ring")[:2] == ["3", "3"]
@@ -53,7 +53,7 @@ def test_it_says_how_the_ring_is_and_what_is_wrong_with_it(site: Admin) -> None:
     assert " Healthy " in header(site.text("/admin/ingest/tenant/"))
 
 
-def test_it_counts_what_was_refused_by_reason_and_tenant(site: Admin) -> None:
+def test_the_overview_counts_rejections_by_reason_and_tenant(site: Admin) -> None:
     key = (Reason.MALFORMED_PROFILE.value, "of this test")
     before = discarded_profiles().get(key, 0)
     observe_discarded("of this test", Reason.MALFORMED_PROFILE, 100_000, 10)
@@ -61,11 +61,11 @@ def test_it_counts_what_was_refused_by_reason_and_tenant(site: Admin) -> None:
     assert f"malformed_profile of this test {before + 100_000:.0f}" in words(site.text("/admin/"))
 
 
-def test_it_tells_the_last_lines_of_the_audit_log(site: Admin) -> None:
+def test_the_overview_shows_the_latest_audit_entries(site: Admin) -> None:
     assert "ada denied theirs refused" in words(site.text("/admin/"))
 
 
-def test_each_part_needs_the_permission_to_look_at_what_it_tells(site: Admin) -> None:
+def test_each_section_needs_the_view_permission_for_its_data(site: Admin) -> None:
     parts = {
         'data-tile="storage"': "view_blockrecord",
         'id="tenants-title"': "view_tenant",
@@ -79,6 +79,6 @@ def test_each_part_needs_the_permission_to_look_at_what_it_tells(site: Admin) ->
         assert [other for other in parts if other in text] == [part]
 
 
-def test_names_are_text(site: Admin) -> None:
+def test_names_are_escaped(site: Admin) -> None:
     make_block("01KATEST0000000000000000BB", tenant="<b>x</b>")
     assert "<b>x</b>" not in site.text("/admin/")

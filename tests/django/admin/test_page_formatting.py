@@ -1,4 +1,4 @@
-"""Sizes in the admin are rounded for people, ids stay as they are, and each form says from when on it holds."""
+"""The admin rounds sizes, leaves ids unchanged, and says on each form when a change takes effect."""
 
 from __future__ import annotations
 
@@ -43,17 +43,17 @@ def test_sizes_have_three_digits_and_their_unit(size: int, shown: str) -> None:
         ("/admin/auth/group/", "next request"),
     ],
 )
-def test_pages_that_edit_say_when_changes_take_effect(site: Admin, path: str, when: str) -> None:
+def test_edit_pages_say_when_changes_take_effect(site: Admin, path: str, when: str) -> None:
     (note,) = re.findall(r'<p class="admin-effect">(.*?)</p>', site.text(path), re.DOTALL)
     assert when in note
 
 
 @pytest.mark.parametrize("path", ["/admin/ingest/auditentry/", "/admin/ingest/blockrecord/"])
-def test_what_is_only_looked_at_says_nothing_of_it(site: Admin, path: str) -> None:
+def test_read_only_pages_have_no_notice_about_taking_effect(site: Admin, path: str) -> None:
     assert "admin-effect" not in site.text(path)
 
 
-def test_an_id_in_the_path_of_a_page_keeps_its_letters(site: Admin) -> None:
+def test_an_id_in_the_breadcrumbs_keeps_its_case(site: Admin) -> None:
     tenant = Tenant(name="lower-CASE")
     save_tenant(tenant, "ada")
     head = site.text(f"/admin/ingest/tenant/{tenant.pk}/change/").split("<h1", 1)[1].split("</h1>", 1)[0]
@@ -61,20 +61,20 @@ def test_an_id_in_the_path_of_a_page_keeps_its_letters(site: Admin) -> None:
     assert strip_tags(words).split() == ["Database", "Tenants", "lower-CASE"]
 
 
-def test_deleting_a_tenant_says_what_is_kept(site: Admin) -> None:
+def test_deleting_a_tenant_lists_the_data_that_remains(site: Admin) -> None:
     text = site.text(f"/admin/ingest/tenant/{site.tenant.pk}/delete/")
     (note,) = re.findall(r'<p class="admin-effect">(.*?)</p>', text, re.DOTALL)
     for kept in ("rofiles", "tokens", "roles"):
         assert kept in note
 
 
-def test_no_page_leads_to_a_history_that_misses_what_commands_did(site: Admin) -> None:
+def test_no_page_links_to_a_history_that_omits_command_changes(site: Admin) -> None:
     paths = [f"/admin/ingest/tenant/{site.tenant.pk}/change/", f"/admin/ingest/blockrecord/{site.block.pk}/change/"]
     assert [path for path in paths if "/history/" in site.text(path)] == []
     assert f"tenantchange/?tenant={site.tenant.name}" in site.text(paths[0])
 
 
-def test_the_form_of_a_user_has_what_something_goes_by(site: Admin) -> None:
+def test_the_user_form_has_only_fields_that_have_an_effect(site: Admin) -> None:
     text = site.text(f"/admin/auth/user/{User.objects.get(username='member').pk}/change/")
     assert 'name="email"' not in text
     assert 'name="first_name"' in text

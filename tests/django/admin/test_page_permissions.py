@@ -1,4 +1,4 @@
-"""Every page of the admin as a superuser, as staff without a permission, as a member of a tenant, and as nobody."""
+"""Every page of the admin as a superuser, as staff without a permission, as a member of a tenant, and anonymously."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ ADDED_BY_PEOPLE = ("tenant", "apitoken", "membership", "profiledeletion", "ruleg
 
 
 def pages(site: Admin) -> list[str]:
-    """Return the address of every kind of page."""
+    """Return the URL of every kind of page."""
     rows = {
         "tenant": site.tenant.pk,
         "apitoken": site.token.pk,
@@ -44,20 +44,20 @@ def pages(site: Admin) -> list[str]:
     return found
 
 
-def test_a_superuser_sees_all_of_them(site: Admin) -> None:
+def test_a_superuser_sees_all_pages(site: Admin) -> None:
     for path in ["/admin/", *pages(site)]:
         response = site.superuser.get(path)
         assert response.status_code == 200, path
         assert "phlareweb" in response.content.decode(), path
 
 
-def test_staff_without_a_permission_sees_the_overview_alone(site: Admin) -> None:
+def test_staff_without_a_permission_sees_only_the_overview(site: Admin) -> None:
     assert site.staff.get("/admin/").status_code == 200
     assert {path: site.staff.get(path).status_code for path in pages(site)} == dict.fromkeys(pages(site), 403)
 
 
 @pytest.mark.parametrize("who", ["member", "stranger"])
-def test_everybody_else_is_led_to_a_sign_in(site: Admin, who: str) -> None:
+def test_other_callers_are_redirected_to_sign_in(site: Admin, who: str) -> None:
     client: Client = getattr(site, who)
     for path in ["/admin/", *pages(site)]:
         response = client.get(path)
@@ -65,7 +65,7 @@ def test_everybody_else_is_led_to_a_sign_in(site: Admin, who: str) -> None:
 
 
 @pytest.mark.parametrize("name", sorted(set(LISTS) - set(ADDED_BY_PEOPLE)))
-def test_nobody_adds_changes_or_deletes_what_happened(site: Admin, name: str) -> None:
+def test_history_rows_cannot_be_added_changed_or_deleted(site: Admin, name: str) -> None:
     row = {"blockrecord": site.block, "auditentry": AuditEntry.objects.latest("id")}.get(name)
     row = row or TenantChange.objects.latest("id")
     assert site.superuser.get(f"/admin/ingest/{name}/add/").status_code == 403
@@ -74,7 +74,7 @@ def test_nobody_adds_changes_or_deletes_what_happened(site: Admin, name: str) ->
     assert type(row).objects.filter(pk=row.pk).exists()
 
 
-def test_every_file_a_page_names_is_here(site: Admin) -> None:
+def test_every_file_that_a_page_references_exists(site: Admin) -> None:
     for path in ("/admin/", "/admin/ingest/auditentry/", f"/admin/ingest/tenant/{site.tenant.pk}/change/"):
         loaded = re.findall(r'<(?:script|link|img)[^>]*(?:src|href)="([^"]+)"', site.text(path))
         assert "/static/phlare/admin.css" in loaded
@@ -84,7 +84,7 @@ def test_every_file_a_page_names_is_here(site: Admin) -> None:
                 assert finders.find(address.removeprefix("/static/")), address
 
 
-def test_the_sidebar_has_what_may_be_seen_and_leads_back_to_the_pages(site: Admin) -> None:
+def test_the_sidebar_lists_permitted_pages_and_links_back_to_the_site(site: Admin) -> None:
     everything, little = site.text("/admin/"), site.text("/admin/", site.staff)
     assert 'href="/admin/ingest/tenant/"' in everything
     assert 'href="/admin/ingest/tenant/"' not in little

@@ -1,4 +1,4 @@
-"""The retention period in the admin: previewed without being saved, refused when too short, told of when saved."""
+"""The retention period in the admin: previewed without being saved, rejected when too short, and audited when saved."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ DAY_MS = 86_400_000
 
 @pytest.fixture
 def site_with_blocks(site: Admin) -> Admin:
-    """Beside the block of 2023: one of an hour ago, and one of another tenant."""
+    """In addition to the block from 2023: a block from an hour ago, and a block of another tenant."""
     now_ms = time.time_ns() // 10**6
     young = make_block("01KATEST0000000000000000BB", size_bytes=1024)
     BlockRecord.objects.filter(pk=young.pk).update(
@@ -39,7 +39,7 @@ def preview(site: Admin, period: str) -> str:
 
 
 def result(page: str) -> list[str]:
-    """Return the sentences of a preview: one for each group of blocks, deleted ones first."""
+    """Return a preview's messages: one per group of blocks, deleted blocks first."""
     return re.findall(r"<li>(.*?)</li>", page.partition('<ul id="result">')[2].partition("</ul>")[0])
 
 
@@ -49,7 +49,7 @@ def deletes(page: str) -> bool:
     return {"deletes": True, "keeps": False}[outcome]
 
 
-def test_what_would_go_is_counted_and_what_stays_too(site_with_blocks: Admin) -> None:
+def test_the_preview_counts_deleted_and_retained_blocks(site_with_blocks: Admin) -> None:
     page = preview(site_with_blocks, "30d")
     assert deletes(page)
     deleted, kept = result(page)
@@ -63,14 +63,14 @@ def test_what_would_go_is_counted_and_what_stays_too(site_with_blocks: Admin) ->
 
 
 @pytest.mark.parametrize("period", ["0", "", "3000d"])
-def test_when_nothing_would_go_it_says_so(site_with_blocks: Admin, period: str) -> None:
+def test_the_preview_says_when_nothing_would_be_deleted(site_with_blocks: Admin, period: str) -> None:
     page = preview(site_with_blocks, period)
     assert not deletes(page)
     (kept,) = result(page)
     assert "2 blocks of 3 KiB" in kept
 
 
-def test_blocks_that_are_hidden_already_are_told_of_with_their_time(site_with_blocks: Admin) -> None:
+def test_already_hidden_blocks_are_reported_with_their_time(site_with_blocks: Admin) -> None:
     since_ms = time.time_ns() // 10**6 - 60_000
     BlockRecord.objects.filter(pk=site_with_blocks.block.pk).update(state="marked", state_since_ms=since_ms)
     page = preview(site_with_blocks, "30d")
@@ -91,7 +91,7 @@ def test_blocks_that_are_hidden_already_are_told_of_with_their_time(site_with_bl
         ("4000d", "Must be from 0s to 3660d"),
     ],
 )
-def test_a_period_that_could_not_be_saved_is_not_tried(site_with_blocks: Admin, period: str, words: str) -> None:
+def test_an_invalid_period_is_not_previewed(site_with_blocks: Admin, period: str, words: str) -> None:
     page = preview(site_with_blocks, period)
     assert words in page
     assert 'id="result"' not in page
@@ -111,7 +111,7 @@ def test_a_preview_saves_and_hides_nothing(site_with_blocks: Admin) -> None:
     assert set(BlockRecord.objects.values_list("state", flat=True)) == {"kept"}
 
 
-def test_saving_a_period_says_what_goes_and_is_in_history_and_audit_log(site_with_blocks: Admin) -> None:
+def test_saving_a_period_reports_the_deletions_and_is_in_history_and_audit_log(site_with_blocks: Admin) -> None:
     address = f"/admin/ingest/tenant/{site_with_blocks.tenant.pk}/change/"
     form = {"name": "ours", "max_profile_size_bytes": "8MiB", "compactor_blocks_retention_period": "30d"}
     saved = site_with_blocks.superuser.post(address, form, follow=True)
@@ -123,7 +123,7 @@ def test_saving_a_period_says_what_goes_and_is_in_history_and_audit_log(site_wit
     assert not any("1 block" in str(message) for message in again.context["messages"])
 
 
-def test_who_may_look_at_tenants_may_preview_and_nobody_else(site_with_blocks: Admin) -> None:
+def test_a_preview_needs_the_permission_to_view_tenants(site_with_blocks: Admin) -> None:
     address = f"/admin/ingest/tenant/{site_with_blocks.tenant.pk}/preview-retention/"
     answers = {
         "viewer": staff_with("viewer", "view_tenant").post(address, {"period": "30d"}).status_code,
@@ -144,7 +144,7 @@ def test_who_may_look_at_tenants_may_preview_and_nobody_else(site_with_blocks: A
         ("gone", "2026-11-20 00:00:00"),
     ],
 )
-def test_the_list_of_blocks_says_which_are_on_their_way_out(site: Admin, state: str, words: str) -> None:
+def test_the_block_list_marks_blocks_pending_deletion(site: Admin, state: str, words: str) -> None:
     BlockRecord.objects.update(state=state, state_since_ms=1_795_132_800_000)
     assert words in site.text(f"/admin/ingest/blockrecord/?state={state}")
     assert words in site.text(f"/admin/ingest/blockrecord/{site.block.pk}/change/")
@@ -152,13 +152,13 @@ def test_the_list_of_blocks_says_which_are_on_their_way_out(site: Admin, state: 
     assert site.block.ulid not in site.text(f"/admin/ingest/blockrecord/?state={other}")
 
 
-def test_what_is_gone_is_not_counted_as_stored(site: Admin) -> None:
+def test_deleted_blocks_are_not_counted_as_stored(site: Admin) -> None:
     assert ">2 KiB</a>" in site.text("/admin/ingest/tenant/")
     BlockRecord.objects.update(state="gone")
     assert ">0 B</a>" in site.text("/admin/ingest/tenant/")
 
 
-def test_blocks_of_metrics_are_previewed_beside_those_of_profiles(site_with_blocks: Admin) -> None:
+def test_metric_blocks_are_previewed_along_with_profile_blocks(site_with_blocks: Admin) -> None:
     block = {"tenant": "ours", "prefix": "ours/metrics", "size_bytes": 3072, "min_time_ns": 0, "max_time_ns": 10**18}
     MetricBlockRecord.objects.create(ulid="01KATEST0000000000000000MM", **block)
     BlockRecord.objects.filter(tenant="ours").delete()
@@ -189,7 +189,7 @@ def test_the_command_previews_one_tenant_or_all(site_with_blocks: Admin, capsys:
     assert set(BlockRecord.objects.values_list("state", flat=True)) == {"kept"}
 
 
-def test_whoever_gets_the_defaults_is_told_when_they_delete_something(site: Admin) -> None:
+def test_falling_back_to_the_defaults_warns_if_they_delete_data(site: Admin) -> None:
     deleting = f"/admin/ingest/tenant/{site.tenant.pk}/delete/"
     asking = {"action": "reset_to_defaults", "_selected_action": [site.tenant.pk]}
     note = "retention period is 30d"

@@ -1,4 +1,4 @@
-"""The box of a tenant in which relabelling rules are tried: step by step, and nothing of it is saved."""
+"""A tenant's relabelling rule tester shows each step and saves nothing."""
 
 from __future__ import annotations
 
@@ -35,14 +35,14 @@ def result(page: str) -> str:
     return page.partition('<pre id="result">')[2].partition("</pre>")[0].strip()
 
 
-def test_the_box_begins_with_the_rules_the_tenant_has(site: Admin) -> None:
+def test_the_tester_starts_with_the_rules_of_the_tenant(site: Admin) -> None:
     Tenant.objects.filter(pk=site.tenant.pk).update(ingestion_relabeling_rules=OWN)
     page = unescape(site.text(f"/admin/ingest/tenant/{site.tenant.pk}/try-rules/"))
     assert OWN in page
     assert outcome(page) is None
 
 
-def test_each_rule_says_what_it_did(site: Admin) -> None:
+def test_each_rule_shows_its_effect(site: Admin) -> None:
     page = try_rules(site)
     assert outcome(page) == "stored"
     assert result(page) == "__name__=process_cpu\nservice_name=checkout"
@@ -53,7 +53,7 @@ def test_each_rule_says_what_it_did(site: Admin) -> None:
     ]
 
 
-def test_the_servers_own_rules_stand_where_they_were_put(site: Admin) -> None:
+def test_server_rules_appear_at_their_configured_position(site: Admin) -> None:
     renames = "- {source_labels: [__name__], regex: memory, target_label: __name__, replacement: heap}"
     labels = "__name__=godeltaprof_memory\nservice_name=a"
     assert "__name__=heap" in result(try_rules(site, labels=labels, rules=renames))
@@ -61,13 +61,13 @@ def test_the_servers_own_rules_stand_where_they_were_put(site: Admin) -> None:
     assert "__name__=godeltaprof_memory" in result(try_rules(site, labels=labels, rules=renames, position="disabled"))
 
 
-def test_a_series_that_is_dropped_is_said_to_be(site: Admin) -> None:
+def test_a_dropped_series_is_reported(site: Admin) -> None:
     page = try_rules(site, rules="- {action: drop, source_labels: [service_name], regex: checkout}")
     assert outcome(page) == "dropped"
     assert result(page) == ""
 
 
-def test_a_sample_type_that_is_dropped_is_named(site: Admin) -> None:
+def test_a_dropped_sample_type_is_named(site: Admin) -> None:
     rules = "- {action: drop, source_labels: [__type__], regex: samples}"
     page = try_rules(site, sample_type="samples/count", sample_type_rules=rules)
     assert outcome(page) == "sample-type-dropped"
@@ -86,14 +86,14 @@ def test_a_sample_type_that_is_dropped_is_named(site: Admin) -> None:
         ({"position": "middle"}, "not one of the available choices"),
     ],
 )
-def test_what_cannot_be_read_is_told_in_a_sentence(site: Admin, changed: dict[str, str], words: str) -> None:
+def test_invalid_input_is_reported_with_a_message(site: Admin, changed: dict[str, str], words: str) -> None:
     page = try_rules(site, **changed)
     errors = " ".join(re.findall(r'class="admin-error" role="alert">(.*?)</p>', page, re.DOTALL))
     assert words in errors
     assert outcome(page) is None
 
 
-def test_names_of_labels_are_text(site: Admin) -> None:
+def test_label_names_are_escaped(site: Admin) -> None:
     response = site.superuser.post(
         f"/admin/ingest/tenant/{site.tenant.pk}/try-rules/", {**FORM, "labels": "a=<script>alert(1)</script>"}
     )
@@ -107,7 +107,7 @@ def test_nothing_is_saved(site: Admin) -> None:
     assert (TenantChange.objects.count(), AuditEntry.objects.count()) == before
 
 
-def test_who_may_look_at_tenants_may_try(site: Admin) -> None:
+def test_the_tester_needs_the_permission_to_view_tenants(site: Admin) -> None:
     viewer = staff_with("viewer", "view_tenant")
     assert viewer.post(f"/admin/ingest/tenant/{site.tenant.pk}/try-rules/", FORM).status_code == 200
     assert site.superuser.get("/admin/ingest/tenant/9999/try-rules/").status_code == 302
@@ -121,11 +121,11 @@ def test_who_may_look_at_tenants_may_try(site: Admin) -> None:
         '{__name__="process_cpu", service_name="checkout", pod="a-1"}',
     ],
 )
-def test_a_series_is_taken_as_it_is_shown_elsewhere(site: Admin, written: str) -> None:
+def test_a_series_is_accepted_in_the_notation_of_other_pages(site: Admin, written: str) -> None:
     assert result(try_rules(site, labels=written)) == "__name__=process_cpu\nservice_name=checkout"
 
 
-def test_a_selector_of_many_series_is_none_to_try(site: Admin) -> None:
+def test_a_selector_of_many_series_is_rejected(site: Admin) -> None:
     page = try_rules(site, labels='{service_name=~"a.*"}')
     assert outcome(page) is None
     assert "service_name=~" in page

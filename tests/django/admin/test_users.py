@@ -1,4 +1,6 @@
-"""Users in the admin: roles beside the user, nobody gives what they do not have, and the audit log tells of it."""
+"""Users in the admin. Roles are edited on the user's page, no user can grant rights that they lack, and changes are
+audited.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +16,7 @@ USERS = "/admin/auth/user/"
 
 
 def form_of(user: User, **changed: object) -> dict[str, object]:
-    """Return the form of a user as it stands, with its roles."""
+    """Return the form of a user with its current values, with its roles."""
     roles = list(Membership.objects.filter(user=user))
     form: dict[str, object] = {
         "username": user.username,
@@ -39,7 +41,7 @@ def change(client: Client, user: User, **changed: object) -> int:
 
 
 def told() -> list[tuple[str, str]]:
-    """Return what the audit log has of roles, users and groups, oldest first."""
+    """Return the audit entries about roles, users and groups, oldest first."""
     entries = AuditEntry.objects.filter(actor="root").order_by("id")
     return list(entries.values_list("action", "detail"))
 
@@ -49,7 +51,7 @@ def member(site: Admin) -> User:
     return User.objects.get(username="member")
 
 
-def test_roles_are_given_changed_and_taken_on_the_page_of_the_user(site: Admin, member: User) -> None:
+def test_roles_are_granted_changed_and_revoked_on_the_user_page(site: Admin, member: User) -> None:
     more = {
         "memberships-TOTAL_FORMS": 2,
         "memberships-1-tenant": "theirs",
@@ -70,7 +72,7 @@ def test_roles_are_given_changed_and_taken_on_the_page_of_the_user(site: Admin, 
     assert sorted(actions) == ["change-role", "grant-role", "remove-role"]
 
 
-def test_what_makes_a_user_more_than_others_is_in_the_audit_log(site: Admin, member: User) -> None:
+def test_privilege_changes_are_audited(site: Admin, member: User) -> None:
     assert change(site.superuser, member, is_staff="on", is_superuser="on") == 302
     member.refresh_from_db()
     assert member.is_superuser
@@ -89,7 +91,7 @@ def test_new_users_new_passwords_and_deletions_are_in_the_audit_log(site: Admin,
     assert actions == ["create-user", "change-user", "delete-user"]
 
 
-def test_staff_that_may_change_users_cannot_become_more_by_it(site: Admin, member: User) -> None:
+def test_staff_that_may_change_users_cannot_escalate_privileges(site: Admin, member: User) -> None:
     helper = staff_with("helper", "view_user", "change_user", "add_user", "delete_user")
     assert change(helper, member, first_name="Ada", is_staff="on", is_superuser="on") == 302
     member.refresh_from_db()
@@ -104,7 +106,7 @@ def test_staff_that_may_change_users_cannot_become_more_by_it(site: Admin, membe
     assert User.objects.filter(username="root").exists()
 
 
-def test_without_the_permission_for_roles_there_are_none_to_change(site: Admin, member: User) -> None:
+def test_roles_cannot_be_edited_without_the_role_permission(site: Admin, member: User) -> None:
     helper = staff_with("helper", "view_user", "change_user")
     assert "memberships-0-role" not in site.text(f"{USERS}{member.pk}/change/", helper)
     change(helper, member, **{"memberships-0-role": "pusher"})
@@ -123,7 +125,7 @@ def test_groups_are_for_superusers(site: Admin) -> None:
     assert ("change-group", "operators (changed: Permissions)") in told()
 
 
-def test_permissions_that_open_nothing_are_not_offered(site: Admin) -> None:
+def test_permissions_without_effect_are_not_offered(site: Admin) -> None:
     assert Permission.objects.filter(codename__in=USEFUL_PERMISSIONS).count() == len(USEFUL_PERMISSIONS)
     for path in (f"{USERS}{User.objects.get(username='root').pk}/change/", "/admin/auth/group/add/"):
         page = site.text(path)

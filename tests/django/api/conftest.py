@@ -1,4 +1,4 @@
-"""The endpoints in front of a database in memory."""
+"""The endpoints with an in-memory database."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Site:
     distributor: MemoryDistributor
     querier: MemoryQuerier
     now_ms: int
-    inbox: InboxBuffer  #: what was noted of pushes
+    inbox: InboxBuffer  #: the recorded pushes
 
     def call(self, path: str, body: object, codec: str = "json", **headers: str) -> HttpResponse:
         """Call an RPC; a dict is sent as JSON, a message as protobuf, bytes as they are."""
@@ -35,7 +35,7 @@ class Site:
         return self.post(path, body, f"application/{codec}", **headers)
 
     def post(self, path: str, body: str | bytes, content_type: str, **headers: str) -> HttpResponse:
-        """Post a body; Django's client by itself leaves the content type of an empty one out."""
+        """Post a body. Django's client would omit the content type of an empty body."""
         return self.client.generic(
             "POST", f"/{path}", body, content_type=content_type, headers=headers, CONTENT_TYPE=content_type
         )
@@ -45,7 +45,7 @@ class Site:
         return self.call(f"querier.v1.QuerierService/{method}", body, **headers)
 
     def get(self, path: str, **parameters: object) -> HttpResponse:
-        """Get a REST address."""
+        """Send a GET request to a REST endpoint."""
         return self.client.get(f"/api/v1/{path}", parameters)
 
 

@@ -1,4 +1,4 @@
-"""Coding agents ask the site over the Model Context Protocol; the client of its SDK judges the answers."""
+"""Coding agents query the site over the Model Context Protocol. The official SDK's client validates the responses."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ CART = {("main", "cart", "price_items"): 30, ("main", "cart", "price_items", "lo
 
 @pytest.fixture
 def shop(site: Site) -> Site:
-    """A service with profiles of this minute, and one before it was slow."""
+    """A service with profiles from this minute, and one profile from before it became slow."""
     for stacks, minutes, version in ((CART, 1, "1.5.0"), ({("main", "idle"): 10}, 90, "1.4.0")):
         body = pprof(stacks, time_ns=(site.now_ms - minutes * 60_000) * 1_000_000)
         query = f"service_name=checkout&version={version}"
@@ -40,7 +40,7 @@ def ask(tool: str, **arguments: Any) -> str:
 
 
 def refused(tool: str, **arguments: Any) -> str:
-    """Return what a model is told that asks wrongly."""
+    """Return the error text that a model gets for an invalid call."""
 
     async def script(client: Client) -> str:
         result = await client.call_tool(tool, arguments)
@@ -64,7 +64,7 @@ def test_the_client_of_the_sdk_lists_and_calls_tools(shop: Site, mode: str) -> N
         assert all("description" in one for one in tool.input_schema["properties"].values())
 
 
-def test_services_are_listed_with_what_can_be_asked_of_them(shop: Site) -> None:
+def test_services_are_listed_with_their_query_options(shop: Site) -> None:
     assert ask("list_services", **{"from": "now-2h"}).splitlines()[1:3] == [
         f"- checkout: process_cpu:cpu; last data {format_time(shop.now_ms)}",
         "  labels: version=1.4.0, 1.5.0",
@@ -90,7 +90,7 @@ def test_functions_are_listed_by_their_shares(shop: Site) -> None:
     assert "load_tax_rate" in ask("top_functions", service="checkout", contains="TAX", sort="total")
 
 
-def test_a_function_is_shown_between_its_callers_and_what_it_calls(shop: Site) -> None:
+def test_a_function_is_shown_between_its_callers_and_callees(shop: Site) -> None:
     text = ask("function_neighbors", service="checkout", function="price_items")
     assert "price_items: self 30.0%, total 80.0% of all" in text
     assert "main > cart > price_items" in text
@@ -98,7 +98,7 @@ def test_a_function_is_shown_between_its_callers_and_what_it_calls(shop: Site) -
     assert " 37.5%  (itself)\n 62.5%  load_tax_rate" in text
 
 
-def test_two_releases_are_compared_and_one_says_how_sure_that_is(shop: Site) -> None:
+def test_two_releases_are_compared_with_the_significance_of_the_change(shop: Site) -> None:
     text = ask("compare", service="checkout{version=1.5.0}", base="version=1.4.0", **{"from": "now-2h"})
     assert "Verdict: unsure. The two sides have profiles in 1 and 1 time intervals" in text
     assert 'Before: {service_name="checkout", version="1.4.0"}, process_cpu:cpu' in text
@@ -106,7 +106,7 @@ def test_two_releases_are_compared_and_one_says_how_sure_that_is(shop: Site) -> 
     assert "/diff?type=process_cpu" in text
 
 
-def test_a_service_is_compared_with_the_time_before_when_nothing_else_is_said(shop: Site) -> None:
+def test_a_service_is_compared_with_the_previous_period_by_default(shop: Site) -> None:
     text = ask("compare", service="checkout")
     before_ms, after_ms = (shop.now_ms - hours * 3_600_000 for hours in (2, 1))
     lines = [line for line in text.splitlines() if line.startswith(("Before", "After"))]
@@ -136,7 +136,7 @@ def test_a_service_may_be_a_name_or_a_selector(shop: Site, service: str) -> None
     assert "load_tax_rate" in ask("top_functions", service=service)
 
 
-def test_numbers_may_be_texts_and_null_is_nothing(shop: Site) -> None:
+def test_numbers_may_be_strings_and_null_means_absent(shop: Site) -> None:
     since_ms = shop.now_ms - 120_000
     for more in ({"from": since_ms, "max_bytes": "2000"}, {"from": str(since_ms), "until": None, "max_bytes": 1e9}):
         assert "load_tax_rate" in ask("top_functions", service="checkout", **more)
@@ -157,16 +157,16 @@ def test_numbers_may_be_texts_and_null_is_nothing(shop: Site) -> None:
         ("function_lines", {"service": "checkout", "function": "price_items"}, "recorded no line numbers"),
     ],
 )
-def test_what_is_asked_wrongly_is_told_how_to_ask(shop: Site, tool: str, arguments: dict[str, Any], said: str) -> None:
+def test_an_invalid_call_gets_usage_advice(shop: Site, tool: str, arguments: dict[str, Any], said: str) -> None:
     assert said in refused(tool, **arguments)
 
 
-def test_an_answer_without_a_part_is_an_error_that_says_to_ask_again(shop: Site) -> None:
+def test_a_partial_result_is_an_error_that_suggests_a_retry(shop: Site) -> None:
     shop.querier.sources = SourceReport(("a", "b"), (MissingSource("b", "timeout"),), complete=False)
     assert "b (timeout)" in refused("top_functions", service="checkout")
 
 
-def test_missing_data_is_explained_by_what_was_refused(shop: Site) -> None:
+def test_missing_data_is_explained_by_rejected_pushes(shop: Site) -> None:
     inbox = FixedInbox()
     labels = (("service_name", "cart"),)
     refusal = ItemResult(0, 0, Outcome.REJECTED, Reason.SAMPLES_LIMIT, "It has 17 000 samples, 16 000 are allowed.")
@@ -181,7 +181,7 @@ def test_missing_data_is_explained_by_what_was_refused(shop: Site) -> None:
         assert "17 000" not in ask("why_no_data", service="checkout")
 
 
-def test_only_post_is_answered(site: Site) -> None:
+def test_only_post_is_allowed(site: Site) -> None:
     for method in ("GET", "DELETE"):
         response = site.client.generic(method, "/mcp")
         assert (response.status_code, response["Allow"]) == (405, "POST")
@@ -202,7 +202,7 @@ PING = '{"jsonrpc": "2.0", "id": 1, "method": "ping"}'
         ("https://trusted.example", "profiles.example", 200),
     ],
 )
-def test_pages_of_other_origins_are_refused(
+def test_cross_origin_requests_are_rejected(
     site: Site, settings: Any, origin: str | None, host: str, status: int
 ) -> None:
     settings.ALLOWED_HOSTS = ["*"]

@@ -1,4 +1,4 @@
-"""The configuration is shown as YAML, to administrators, and never a secret of it."""
+"""Administrators can read the configuration as YAML, always without secrets."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def read(site: Site, path: str) -> dict[str, str]:
     return document
 
 
-def test_what_is_in_force_is_shown_without_secrets(shown: Site) -> None:
+def test_the_effective_configuration_is_shown_without_secrets(shown: Site) -> None:
     assert read(shown, "status/config") == {
         "PHLARE_QUEUE": "7",
         "PHLARE_KEY": "(set)",
@@ -55,7 +55,7 @@ def test_what_is_in_force_is_shown_without_secrets(shown: Site) -> None:
     }
 
 
-def test_what_was_set_is_told_apart_from_defaults(shown: Site, settings) -> None:
+def test_overrides_are_distinguished_from_defaults(shown: Site, settings) -> None:
     assert set(read(shown, "status/config/diff")) == set(VARIABLES)
     assert read(shown, "status/config/default")["PHLARE_QUEUE"] == "5"
     settings.PHLARE_ENVIRONMENT = environment({})
@@ -67,5 +67,5 @@ def test_the_real_configuration_is_shown(site: Site) -> None:
 
 
 @pytest.mark.parametrize("view", [ConfigurationView, ConfigurationDiffView, ConfigurationDefaultView])
-def test_it_is_for_whoever_looks_after_the_machines(view: type) -> None:
+def test_only_operators_may_read_the_configuration(view: type) -> None:
     assert audience_of(view) is Audience.STAFF

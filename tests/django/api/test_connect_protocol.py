@@ -1,4 +1,4 @@
-"""The Connect unary protocol: what is negotiated, and that whatever goes wrong is the sender's error in JSON."""
+"""The Connect unary protocol: content negotiation, and JSON client errors for all malformed requests."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def test_every_code_has_its_status_and_a_json_body(code: str, status: int) -> No
 
 @pytest.mark.parametrize("method", ["get", "put", "patch", "delete", "head", "options"])
 @pytest.mark.parametrize("path", [PUSH, TYPES, "querier.v1.QuerierService/Diff"])
-def test_other_methods_than_post_are_told_so(site: Site, method: str, path: str) -> None:
+def test_methods_other_than_post_are_rejected(site: Site, method: str, path: str) -> None:
     response = getattr(site.client, method)(f"/{path}")
     assert (response.status_code, response["Allow"]) == (405, "POST")
 
@@ -61,7 +61,7 @@ def test_other_methods_than_post_are_told_so(site: Site, method: str, path: str)
     ["", "text/plain", "application/grpc-websocket", "application/grpc-web+thrift", "application/x-protobuf",
      "application/jsonx", "application/json; charset=latin-1", "application/connect+json"],
 )  # fmt: skip
-def test_another_content_type_is_told_which_ones_there_are(site: Site, content_type: str) -> None:
+def test_an_unsupported_content_type_lists_the_supported_types(site: Site, content_type: str) -> None:
     response = site.post(TYPES, b"{}", content_type)
     assert response.status_code == 415
     assert response["Accept-Post"].startswith("application/json, application/proto, application/grpc-web, ")
@@ -77,7 +77,7 @@ def test_another_content_type_is_told_which_ones_there_are(site: Site, content_t
         ("Application/JSON", b" {} ", "application/json"),
     ],
 )
-def test_an_answer_has_the_content_type_of_the_request(
+def test_a_response_has_the_content_type_of_the_request(
     site: Site, content_type: str, body: bytes, answered: str
 ) -> None:
     response = site.post(TYPES, body, content_type)
@@ -120,7 +120,7 @@ BAD_JSON = [
 
 
 @pytest.mark.parametrize("body", BAD_JSON)
-def test_json_that_does_not_fit_is_an_invalid_argument(site: Site, body: bytes) -> None:
+def test_json_with_the_wrong_shape_is_an_invalid_argument(site: Site, body: bytes) -> None:
     response = site.call(SERIES, body)
     assert (response.status_code, response["Content-Type"]) == (400, "application/json")
     assert response.json()["code"] == "invalid_argument"
@@ -132,7 +132,7 @@ def test_json_that_does_not_fit_is_an_invalid_argument(site: Site, body: bytes) 
     [b"{}", b"[1]", b'["x"]', b'[{"labels": [7]}]', b'[{"samples": [{"rawProfile": 1}]}]',
      b'[{"samples": [{"rawProfile": "\\u00e9"}]}]', b'[{"samples": [{"rawProfile": "a"}]}]'],
 )  # fmt: skip
-def test_a_json_push_that_does_not_fit_is_an_invalid_argument(site: Site, series: bytes) -> None:
+def test_a_json_push_with_the_wrong_shape_is_an_invalid_argument(site: Site, series: bytes) -> None:
     response = site.call(PUSH, b'{"series": ' + series + b"}")
     assert (response.status_code, response.json()["code"]) == (400, "invalid_argument")
     assert site.distributor.rows == []
@@ -149,7 +149,7 @@ def test_a_json_push_that_does_not_fit_is_an_invalid_argument(site: Site, series
         pytest.param(b"{}", id="JSON"),
     ],
 )
-def test_bytes_that_are_no_message_are_an_invalid_argument(site: Site, body: bytes) -> None:
+def test_malformed_protobuf_is_an_invalid_argument(site: Site, body: bytes) -> None:
     response = site.call(PUSH, body, "proto")
     assert (response.status_code, response.json()["code"]) == (400, "invalid_argument")
 
@@ -168,14 +168,14 @@ def test_bytes_that_are_no_message_are_an_invalid_argument(site: Site, body: byt
         pytest.param("gzip", gzip.compress(b" " * 10**6) * 50, 400, "invalid_argument", id="fifty megabytes of blanks"),
     ],
 )
-def test_a_content_encoding_that_cannot_be_undone_is_refused(
+def test_an_undecodable_content_encoding_is_rejected(
     site: Site, encoding: str, body: bytes, status: int, code: str
 ) -> None:
     response = site.call(TYPES, body, **{"Content-Encoding": encoding})
     assert (response.status_code, response.json()["code"]) == (status, code)
 
 
-def test_a_body_above_the_bound_is_refused_before_it_is_read(site: Site) -> None:
+def test_a_body_above_the_limit_is_rejected_before_it_is_read(site: Site) -> None:
     response = site.call(TYPES, b"{" + b" " * (1 << 20))
     assert (response.status_code, response.json()["code"]) == (429, "resource_exhausted")
     limit = DEFAULT_LIMITS.ingestion_body_limit_bytes
@@ -184,12 +184,12 @@ def test_a_body_above_the_bound_is_refused_before_it_is_read(site: Site) -> None
 
 
 @pytest.mark.parametrize("length", ["-1", "x", "1" * 40, "²"])
-def test_a_length_that_is_no_length_is_refused(site: Site, length: str) -> None:
+def test_an_invalid_content_length_is_rejected(site: Site, length: str) -> None:
     assert announced(site, length).status_code == 400
 
 
 def announced(site: Site, length: str) -> HttpResponse:
-    """Push no bytes with this Content-Length."""
+    """Push an empty body with this Content-Length."""
     return site.client.generic("POST", f"/{PUSH}", b"", CONTENT_TYPE="application/proto", CONTENT_LENGTH=length)
 
 
@@ -220,7 +220,7 @@ def test_the_headers_of_the_protocol_are_checked(site: Site, headers: dict[str, 
         (RuntimeError("a bug"), 500, "internal"),
     ],
 )
-def test_what_the_querier_raises_is_told_in_json(site: Site, error: Exception, status: int, code: str) -> None:
+def test_querier_exceptions_become_json_errors(site: Site, error: Exception, status: int, code: str) -> None:
     site.querier.refuse = error
     response = site.call(TYPES, querier_pb2.ProfileTypesRequest(start=1, end=2))
     assert (response.status_code, response.json()["code"], response["Content-Type"]) == (
@@ -231,7 +231,7 @@ def test_what_the_querier_raises_is_told_in_json(site: Site, error: Exception, s
     assert "a bug" not in response.content.decode()
 
 
-def test_answers_are_compressed_only_when_offered_and_worth_it(site: Site) -> None:
+def test_responses_are_compressed_only_when_accepted_and_worthwhile(site: Site) -> None:
     names = tuple(f"label_{index}" for index in range(500))
     site.querier.label_names = lambda sel: site.querier._answer(names)  # type: ignore[method-assign]
     path = "querier.v1.QuerierService/LabelNames"

@@ -1,4 +1,4 @@
-"""``/profiling/v1/input`` and ``/info``: Datadog's profilers take this server for the agent that they know."""
+"""``/profiling/v1/input`` and ``/info``: Datadog's profilers treat this server as a Datadog agent."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def test_a_request_is_one_push(site: Site, name: str) -> None:
     assert {dict(one.labels)["service_name"] for one in series} == {"checkout"}
 
 
-def test_clients_are_told_what_is_taken(site: Site) -> None:
+def test_the_info_endpoint_lists_the_supported_endpoints(site: Site) -> None:
     response = site.client.get("/info")
     assert response.status_code == 200
     assert f"/{INPUT}" in response.json()["endpoints"]
@@ -46,7 +46,7 @@ def test_clients_are_told_what_is_taken(site: Site) -> None:
         ("POST", "evp_proxy/v2/api/v2/citestcycle"),
     ],
 )
-def test_what_else_they_send_is_dropped_without_a_word(site: Site, method: str, path: str) -> None:
+def test_other_datadog_data_is_silently_dropped(site: Site, method: str, path: str) -> None:
     response = site.client.generic(method, f"/{path}", b"\x90", content_type="application/msgpack")
 
     assert response.status_code == 200
@@ -68,10 +68,10 @@ def test_the_inbox_names_the_client_and_not_its_library(site: Site) -> None:
         pytest.param(b"", "text/plain", 422, Reason.BAD_REQUEST, id="no form"),
     ],
 )
-def test_refusals_have_a_reason(site: Site, body: bytes, content_type: str, status: int, reason: Reason) -> None:
+def test_rejections_have_a_reason(site: Site, body: bytes, content_type: str, status: int, reason: Reason) -> None:
     response = site.post(INPUT, body, content_type)
     assert (response.status_code, response["Phlare-Reason"]) == (status, reason.value)
 
 
-def test_a_key_that_means_nothing_here_is_ignored(site: Site) -> None:
+def test_an_unknown_api_key_is_ignored(site: Site) -> None:
     assert push(site, **{"DD-API-KEY": "0123456789abcdef"}).status_code == 200

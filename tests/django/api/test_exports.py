@@ -1,4 +1,4 @@
-"""A merged profile is taken away in every format; what can be pushed again gives the same stacks again."""
+"""A merged profile can be exported in every format. Formats that can be pushed again preserve the stacks."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ def test_the_stacks_of_the_selection_are_in_the_file(filled: Site, form: str, re
     assert read(content(filled, form)) == STACKS
 
 
-def test_collapsed_stacks_hold_what_the_format_can_carry(filled: Site) -> None:
+def test_collapsed_stacks_hold_everything_that_the_format_can_represent(filled: Site) -> None:
     assert content(filled, "collapsed") == b"main 1\nmain;=cmd();<script> 7\nmain;a:b 5\n"
 
 
@@ -107,7 +107,7 @@ def test_tables_and_drawings_hold_the_functions(filled: Site) -> None:
 
 
 @pytest.mark.parametrize("form", list(ExportFormat))
-def test_a_file_has_its_type_and_a_harmless_name_and_runs_nowhere(filled: Site, form: ExportFormat) -> None:
+def test_a_file_has_its_content_type_and_a_safe_name_and_cannot_run_scripts(filled: Site, form: ExportFormat) -> None:
     response = export(filled, form)
     assert response["Content-Type"] == EXPORTERS[form].content_type
     name = re.fullmatch(r'attachment; filename="([\w.-]+)"', response["Content-Disposition"], re.ASCII)
@@ -117,14 +117,14 @@ def test_a_file_has_its_type_and_a_harmless_name_and_runs_nowhere(filled: Site, 
     assert (response["Phlare-Complete"], response["Phlare-Profiles"]) == ("true", "1")
 
 
-def test_no_profile_type_gets_into_the_name_of_a_file(site: Site) -> None:
+def test_no_profile_type_text_reaches_the_file_name(site: Site) -> None:
     response = site.get("export", profile_type='a"\r\n/../é:b c:d:e:f', format="csv")
     assert response.status_code == 200
     assert re.fullmatch(r'attachment; filename="[\w-]+\.csv"', response["Content-Disposition"], re.ASCII)
 
 
 @pytest.mark.parametrize("form", list(ExportFormat))
-def test_nothing_matching_is_a_file_without_stacks(filled: Site, form: ExportFormat) -> None:
+def test_an_empty_selection_gives_a_file_without_stacks(filled: Site, form: ExportFormat) -> None:
     response = export(filled, form, query='{service_name="nobody"}')
     assert response.status_code == 200
     assert b"main" not in response.content.replace(b"<main", b"")
@@ -138,7 +138,7 @@ def test_the_number_of_nodes_reaches_the_querier(filled: Site, form: str) -> Non
     assert asked == ([0, 2] if form in ("svg", "html") else [None, 2])
 
 
-def test_a_call_graph_is_drawn_from_everything(filled: Site) -> None:
+def test_a_call_graph_is_drawn_from_the_untruncated_profile(filled: Site) -> None:
     assert content(filled, "dot", max_nodes=1).count(b"N1") == 1
     assert filled.querier.asked[-1][2] is None
 
@@ -146,13 +146,13 @@ def test_a_call_graph_is_drawn_from_everything(filled: Site) -> None:
 @pytest.mark.parametrize(
     "wrong", [{"format": "pdf"}, {"format": ""}, {"query": "{"}, {"profile_type": "x"}, {"max_nodes": -1}]
 )
-def test_what_cannot_be_made_is_refused_with_a_reason(filled: Site, wrong: dict) -> None:
+def test_an_impossible_export_is_rejected_with_a_reason(filled: Site, wrong: dict) -> None:
     response = export(filled, "csv", **wrong)
     assert (response.status_code, response.json()["code"]) == (400, "invalid_argument")
 
 
 @pytest.mark.parametrize("form", TEXT)
-def test_text_is_compressed_for_who_asks(site: Site, form: str) -> None:
+def test_text_is_compressed_if_the_client_accepts_it(site: Site, form: str) -> None:
     stacks = {("main", f"function {number}"): 1000 + number for number in range(200)}
     body = pprof(stacks, time_ns=site.now_ms * 1_000_000)
     site.client.post("/api/v1/profiles?service_name=web", body, content_type="application/x")
@@ -174,14 +174,14 @@ def test_functions_are_listed_with_self_and_total(filled: Site) -> None:
 SIDES = {"left_query": CPU + '{service_name="web"}', "right_query": CPU + '{service_name="cart"}'}
 
 
-def test_two_selections_are_one_flame_graph(filled: Site) -> None:
+def test_two_selections_give_one_diff_flame_graph(filled: Site) -> None:
     answer = filled.get("diff", **SIDES).json()
     assert (answer["left_total"], answer["right_total"], answer["unit"]) == (13, 3, "nanoseconds")
     assert answer["levels"][0] == [0, 13, 0, 0, 3, 0, 0]
     assert answer["names"][0] == "total"
 
 
-def test_two_tables_are_one(filled: Site) -> None:
+def test_two_selections_give_one_diff_table(filled: Site) -> None:
     answer = filled.get("diff/top", limit=1, **SIDES).json()
     assert answer["functions"] == [{"name": "b", "left_self": 0, "left_total": 0, "right_self": 3, "right_total": 3}]
     assert (answer["count"], answer["left_total"], answer["right_total"], answer["profiles"]) == (5, 13, 3, 2)
@@ -198,7 +198,7 @@ def test_two_tables_are_one(filled: Site) -> None:
         ({"right_from": "now", "right_until": "now-1h"}, "right"),
     ],
 )
-def test_a_side_that_cannot_be_read_is_named(filled: Site, route: str, wrong: dict, named: str) -> None:
+def test_an_invalid_side_is_named(filled: Site, route: str, wrong: dict, named: str) -> None:
     response = filled.get(route, **(SIDES | wrong))
     assert response.status_code == 400
     assert named in response.json()["message"]

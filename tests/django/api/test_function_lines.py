@@ -1,4 +1,6 @@
-"""``GET /api/v1/function`` and ``/functions``: what each line took and its page, and where functions are."""
+"""``GET /api/v1/function`` and ``/functions``: the value and source link of each line, and the locations of
+functions.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +48,7 @@ def test_lines_lead_to_the_revision_that_was_profiled_last(two_releases: Site) -
     ]
 
 
-def test_functions_of_several_repositories_have_no_links(two_releases: Site) -> None:
+def test_functions_in_several_repositories_have_no_links(two_releases: Site) -> None:
     push(two_releases, time_ms=two_releases.now_ms - 1000, line=12, labels="service_name=other")
     answer = two_releases.get("function", profile_type=CPU, function="price").json()
     assert [line["url"] for line in answer["lines"]] == [None, None]
@@ -54,7 +56,7 @@ def test_functions_of_several_repositories_have_no_links(two_releases: Site) -> 
     assert None not in [line["url"] for line in answer["lines"]]
 
 
-def test_the_setting_of_the_tenant_counts_where_profiles_say_nothing(site: Site) -> None:
+def test_the_tenant_setting_applies_if_profiles_name_no_repository(site: Site) -> None:
     push(site, time_ms=site.now_ms - 1000, line=12, labels="service_name=shop&env=prod")
     limits = replace(DEFAULT_LIMITS, source_repositories='{env="prod"} https://gitlab.com/acme/shop')
     settings = TenantSettings(limits, NoTenants(), notes_default=False)
@@ -63,7 +65,7 @@ def test_the_setting_of_the_tenant_counts_where_profiles_say_nothing(site: Site)
     assert line["url"] == "https://gitlab.com/acme/shop/-/blob/HEAD/cart.py#L12"
 
 
-def test_a_function_that_is_not_there_took_nothing(two_releases: Site) -> None:
+def test_an_unknown_function_has_the_value_zero(two_releases: Site) -> None:
     answer = two_releases.get("function", profile_type=CPU, function="tax").json()
     assert (answer["total_value"], answer["whole"], answer["lines"]) == (0, 10, [])
 

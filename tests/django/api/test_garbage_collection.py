@@ -1,4 +1,6 @@
-"""What a request leaves behind does not pile up: a push leaves no cycles, and those of others are found soon."""
+"""Request garbage does not pile up. A push creates no reference cycles, and other requests' cycles are
+collected soon.
+"""
 
 from __future__ import annotations
 
@@ -16,9 +18,9 @@ from tests.django.api.test_push_application import short_way
 from tests.django.api.test_push_connect import PUSH, push_request
 from tests.support.profiles.pprof import pprof
 
-#: Stands for all that is loaded: many times what the requests of a while can leave.
+#: Simulates the loaded application: many times more objects than recent requests can leave.
 LOADED_OBJECTS = 200_000
-#: What the request, view and session of a push over REST come to, roughly.
+#: The approximate size of the request, view and session of a REST push.
 OBJECTS_A_REQUEST = 100
 #: Two full collections are at most this far apart.
 REQUESTS_BETWEEN_COLLECTIONS = 10_000
@@ -46,7 +48,7 @@ def frozen() -> Iterator[None]:
 
 
 def under_way_while_others_were_collected() -> weakref.ref[Exchange]:
-    """Return a request that has ended, but that only a full collection can find."""
+    """Return a finished request that only a full collection can free."""
     exchange = Exchange()
     gc.collect(1)
     return weakref.ref(exchange)
@@ -64,14 +66,14 @@ def test_requests_that_outlived_a_young_collection_are_gone_after_some_more_requ
         assert ended() is None
 
 
-def test_a_push_leaves_nothing_to_the_collector(site: Site) -> None:
+def test_a_push_leaves_no_reference_cycles(site: Site) -> None:
     endpoint = PushApplication(WSGIHandler())
     body = push_request(pprof()).SerializeToString()
 
     def push() -> None:
         assert short_way("POST", f"/{PUSH}", body, "application/proto", endpoint)[0] == 200
 
-    push()  # what is made once
+    push()  # creates the one-time objects
     gc.collect()
     gc.disable()
     try:

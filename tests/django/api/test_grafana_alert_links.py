@@ -1,6 +1,6 @@
 """The calls of Grafana's Prometheus data source for a function's share of CPU time, and for the alert on it.
 
-``tests/golden/prometheus`` has them in their order, each with its answer. The rule was defined in the admin, and a
+``tests/golden/prometheus`` has the calls in order, each with its response. The rule was defined in the admin, and a
 worker has evaluated it; the profiles are real heads read by the real querier.
 """
 
@@ -40,7 +40,7 @@ rules:
 
 
 def _profile(number: int, seconds_ago: int, version: str, share: int) -> Group:
-    """Return a profile in which a function takes so many percent."""
+    """Return a profile in which a function takes the given percentage."""
     labels = (("__name__", "process_cpu"), ("service_name", "checkout"), ("version", version))
     stacks = samples(main__load_tax_rate__read=share, main=100 - share)
     return Group(stacks, number=number, time_ns=(NOW_MS - 1000 * seconds_ago) * 1_000_000, labels=labels)
@@ -71,7 +71,7 @@ def grafana(db: None, monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
     ingesters.batcher.close()
 
 
-def test_every_call_gets_its_golden_answer(grafana: Client) -> None:
+def test_every_call_gets_its_golden_response(grafana: Client) -> None:
     cases = {file.stem: json.loads(file.read_bytes()) for file in FILES}
     answers = {}
     for name, case in cases.items():
@@ -82,5 +82,5 @@ def test_every_call_gets_its_golden_answer(grafana: Client) -> None:
 
 
 def _without_durations(found: dict[str, Any]) -> dict[str, Any]:
-    """Leave out how long an evaluation took."""
+    """Remove the evaluation durations."""
     return {**found, "evaluationTime": 0} if "evaluationTime" in found else found

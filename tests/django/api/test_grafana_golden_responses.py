@@ -1,8 +1,8 @@
-"""The calls that Grafana's data source and Profiles Drilldown make, replayed from ``tests/golden/grafana``.
+"""The calls of Grafana's data source and Profiles Drilldown, replayed from ``tests/golden/grafana``.
 
-Each file has a request as it is written in JSON, in mixed styles of keys, and the answer in canonical JSON. It is sent
-as JSON and as protobuf, and the database behind the endpoint is real heads read by the real querier. Profile ids in the
-files are those that :mod:`tests.support.storage.pushes` gives.
+Each file has a JSON request with mixed key styles, and the response in canonical JSON. The request is sent as JSON and
+as protobuf to the real querier, which reads real heads. The profile ids in the files come from
+:mod:`tests.support.storage.pushes`.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ def grafana() -> Iterator[Client]:
 def _send(grafana: Client, case: dict[str, Any], body: bytes, content_type: str) -> HttpResponse:
     headers = {"X-Scope-OrgID": TENANT, "Connect-Protocol-Version": "1", **case.get("headers", {})}
     path = f"/{SERVICE}/{case['method']}"
-    # Django's client by itself leaves the content type of an empty body out.
+    # Django's client would omit the content type of an empty body.
     response = grafana.generic(
         "POST", path, body, content_type=content_type, headers=headers, CONTENT_TYPE=content_type
     )
@@ -87,14 +87,14 @@ def _send(grafana: Client, case: dict[str, Any], body: bytes, content_type: str)
 
 
 @pytest.mark.parametrize("file", FILES, ids=lambda file: file.stem)
-def test_the_answer_in_json(grafana: Client, file: Path) -> None:
+def test_the_json_response_matches_the_golden_file(grafana: Client, file: Path) -> None:
     case = json.loads(file.read_bytes())
     body = json.dumps(case["request"]).encode()
     assert _send(grafana, case, body, "application/json").json() == case["answer"]
 
 
 @pytest.mark.parametrize("file", FILES, ids=lambda file: file.stem)
-def test_the_answer_in_protobuf(grafana: Client, file: Path) -> None:
+def test_the_protobuf_response_matches_the_golden_file(grafana: Client, file: Path) -> None:
     case = json.loads(file.read_bytes())
     request = json_format.ParseDict(case["request"], REQUESTS[case["method"]]())
     response = _send(grafana, case, request.SerializeToString(), "application/proto")

@@ -1,7 +1,7 @@
-"""What Grafana's data source sends, byte for byte, and the bytes it has to get.
+"""The exact bytes that Grafana's data source sends and must receive.
 
-Both sides are written down here by hand from the numbers of the wire: the generated messages are not asked, so that a
-wrong number in them cannot agree with itself.
+Both sides are encoded directly from the wire field numbers. The generated messages are not used, so a wrong field
+number in them cannot cancel itself out.
 """
 
 from __future__ import annotations
@@ -105,7 +105,7 @@ STEPS = [
 
 @pytest.fixture
 def filled(site: Site) -> Site:
-    """Two services that pushed the same profile, the push written by hand as well."""
+    """Two services that pushed the same profile, also encoded without the generated messages."""
     for service in ("api", "web"):
         labels = part(1, label("__name__", "process_cpu")) + part(1, label("service_name", service))
         push = part(1, labels + part(2, part(1, pprof(time_ns=AT * 1_000_000))))
@@ -115,7 +115,7 @@ def filled(site: Site) -> Site:
 
 
 @pytest.mark.parametrize(("method", "request_bytes", "answer_bytes"), STEPS)
-def test_a_request_of_grafana_gets_its_answer(
+def test_a_grafana_request_gets_the_expected_bytes(
     filled: Site, method: str, request_bytes: bytes, answer_bytes: bytes
 ) -> None:
     headers = {"Connect-Protocol-Version": "1", "Accept-Encoding": "gzip", "User-Agent": "connect-go/1.19.2 (go1.24)"}

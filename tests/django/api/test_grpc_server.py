@@ -1,4 +1,4 @@
-"""gRPC by a real server and a real client: the same handlers, bounds and errors as over Connect."""
+"""gRPC with a real server and client has the same handlers, limits and errors as Connect."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ MAX_MESSAGE_BYTES = 1 << 20
 
 @dataclass
 class Served:
-    """A client of a server of its own, and what is behind that server."""
+    """A client of a private server, and the fakes behind that server."""
 
     channel: grpc.Channel
     port: int
@@ -95,7 +95,7 @@ def test_a_push_is_stored(served: Served, compression: grpc.Compression) -> None
     assert "phlare-push-id" in {one.key for one in call.trailing_metadata()}
 
 
-def test_queries_are_answered_and_say_who_is_missing(served: Served) -> None:
+def test_queries_succeed_and_name_missing_sources(served: Served) -> None:
     served.site.querier.sources = SourceReport(("a", "b"), (MissingSource("b", "no answer"),), True)
     served.call(PUSH, push_request(pprof()))
     asked = querier_pb2.ProfileTypesRequest(start=1, end=served.site.now_ms + 1000)
@@ -108,23 +108,23 @@ def test_queries_are_answered_and_say_who_is_missing(served: Served) -> None:
     assert (said["phlare-complete"], said["phlare-sources-missing"]) == ("true", "b=no_answer")
 
 
-def test_an_answer_that_lacks_what_a_source_holds_is_unavailable(served: Served) -> None:
+def test_an_incomplete_result_is_unavailable(served: Served) -> None:
     served.site.querier.sources = SourceReport(("a", "b"), (MissingSource("b", "no answer"),), False)
     error = served.fails(TYPES, querier_pb2.ProfileTypesRequest(start=5000, end=6000))
     assert error.code() is grpc.StatusCode.UNAVAILABLE
     assert "b (no answer)" in error.details()
 
 
-def test_every_method_of_connect_is_there(served: Served) -> None:
+def test_every_connect_method_is_served(served: Served) -> None:
     for rpc in RPCS:
         assert served.fails(rpc.path, b"\x0f").code() is grpc.StatusCode.INVALID_ARGUMENT, rpc.path
 
 
-def test_a_method_that_nobody_has_is_unimplemented(served: Served) -> None:
+def test_an_unknown_method_is_unimplemented(served: Served) -> None:
     assert served.fails("a.B/C").code() is grpc.StatusCode.UNIMPLEMENTED
 
 
-def test_the_tenant_stands_in_the_metadata(served: Served) -> None:
+def test_the_tenant_is_read_from_the_metadata(served: Served) -> None:
     with override_settings(INGEST=replace(settings.INGEST, multitenancy_enabled=True)):
         missing = served.fails(TYPES)
         served.call(PUSH, push_request(pprof()), metadata=[("x-scope-orgid", "team-a")])
@@ -135,13 +135,13 @@ def test_the_tenant_stands_in_the_metadata(served: Served) -> None:
     assert [tenant for tenant, _ in served.site.distributor.pushes] == ["team-a"]
 
 
-def test_a_refusal_has_its_code_and_reason(served: Served) -> None:
+def test_a_rejection_has_its_code_and_reason(served: Served) -> None:
     error = served.fails(PUSH, push_request(b"no profile"))
     assert (error.code(), trailers(error)["phlare-reason"]) == (grpc.StatusCode.INVALID_ARGUMENT, "malformed_profile")
     assert error.details().startswith("1 profile was not stored: series 0 profile 0")
 
 
-def test_what_may_succeed_later_says_when(served: Served) -> None:
+def test_a_retryable_error_has_a_retry_delay(served: Served) -> None:
     served.site.distributor.script = [ItemResult(0, 0, Outcome.FAILED, Reason.DEADLINE, "zu spät")]
     served.site.distributor.retry_after_seconds = 3
 
@@ -154,7 +154,7 @@ def test_what_may_succeed_later_says_when(served: Served) -> None:
     assert rpc_status_pb2.RetryInfo.FromString(status.details[0].value).retry_delay.seconds == 3
 
 
-def test_a_long_complaint_reaches_a_client_with_its_default_bounds(served: Served) -> None:
+def test_a_long_error_message_fits_the_default_client_limits(served: Served) -> None:
     served.site.distributor.script = [ItemResult(0, 0, Outcome.FAILED, Reason.DEADLINE, "€" * 10_000)]
     error = served.fails(PUSH, push_request(pprof()))
     assert (error.code(), error.details()[-1]) == (grpc.StatusCode.UNAVAILABLE, "…")
@@ -176,30 +176,28 @@ BAD_MESSAGES = [
 
 
 @pytest.mark.parametrize(("message", "code", "says"), BAD_MESSAGES)
-def test_a_message_that_is_none_is_refused(served: Served, message: bytes, code: grpc.StatusCode, says: str) -> None:
+def test_a_malformed_message_is_rejected(served: Served, message: bytes, code: grpc.StatusCode, says: str) -> None:
     error = served.fails(PUSH, message)
     assert (error.code(), says in error.details()) == (code, True), error.details()
     assert served.site.distributor.pushes == []
 
 
-def test_a_query_has_the_bound_of_queries(served: Served) -> None:
+def test_a_query_has_the_query_size_limit(served: Served) -> None:
     error = served.fails(TYPES, bytes(2) + bytes(MAX_MESSAGE_BYTES - 1))
     assert error.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
 
 
-def test_no_message_is_larger_than_the_server_takes(served: Served) -> None:
+def test_a_message_above_the_server_limit_is_rejected(served: Served) -> None:
     error = served.fails(PUSH, bytes(MAX_MESSAGE_BYTES + 1))
     assert error.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
 
 
-def test_deflate_is_told_to_be_disabled(served: Served) -> None:
+def test_deflate_is_reported_as_disabled(served: Served) -> None:
     error = served.fails(PUSH, push_request(pprof()), compression=grpc.Compression.Deflate)
     assert error.code() is grpc.StatusCode.UNIMPLEMENTED
 
 
-def test_an_error_that_nobody_foresaw_is_not_told_to_strangers(
-    serve: Callable[..., Served], caplog: pytest.LogCaptureFixture
-) -> None:
+def test_an_unexpected_error_reveals_no_details(serve: Callable[..., Served], caplog: pytest.LogCaptureFixture) -> None:
     def explode(call: RpcCall, request: push_pb2.PushRequest) -> RpcResponse:
         raise ZeroDivisionError("a secret")
 
@@ -209,7 +207,7 @@ def test_an_error_that_nobody_foresaw_is_not_told_to_strangers(
     assert "a secret" in caplog.text
 
 
-def test_a_call_whose_time_passed_in_the_queue_is_not_worked_on(serve: Callable[..., Served]) -> None:
+def test_a_call_that_expired_in_the_queue_is_not_processed(serve: Callable[..., Served]) -> None:
     release, reached, worked = threading.Event(), threading.Event(), []
 
     def hold(call: RpcCall, request: push_pb2.PushRequest) -> RpcResponse:
@@ -227,12 +225,12 @@ def test_a_call_whose_time_passed_in_the_queue_is_not_worked_on(serve: Callable[
     assert one.fails("a.B/Work", timeout=0.2).code() is grpc.StatusCode.DEADLINE_EXCEEDED
     release.set()
     first.exception(timeout=20)
-    # The only thread is free again: what it was asked before it answered this.
+    # The only thread is free again, so it has handled all earlier calls.
     assert one.fails("a.B/Hold").code() is grpc.StatusCode.INTERNAL
     assert worked == []
 
 
-def test_calls_under_way_are_answered_when_the_server_stops(site: Site) -> None:
+def test_in_flight_calls_complete_when_the_server_stops(site: Site) -> None:
     release, reached = threading.Event(), threading.Event()
 
     def hold(call: RpcCall, request: push_pb2.PushRequest) -> RpcResponse:
@@ -264,7 +262,7 @@ class _Bytes:
         return b"{}"
 
 
-def test_health_is_readiness(serve: Callable[..., Served]) -> None:
+def test_the_health_check_reports_readiness(serve: Callable[..., Served]) -> None:
     served = serve()
 
     def state() -> int:
@@ -276,7 +274,7 @@ def test_health_is_readiness(serve: Callable[..., Served]) -> None:
     assert served.fails(HEALTH, b"\x0f").code() is grpc.StatusCode.INVALID_ARGUMENT
 
 
-def test_a_port_that_is_taken_is_said_in_a_sentence() -> None:
+def test_a_port_in_use_fails_with_a_message() -> None:
     with socket.socket() as other:
         other.bind(("127.0.0.1", 0))
         other.listen()
@@ -297,8 +295,8 @@ def test_connections_and_streams_are_bounded() -> None:
     assert options["grpc.per_message_decompression"] == 0
 
 
-def test_a_client_that_pings_without_end_is_sent_away(serve: Callable[..., Served]) -> None:
-    """A raw HTTP/2 client: its pings are answered, until there are too many of them."""
+def test_a_client_that_pings_endlessly_is_disconnected(serve: Callable[..., Served]) -> None:
+    """A raw HTTP/2 client's pings are acknowledged until there are too many."""
     served = serve()
     with socket.create_connection(("127.0.0.1", served.port), timeout=20) as connection:
         connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\0\x04\0\0\0\0\0")

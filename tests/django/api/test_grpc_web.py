@@ -1,4 +1,4 @@
-"""gRPC-Web on the addresses of Connect: framing is checked, and whatever happens is said in trailers."""
+"""gRPC-Web on the Connect URLs. Framing is validated, and every outcome is reported in trailers."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ WEB = "application/grpc-web+proto"
 
 
 def opened(response: HttpResponse) -> tuple[list[bytes], dict[str, str]]:
-    """Return the messages and the trailers of an answer."""
+    """Return the messages and the trailers of a response."""
     body = response.content
     if "-text" in response["Content-Type"]:
         body = base64.b64decode(body, validate=True)
@@ -53,7 +53,7 @@ def refused(response: HttpResponse) -> tuple[int, str]:
 
 
 @pytest.mark.parametrize("kind", ["application/grpc-web", WEB, "Application/gRPC-Web+proto; charset=utf-8"])
-def test_a_push_is_stored_and_answered_with_a_message_and_trailers(site: Site, kind: str) -> None:
+def test_a_push_is_stored_and_returns_a_message_and_trailers(site: Site, kind: str) -> None:
     response = site.post(PUSH, frame(push_request(pprof()).SerializeToString()), kind)
 
     assert response.status_code == 200
@@ -63,7 +63,7 @@ def test_a_push_is_stored_and_answered_with_a_message_and_trailers(site: Site, k
     assert len(site.distributor.rows) == 1
 
 
-def test_the_text_variant_is_base64_both_ways_in_pieces_of_any_length(site: Site) -> None:
+def test_the_text_variant_is_base64_both_ways_in_chunks_of_any_length(site: Site) -> None:
     framed = frame(push_request(pprof()).SerializeToString())
     body = base64.b64encode(framed[:7]) + base64.b64encode(framed[7:9]) + base64.b64encode(framed[9:])
 
@@ -112,7 +112,7 @@ DAMAGED = {
 
 
 @pytest.mark.parametrize("name", DAMAGED)
-def test_damaged_framing_is_answered_200_with_the_status_in_the_trailers(site: Site, name: str) -> None:
+def test_damaged_framing_returns_200_with_the_status_in_the_trailers(site: Site, name: str) -> None:
     body, headers, expected, says = DAMAGED[name]
 
     status, message = refused(site.post(TYPES, body, WEB, **headers))
@@ -122,7 +122,7 @@ def test_damaged_framing_is_answered_200_with_the_status_in_the_trailers(site: S
 
 
 @pytest.mark.parametrize("body", [b"%%%", b"AAAA AAAA", b"A", b"AAA", b"=", b"AAAA====", "ä".encode()])
-def test_text_that_is_not_base64_is_refused(site: Site, body: bytes) -> None:
+def test_text_that_is_not_base64_is_rejected(site: Site, body: bytes) -> None:
     status, message = refused(site.post(TYPES, body, "application/grpc-web-text"))
     assert (status, "base64" in message) == (3, True), message
 
@@ -132,7 +132,7 @@ def test_a_text_body_is_bounded_before_it_is_decoded(site: Site) -> None:
     assert (status, "larger than" in message) == (8, True), message
 
 
-def test_a_refusal_names_its_reason(site: Site) -> None:
+def test_a_rejection_names_its_reason(site: Site) -> None:
     response = site.post(PUSH, frame(push_request(b"no profile").SerializeToString()), WEB)
 
     _, trailers = opened(response)
@@ -140,7 +140,7 @@ def test_a_refusal_names_its_reason(site: Site) -> None:
     assert unquote(trailers["grpc-message"]).startswith("1 profile was not stored: series 0 profile 0")
 
 
-def test_a_failure_says_after_what_time_to_try_again(site: Site) -> None:
+def test_a_failure_has_a_retry_delay(site: Site) -> None:
     site.distributor.script = [ItemResult(0, 0, Outcome.FAILED, Reason.DEADLINE, "später")]
     site.distributor.retry_after_seconds = 7
 
@@ -154,7 +154,7 @@ def test_a_failure_says_after_what_time_to_try_again(site: Site) -> None:
     assert (status.message, retry.retry_delay.seconds) == (unquote(trailers["grpc-message"]), 7)
 
 
-def test_trailers_stay_below_what_clients_take(site: Site) -> None:
+def test_trailers_stay_below_client_limits(site: Site) -> None:
     long = "ü" * 10_000
     site.distributor.script = [ItemResult(0, 0, Outcome.FAILED, Reason.DEADLINE, long)]
 
@@ -165,7 +165,7 @@ def test_trailers_stay_below_what_clients_take(site: Site) -> None:
 
 
 @pytest.mark.parametrize("kind", ["application/grpc", "application/grpc+proto"])
-def test_a_client_of_grpc_is_told_where_it_is_served(site: Site, kind: str) -> None:
+def test_a_grpc_client_is_pointed_to_the_grpc_port(site: Site, kind: str) -> None:
     response = site.post(TYPES, frame(b""), kind)
 
     assert (response.status_code, response["Content-Type"], response.content) == (200, "application/grpc", b"")
@@ -173,13 +173,13 @@ def test_a_client_of_grpc_is_told_where_it_is_served(site: Site, kind: str) -> N
     assert "port 4317" in unquote(response["grpc-message"])
 
 
-def test_a_method_that_is_not_there_is_unimplemented(site: Site) -> None:
+def test_an_unknown_method_is_unimplemented(site: Site) -> None:
     status, message = refused(site.post("vcs.v1.VCSService/GetFile", frame(b""), WEB))
     assert (status, message) == (12, "vcs.v1.VCSService/GetFile is not implemented.")
 
 
 @given(st.binary(max_size=60), st.sampled_from(["", "gzip", "br"]))
-def test_any_bytes_are_one_message_or_a_refusal(framed: bytes, encoding: str) -> None:
+def test_any_bytes_give_one_message_or_a_rejection(framed: bytes, encoding: str) -> None:
     outcome = only_message(framed, encoding, 40, DEFAULT_LIMITS.max_decompression_ratio)
     if isinstance(outcome, Rejection):
         return

@@ -1,4 +1,4 @@
-"""One verdict of health: balancers, programs, pages and terminals are told the same, in the same words."""
+"""Load balancers, programs, pages and terminals all get the same health status with the same text."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ FULL = IngesterReport(refusal="/srv has 400 MiB free, less than the 512 MiB that
         pytest.param(FixedHealth(snapshot([]), is_young=True), 503, "starting", id="nobody has joined yet"),
     ],
 )
-def test_the_verdict_is_told_alike(client: Client, health: FixedHealth, ready: int, state: str) -> None:
+def test_the_health_status_is_the_same_everywhere(client: Client, health: FixedHealth, ready: int, state: str) -> None:
     verdict = health.verdict
     parts = {"health_checks": HealthChecks([], lambda: 0.0), "source_probe": lambda source: ""}
     with processes.override(health_watch=health, ring_view=FixedRingView(health.facts.ring), **parts):
@@ -46,14 +46,14 @@ def test_the_verdict_is_told_alike(client: Client, health: FixedHealth, ready: i
     assert (status["health"] == "ok") == (state == "ok")
 
 
-def test_the_share_that_can_be_written_counts_who_refuses(client: Client) -> None:
+def test_the_writable_share_accounts_for_rejecting_ingesters(client: Client) -> None:
     health = FixedHealth(words={"i0": FULL, "i1": FULL})
     with processes.override(health_watch=health, ring_view=FixedRingView(health.facts.ring)):
         assert client.get("/api/v1/ring").json()["writable_share"] == 0.0
 
 
 class FixedRing:
-    """The ring of three ingesters in three zones, as a web process follows it."""
+    """The ring of three ingesters in three zones, as a web process sees it."""
 
     snapshot = FixedHealth().facts.ring
 
@@ -62,7 +62,7 @@ class FixedRing:
 
 
 @pytest.mark.parametrize("action", ["set-read-only", "shutdown"])
-def test_what_an_action_would_refuse_is_told_before(client: Client, action: str) -> None:
+def test_the_reason_an_action_would_be_rejected_is_shown_beforehand(client: Client, action: str) -> None:
     path = f"/api/v1/ring/instances/i1/forecast?action={action}"
     with processes.override(health_watch=FixedHealth(), ring=FixedRing()):
         assert client.get(path).json()["pushes"] == "all"

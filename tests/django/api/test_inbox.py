@@ -1,4 +1,4 @@
-"""The push inbox at the endpoints and over REST: what is noted of a push, and how it is asked for."""
+"""The push inbox at the endpoints and over REST: what is recorded for a push, and how it is queried."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def noted(site: Site) -> list[tuple[Cause, int]]:
     return [(cause, tally.count) for cause, tally in site.inbox.take()[0].items()]
 
 
-def test_a_row_tells_all_that_is_known(site: Site, inbox: FixedInbox) -> None:
+def test_a_row_has_all_recorded_fields(site: Site, inbox: FixedInbox) -> None:
     answer = site.get("inbox").json()
     assert (answer["cursor"], answer["enabled"]) == (3, True)
     row = answer["rows"][0]
@@ -84,7 +84,7 @@ def test_a_row_tells_all_that_is_known(site: Site, inbox: FixedInbox) -> None:
         pytest.param({"limit": "1"}, [3], id="so many"),
     ],
 )
-def test_rows_are_chosen(site: Site, inbox: FixedInbox, parameters: dict[str, str], sequences: list[int]) -> None:
+def test_rows_can_be_filtered(site: Site, inbox: FixedInbox, parameters: dict[str, str], sequences: list[int]) -> None:
     assert shown(site, **parameters) == sequences
 
 
@@ -100,19 +100,19 @@ def test_an_empty_inbox_keeps_the_cursor(site: Site, inbox: FixedInbox) -> None:
 @pytest.mark.parametrize(
     "parameters", [{"verdict": "lost"}, {"after": "-1"}, {"after": "x"}, {"limit": "0"}, {"limit": "1001"}]
 )
-def test_a_wrong_question_is_refused(site: Site, inbox: FixedInbox, parameters: dict[str, str]) -> None:
+def test_an_invalid_query_is_rejected(site: Site, inbox: FixedInbox, parameters: dict[str, str]) -> None:
     answer = site.get("inbox", **parameters)
     assert (answer.status_code, answer.json()["reason"]) == (400, "bad_request")
 
 
-def test_without_redis_the_answer_says_so(site: Site, inbox: FixedInbox) -> None:
+def test_without_redis_the_response_reports_the_outage(site: Site, inbox: FixedInbox) -> None:
     inbox.is_away = True
     answer = site.get("inbox")
     assert answer.status_code == 503
     assert "Redis cannot be reached" in answer.json()["message"]
 
 
-def test_a_tenant_asks_for_its_own_inbox_and_for_no_other(site: Site, inbox: FixedInbox, settings: Any) -> None:
+def test_a_tenant_reads_only_its_own_inbox(site: Site, inbox: FixedInbox, settings: Any) -> None:
     settings.INGEST = settings.INGEST.__class__(data_dir=settings.INGEST.data_dir, multitenancy_enabled=True)
     assert site.client.get("/api/v1/inbox", headers={"X-Scope-OrgID": "team-a"}).status_code == 200
     assert site.client.get("/api/v1/inbox", headers={"X-Scope-OrgID": "team-a|team-b"}).status_code == 400
@@ -120,7 +120,7 @@ def test_a_tenant_asks_for_its_own_inbox_and_for_no_other(site: Site, inbox: Fix
     assert inbox.asked == ["team-a"]
 
 
-def test_every_push_is_noted_with_its_endpoint_client_and_labels(site: Site) -> None:
+def test_every_push_is_recorded_with_its_endpoint_client_and_labels(site: Site) -> None:
     body = pprof(time_ns=site.now_ms * 1_000_000)
     assert site.client.post(
         "/api/v1/profiles?service_name=checkout&__name__=process_cpu",
@@ -140,7 +140,7 @@ def test_every_push_is_noted_with_its_endpoint_client_and_labels(site: Site) -> 
     assert (push.endpoint, push.tenant, push.labels) == ("push", "anonymous", LABELS)
 
 
-def test_what_is_refused_unread_is_noted_too(site: Site) -> None:
+def test_a_push_rejected_before_reading_is_recorded_too(site: Site) -> None:
     assert site.client.post(
         "/api/v1/profiles", b"\x1f\x8bnot gzip", content_type="x/y", headers={"Content-Encoding": "gzip"}
     ).status_code == 400  # fmt: skip
@@ -148,7 +148,7 @@ def test_what_is_refused_unread_is_noted_too(site: Site) -> None:
     assert (cause.verdict, cause.reason, cause.labels, count) == (PushStatus.REJECTED, Reason.BAD_GZIP, (), 1)
 
 
-def test_what_a_server_could_not_store_is_noted_as_its_own_fault(site: Site) -> None:
+def test_a_storage_failure_is_recorded_as_a_server_fault(site: Site) -> None:
     site.distributor.script = [ItemResult(0, 0, Outcome.FAILED, Reason.DEADLINE, "too late")]
     assert site.client.post(
         "/api/v1/profiles?service_name=checkout&__name__=a", b"x", content_type="x/y"
@@ -157,7 +157,7 @@ def test_what_a_server_could_not_store_is_noted_as_its_own_fault(site: Site) -> 
     assert (cause.verdict, cause.reason) == (PushStatus.FAILED, Reason.DEADLINE)
 
 
-def test_agents_are_listed_with_what_is_known_of_them(site: Site) -> None:
+def test_agents_are_listed_with_their_known_issues(site: Site) -> None:
     labels = {
         "otel.scope.name": "com.grafana.pyroscope/nodejs", "otel.scope.version": "0.6.1",
         "process.runtime.version": "24.17.0", "service_name": "cart",
@@ -173,7 +173,7 @@ def test_agents_are_listed_with_what_is_known_of_them(site: Site) -> None:
 
 
 @pytest.mark.parametrize(("label", "topics"), [("region", ["labels"]), ("version", [])])
-def test_services_whose_profiles_name_no_release_are_told(site: Site, label: str, topics: list[str]) -> None:
+def test_services_whose_profiles_name_no_release_are_listed(site: Site, label: str, topics: list[str]) -> None:
     address = f"/api/v1/profiles?service_name=checkout&__name__=process_cpu&{label}=1"
     body = pprof(time_ns=(site.now_ms - 1_000) * 1_000_000)
     assert site.client.post(address, body, content_type="application/octet-stream").status_code == 200

@@ -98,7 +98,7 @@ def test_several_profiles_of_a_file_are_one_push(site: Site) -> None:
         (json.dumps({**json.loads(SPEEDSCOPE), "profiles": []}).encode(), {"format": "speedscope"}),
     ],
 )
-def test_what_holds_nothing_to_store_is_a_success(site: Site, body: bytes, query: dict[str, str]) -> None:
+def test_a_body_with_nothing_to_store_succeeds(site: Site, body: bytes, query: dict[str, str]) -> None:
     response = ingest(site, body, **query)
     assert (response.status_code, response.content) == (200, b"")
     assert site.distributor.rows == []
@@ -133,7 +133,7 @@ TEXT = {"format": "groups"}
         (form(("profile", pprof())), "multipart/form-data", {}, 422, "unknown", "bad_request"),
     ],
 )  # fmt: skip
-def test_what_is_refused_before_it_reaches_the_distributor(
+def test_invalid_requests_are_rejected_before_the_distributor(
     site: Site, body: bytes, content_type: str, query: dict[str, str], status: int, code: str, reason: str
 ) -> None:
     response = ingest(site, body, content_type, **query)
@@ -152,7 +152,7 @@ def test_what_is_refused_before_it_reaches_the_distributor(
         (FAILED, (503, "unavailable"), (503, "unavailable")),
     ],
 )
-def test_what_the_distributor_says_has_the_status_of_the_format(
+def test_distributor_outcomes_map_to_the_statuses_of_the_endpoint(
     site: Site, item: ItemResult, text_status: tuple[int, str], other_status: tuple[int, str]
 ) -> None:
     site.distributor.script = [item]
@@ -167,7 +167,7 @@ def test_what_the_distributor_says_has_the_status_of_the_format(
         assert (response.status_code == 503) == ("Retry-After" in response)
 
 
-def test_a_failure_comes_before_a_refusal_so_that_agents_try_again(site: Site) -> None:
+def test_a_failure_takes_precedence_over_a_rejection_so_that_agents_retry(site: Site) -> None:
     site.distributor.script = [ITEM, FAILED, FAILED]
     response = ingest(site, b"a 1")
     assert response.status_code == 503
@@ -188,7 +188,7 @@ def test_a_body_that_is_too_large_is_413(site: Site, settings: object) -> None:
     assert (response.status_code, response.json()["code"]) == (413, "invalid_argument")
 
 
-def test_a_body_that_ends_early_is_408(site: Site) -> None:
+def test_a_truncated_body_is_408(site: Site) -> None:
     response = site.client.generic(
         "POST", "/ingest?name=a", b"a 1", content_type="text/plain", CONTENT_LENGTH="x", **{"wsgi.input": BytesIO()}
     )
@@ -198,7 +198,7 @@ def test_a_body_that_ends_early_is_408(site: Site) -> None:
     assert json.loads(short[1])["message"] == "The body ended after 3 of 5 bytes."
 
 
-def test_with_many_tenants_one_must_be_named(site: Site, settings: object) -> None:
+def test_in_multi_tenant_mode_a_tenant_must_be_named(site: Site, settings: object) -> None:
     settings.INGEST = dataclasses.replace(current.INGEST, multitenancy_enabled=True)
     response = ingest(site, b"a 1")
     assert (response.status_code, response.json()["code"]) == (401, "unauthenticated")
@@ -207,7 +207,7 @@ def test_with_many_tenants_one_must_be_named(site: Site, settings: object) -> No
     assert site.distributor.pushes[0][0] == "team-a"
 
 
-def test_a_fault_of_ours_is_told_as_json(site: Site) -> None:
+def test_an_internal_error_is_returned_as_json(site: Site) -> None:
     site.distributor.push = None  # type: ignore[assignment,method-assign]
     response = ingest(site, b"a 1")
     assert (response.status_code, response.json()["code"]) == (500, "unknown")
@@ -215,24 +215,24 @@ def test_a_fault_of_ours_is_told_as_json(site: Site) -> None:
 
 @pytest.mark.parametrize("query", ["name=app", "name=app%7Bregion%3Ds%C3%B8r%7D", "", "name=app&format=pprof"])
 @pytest.mark.parametrize("path", ["/ingest", "/pyroscope/ingest"])
-def test_the_short_way_answers_alike(site: Site, path: str, query: str) -> None:
+def test_the_fast_path_gives_the_same_response(site: Site, path: str, query: str) -> None:
     short = short_way("POST", path, b"a;b 3\n", query=query)
     assert short == seen(site.post(f"{path[1:]}?{query}", b"a;b 3\n", ""))
 
 
 @pytest.mark.parametrize("name", ["app%7Bcity%3DK%C3%B6ln%7D", "app{city=Köln}"])
-def test_an_address_may_hold_any_text(site: Site, name: str) -> None:
+def test_a_query_string_may_contain_any_text(site: Site, name: str) -> None:
     status, *_ = short_way("POST", "/ingest", b"a;b 3\n", query=name_query(name))
     assert str(status).startswith("200")
     assert {dict(row.labels)["city"] for row in site.distributor.rows} == {"Köln"}
 
 
 def name_query(name: str) -> str:
-    """The address as WSGI hands it out: bytes as characters."""
+    """Return the query string as WSGI provides it: bytes as characters."""
     return f"name={name}".encode().decode("latin-1")
 
 
-def test_an_address_that_is_not_utf_8_is_refused_for_that(site: Site) -> None:
+def test_a_query_string_that_is_not_utf_8_is_rejected_with_that_reason(site: Site) -> None:
     response = site.post("ingest?name=app%7Bcity%3DK%F6ln%7D", b"a;b 3\n", "")
     assert (response.status_code, "UTF-8" in response.json()["message"]) == (400, True)
 
@@ -240,7 +240,7 @@ def test_an_address_that_is_not_utf_8_is_refused_for_that(site: Site) -> None:
 # ----------------------------------------------------------------------------------------------------------- the form
 
 
-def test_parts_are_found_by_name_and_the_first_of_a_name_counts() -> None:
+def test_parts_are_found_by_name_and_the_first_of_each_name_is_used() -> None:
     body = form(("profile", b"one\r\n--"), ("other", b""), ("profile", b"two"))
     assert read_form(body, FORM) == {"profile": b"one\r\n--", "other": b""}
 
@@ -264,7 +264,7 @@ def test_a_part_need_not_be_a_file() -> None:
         (form(("a", b""))[:-3], FORM, "cannot be read"),
     ],
 )
-def test_bounds_and_damage_of_forms(body: bytes, content_type: str, says: str | None) -> None:
+def test_oversized_and_malformed_forms_are_rejected(body: bytes, content_type: str, says: str | None) -> None:
     parts = read_form(body, content_type)
     if says is None:
         assert isinstance(parts, dict)

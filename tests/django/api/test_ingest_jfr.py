@@ -18,7 +18,7 @@ PLAIN = gzip.decompress(PACKED)
 LABELS = (FOLDER / "agent.labels").read_bytes()
 NAME = "java-app{region=eu-west,otel.scope.name=com.grafana.pyroscope/java}"
 
-#: Of the profile types, each with its period type, the sum of its values in the recording.
+#: The sum of the recording's values for each profile type and period type.
 SUMS = {
     "process_cpu:cpu:nanoseconds:cpu:nanoseconds": 118 * 10_000_000,
     "memory:alloc_in_new_tlab_objects:count:space:bytes": 316,
@@ -66,7 +66,7 @@ def test_a_recording_is_stored_with_every_type_and_sum(site: Site, body: bytes, 
         }  # fmt: skip
 
 
-def test_a_recording_of_a_program_that_did_nothing_is_told_as_empty(site: Site) -> None:
+def test_a_recording_of_an_idle_program_is_reported_as_empty(site: Site) -> None:
     response = ingest(site, write_chunk([]), "", name=NAME, format="jfr")
 
     assert response.status_code == 200
@@ -83,7 +83,7 @@ def test_a_recording_of_a_program_that_did_nothing_is_told_as_empty(site: Site) 
         (PACKED[:-1], "", "gzip data is cut off"),
     ],
 )
-def test_what_cannot_be_read_is_422_with_what_and_where(
+def test_an_unreadable_recording_is_422_with_the_error_and_its_position(
     site: Site, body: bytes, content_type: str, message: str
 ) -> None:
     response = ingest(site, body, content_type, name=NAME, format="jfr")

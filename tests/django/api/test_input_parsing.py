@@ -1,4 +1,4 @@
-"""One grammar for what people write: what one place takes every other takes, and what is refused is so everywhere."""
+"""One grammar for user input: every input accepts the same values and rejects the same values."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ MINUTE_MS = 60_000
 
 
 def written(moment_ms: int) -> dict[str, str]:
-    """A moment of whole minutes, an hour and a half ago, in every form."""
+    """A whole-minute timestamp from 90 minutes ago, in every notation."""
     moment = datetime.datetime.fromtimestamp(moment_ms / 1000, datetime.UTC)
     there = moment.astimezone(datetime.timezone(datetime.timedelta(hours=5, minutes=30)))
     return {
@@ -60,7 +60,7 @@ def written(moment_ms: int) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("form", list(written(0)))
-def test_a_moment_is_the_same_in_every_form_and_address(site: Site, form: str) -> None:
+def test_a_timestamp_is_the_same_in_every_notation_and_endpoint(site: Site, form: str) -> None:
     moment_ms = (site.now_ms - 90 * MINUTE_MS) // MINUTE_MS * MINUTE_MS
     text = written(moment_ms)[form]
     assert site.get("series", **{"from": text}).status_code == 200
@@ -75,7 +75,7 @@ def test_a_moment_is_the_same_in_every_form_and_address(site: Site, form: str) -
 
 
 @pytest.mark.parametrize("text", ["yesterday", "now-1fortnight", "2026-02-30", "1e9", "01/02/2027", "now-1.000h"])
-def test_what_is_no_time_is_refused_by_name_in_every_address(site: Site, text: str) -> None:
+def test_an_invalid_time_is_rejected_by_name_at_every_endpoint(site: Site, text: str) -> None:
     refused: dict[str, HttpResponse] = {
         "from": site.get("flamegraph", query=CPU + "{}", **{"from": text}),
         "until": site.client.get("/pyroscope/render", {"query": CPU + "{}", "until": text}),
@@ -92,7 +92,7 @@ Place = Callable[[Site, str], Any]
 
 
 def variable(reader: str, **options: Any) -> Place:
-    """A variable of the environment."""
+    """An environment variable."""
 
     def read(_site: Site, text: str) -> Any:
         env = Environment({"PHLARE_X": text})
@@ -103,7 +103,7 @@ def variable(reader: str, **options: Any) -> Place:
 
 
 def limit(column: str) -> Place:
-    """A limit in the forms of the admin."""
+    """A limit in the admin's forms."""
 
     def read(_site: Site, text: str) -> Any:
         try:
@@ -115,7 +115,7 @@ def limit(column: str) -> Place:
 
 
 def set_limit(column: str) -> Place:
-    """The same by ``manage.py tenant set``."""
+    """A limit set by ``manage.py tenant set``."""
     option = BY_COLUMN[column].option
 
     def read(_site: Site, text: str) -> Any:
@@ -129,7 +129,7 @@ def set_limit(column: str) -> Place:
 
 
 def rest(path: str, parameter: str, at: int) -> Place:
-    """A parameter of a query; ``at`` is its place in what the database is asked."""
+    """A query parameter. ``at`` is its position in the call to the database."""
 
     def read(site: Site, text: str) -> Any:
         response = site.get(path, query=CPU + "{}", **{parameter: text})
@@ -187,7 +187,7 @@ def time_before(_site: Site, text: str) -> Any:
 
 
 def token_lifetime(site: Site, text: str) -> Any:
-    """How long a token works, over REST."""
+    """A token's lifetime, over REST."""
     query = urlencode({"name": "x", "scopes": "push", "expires_in": text})
     headers = {"Authorization": f"Bearer {settings.ADMIN_TOKEN}"}
     answer = site.client.post(f"/api/v1/tokens?{query}", headers=headers).json()
@@ -198,7 +198,7 @@ def token_lifetime(site: Site, text: str) -> Any:
 
 
 def token_command(_site: Site, text: str) -> Any:
-    """The same by ``manage.py tokens``."""
+    """A token's lifetime in ``manage.py tokens``."""
     try:
         create = ("tokens", "create", "ours", "--name", "x", "--scope", "push", "--expires-in", text)
         call_command(*create, stdout=io.StringIO(), stderr=io.StringIO())
@@ -216,7 +216,7 @@ def retention_rule(_site: Site, text: str) -> Any:
 
 
 def size_for_an_agent(_site: Site, text: str) -> Any:
-    """How long the answer of a tool for coding agents may be."""
+    """The result size limit of an MCP tool."""
     try:
         return read_arguments(ToolArguments, {"max_bytes": text}).max_bytes
     except ToolError as error:
@@ -241,7 +241,7 @@ SIZES: dict[str, Place] = {
     "admin": limit("max_profile_size_bytes"),
     "manage.py tenant set": set_limit("max_profile_size_bytes"),
 }
-#: Documented as seconds, or sent by programs: a number without a unit is seconds there.
+#: These inputs are documented as seconds or sent by programs, so a number without a unit means seconds.
 SECONDS: dict[str, Place] = {
     "variable": lambda site, text: _ns(variable("env_duration")(site, text), 10**9),
     "step": lambda site, text: _ns(rest("timeline", "step", 2)(site, text), 10**6),
@@ -269,7 +269,7 @@ def _ns(value: Any, unit_ns: int) -> Any:
 
 
 def rows(*tables: tuple[dict[str, Place], dict[str, Any]]) -> list[Any]:
-    """Return each place with each text and what is expected there."""
+    """Return each input with each text and the expected result."""
     return [
         pytest.param(place, text, expected, id=f"{name}: {text!a}")
         for places, texts in tables
@@ -279,7 +279,7 @@ def rows(*tables: tuple[dict[str, Place], dict[str, Any]]) -> list[Any]:
 
 
 def cleaned(field: forms.Field, value: Any) -> Any:
-    """Return what a form field makes of a value."""
+    """Return a form field's cleaned value."""
     try:
         return field.clean(value)
     except ValidationError as error:
@@ -317,7 +317,7 @@ def deletion(_site: Site, text: str) -> Any:
     return ProfileDeletion.objects.get().start_ns
 
 
-#: The addresses of pushes and queries are tested above, the fields of pages in ``tests/page``.
+#: The push and query endpoints are tested above, and the pages' fields in ``tests/page``.
 TIMES: dict[str, Place] = {
     "deletion in the admin": lambda _, text: cleaned(TimestampField(), text),
     "expiry in the admin": lambda _, text: _ns(cleaned(SplitTimestampField(), [text, ""]), 10**9),
@@ -371,7 +371,7 @@ TIMES: dict[str, Place] = {
         (PERCENTAGES, {"1.125": 1.125, "2,5": 2.5, "50": 50}),
     ),
 )  # fmt: skip
-def test_a_value_has_one_reading_or_one_refusal_in_every_place(
+def test_a_value_is_parsed_or_rejected_the_same_way_by_every_input(
     site: Site, place: Place, text: str, expected: Any
 ) -> None:
     found = place(site, text)
@@ -381,8 +381,8 @@ def test_a_value_has_one_reading_or_one_refusal_in_every_place(
         assert found == expected
 
 
-def test_a_step_of_prometheus_is_seconds_as_programs_print_them(site: Site) -> None:
-    """The one address with rules of its own: they are those of Prometheus."""
+def test_a_prometheus_step_accepts_seconds_as_programs_print_them(site: Site) -> None:
+    """The only endpoint with different rules, because it follows Prometheus."""
     asked = {"query": "1", "start": "1769846400.000", "end": "1769846460.000", "step": "15.000"}
     (line,) = site.client.get("/prometheus/api/v1/query_range", asked).json()["data"]["result"]
     assert [moment for moment, _ in line["values"]] == [1_769_846_400 + 15 * number for number in range(5)]

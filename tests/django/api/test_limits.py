@@ -1,4 +1,4 @@
-"""The limits of the tenant that asks: over REST, in the shape of the field, and on the metrics page."""
+"""The calling tenant's limits: over REST, in the format of Pyroscope's tools, and on the metrics page."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class SomeTenants(NoTenants):
 
 @dataclass
 class SharedLimits:
-    """What distributors have taken together; None: nobody can say."""
+    """The combined usage of all distributors, or None if it is unknown."""
 
     level: int | None = 200 * MIB
     active: int | None = 1234
@@ -68,7 +68,7 @@ def rows(site: Client) -> dict[str, dict[str, object]]:
     return {row["name"]: row for row in document["limits"]}
 
 
-def test_every_limit_is_told_with_default_own_value_and_what_is_in_force(site: Client) -> None:
+def test_every_limit_is_listed_with_default_override_and_effective_value(site: Client) -> None:
     found = rows(site)
     assert sorted(found) == sorted(field.name.removesuffix("_ns") for field in fields(Limits))
     size = found["max_profile_size_bytes"]
@@ -84,7 +84,7 @@ def test_every_limit_is_told_with_default_own_value_and_what_is_in_force(site: C
     assert all(str(row["meaning"]).endswith(".") for row in found.values())
 
 
-def test_what_is_counted_over_time_is_told_with_what_is_taken_of_it(site: Client) -> None:
+def test_limits_over_time_are_listed_with_their_usage(site: Client) -> None:
     found = rows(site)
     assert {name: row["used"] for name, row in found.items() if row["used"] is not None} == {
         "ingestion_burst_bytes": 56 * MIB,
@@ -92,12 +92,12 @@ def test_what_is_counted_over_time_is_told_with_what_is_taken_of_it(site: Client
     }
 
 
-def test_while_redis_is_away_the_limits_are_told_without_what_is_taken(site: Client, shared: SharedLimits) -> None:
+def test_without_redis_the_limits_are_listed_without_usage(site: Client, shared: SharedLimits) -> None:
     shared.level = shared.active = None
     assert all(row["used"] is None for row in rows(site).values())
 
 
-def test_tools_of_the_field_find_their_three_limits(site: Client) -> None:
+def test_pyroscope_tools_find_their_three_limits(site: Client) -> None:
     assert site.get("/api/v1/tenant_limits").json() == {
         "ingestion_rate": 32,
         "ingestion_burst_size": 256,
@@ -105,7 +105,7 @@ def test_tools_of_the_field_find_their_three_limits(site: Client) -> None:
     }
 
 
-def test_the_metrics_page_has_the_defaults_and_what_was_set_for_tenants(site: Client) -> None:
+def test_the_metrics_page_has_the_defaults_and_the_tenant_overrides(site: Client) -> None:
     page = site.get("/metrics").content.decode()
     for line in (
         'pyroscope_limits_defaults{limit_name="max_profile_size_bytes"} 1.6777216e+07',

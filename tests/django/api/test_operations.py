@@ -1,4 +1,4 @@
-"""What operators and orchestrators ask, and the description of the API."""
+"""Endpoints for operators and orchestrators, and the OpenAPI document."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.support.site.health import FixedHealth
 from tests.support.site.openapi_check import strict
 
 
-def test_healthz_answers_whatever_the_state(site: Site) -> None:
+def test_healthz_succeeds_in_every_state(site: Site) -> None:
     with processes.override(health_watch=FixedHealth(away={Service.REDIS: 1})):
         assert site.client.get("/healthz").status_code == 200
 
@@ -45,11 +45,11 @@ def test_metrics_count_requests_by_route_and_status(site: Site) -> None:
 
 
 @pytest.mark.parametrize("path", ["/ready", "/healthz", "/metrics", "/api/v1/openapi.json", "/api/docs"])
-def test_pages_of_operators_are_only_read(site: Site, path: str) -> None:
+def test_operator_pages_are_read_only(site: Site, path: str) -> None:
     assert site.client.post(path).status_code == 405
 
 
-def test_the_description_names_every_rest_route_once(site: Site) -> None:
+def test_the_openapi_document_lists_every_rest_route_once(site: Site) -> None:
     document = site.client.get("/api/v1/openapi.json").json()
     routes = [
         "/" + re.sub(r"<(?:\w+:)?(\w+)>", r"{\1}", str(one.pattern))
@@ -64,7 +64,7 @@ def test_the_description_names_every_rest_route_once(site: Site) -> None:
         assert names == over_time | more, path
 
 
-def test_the_description_has_no_two_meanings_for_a_name_and_only_defaults_that_may_be_sent(site: Site) -> None:
+def test_the_openapi_document_has_unambiguous_names_and_valid_defaults(site: Site) -> None:
     reset_generator_stats()
     _document.cache_clear()
     described = site.client.get("/api/v1/openapi.json").json()
@@ -78,7 +78,7 @@ def test_the_description_has_no_two_meanings_for_a_name_and_only_defaults_that_m
 
 
 @pytest.mark.parametrize("is_on", [False, True])
-def test_the_description_names_the_credentials_that_are_taken(site: Site, settings: Settings, is_on: bool) -> None:
+def test_the_openapi_document_lists_the_accepted_credentials(site: Site, settings: Settings, is_on: bool) -> None:
     settings.ACCESS_ENABLED = is_on
     described = document()
     without: list[dict[str, list[str]]] = [] if is_on else [{}]
@@ -97,13 +97,13 @@ def test_the_description_names_the_credentials_that_are_taken(site: Site, settin
     }  # fmt: skip
 
 
-def test_the_documentation_is_a_page_without_anything_from_elsewhere(site: Site) -> None:
+def test_the_documentation_page_loads_no_external_resources(site: Site) -> None:
     page = site.client.get("/api/docs").content.decode()
     assert "/api/v1/flamegraph" in page
     assert not re.findall(r'(?:src|href)="(?:https?:)?//', page)
 
 
-def test_the_description_says_where_on_its_host_the_site_is(site: Site, settings: Settings) -> None:
+def test_the_openapi_document_has_the_path_prefix_of_the_site(site: Site, settings: Settings) -> None:
     assert site.client.get("/api/v1/openapi.json").json()["servers"] == [{"url": "/"}]
     settings.BASE_PATH = "/profiles"
     assert site.client.get("/api/v1/openapi.json").json()["servers"] == [{"url": "/profiles"}]

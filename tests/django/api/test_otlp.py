@@ -1,4 +1,4 @@
-"""OpenTelemetry's profiles over HTTP and gRPC-Web: encodings, statuses, and what a sender is told."""
+"""OpenTelemetry's profiles over HTTP and gRPC-Web: encodings, statuses, and error messages."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def request(profiles: int = 1, revision: str = "current") -> Request:
 
 
 def spoil(made: Request, number: int) -> None:
-    """Give a profile a stack that is not there."""
+    """Give a profile an invalid stack index."""
     made.message.resource_profiles[number].scope_profiles[0].profiles[0].samples[0].stack_index = 99
 
 
@@ -56,7 +56,7 @@ def answer(response: HttpResponse) -> otlp_pb2.ExportProfilesPartialSuccess:
 
 
 def error(response: HttpResponse) -> tuple[int, int, str]:
-    """Return the status, the code and the message of a refusal."""
+    """Return the status, the code and the message of a rejection."""
     if response["Content-Type"] == JSON:
         document = json.loads(response.content)
         return response.status_code, document["code"], document["message"]
@@ -76,7 +76,7 @@ def as_json(made: Request) -> dict[str, Any]:
 
 @pytest.mark.parametrize("revision", ["current", "previous", "older"])
 @pytest.mark.parametrize("content_type", [PROTOBUF, "application/protobuf", "Application/X-Protobuf; charset=utf-8"])
-def test_a_request_is_stored_and_answered_with_no_bytes(site: Site, revision: str, content_type: str) -> None:
+def test_a_request_is_stored_and_gets_an_empty_response(site: Site, revision: str, content_type: str) -> None:
     response = site.post(PATH, request(2, revision).encoded(), content_type)
 
     assert (answer(response), response.content) == (otlp_pb2.ExportProfilesPartialSuccess(), b"")
@@ -90,7 +90,7 @@ def test_a_compressed_body_is_read(site: Site) -> None:
     assert len(site.distributor.rows) == 1
 
 
-def test_json_is_the_same_request(site: Site) -> None:
+def test_a_json_request_is_equivalent_to_protobuf(site: Site) -> None:
     made = request(2)
     answer(site.post(PATH, json.dumps(as_json(made)), JSON))
     answer(site.post(PATH, made.encoded(), PROTOBUF))
@@ -98,11 +98,11 @@ def test_json_is_the_same_request(site: Site) -> None:
     assert from_json == from_protobuf
 
 
-def test_names_of_1_8_are_read_in_json(site: Site) -> None:
+def test_field_names_of_otlp_1_8_are_read_in_json(site: Site) -> None:
     document = as_json(request())
     profile = document["resourceProfiles"][0]["scopeProfiles"][0]["profiles"][0]
     profile["sample"] = profile.pop("samples")
-    profile["profileId"] = "00" * 15 + "1"  # not even hexadecimal: nobody looks at it
+    profile["profileId"] = "00" * 15 + "1"  # not even hexadecimal, because the field is ignored
     for location in document["dictionary"]["locationTable"]:
         if "lines" in location:
             location["line"] = location.pop("lines")
@@ -129,7 +129,7 @@ BAD_JSON = {
 
 
 @pytest.mark.parametrize("name", BAD_JSON)
-def test_json_that_is_no_request_is_refused_in_json(site: Site, name: str) -> None:
+def test_invalid_json_is_rejected_in_json(site: Site, name: str) -> None:
     response = site.post(PATH, BAD_JSON[name], JSON)
     status, code, message = error(response)
     assert (status, code, response["Content-Type"]) == (400, 3, JSON), message
@@ -137,7 +137,7 @@ def test_json_that_is_no_request_is_refused_in_json(site: Site, name: str) -> No
     assert message
 
 
-def test_json_has_a_bound_of_its_own(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_json_has_its_own_size_limit(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(json_request, "MAX_JSON_BYTES", 100)
     status, _, message = error(site.post(PATH, json.dumps(as_json(request())), JSON))
     assert (status, "send protobuf" in message) == (400, True)
@@ -146,14 +146,14 @@ def test_json_has_a_bound_of_its_own(site: Site, monkeypatch: pytest.MonkeyPatch
 @pytest.mark.parametrize(
     "content_type", ["", "text/plain", "application/grpc", "application/jsonx", "application/proto"]
 )
-def test_another_content_type_is_told_which_ones_there_are(site: Site, content_type: str) -> None:
+def test_an_unsupported_content_type_lists_the_supported_types(site: Site, content_type: str) -> None:
     response = site.post(PATH, request().encoded(), content_type)
     assert response.status_code == 415
     assert response["Accept-Post"] == "application/x-protobuf, application/protobuf, application/json"
 
 
 @pytest.mark.parametrize("method", ["get", "put", "delete", "options"])
-def test_another_method_is_told_so(site: Site, method: str) -> None:
+def test_another_method_is_rejected(site: Site, method: str) -> None:
     response = getattr(site.client, method)(f"/{PATH}")
     assert (response.status_code, response["Allow"]) == (405, "POST")
 
@@ -173,7 +173,7 @@ def _limits(limits: Limits) -> Any:
     return processes.override(tenant_settings=made)
 
 
-def test_a_request_is_bounded_whatever_the_tenant_may_send() -> None:
+def test_a_request_is_bounded_regardless_of_tenant_limits() -> None:
     assert max_body_bytes(DEFAULT_LIMITS) == 32 << 20
     assert max_body_bytes(replace(DEFAULT_LIMITS, ingestion_body_limit_bytes=7)) == 7
 
@@ -188,7 +188,7 @@ def test_damaged_gzip_is_400(site: Site) -> None:
     assert (error(response)[0], response["Phlare-Reason"]) == (400, "bad_gzip")
 
 
-def test_without_a_tenant_it_is_401(site: Site) -> None:
+def test_a_request_without_a_tenant_is_401(site: Site) -> None:
     with override_settings(INGEST=replace(settings.INGEST, multitenancy_enabled=True)):
         missing = site.post(PATH, request().encoded(), PROTOBUF)
         answer(site.post(PATH, request().encoded(), PROTOBUF, x_scope_orgid="team"))
@@ -196,7 +196,7 @@ def test_without_a_tenant_it_is_401(site: Site) -> None:
     assert [tenant for tenant, _ in site.distributor.pushes] == ["team"]
 
 
-def test_bytes_that_are_no_request_are_400(site: Site) -> None:
+def test_malformed_protobuf_is_400(site: Site) -> None:
     response = site.post(PATH, b"\x0a\xff", PROTOBUF)
     assert error(response) == (
         400,
@@ -206,15 +206,15 @@ def test_bytes_that_are_no_request_are_400(site: Site) -> None:
     assert response["Phlare-Reason"] == "malformed_profile"
 
 
-def test_a_release_that_is_too_old_is_told_so(site: Site) -> None:
+def test_an_otlp_release_that_is_too_old_is_rejected_with_a_message(site: Site) -> None:
     made = request()
     made.message.ClearField("dictionary")
     status, _, message = error(site.post(PATH, made.encoded(), PROTOBUF))
     assert (status, "update the sender" in message) == (400, True)
 
 
-def test_a_request_with_nothing_in_it_is_taken_and_flagged(site: Site) -> None:
-    """The protocol wants a success for it; nobody has to guess why there is no data."""
+def test_an_empty_request_is_accepted_and_flagged(site: Site) -> None:
+    """The protocol requires a success. The flag explains why there is no data."""
     partial = answer(site.post(PATH, b"", PROTOBUF))
     assert (partial.rejected_profiles, partial.error_message) == (0, "The request contains no profile.")
 
@@ -229,13 +229,13 @@ def test_profiles_without_samples_are_flagged(site: Site) -> None:
     assert site.distributor.pushes == []
 
 
-def test_samples_of_nothing_but_zeros_are_flagged(site: Site) -> None:
+def test_all_zero_samples_are_flagged(site: Site) -> None:
     site.distributor.script = [ItemResult(0, 0, Outcome.EMPTY)]
     partial = answer(site.post(PATH, request().encoded(), PROTOBUF))
     assert (partial.rejected_profiles, "all their values are zero" in partial.error_message) == (0, True)
 
 
-def test_what_is_refused_for_good_is_a_partial_success(site: Site) -> None:
+def test_a_permanent_rejection_of_some_profiles_is_a_partial_success(site: Site) -> None:
     made = request(3)
     spoil(made, 0)
     site.distributor.script = [
@@ -252,7 +252,7 @@ def test_what_is_refused_for_good_is_a_partial_success(site: Site) -> None:
     )
 
 
-def test_one_profile_of_two_services_is_refused_once(site: Site) -> None:
+def test_one_profile_of_two_services_is_rejected_once(site: Site) -> None:
     made = request()
     profile = made.message.resource_profiles[0].scope_profiles[0].profiles[0]
     profile.samples.add(stack_index=1, values=[1], attribute_indices=[made.attribute("service.name", "other")])
@@ -264,7 +264,7 @@ def test_one_profile_of_two_services_is_refused_once(site: Site) -> None:
 
 
 @pytest.mark.parametrize("unread", [True, False])
-def test_when_nothing_is_taken_it_is_an_error(site: Site, unread: bool) -> None:
+def test_rejecting_every_profile_is_an_error(site: Site, unread: bool) -> None:
     made = request(2)
     if unread:
         spoil(made, 0)
@@ -279,7 +279,7 @@ def test_when_nothing_is_taken_it_is_an_error(site: Site, unread: bool) -> None:
     assert message.startswith("2 of 2 profiles were not stored: profile 0: ")
 
 
-def test_a_failure_of_ours_is_worth_repeating_whatever_else_was_wrong(site: Site) -> None:
+def test_a_server_failure_is_retryable_despite_other_errors(site: Site) -> None:
     made = request(3)
     spoil(made, 0)
     site.distributor.script = [
@@ -291,7 +291,7 @@ def test_a_failure_of_ours_is_worth_repeating_whatever_else_was_wrong(site: Site
     assert (error(response)[:2], response["Retry-After"]) == ((503, 14), "4")
 
 
-def test_an_error_that_nobody_foresaw_is_500(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unexpected_error_is_500(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     def explode(*_: object) -> None:
         raise ZeroDivisionError("a secret")
 
@@ -317,7 +317,7 @@ REFUSED: dict[str, Callable[[], tuple[bytes, str]]] = {
 
 
 @pytest.mark.parametrize("name", REFUSED)
-def test_the_rpc_refuses_with_a_status(site: Site, name: str) -> None:
+def test_the_rpc_rejects_with_a_status(site: Site, name: str) -> None:
     body, expected = REFUSED[name]()
     messages, trailers = opened(site.post(RPC, frame(body), GRPC_WEB))
     assert (messages, trailers["grpc-status"]) == ([], expected)

@@ -1,4 +1,4 @@
-"""OpenTelemetry's metrics over HTTP: what an exporter is told."""
+"""OpenTelemetry's metrics over HTTP: the responses that an exporter gets."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def sums(*temporalities: int) -> bytes:
 
 
 @pytest.mark.parametrize("path", ["v1/metrics", "otlp/v1/metrics"])
-def test_what_is_stored_is_answered_with_nothing_and_what_is_not_with_the_reason(
+def test_stored_metrics_get_an_empty_response_and_rejected_metrics_a_reason(
     site: Site, ingesters: ScriptedIngesters, path: str
 ) -> None:
     response = site.post(path, sums(2), PROTOBUF)
@@ -54,7 +54,7 @@ def test_what_is_stored_is_answered_with_nothing_and_what_is_not_with_the_reason
     assert site.post(path, b"no message", PROTOBUF).status_code == 400
 
 
-def test_json_is_answered_in_json(site: Site, ingesters: ScriptedIngesters) -> None:
+def test_a_json_request_gets_a_json_response(site: Site, ingesters: ScriptedIngesters) -> None:
     def exported(*temporalities: int) -> dict[str, object]:
         point = {"timeUnixNano": str(time.time_ns()), "asInt": "3", "exemplars": [{"traceId": "5b8efff798038103"}]}
         metrics = [
@@ -86,7 +86,7 @@ def test_json_keeps_exemplars_with_their_hexadecimal_ids(site: Site, ingesters: 
     assert (f'{{"span_id":"{span}","trace_id":"{trace}"}}' in labels, points) == (True, [(now_ms, 0.5)])
 
 
-def test_a_failure_of_ours_is_worth_repeating(site: Site, ingesters: ScriptedIngesters) -> None:
+def test_a_server_failure_is_retryable(site: Site, ingesters: ScriptedIngesters) -> None:
     ingesters.answer = always(*[AckCode.LOG_FAILED] * 3)
     response = site.post("v1/metrics", sums(2), PROTOBUF)
     assert response.status_code == 503

@@ -1,4 +1,4 @@
-"""Small services that pages ask beside the querier."""
+"""Small services that pages call besides the querier."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from ingest.api.connect.page_services import UNIMPLEMENTED
 from tests.django.api.conftest import Site
 
 
-def test_the_version_is_that_of_the_read_api(site: Site) -> None:
+def test_the_version_service_reports_the_read_api_version(site: Site) -> None:
     assert site.call("version.v1.Version/Version", {}).json() == {"QuerierAPI": "1"}
 
 
-def test_the_version_is_about_no_tenant(site: Site, settings) -> None:
+def test_the_version_service_needs_no_tenant(site: Site, settings) -> None:
     config = settings.INGEST
     fields = {name: getattr(config, name) for name in config.__dataclass_fields__}
     settings.INGEST = type(config)(**{**fields, "multitenancy_enabled": True})
@@ -20,7 +20,7 @@ def test_the_version_is_about_no_tenant(site: Site, settings) -> None:
     assert site.call("capabilities.v1.FeatureFlagsService/GetFeatureFlags", {}).status_code == 401
 
 
-def test_flags_say_what_there_is(site: Site) -> None:
+def test_feature_flags_list_the_available_features(site: Site) -> None:
     flags = site.call("capabilities.v1.FeatureFlagsService/GetFeatureFlags", {}).json()["featureFlags"]
     assert {one["name"]: one.get("enabled", False) for one in flags} == {
         "v2StorageLayer": False, "pyroscopeRuler": False, "pyroscopeRulerFunctions": False, "utf8LabelNames": True
@@ -28,10 +28,10 @@ def test_flags_say_what_there_is(site: Site) -> None:
 
 
 @pytest.mark.parametrize("path", UNIMPLEMENTED)
-def test_what_is_not_here_is_unimplemented_and_not_unknown(site: Site, path: str) -> None:
+def test_unsupported_methods_are_unimplemented_and_not_unknown(site: Site, path: str) -> None:
     answer = site.call(path, {})
     assert (answer.status_code, answer.json()["code"]) == (501, "unimplemented")
 
 
-def test_recording_rules_are_no_route_at_all(site: Site) -> None:
+def test_recording_rules_have_no_route(site: Site) -> None:
     assert site.call("settings.v1.RecordingRulesService/ListRecordingRules", {}).status_code == 404

@@ -1,4 +1,4 @@
-"""The short way to the push endpoint answers exactly as the long one."""
+"""The fast path to the push endpoint responds exactly as the slow path does."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ from tests.django.api.conftest import Site
 from tests.django.api.test_push_connect import PUSH, push_request
 from tests.support.profiles.pprof import pprof
 
-#: What the pages' middleware adds to every answer, of no use to an agent; a push is named by its Phlare-Push-Id.
+#: Headers that the pages' middleware adds and that agents do not need. A push is identified by its Phlare-Push-Id.
 ADDED = {"X-Content-Type-Options", "Referrer-Policy", "Cross-Origin-Opener-Policy", "X-Frame-Options", "X-Request-ID"}
-#: What is another one each time.
+#: Headers whose values differ per request.
 ALWAYS_NEW = {"Phlare-Push-Id"}
 
 
@@ -36,7 +36,7 @@ def short_way(
     query: str = "",
     length: int | None = None,
 ) -> tuple[int, bytes, dict[str, str]]:
-    """Ask the application that the web server runs."""
+    """Call the WSGI application that the web server runs."""
     environ = {
         "REQUEST_METHOD": method,
         "PATH_INFO": path,
@@ -60,7 +60,7 @@ def short_way(
     [push_request(pprof()), push_pb2.PushRequest(), {}, b"{", push_request(b"bad")],
     ids=["good", "empty", "empty JSON", "broken JSON", "bad profile"],
 )
-def test_a_push_is_answered_alike(site: Site, body: Any) -> None:
+def test_a_push_gets_the_same_response_on_both_paths(site: Site, body: Any) -> None:
     long = seen(site.call(PUSH, body))
     if isinstance(body, dict):
         body = json.dumps(body).encode()
@@ -71,19 +71,19 @@ def test_a_push_is_answered_alike(site: Site, body: Any) -> None:
 
 
 @pytest.mark.parametrize("path", [PUSH, "ingest", "v1development/profiles"])
-def test_an_address_that_ended_in_a_slash_leads_to_the_same_door(site: Site, path: str) -> None:
-    """Older .NET agents put their path behind the server's address as it is."""
+def test_a_server_url_with_a_trailing_slash_reaches_the_same_endpoint(site: Site, path: str) -> None:
+    """Older .NET agents append their path to the server URL without normalizing it."""
     answer = short_way("POST", f"//{path}", b"", "application/proto")
     assert answer == short_way("POST", f"/{path}", b"", "application/proto")
     assert answer[0] != 404
 
 
-def test_another_method_is_refused_alike(site: Site) -> None:
+def test_another_method_is_rejected_the_same_way_on_both_paths(site: Site) -> None:
     assert short_way("GET", f"/{PUSH}") == seen(site.client.get(f"/{PUSH}"))
 
 
-@pytest.mark.django_db  # the long way looks after database connections before and after a request
-def test_everything_else_goes_the_long_way(site: Site) -> None:
+@pytest.mark.django_db  # the slow path manages database connections before and after a request
+def test_other_requests_take_the_slow_path(site: Site) -> None:
     status, _, headers = short_way("GET", "/")
     assert status == site.client.get("/").status_code
     assert headers["X-Frame-Options"]

@@ -1,4 +1,4 @@
-"""The push endpoint: both codecs, every layer of gzip, and what becomes of a request of which a part is bad."""
+"""The push endpoint: both codecs, every layer of gzip, and partly invalid requests."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ def push_request(*profiles: bytes, labels: dict[str, str] = LABELS) -> push_pb2.
     return request
 
 
-def test_a_good_push_answers_200_with_no_bytes_and_the_codec_of_the_request(site: Site) -> None:
+def test_a_valid_push_returns_an_empty_200_in_the_codec_of_the_request(site: Site) -> None:
     response = site.call(PUSH, push_request(pprof()))
     assert (response.status_code, response.content, response["Content-Type"]) == (200, b"", "application/proto")
     [row] = site.distributor.rows
     assert dict(row.labels)["__profile_type__"] == "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 
 
-def test_a_json_push_answers_an_empty_object(site: Site) -> None:
+def test_a_json_push_returns_an_empty_object(site: Site) -> None:
     profile = base64.b64encode(gzip.compress(pprof())).decode()
     body = {
         "series": [{"labels": [{"name": "__name__", "value": "process_cpu"}], "samples": [{"rawProfile": profile}]}]
@@ -45,7 +45,7 @@ def test_a_json_push_answers_an_empty_object(site: Site) -> None:
     assert len(site.distributor.rows) == 1
 
 
-def test_labels_that_are_no_text_make_the_request_invalid(site: Site) -> None:
+def test_labels_that_are_not_valid_text_invalidate_the_request(site: Site) -> None:
     good = push_request(pprof(), labels={"name": "value"}).SerializeToString()
     response = site.call(PUSH, good.replace(b"value", b"v\xfflue"), "proto")
     assert (response.status_code, response.json()["code"]) == (400, "invalid_argument")
@@ -64,7 +64,7 @@ def test_the_two_layers_of_gzip_are_independent(site: Site, inner: bool, outer: 
     assert site.distributor.pushes[0][1][0].profiles == (raw,)
 
 
-def test_one_bad_profile_makes_the_request_an_error_that_names_it_while_the_others_are_stored(site: Site) -> None:
+def test_one_bad_profile_is_named_in_the_error_and_the_others_are_stored(site: Site) -> None:
     request = push_request(pprof(), b"\xff not a profile")
     request.series.append(push_request(pprof(), labels={"service_name": "no name"}).series[0])
     response = site.call(PUSH, request)
@@ -77,7 +77,7 @@ def test_one_bad_profile_makes_the_request_an_error_that_names_it_while_the_othe
     assert len(site.distributor.rows) == 1
 
 
-def test_the_code_is_that_of_the_first_refusal(site: Site) -> None:
+def test_the_error_code_comes_from_the_first_rejection(site: Site) -> None:
     site.distributor.script = [
         ItemResult(0, 0, Outcome.STORED),
         ItemResult(1, 0, Outcome.REJECTED, Reason.RATE_LIMITED, "too fast"),
@@ -87,7 +87,7 @@ def test_the_code_is_that_of_the_first_refusal(site: Site) -> None:
     assert (response.status_code, response.json()["code"]) == (429, "resource_exhausted")
 
 
-def test_a_failure_of_the_server_outweighs_a_refusal_so_that_the_sender_tries_again(site: Site) -> None:
+def test_a_server_failure_takes_precedence_over_a_rejection_so_that_the_client_retries(site: Site) -> None:
     site.distributor.script = [
         ItemResult(0, 0, Outcome.REJECTED, Reason.SAMPLES_LIMIT, "too many"),
         ItemResult(1, 0, Outcome.FAILED, Reason.DEADLINE, "no quorum in time"),
@@ -105,7 +105,7 @@ def test_a_profile_without_values_is_accepted(site: Site) -> None:
 
 
 @pytest.mark.parametrize("body", [push_pb2.PushRequest(), {}, {"series": []}, push_request()])
-def test_a_request_without_a_profile_is_refused(site: Site, body: object) -> None:
+def test_a_request_without_a_profile_is_rejected(site: Site, body: object) -> None:
     response = site.call(PUSH, body)
     assert (response.status_code, response.json()["code"]) == (400, "invalid_argument")
 

@@ -1,4 +1,4 @@
-"""How much code a push goes through: a count that no machine changes, where a figure of speed says little."""
+"""The number of function calls in a push: a cost that, unlike a timing, does not depend on the machine."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ from tests.support.writing.buckets import Clock, MemoryRegistry, MemoryTokenBuck
 from tests.support.writing.call_trace import traced_calls
 from tests.support.writing.scripted_ingesters import ScriptedIngesters, always
 
-#: For each further copy: an answer to count, whatever came with it.
+#: Calls per additional replica: counting its ack, whatever the ack contains.
 CALLS_A_COPY = 9
 #: Calls for a profile of pyroscope-io whose samples have four sets of labels.
 CALLS_WITH_LABELS = 90
 
 
 class Pushes:
-    """An application whose ingesters answer at once, and the pushes of one series to it."""
+    """An application whose ingesters ack immediately, and the pushes of one series to it."""
 
     def __init__(self, copies: int) -> None:
         clock = Clock()
@@ -49,7 +49,7 @@ class Pushes:
         self.application = PushApplication(lambda environ, start_response: [b""])
 
     def push(self, recorded: bytes = b"") -> None:
-        """Push a profile of now, as the web server would hand it over."""
+        """Push a current profile, as the web server would deliver it."""
         now = profile_pb2.Profile(time_nanos=time.time_ns(), duration_nanos=10**10)
         profile = (recorded or pprof()) + now.SerializeToString()
         _, body = load.request(load.labels(0), profile).split(b"\r\n\r\n", 1)
@@ -76,17 +76,17 @@ def calls_of_a_push(copies: int, recorded: bytes = b"") -> list[str]:
     return calls
 
 
-def test_labels_of_samples_that_an_agent_sent_before_are_not_worked_out_again() -> None:
+def test_known_sample_labels_are_not_recomputed() -> None:
     calls = calls_of_a_push(1, gzip.decompress(load.PROFILES["python"].read_bytes()))
     assert len(calls) < 1.1 * CALLS_WITH_LABELS, f"{len(calls)}\n" + "\n".join(calls)
 
 
-def test_a_further_copy_costs_the_distributor_an_answer_and_nothing_else() -> None:
+def test_an_additional_replica_costs_the_distributor_only_an_ack() -> None:
     one, three = (calls_of_a_push(copies) for copies in (1, 3))
     assert len(three) - len(one) < 1.1 * 2 * CALLS_A_COPY, "\n".join(three)
 
 
-def test_a_push_that_comes_alone_wakes_no_thread_on_its_way_to_the_ingesters() -> None:
+def test_a_single_push_wakes_no_thread_on_its_way_to_the_ingesters() -> None:
     pushes, threads = Pushes(copies=3), set[int]()
     publish = pushes.ingesters.publish
 

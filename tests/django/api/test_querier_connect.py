@@ -31,7 +31,7 @@ def over_the_hour(site: Site, **more: object) -> dict[str, object]:
     return {"start": site.now_ms - 3_600_000, "end": site.now_ms + 60_000, **more}
 
 
-def test_grafanas_health_check_over_the_first_seconds_of_1970_is_an_empty_200(filled: Site) -> None:
+def test_the_grafana_health_check_over_early_1970_is_an_empty_200(filled: Site) -> None:
     request = querier_pb2.ProfileTypesRequest.FromString(b"\x08\xe8\x07\x10\xa0\x1f")
     assert (request.start, request.end) == (1000, 4000)
     response = filled.query("ProfileTypes", request)
@@ -78,7 +78,7 @@ def test_label_values_need_a_name(filled: Site) -> None:
         ("text/html, image/gif, image/jpeg, *; q=.2, */*; q=.2", False),  # what Java's own client sends
     ],
 )
-def test_label_names_with_dots_are_listed_only_when_asked_for(filled: Site, accept: str, shown: bool) -> None:
+def test_label_names_with_dots_are_listed_only_on_request(filled: Site, accept: str, shown: bool) -> None:
     names = filled.query("LabelNames", over_the_hour(filled), Accept=accept).json()["names"]
     assert ("otel.scope.name" in names) is shown
     assert "__profile_type__" in names
@@ -88,11 +88,11 @@ def test_label_names_with_dots_are_listed_only_when_asked_for(filled: Site, acce
 
 @pytest.mark.parametrize("accept", ["text/", "*/*; allow-utf8-labelnames", "a/b; =", "a b/c", "\x00/x"])
 @pytest.mark.parametrize("method", ["LabelNames", "Series"])
-def test_an_accept_header_that_cannot_be_read_is_refused(filled: Site, method: str, accept: str) -> None:
+def test_a_malformed_accept_header_is_rejected(filled: Site, method: str, accept: str) -> None:
     assert filled.query(method, {}, Accept=accept).status_code == 400
 
 
-def test_several_matchers_must_all_hold(filled: Site) -> None:
+def test_all_matchers_must_match(filled: Site) -> None:
     matchers = ['{service_name="web"}', '{service_name=~"a.*"}']
     assert filled.query("Series", over_the_hour(filled, matchers=matchers)).json() == {}
     one = filled.query("Series", over_the_hour(filled, matchers=matchers[:1], labelNames=["service_name"]))
@@ -172,7 +172,7 @@ def test_a_bad_query_is_an_invalid_argument(filled: Site, method: str, change: d
 
 
 @pytest.mark.parametrize("step", [0, -1, 0.0009, "NaN", "Infinity", 1e300])
-def test_a_step_that_is_no_step_is_an_invalid_argument(filled: Site, step: object) -> None:
+def test_an_invalid_step_is_an_invalid_argument(filled: Site, step: object) -> None:
     response = filled.query("SelectSeries", over_the_hour(filled, profileTypeID=CPU, labelSelector="{}", step=step))
     assert (response.status_code, response.json()["code"]) == (400, "invalid_argument")
     assert "step" in response.json()["message"]
@@ -196,7 +196,7 @@ def test_the_merged_profile_is_a_bare_profile(filled: Site) -> None:
     assert len(profile_pb2.Profile.FromString(response.content).sample) == 3
 
 
-def test_a_merged_profile_of_nothing_is_the_empty_message(site: Site) -> None:
+def test_an_empty_merged_profile_is_the_empty_message(site: Site) -> None:
     request = querier_pb2.SelectMergeProfileRequest(profile_typeID=CPU, label_selector="{}", start=1, end=2)
     response = site.query("SelectMergeProfile", request)
     assert (response.status_code, response.content) == (200, b"")
@@ -221,7 +221,7 @@ def sides(site: Site, left: object, right: object, **more: object) -> dict[str, 
     }
 
 
-def test_a_difference_is_the_same_in_both_codecs(filled: Site) -> None:
+def test_a_diff_is_the_same_in_both_codecs(filled: Site) -> None:
     more = pprof(time_ns=filled.now_ms * 1_000_000 + 1)
     labels = {"__name__": "process_cpu", "service_name": "web"}
     assert filled.call(PUSH, push_request(more, labels=labels)).status_code == 200
@@ -244,7 +244,7 @@ def test_a_difference_is_the_same_in_both_codecs(filled: Site) -> None:
 
 
 @pytest.mark.parametrize("missing", ["left", "right"])
-def test_a_difference_needs_both_sides(filled: Site, missing: str) -> None:
+def test_a_diff_needs_both_sides(filled: Site, missing: str) -> None:
     body = sides(filled, "api", "web")
     assert filled.query("Diff", body).status_code == 200
     for bad in ({}, {"profileTypeID": "", "labelSelector": "{}"}):
@@ -254,7 +254,7 @@ def test_a_difference_needs_both_sides(filled: Site, missing: str) -> None:
     assert filled.query("Diff", body).status_code == 400
 
 
-def test_a_query_that_is_to_run_for_itself_is_refused(filled: Site) -> None:
+def test_an_asynchronous_query_is_rejected(filled: Site) -> None:
     body = over_the_hour(filled, profileTypeID=CPU, labelSelector="{}")
     for asked in ({"type": 1}, {"requestId": "x"}):
         response = filled.query("SelectMergeStacktraces", body | {"async": asked})
@@ -262,7 +262,7 @@ def test_a_query_that_is_to_run_for_itself_is_refused(filled: Site) -> None:
     assert filled.query("SelectMergeStacktraces", body | {"async": {"type": 0}}).status_code == 200
 
 
-def test_a_format_has_its_own_field_of_the_answer(filled: Site) -> None:
+def test_each_format_has_its_own_response_field(filled: Site) -> None:
     body = over_the_hour(filled, profileTypeID=CPU, labelSelector='{service_name="web"}')
 
     def answer(**more: object) -> dict[str, object]:
@@ -300,7 +300,7 @@ def test_formats_are_the_same_in_binary(filled: Site) -> None:
 
 
 @pytest.mark.parametrize("number", [2, 3, 4])
-def test_nothing_at_all_is_an_empty_answer_in_every_format(site: Site, number: int) -> None:
+def test_no_data_gives_an_empty_result_in_every_format(site: Site, number: int) -> None:
     body = over_the_hour(site, profileTypeID=CPU, labelSelector="{}", format=number)
     answer = site.query("SelectMergeStacktraces", body).json()
     assert answer == ({"pprof": {"profile": {}}} if number == 4 else {})
@@ -321,13 +321,13 @@ BAD_CHOICES = [
 
 
 @pytest.mark.parametrize("choice", BAD_CHOICES)
-def test_a_bad_choice_is_an_invalid_argument(filled: Site, choice: dict[str, object]) -> None:
+def test_an_invalid_sample_selection_is_an_invalid_argument(filled: Site, choice: dict[str, object]) -> None:
     body = over_the_hour(filled, profileTypeID=CPU, labelSelector="{}")
     response = filled.query("SelectMergeStacktraces", body | choice)
     assert (response.status_code, response.json()["code"]) == (400, "invalid_argument")
 
 
-def test_a_choice_reaches_the_querier(filled: Site) -> None:
+def test_a_sample_selection_reaches_the_querier(filled: Site) -> None:
     body = over_the_hour(filled, profileTypeID=CPU, labelSelector="{}")
     stacks = {"callSite": [{"name": "main"}, {"name": "a"}], "go_pgo": {"keepLocations": 5, "aggregateCallees": True}}
     uuids = ["7C9E6679-7425-40de-944b-e07fc1f90ae7", "7c9e6679742540de944be07fc1f90ae7"]
@@ -380,7 +380,7 @@ def test_a_heatmap_counts_in_buckets(filled: Site) -> None:
         ("SelectSeries", {"aggregation": 7}),
     ],
 )
-def test_a_bad_question_about_time_is_an_invalid_argument(filled: Site, method: str, change: dict[str, object]) -> None:
+def test_an_invalid_time_query_is_an_invalid_argument(filled: Site, method: str, change: dict[str, object]) -> None:
     good = over_the_hour(filled, profileTypeID=CPU, labelSelector="{}", step=60)
     assert filled.query(method, good).status_code == 200
     response = filled.query(method, good | change)
@@ -415,7 +415,7 @@ def test_statistics_say_whether_there_is_any_profile(site: Site, filled: Site) -
         ("", None, None),
     ],
 )
-def test_the_cost_of_a_query_is_told_by_scope(filled: Site, query: str, name: str | None, value: str | None) -> None:
+def test_query_cost_is_reported_by_scope(filled: Site, query: str, name: str | None, value: str | None) -> None:
     answer = filled.query("AnalyzeQuery", over_the_hour(filled, query=query)).json()
     short, long = answer["queryScopes"]
     assert (short["componentType"], short["blockCount"], short["sampleCount"]) == ("Short term storage", "1", "4")
@@ -427,11 +427,11 @@ def test_the_cost_of_a_query_is_told_by_scope(filled: Site, query: str, name: st
     assert [(one.name, one.value) for one in selection.matchers][:1] == ([(name, value)] if name else [])
 
 
-def test_the_cost_of_a_query_that_is_none_is_an_invalid_argument(filled: Site) -> None:
+def test_the_cost_of_an_invalid_query_is_an_invalid_argument(filled: Site) -> None:
     assert filled.query("AnalyzeQuery", over_the_hour(filled, query="{")).status_code == 400
 
 
-def test_an_answer_that_lacks_what_a_source_holds_is_an_error_that_names_the_source(filled: Site) -> None:
+def test_an_incomplete_result_is_an_error_that_names_the_missing_source(filled: Site) -> None:
     missing = (MissingSource("ingester-2", "no response within 30.0 s"),)
     filled.querier.sources = SourceReport(("ingester-1", "ingester-2"), missing, complete=False)
     select = over_the_hour(filled, profileTypeID=CPU, labelSelector="{}")
@@ -449,7 +449,7 @@ def test_an_answer_that_lacks_what_a_source_holds_is_an_error_that_names_the_sou
         assert "ingester-2 (no response within 30.0 s)" in response.json()["message"]
 
 
-def test_who_allows_it_gets_the_rest_of_graphs_under_names_that_say_so(filled: Site) -> None:
+def test_allowed_partial_graphs_are_marked_by_their_names(filled: Site) -> None:
     missing = (MissingSource("bucket", "a block is damaged"),)
     filled.querier.sources = SourceReport(("ingester-1", "bucket"), missing, complete=False)
     select = over_the_hour(filled, profileTypeID=CPU, labelSelector="{}")
@@ -464,7 +464,7 @@ def test_who_allows_it_gets_the_rest_of_graphs_under_names_that_say_so(filled: S
         assert filled.query(method, body, **allowed).status_code == 503, "nobody would see that it is a part"
 
 
-def test_sources_in_whose_place_others_answered_are_told_in_headers(filled: Site) -> None:
+def test_sources_that_replicas_replaced_are_listed_in_headers(filled: Site) -> None:
     filled.querier.sources = SourceReport(
         ("ingester-1", "ingester-2"), (MissingSource("ingester-2", "no answer,\r\nin 5 s"),), complete=True
     )
@@ -516,10 +516,10 @@ NUMBERS = {
 
 
 @pytest.mark.parametrize("message", NUMBERS, ids=lambda message: message.DESCRIPTOR.name)
-def test_fields_have_the_numbers_of_the_wire(message: type) -> None:
+def test_fields_have_the_expected_wire_numbers(message: type) -> None:
     assert " ".join(f"{one.name}={one.number}" for one in message.DESCRIPTOR.fields) == NUMBERS[message]
 
 
-def test_json_keeps_the_names_that_are_no_plain_camel_case() -> None:
+def test_json_keeps_names_that_are_not_plain_camel_case() -> None:
     names = {one.json_name for one in querier_pb2.SelectMergeStacktracesRequest.DESCRIPTOR.fields}
     assert {"profileTypeID", "async", "labelSelector"} <= names

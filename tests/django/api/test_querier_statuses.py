@@ -1,6 +1,6 @@
-"""What the querier answers to requests that lack something or make no sense, as Pyroscope's own tests ask.
+"""The querier's responses to incomplete or invalid requests, following Pyroscope's own tests.
 
-The real querier answers over heads in memory, so that its refusals are those of production.
+The real querier reads in-memory heads, so the rejections come from production code.
 """
 
 from __future__ import annotations
@@ -100,7 +100,7 @@ def site() -> Iterator[Client]:
 
 
 @pytest.mark.parametrize(("method", "body", "status"), CASES)
-def test_status(site: Client, method: str, body: dict[str, object], status: int) -> None:
+def test_each_request_gets_the_expected_status(site: Client, method: str, body: dict[str, object], status: int) -> None:
     response = site.post(f"/{SERVICE}/{method}", body, content_type="application/json")
     assert response.status_code == status, response.content
     if status == 400:
@@ -108,7 +108,7 @@ def test_status(site: Client, method: str, body: dict[str, object], status: int)
 
 
 @pytest.mark.parametrize("method", GOOD)
-def test_what_is_no_call_at_all(site: Client, method: str) -> None:
+def test_malformed_calls_are_rejected(site: Client, method: str) -> None:
     path = f"/{SERVICE}/{method}"
     statuses = {
         "empty JSON": site.generic("POST", path, "", CONTENT_TYPE="application/json").status_code,

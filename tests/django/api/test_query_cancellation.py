@@ -1,4 +1,6 @@
-"""A page that does not wait any more says so, for a closed connection does not tell. Others hear how far it is."""
+"""A page cancels a query explicitly, because a closed connection is not detected. Other requests can read a query's
+progress.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +17,7 @@ QUERY = "0b5c1f0e-5f0c-4c39-8a43-6a5f0f3a4d11"
 
 
 class Keys:
-    """The commands of Redis that this takes."""
+    """A fake of the Redis commands that cancellation uses."""
 
     def __init__(self) -> None:
         self.kept: dict[str, bytes] = {}
@@ -41,7 +43,7 @@ def keys(site: Site):
         yield
 
 
-def test_the_query_with_this_name_ends(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_query_with_the_given_id_is_cancelled(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     def label_names(selection: object) -> object:
         assert site.client.delete(f"/api/v1/queries/{QUERY}").status_code == 204
         with pytest.raises(QueryCancelledError):
@@ -53,7 +55,7 @@ def test_the_query_with_this_name_ends(site: Site, monkeypatch: pytest.MonkeyPat
     assert (answer.status_code, answer.json()["message"]) == (503, "The client has stopped waiting.")
 
 
-def test_it_is_known_how_many_blocks_a_query_has_read(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_progress_reports_the_blocks_read(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     def progress() -> object:
         return site.client.get(f"/api/v1/queries/{QUERY}").json()
 
@@ -70,9 +72,9 @@ def test_it_is_known_how_many_blocks_a_query_has_read(site: Site, monkeypatch: p
 
 
 @pytest.mark.parametrize("name", ["", "mine", QUERY])
-def test_a_name_alone_changes_nothing(site: Site, name: str) -> None:
+def test_an_id_alone_changes_nothing(site: Site, name: str) -> None:
     assert site.client.get("/api/v1/labels", headers={"Phlare-Query-Id": name}).status_code == 200
 
 
-def test_only_an_id_can_be_given_up(site: Site) -> None:
+def test_only_a_valid_id_can_be_cancelled(site: Site) -> None:
     assert site.client.delete("/api/v1/queries/mine").status_code == 404

@@ -1,4 +1,4 @@
-"""Prometheus' remote write over HTTP: what makes a sender go on, drop a request, or repeat it."""
+"""Prometheus' remote write over HTTP: the responses that make a sender continue, drop a request, or retry."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def ingesters(site: Site) -> Iterator[ScriptedIngesters]:
 
 
 @pytest.mark.parametrize("path", ["api/v1/push", "api/v1/write"])
-def test_what_prometheus_sends_is_stored_and_noted_in_the_inbox(
+def test_a_prometheus_request_is_stored_and_recorded_in_the_inbox(
     site: Site, ingesters: ScriptedIngesters, path: str
 ) -> None:
     response = site.post(path, RECORDED.read_bytes(), PROTOBUF, content_encoding="snappy")
@@ -39,7 +39,7 @@ def test_what_prometheus_sends_is_stored_and_noted_in_the_inbox(
     assert (cause.endpoint, cause.verdict, tally.latest.item.samples) == ("write", "accepted", 500)
 
 
-def test_a_refusal_is_final_and_says_why_in_its_first_line(site: Site, ingesters: ScriptedIngesters) -> None:
+def test_a_rejection_is_final_and_has_its_reason_in_the_first_line(site: Site, ingesters: ScriptedIngesters) -> None:
     response = site.post("api/v1/push", snappy(BAD), PROTOBUF)
     assert (response.status_code, response["Phlare-Reason"]) == (400, "invalid_labels")
     assert response.content.startswith(b"1 samples invalid_labels: series")
@@ -55,7 +55,7 @@ def test_a_refusal_is_final_and_says_why_in_its_first_line(site: Site, ingesters
         (snappy(BAD), {"content_encoding": "gzip"}, 415),
     ],
 )
-def test_what_cannot_be_read_is_not_to_be_repeated(
+def test_an_unreadable_request_is_not_retryable(
     site: Site, ingesters: ScriptedIngesters, body: bytes, headers: dict[str, str], status: int
 ) -> None:
     assert site.post("api/v1/push", body, PROTOBUF, **headers).status_code == status
@@ -65,7 +65,7 @@ def written(response: HttpResponse) -> list[str]:
     return [response[f"X-Prometheus-Remote-Write-{what}-Written"] for what in ("Samples", "Histograms", "Exemplars")]
 
 
-def test_a_sender_of_version_2_is_told_what_was_stored(site: Site, ingesters: ScriptedIngesters) -> None:
+def test_a_version_2_sender_gets_the_stored_counts(site: Site, ingesters: ScriptedIngesters) -> None:
     now_ms = time.time_ns() // 10**6
     request = Request2().add({"__name__": "up"}, [(now_ms, 1.0), (now_ms + 1, 1.0)], 2, "Is it up?")
     response = site.post("api/v1/push", snappy(request.encoded()), VERSION_2)
@@ -84,12 +84,12 @@ def test_a_sender_of_version_2_is_told_what_was_stored(site: Site, ingesters: Sc
     assert (response.status_code, written(response)) == (503, ["0", "0", "0"])
 
 
-def test_a_message_of_another_version_is_refused(site: Site, ingesters: ScriptedIngesters) -> None:
+def test_a_message_of_another_version_is_rejected(site: Site, ingesters: ScriptedIngesters) -> None:
     response = site.post("api/v1/push", snappy(b""), f"{PROTOBUF};proto=io.prometheus.write.v3.Request")
     assert response.status_code == 415
 
 
-def test_a_failure_of_ours_is_worth_repeating(site: Site, ingesters: ScriptedIngesters) -> None:
+def test_a_server_failure_is_retryable(site: Site, ingesters: ScriptedIngesters) -> None:
     ingesters.answer = always(*[AckCode.LOG_FAILED] * 3)
     response = site.post("api/v1/push", RECORDED.read_bytes(), PROTOBUF)
     assert (response.status_code, response["Retry-After"]) == (503, "2")

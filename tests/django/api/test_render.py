@@ -1,4 +1,4 @@
-"""Pyroscope's HTTP API for reading, as Profiles Drilldown, older pages and scripts ask it."""
+"""Pyroscope's HTTP API for reading, as Profiles Drilldown, older pages and scripts call it."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def test_a_timeline_by_label_has_a_line_for_each_value(filled: Site) -> None:
     assert filled.querier.asked[-1][2:] == (15_000, ("service_name",), 500, False)
 
 
-def test_series_without_the_label_are_the_group_of_a_star(filled: Site) -> None:
+def test_series_without_the_label_are_grouped_under_an_asterisk(filled: Site) -> None:
     document = render(filled, query=CPU + "{}", groupBy="region", **range_of(filled)).json()
     assert {name: sum(line["samples"]) for name, line in document["groups"].items()} == {"*": 44}
     assert sum(document["timeline"]["samples"]) == 44
@@ -78,7 +78,7 @@ def test_the_default_aggregation_is_the_sum(filled: Site, asked: dict, average: 
     assert filled.querier.asked[-1][-1] is average
 
 
-def test_an_answer_that_lacks_what_a_source_holds_is_an_error(filled: Site) -> None:
+def test_an_incomplete_result_is_an_error(filled: Site) -> None:
     filled.querier.sources = SourceReport(("a", "b"), (MissingSource("b", "timeout"),), complete=False)
     sides = {"leftQuery": CPU + "{}", "rightQuery": CPU + "{}"}
     for name, asked in {"render": {"query": CPU + "{}"}, "render-diff": sides, "label-values": {"label": "a"}}.items():
@@ -86,13 +86,13 @@ def test_an_answer_that_lacks_what_a_source_holds_is_an_error(filled: Site) -> N
         assert (response.status_code, "b (timeout)" in response.json()["message"]) == (503, True), name
 
 
-def test_no_data_is_a_document_without_names(filled: Site) -> None:
+def test_no_data_gives_a_document_without_names(filled: Site) -> None:
     document = render(filled, query=CPU + '{service_name="nobody"}', **range_of(filled)).json()
     assert document["flamebearer"] == {"names": None, "levels": [], "numTicks": 0, "maxSelf": 0}
     assert set(document["timeline"]["samples"]) == {0}
 
 
-def test_both_ends_are_now_when_nothing_is_said(filled: Site) -> None:
+def test_both_ends_default_to_now(filled: Site) -> None:
     assert render(filled, query=CPU + "{}").status_code == 200
     selection = filled.querier.asked[0][1]
     assert selection.start_ms == pytest.approx(selection.end_ms, abs=1000)
@@ -106,13 +106,13 @@ def test_both_ends_are_now_when_nothing_is_said(filled: Site) -> None:
         ({"maxNodes": "0", "max-nodes": "9"}, 9), ({"maxNodes": "-3"}, -3),
     ],
 )  # fmt: skip
-def test_a_number_of_nodes_is_read_where_it_is_one(filled: Site, parameters: dict, nodes: int) -> None:
+def test_the_node_limit_is_used_if_it_is_a_number(filled: Site, parameters: dict, nodes: int) -> None:
     render(filled, query=CPU + "{}", **parameters, **range_of(filled))
     assert filled.querier.asked[0][2] == nodes
 
 
 @pytest.mark.parametrize("times", [("seconds", 1000), ("milliseconds", 1), ("nanoseconds", 1_000_000)])
-def test_times_are_told_by_their_digits(filled: Site, times: tuple[str, int]) -> None:
+def test_the_unit_of_a_time_is_inferred_from_its_digits(filled: Site, times: tuple[str, int]) -> None:
     unit, scale = times
     start, end = filled.now_ms - HOUR_MS, filled.now_ms
     text = {"seconds": (start // scale, end // scale)}.get(unit, (start * scale, end * scale))
@@ -128,13 +128,13 @@ def test_times_are_told_by_their_digits(filled: Site, times: tuple[str, int]) ->
     ],
     ids=["no query", "empty", "unreadable", "no type", "a name is no type", "from 0", "until 0"],
 )  # fmt: skip
-def test_a_query_that_cannot_be_answered_is_refused_as_json(filled: Site, parameters: dict) -> None:
+def test_an_invalid_query_is_rejected_in_json(filled: Site, parameters: dict) -> None:
     response = render(filled, **parameters)
     assert response.status_code == 400
     assert response.json()["code"] == "invalid_argument"
 
 
-def test_a_type_may_stand_inside_of_the_braces(filled: Site) -> None:
+def test_the_type_may_be_inside_the_braces(filled: Site) -> None:
     document = render(filled, query=f'{{__name__="{CPU}", service_name="web"}}', **range_of(filled)).json()
     assert document["flamebearer"]["numTicks"] == 4
 
@@ -148,7 +148,7 @@ def test_a_call_graph_is_text_for_graphviz(filled: Site) -> None:
     assert filled.querier.asked[-1][2] == 900
 
 
-def test_a_call_graph_of_nothing_is_empty_text(filled: Site) -> None:
+def test_an_empty_call_graph_is_empty_text(filled: Site) -> None:
     response = render(filled, query=HEAP + "{}", format="dot", **range_of(filled))
     assert (response.status_code, response.content) == (200, b"")
 
@@ -191,7 +191,7 @@ def test_two_types_are_not_compared(filled: Site) -> None:
 
 
 @pytest.mark.parametrize("wrong", [{"leftQuery": ""}, {"rightQuery": "{}"}, {"leftFrom": "0"}, {"rightUntil": "0"}])
-def test_a_side_that_is_missing_is_refused(filled: Site, wrong: dict) -> None:
+def test_a_missing_side_is_rejected(filled: Site, wrong: dict) -> None:
     assert render(filled, "render-diff", **(sides(filled) | wrong)).status_code == 400
 
 
@@ -200,12 +200,12 @@ def test_the_values_of_any_label_are_a_list(filled: Site, label: str, values: li
     assert render(filled, "label-values", label=label).json() == values
 
 
-def test_values_are_those_of_the_selected_series(filled: Site) -> None:
+def test_values_come_from_the_selected_series(filled: Site) -> None:
     assert render(filled, "label-values", label="service_name", query='{service_name=~"w.*"}').json() == ["web"]
 
 
 @pytest.mark.parametrize("parameters", [{}, {"label": ""}, {"label": "x", "query": "{"}])
-def test_a_label_that_is_not_named_is_refused(filled: Site, parameters: dict) -> None:
+def test_a_missing_label_name_is_rejected(filled: Site, parameters: dict) -> None:
     assert render(filled, "label-values", **parameters).status_code == 400
 
 
@@ -228,7 +228,7 @@ def test_only_reading_is_allowed(site: Site, name: str) -> None:
         (1e6, 86_400 * 30),
     ],
 )
-def test_steps_climb_a_ladder(hours: float, step: int) -> None:
+def test_the_step_is_chosen_from_a_fixed_list(hours: float, step: int) -> None:
     assert step_seconds(0, round(hours * HOUR_MS)) == step
 
 
@@ -240,7 +240,7 @@ def test_points_fall_into_steps_and_others_are_left_out() -> None:
 
 
 @pytest.mark.parametrize("sums", [False, True])
-def test_what_is_in_use_is_added_up_where_the_installation_wants_it(filled: Site, settings, sums: bool) -> None:
+def test_gauges_are_summed_if_the_installation_is_configured_to(filled: Site, settings, sums: bool) -> None:
     settings.INGEST = replace(settings.INGEST, pyroscope_sums=sums)
     render(filled, query=HEAP + "{}", **range_of(filled))
     times = {"start": filled.now_ms - HOUR_MS, "end": filled.now_ms}

@@ -1,4 +1,4 @@
-"""Reports and comparisons as pages and as files: the same in each form, and names stay text in all of them."""
+"""Reports and comparisons have the same content as pages and as files, and names are escaped in every format."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def test_every_form_has_cause_and_line(shop: Site, path: str, asked: dict[str, o
         assert text_of(shop, f"/api/v1{path}", **asked, format=form) == found
 
 
-def test_the_file_needs_nothing_else_and_its_links_name_the_server(shop: Site) -> None:
+def test_the_file_is_self_contained_and_links_to_the_server(shop: Site) -> None:
     answer = shop.get("report", until=END_MS, service="shop")
     assert answer["Content-Disposition"] == 'attachment; filename="report-shop-2024-01-08.html"'
     assert answer["Content-Security-Policy"] == "sandbox"
@@ -62,7 +62,7 @@ def test_the_file_needs_nothing_else_and_its_links_name_the_server(shop: Site) -
     assert {one.split("/")[2] for one in re.findall(r'href="([^"]*)"', found)} == {"testserver", "github.com"}
 
 
-def test_the_files_of_a_page_are_of_the_period_that_it_shows(shop: Site) -> None:
+def test_the_downloads_of_a_page_cover_its_period(shop: Site) -> None:
     page = text_of(shop, "/report", service="shop", until="")
     ((start, until),) = set(re.findall(r'href="\?service=shop&amp;until=(\d+)&amp;from=(\d+)&amp;format=', page))
     assert int(start) - int(until) == 7 * 86_400_000
@@ -70,7 +70,7 @@ def test_the_files_of_a_page_are_of_the_period_that_it_shows(shop: Site) -> None
 
 
 @pytest.mark.parametrize("form", ["", "html", "markdown", "json"])
-def test_names_stay_text(site: Site, form: str) -> None:
+def test_names_are_escaped(site: Site, form: str) -> None:
     fortnight = Fortnight(site.distributor.rows).run(HOSTILE, range(-168, 50), version="1")
     fortnight.run(HOSTILE, range(50, 168), {**USUAL, HOSTILE: 2.0}, version=HOSTILE)
     for service in ("", HOSTILE):
@@ -88,7 +88,7 @@ def test_names_stay_text(site: Site, form: str) -> None:
         assert not re.search("[\x1b\u202e]", re.sub(r'value="[^"]*"', "", found))
 
 
-def test_money_is_there_with_a_price(shop: Site, settings) -> None:  # type: ignore[no-untyped-def]
+def test_costs_are_shown_if_a_price_is_set(shop: Site, settings) -> None:  # type: ignore[no-untyped-def]
     assert shop.get("report", until=END_MS, format="json").json()["cost"] is None
     settings.INGEST = replace(current.INGEST, core_hour_price=0.05)
     found = shop.get("report", until=END_MS, format="json").json()
@@ -108,12 +108,14 @@ def test_money_is_there_with_a_price(shop: Site, settings) -> None:  # type: ign
     ],
 )
 @pytest.mark.parametrize("path", ["/report", "/api/v1/report"])
-def test_what_is_no_report_is_refused_in_a_sentence(shop: Site, path: str, asked: dict[str, str], why: str) -> None:
+def test_an_invalid_report_request_is_rejected_with_a_message(
+    shop: Site, path: str, asked: dict[str, str], why: str
+) -> None:
     answer = shop.client.get(path, asked)
     assert (answer.status_code, why in html.unescape(answer.content.decode())) == (400, True)
 
 
-def test_a_page_says_what_is_away_and_that_there_are_no_profiles(site: Site) -> None:
+def test_a_page_reports_outages_and_missing_profiles(site: Site) -> None:
     assert "There are no profiles of CPU time in this period." in text_of(site, "/report", service="nobody")
     assert "The first selection has no profiles." in text_of(site, "/report/diff", **SIDES)
     site.querier.refuse = UnavailableError("No ingester answers.")
@@ -121,7 +123,7 @@ def test_a_page_says_what_is_away_and_that_there_are_no_profiles(site: Site) -> 
     assert (answer.status_code, b"No ingester answers." in answer.content) == (503, True)
 
 
-def test_a_page_is_of_the_tenant_in_its_address_and_so_are_its_links(site: Site, settings) -> None:  # type: ignore[no-untyped-def]
+def test_a_page_and_its_links_use_the_tenant_in_the_url(site: Site, settings) -> None:  # type: ignore[no-untyped-def]
     settings.INGEST = replace(current.INGEST, multitenancy_enabled=True)
     Fortnight(site.distributor.rows, tenant="team-a").release("shop", 58)
     assert b"Select a tenant" in site.client.get("/report").content
@@ -131,7 +133,7 @@ def test_a_page_is_of_the_tenant_in_its_address_and_so_are_its_links(site: Site,
     assert all("tenant=team-a" in one for one in links)
 
 
-def test_the_command_writes_markdown_or_the_file_that_is_named(
+def test_the_command_writes_markdown_or_the_named_file(
     shop: Site, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     def request(

@@ -48,14 +48,14 @@ def test_a_profile_is_stored_whatever_its_content_type(site: Site, body: bytes, 
         ("name=cart&service_name=web&spyName=gospy", {"service_name": "web", "pyroscope_spy": "gospy"}),
     ],
 )
-def test_the_spellings_of_ingest_are_no_labels(site: Site, query: str, labels: dict[str, str]) -> None:
+def test_ingest_parameter_names_do_not_become_labels(site: Site, query: str, labels: dict[str, str]) -> None:
     response = send(site, pprof(), query)
     assert response.status_code == 200, response.content
     [(_, [series])] = site.distributor.pushes
     assert {name: text for name, text in series.labels if not name.startswith("__")} == labels
 
 
-def test_a_content_encoding_around_a_gzipped_profile_is_undone(site: Site) -> None:
+def test_a_content_encoding_around_a_gzipped_profile_is_decoded(site: Site) -> None:
     body = gzip.compress(gzip.compress(pprof()))
     assert send(site, body, **{"Content-Encoding": "gzip"}).status_code == 200
 
@@ -78,7 +78,7 @@ def test_a_profile_without_a_name_is_named_after_its_sample_types(sample_types: 
     assert metric_name(sample_types) == name
 
 
-def test_a_name_in_the_address_is_kept(site: Site) -> None:
+def test_a_name_in_the_url_is_used(site: Site) -> None:
     send(site, pprof(), "__name__=mine&service_name=web")
     assert dict(site.distributor.rows[0].labels)["__name__"] == "mine"
 
@@ -96,7 +96,7 @@ def test_a_name_in_the_address_is_kept(site: Site) -> None:
         pytest.param(gzip.compress(b"x" * (17 << 20)), "", {}, 400, "profile_size_limit", id="too large when unpacked"),
     ],
 )
-def test_a_refusal_says_code_reason_and_message(
+def test_a_rejection_has_a_code_a_reason_and_a_message(
     site: Site, body: bytes, query: str, headers: dict[str, str], status: int, reason: str
 ) -> None:
     response = send(site, body, query, **headers)
@@ -107,7 +107,7 @@ def test_a_refusal_says_code_reason_and_message(
     assert site.distributor.rows == []
 
 
-def test_a_profile_of_which_a_part_was_refused_answers_200_and_says_which(site: Site) -> None:
+def test_a_partly_rejected_profile_returns_200_and_names_the_rejected_part(site: Site) -> None:
     site.distributor.script = [
         ItemResult(
             0, 0, Outcome.REJECTED, Reason.LABEL_VALUE_TOO_LONG, "too long", ("id-1",), samples=2, series_count=1
@@ -119,7 +119,7 @@ def test_a_profile_of_which_a_part_was_refused_answers_200_and_says_which(site: 
     assert response.json()["rejected"] == [{"reason": "label_value_too_long", "message": "too long"}]
 
 
-def test_a_profile_that_a_quorum_refuses_answers_400_at_both_endpoints(site: Site) -> None:
+def test_a_profile_that_a_quorum_rejects_returns_400_at_both_endpoints(site: Site) -> None:
     site.distributor.script = [ItemResult(0, 0, Outcome.REJECTED, Reason.OUT_OF_ORDER, "send it sooner")]
     response = send(site, pprof())
     error = response.json()
@@ -130,12 +130,12 @@ def test_a_profile_that_a_quorum_refuses_answers_400_at_both_endpoints(site: Sit
     assert "Retry-After" not in response
 
 
-def test_a_profile_without_values_answers_200_and_says_that_it_was_empty(site: Site) -> None:
+def test_a_profile_without_values_returns_200_and_is_reported_as_empty(site: Site) -> None:
     answer = send(site, pprof({("a",): 0})).json()
     assert (answer["stored"], answer["rejected"], answer["empty"]) == ([], [], True)
 
 
-def test_a_failure_of_the_server_answers_503_with_the_time_to_wait(site: Site) -> None:
+def test_a_server_failure_returns_503_with_a_retry_delay(site: Site) -> None:
     site.distributor.script = [ItemResult(0, 0, Outcome.FAILED, Reason.DEADLINE, "no quorum")]
     site.distributor.retry_after_seconds = 9
     response = send(site, pprof())
@@ -153,7 +153,7 @@ METADATA = ("profile-types", "labels", "labels/service_name/values", "series")
 ABOUT_PROFILES = ("flamegraph", "profile", "timeline", "heatmap", "top", "export?format=pprof")
 
 
-def test_an_answer_that_lacks_what_a_source_holds_is_an_error_that_names_the_source(filled: Site) -> None:
+def test_an_incomplete_result_is_an_error_that_names_the_missing_source(filled: Site) -> None:
     filled.querier.sources = SourceReport(("a", "b"), (MissingSource("b", "timeout"),), complete=False)
     cpu = urlencode({"query": CPU + "{}", "left_query": CPU + "{}", "right_query": CPU + "{}"})
     for path in (*METADATA, *ABOUT_PROFILES, "diff", "diff/top", "compare"):
@@ -163,7 +163,7 @@ def test_an_answer_that_lacks_what_a_source_holds_is_an_error_that_names_the_sou
         assert response["Retry-After"]
 
 
-def test_a_caller_that_takes_parts_is_told_whose_is_missing(filled: Site) -> None:
+def test_an_allowed_partial_result_names_the_missing_sources(filled: Site) -> None:
     filled.querier.sources = SourceReport(("a", "b"), (MissingSource("b", "timeout"),), complete=False)
     for path in METADATA:
         answer = filled.get(path, partial="true").json()
@@ -179,12 +179,12 @@ def test_a_caller_that_takes_parts_is_told_whose_is_missing(filled: Site) -> Non
     assert download["Phlare-Complete"] == "false"
 
 
-def test_nothing_is_no_part_of_an_answer(filled: Site) -> None:
+def test_a_result_without_any_source_is_not_a_partial_result(filled: Site) -> None:
     filled.querier.sources = SourceReport(("a",), (MissingSource("a", "timeout"),), complete=False)
     assert filled.get("series", partial="true").status_code == 503
 
 
-def test_an_empty_part_is_no_answer(filled: Site) -> None:
+def test_an_empty_partial_result_is_an_error(filled: Site) -> None:
     filled.querier.sources = SourceReport(("a", "b"), (MissingSource("b", "timeout"),), complete=False)
     for path in ("flamegraph", "timeline"):
         response = filled.client.get(f"/api/v1/{path}", {"query": CPU + '{service_name="none"}', "partial": "true"})
@@ -207,7 +207,7 @@ def test_metadata_is_listed(filled: Site) -> None:
         {"query": CPU + '{service_name="web"}', "profile_type": CPU},
     ],
 )
-def test_the_profile_type_may_stand_in_the_query_or_beside_it(filled: Site, parameters: dict[str, str]) -> None:
+def test_the_profile_type_may_be_in_the_query_or_a_parameter(filled: Site, parameters: dict[str, str]) -> None:
     answer = filled.get("flamegraph", **parameters).json()
     assert (answer["total"], answer["profiles"], answer["levels"][0]) == (4, 1, [0, 4, 0, 0])
 
@@ -248,7 +248,7 @@ def test_an_area_of_the_heatmap_and_libraries_are_chosen_by_parameters(filled: S
         ({"frames": "x"}, "file"),
     ],
 )
-def test_such_a_choice_that_means_nothing_is_refused(filled: Site, wrong: dict[str, object], words: str) -> None:
+def test_an_invalid_area_or_library_selection_is_rejected(filled: Site, wrong: dict[str, object], words: str) -> None:
     response = filled.get("flamegraph", query=CPU, **wrong)
     assert (response.status_code, words in response.json()["message"]) == (400, True)
 
@@ -324,7 +324,7 @@ def test_a_bad_parameter_is_named(filled: Site, path: str, parameters: dict[str,
     ("start", "end"),
     [("start", "end"), ("from", "to"), ("start", "time"), ("from", "until"), ("left_start", "left_end")],
 )
-def test_a_range_has_the_names_that_prometheus_and_grafana_give_it(filled: Site, start: str, end: str) -> None:
+def test_a_range_accepts_the_parameter_names_of_prometheus_and_grafana(filled: Site, start: str, end: str) -> None:
     ends = {start: "2026-01-31T08:00Z", end: "2026-01-31T09:00Z"}
     path, query = ("compare", "left_query") if start.startswith("left_") else ("top", "query")
     response = filled.get(path, **{query: CPU + "{}", "right_query": CPU + "{}", **ends})
@@ -332,7 +332,7 @@ def test_a_range_has_the_names_that_prometheus_and_grafana_give_it(filled: Site,
     assert (response.status_code, asked.start_ms, asked.end_ms) == (200, 1_769_846_400_000, 1_769_850_000_000)
 
 
-def test_two_parameters_that_contradict_each_other_are_refused(filled: Site) -> None:
+def test_contradictory_parameters_are_rejected(filled: Site) -> None:
     for both in ("from=now-1h&start=now-2h", "from=now-1h&from=now-2h", "limit=1&limit=2"):
         response = filled.client.get(f"/api/v1/top?query={CPU}&{both}")
         assert response.status_code == 400
@@ -340,13 +340,13 @@ def test_two_parameters_that_contradict_each_other_are_refused(filled: Site) -> 
     assert filled.client.get(f"/api/v1/top?query={CPU}&from=now-1h&start=now-1h").status_code == 200
 
 
-def test_parameters_that_list_words_may_be_repeated(filled: Site) -> None:
+def test_list_parameters_may_be_repeated(filled: Site) -> None:
     for query in ("labels=service_name&labels=__type__", "labels=service_name,__type__"):
         assert filled.client.get(f"/api/v1/series?{query}").status_code == 200
         assert filled.querier.asked[-1][-1] == ("service_name", "__type__")
 
 
-def test_what_nobody_reads_is_named_in_the_answer(filled: Site) -> None:
+def test_ignored_parameters_are_named_in_the_response(filled: Site) -> None:
     response = filled.get("top", query=CPU, strat="now-2h", **{"größe, x": "1"})
     assert response.json()["unread_parameters"] == ["strat", "größe, x"]
     assert response["Phlare-Unread-Parameters"] == "strat, gr%C3%B6%C3%9Fe%2C%20x"
@@ -364,13 +364,13 @@ def test_what_nobody_reads_is_named_in_the_answer(filled: Site) -> None:
     ("method", "path", "status"),
     [("get", "profiles", 405), ("post", "labels", 405), ("get", "nothing", 404), ("post", "nothing/at/all", 404)],
 )
-def test_wrong_methods_and_addresses_are_told_in_json(site: Site, method: str, path: str, status: int) -> None:
+def test_wrong_methods_and_urls_get_json_errors(site: Site, method: str, path: str, status: int) -> None:
     response = getattr(site.client, method)(f"/api/v1/{path}")
     assert response.status_code == status
     assert set(response.json()) == {"code", "reason", "message"}
 
 
-def test_a_service_instead_of_a_selector_is_told_from_a_selector_that_matches_nothing(filled: Site) -> None:
+def test_a_bare_service_name_is_distinguished_from_a_selector_without_matches(filled: Site) -> None:
     for word in ("shop", "shop-web"):
         response = filled.get("flamegraph", query=word, profile_type=CPU)
         assert (response.status_code, response.json()["reason"]) == (400, "bad_selector")
@@ -378,26 +378,26 @@ def test_a_service_instead_of_a_selector_is_told_from_a_selector_that_matches_no
     assert filled.get("flamegraph", query="process_cpu", profile_type=CPU).status_code == 200
 
 
-def test_choices_are_listed_where_one_is_none(filled: Site) -> None:
+def test_an_invalid_choice_lists_the_valid_choices(filled: Site) -> None:
     message = filled.get("export", query=CPU + "{}", format="pdf").json()["message"]
     assert "'pdf'" in message
     assert "speedscope" in message
 
 
-def test_when_nobody_can_be_asked_the_answer_is_503(filled: Site) -> None:
+def test_without_any_source_the_response_is_503(filled: Site) -> None:
     filled.querier.refuse = UnavailableError("no ring")
     response = filled.get("labels")
     assert (response.status_code, response.json()["message"]) == (503, "no ring")
     assert response["Retry-After"]
 
 
-def test_a_bug_answers_500_in_json_without_its_text(filled: Site) -> None:
+def test_an_internal_error_returns_500_in_json_without_details(filled: Site) -> None:
     filled.querier.refuse = RuntimeError("secret detail")
     response = filled.get("labels")
     assert (response.status_code, response.json()["code"]) == (500, "internal")
     assert "secret" not in response.content.decode()
 
 
-def test_an_unknown_address_with_a_line_break_is_answered_as_programs_are(site: Site) -> None:
+def test_an_unknown_url_with_a_line_break_gets_the_api_error(site: Site) -> None:
     response = site.client.get("/prometheus/config/v1/rules/a/b%0Ac")
     assert (response.status_code, response["Content-Type"]) == (404, "application/json")

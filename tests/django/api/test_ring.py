@@ -1,4 +1,6 @@
-"""The ring's document, its history, the shape that tools of the field read, and their form for forgetting."""
+"""The ring's document and history, the format that dskit-compatible tools read, and their form for forgetting an
+instance.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +33,7 @@ def member(name: str, zone: str, tokens: tuple[int, ...], **fields: object) -> I
 
 @pytest.fixture
 def ring() -> Iterator[None]:
-    """Two zones with 3 and 4 tokens; c is silent, d is read-only, e was."""
+    """Two zones with 3 and 4 tokens; c has no heartbeat, d is read-only, and e was read-only earlier."""
     members = [
         member("a", "z1", (3, 30, 300)),
         member("b", "z2", (4, 40, 400, 4000)),
@@ -52,7 +54,7 @@ def scene(settings) -> Iterator[RingAdminSetup]:  # type: ignore[no-untyped-def]
         yield made
 
 
-def test_tools_of_the_field_find_shards_and_now(client: Client, ring: None) -> None:
+def test_compatible_tools_find_the_shards_and_now_fields(client: Client, ring: None) -> None:
     document = client.get("/ring", headers=JSON).json()
     shards = {shard["id"]: shard for shard in document["shards"]}
     assert shards["a"] == {
@@ -75,7 +77,7 @@ def test_tools_of_the_field_find_shards_and_now(client: Client, ring: None) -> N
     assert (document["now"], document["now_seconds"]) == ("1970-01-01T00:16:40.000Z", 1000.0)
 
 
-def test_the_page_and_the_shape_of_the_field_are_one_document(client: Client, ring: None) -> None:
+def test_the_page_and_the_compatible_format_share_one_document(client: Client, ring: None) -> None:
     document = client.get("/ring", headers=JSON).json()
     rows = {row["id"]: row for row in document["instances"]}
     assert [rows[name]["tokens"] for name in "ab"] == [3, 4]
@@ -83,13 +85,13 @@ def test_the_page_and_the_shape_of_the_field_are_one_document(client: Client, ri
 
 
 @pytest.mark.parametrize(("query", "expected"), [("", None), ("?tokens=true", [3, 30, 300])])
-def test_tokens_are_listed_when_asked_for(client: Client, ring: None, query: str, expected: list[int] | None) -> None:
+def test_tokens_are_listed_on_request(client: Client, ring: None, query: str, expected: list[int] | None) -> None:
     document = client.get(f"/api/v1/ring{query}").json()
     assert document["instances"][0].get("token_list") == expected
     assert document["now"] == 1000.0
 
 
-def test_the_form_forgets_and_leads_back_to_the_page(client: Client, scene: RingAdminSetup) -> None:
+def test_the_form_forgets_an_instance_and_redirects_to_the_page(client: Client, scene: RingAdminSetup) -> None:
     answer = client.post("/ring", {"forget": "silent"}, headers=AUTHORIZED)
     assert (answer.status_code, answer["Location"]) == (302, "/ring")
     assert "silent" not in scene.ring.entries
@@ -104,11 +106,11 @@ def test_the_form_forgets_and_leads_back_to_the_page(client: Client, scene: Ring
         pytest.param({}, 400, id="no name"),
     ],
 )
-def test_the_form_says_what_is_wrong(client: Client, scene: RingAdminSetup, form: dict[str, str], status: int) -> None:
+def test_the_form_reports_errors(client: Client, scene: RingAdminSetup, form: dict[str, str], status: int) -> None:
     assert client.post("/ring", form, headers=AUTHORIZED).status_code == status
 
 
-def test_a_store_that_is_away_is_an_error_of_the_server(client: Client, scene: RingAdminSetup) -> None:
+def test_an_unavailable_store_is_a_server_error(client: Client, scene: RingAdminSetup) -> None:
     scene.ring.is_away = True
     answer = client.post("/ring", {"forget": "silent"}, headers=AUTHORIZED)
     assert answer.status_code == 503

@@ -1,4 +1,4 @@
-"""Three users at every endpoint of the administration: an administrator, an ordinary user, a stranger."""
+"""Three users at every administration endpoint: an administrator, an ordinary user and an anonymous caller."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def untouched(scene: RingAdminSetup) -> bool:
     return not (scene.ring.changes or scene.ingesters.told or scene.audit.lines)
 
 
-def test_every_route_of_the_administration_is_in_the_table() -> None:
+def test_every_administration_route_is_in_the_table() -> None:
     methods = {"get", "post", "put", "delete"}
     listed = {(method, path.partition("?")[0].replace("/a/", "/<str:instance>/")) for method, path in ROUTES}
     for pattern in urlpatterns:
@@ -72,7 +72,7 @@ def test_every_route_of_the_administration_is_in_the_table() -> None:
 
 
 @pytest.mark.parametrize(("method", "path"), ROUTES)
-def test_a_stranger_is_told_to_sign_in(scene: RingAdminSetup, method: str, path: str) -> None:
+def test_an_anonymous_caller_must_sign_in(scene: RingAdminSetup, method: str, path: str) -> None:
     answer = call(Client(), method, path)
     assert answer.status_code == 401
     assert answer.json()["reason"] == "unauthenticated"
@@ -82,7 +82,7 @@ def test_a_stranger_is_told_to_sign_in(scene: RingAdminSetup, method: str, path:
 
 @pytest.mark.parametrize(("method", "path"), ROUTES)
 @pytest.mark.parametrize("way", ["session", "basic"])
-def test_an_ordinary_user_may_not(scene: RingAdminSetup, method: str, path: str, way: str) -> None:
+def test_an_ordinary_user_is_forbidden(scene: RingAdminSetup, method: str, path: str, way: str) -> None:
     client = Client()
     if way == "session":
         client.login(username="joe", password="right")
@@ -95,7 +95,7 @@ def test_an_ordinary_user_may_not(scene: RingAdminSetup, method: str, path: str,
 
 @pytest.mark.parametrize(("method", "path"), ROUTES)
 @pytest.mark.parametrize("way", ["session", "basic", "token"])
-def test_an_administrator_may(scene: RingAdminSetup, method: str, path: str, way: str) -> None:
+def test_an_administrator_is_allowed(scene: RingAdminSetup, method: str, path: str, way: str) -> None:
     client = Client()
     if way == "session":
         client.login(username="ada", password="right")
@@ -120,7 +120,7 @@ def test_an_administrator_may(scene: RingAdminSetup, method: str, path: str, way
         pytest.param("Bearer " + "x" * 2000, id="too long"),
     ],
 )
-def test_wrong_credentials_are_refused_whoever_is_signed_in(scene: RingAdminSetup, header: str) -> None:
+def test_wrong_credentials_are_rejected_even_with_a_session(scene: RingAdminSetup, header: str) -> None:
     client = Client()
     client.login(username="ada", password="right")
     answer = call(client, "POST", f"{ONE}/shutdown", Authorization=header)
@@ -128,7 +128,7 @@ def test_wrong_credentials_are_refused_whoever_is_signed_in(scene: RingAdminSetu
     assert untouched(scene)
 
 
-def test_without_a_token_of_the_server_nobody_has_it(scene: RingAdminSetup, settings) -> None:  # type: ignore[no-untyped-def]
+def test_without_a_configured_admin_token_no_token_matches(scene: RingAdminSetup, settings) -> None:  # type: ignore[no-untyped-def]
     settings.ADMIN_TOKEN = ""
     assert call(Client(), "POST", f"{ONE}/shutdown", Authorization="Bearer ").status_code == 401
     assert untouched(scene)
@@ -152,7 +152,7 @@ def test_a_token_needs_no_csrf_token(scene: RingAdminSetup) -> None:
     assert call(client, "POST", f"{ONE}/read-only", Authorization=f"Bearer {TOKEN}").status_code == 200
 
 
-def test_a_user_who_was_switched_off_is_a_stranger(scene: RingAdminSetup) -> None:
+def test_a_deactivated_user_is_anonymous(scene: RingAdminSetup) -> None:
     User.objects.filter(username="ada").update(is_active=False)
     assert call(Client(), "POST", f"{ONE}/flush", Authorization=basic("ada", "right")).status_code == 401
 
@@ -167,7 +167,7 @@ def test_a_user_who_was_switched_off_is_a_stranger(scene: RingAdminSetup) -> Non
         (ActionOutcome.UNAVAILABLE, 503, "ingester_unavailable"),
     ],
 )
-def test_what_went_wrong_is_a_status_a_reason_and_a_sentence(
+def test_an_error_has_a_status_a_reason_and_a_message(
     scene: RingAdminSetup, outcome: ActionOutcome, status: int, reason: str
 ) -> None:
     scene.ingesters.answer = ActionResult(outcome, "A sentence.")
@@ -177,7 +177,7 @@ def test_what_went_wrong_is_a_status_a_reason_and_a_sentence(
     assert ("Retry-After" in answer) is (status == 503)
 
 
-def test_a_flush_nobody_waits_for_is_accepted(scene: RingAdminSetup) -> None:
+def test_a_flush_without_waiting_is_accepted(scene: RingAdminSetup) -> None:
     scene.ingesters.answer = ActionResult(ActionOutcome.ACCEPTED, "It does.")
     assert call(Client(), "POST", f"{ONE}/flush", Authorization=f"Bearer {TOKEN}").status_code == 202
 

@@ -1,4 +1,4 @@
-"""A tenant's shard and the owners of a series over REST: the same answer as whoever places the push gets."""
+"""A tenant's shard and the owners of a series over REST match the distributor's placement."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ SIZES = {"team-a": 3, "unread": None}
 
 @dataclass
 class FixedRing:
-    """A ring that stands still."""
+    """A ring that never changes."""
 
     snapshot: Snapshot
 
@@ -51,7 +51,7 @@ def scene(client: Client, monkeypatch: pytest.MonkeyPatch) -> Iterator[Scene]:
         yield Scene(client, ring, placement)
 
 
-def test_the_owners_are_those_that_get_the_push(scene: Scene) -> None:
+def test_the_owners_are_the_ingesters_that_get_the_push(scene: Scene) -> None:
     for tenant in ("team-a", "team-b"):
         (placed,) = scene.placement.replica_sets(tenant, [SERIES])
         assert isinstance(placed, ReplicaSet)
@@ -63,13 +63,13 @@ def test_the_owners_are_those_that_get_the_push(scene: Scene) -> None:
         assert set(document["instances"]) <= set(document["shard"]["members"])
 
 
-def test_who_owns_it_and_is_away_is_named(scene: Scene) -> None:
+def test_an_unavailable_owner_is_named(scene: Scene) -> None:
     scene.ring.snapshot = snapshot([instance("a", (1,)), instance("b", (2,)), instance("c", (3,), "S")])
     document = scene.get("owners", labels=SERIES).json()
     assert (sorted(document["instances"]), document["absent"], document["max_errors"]) == (["a", "b"], ["c"], 0)
 
 
-def test_too_few_to_store_it_is_an_answer_too(scene: Scene) -> None:
+def test_too_few_owners_is_a_valid_result(scene: Scene) -> None:
     scene.ring.snapshot = snapshot([instance("a", (1,)), instance("b", (2,), "S"), instance("c", (3,), "S")])
     document = scene.get("owners", labels=SERIES).json()
     assert document["instances"] == []
@@ -95,7 +95,7 @@ def test_a_shard_comes_with_its_members_and_reasons(scene: Scene) -> None:
         pytest.param("owners", {"labels": SERIES, "tenant": "a|b"}, 400, "bad_tenant", id="two tenants"),
     ],
 )
-def test_what_cannot_be_answered_says_why(
+def test_an_invalid_request_gets_a_reason(
     scene: Scene, path: str, parameters: dict[str, str], status: int, reason: str
 ) -> None:
     answer = scene.get(path, **parameters)

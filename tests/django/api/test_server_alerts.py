@@ -1,4 +1,4 @@
-"""The rules in deploy/prometheus can be loaded, ask for metrics that there are, and have their place in the runbook."""
+"""The rules in deploy/prometheus load, use existing metrics, and each have a runbook section."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.django.api.conftest import Site
 ROOT = Path(__file__).resolve().parents[3]
 FILE = ROOT / "deploy" / "prometheus" / "phlareweb.yaml"
 RUNBOOK = ROOT / "docs" / "runbook.md"
-#: Series of a server that is well, one sample a minute in the notation of promtool.
+#: Series of a healthy server, one sample per minute in promtool's notation.
 WELL = {
     'phlare_ingester_ready{ingester="a"}': "1x400",
     'phlare_ingester_read_only{ingester="a"}': "0x400",
@@ -37,7 +37,7 @@ WELL = {
     'pyroscope_request_duration_seconds_count{route="/push",status_code="503"}': "0+1x400",
     'phlare_receiver_messages_total{receiver="webhook",outcome="failed"}': "7x400",
 }
-#: What is different while a fault lasts.
+#: The series that differ during each fault.
 FAULTS = {
     "PhlareNoMetrics": {'phlare_ingester_ready{ingester="a"}': "1x200 _x200"},
     "PhlareRequestsFail": {
@@ -64,20 +64,20 @@ def rules() -> list[Rule]:
 
 
 def metrics(site: Site) -> dict[str, str]:
-    """Return the own metrics on /metrics with their types."""
+    """Return the server's own metrics on /metrics, with their types."""
     page = site.client.get("/metrics").content.decode()
     found = re.findall(r"^# TYPE (\S+) (\S+)$", page, re.MULTILINE)
     return {name: kind for name, kind in found if _OWN.match(name) and not name.endswith("_created")}
 
 
 @pytest.mark.skipif(shutil.which("promtool") is None, reason="needs promtool")
-def test_prometheus_takes_them() -> None:
+def test_prometheus_accepts_the_rules() -> None:
     done = subprocess.run(["promtool", "check", "rules", FILE], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
 @pytest.mark.skipif(shutil.which("promtool") is None, reason="needs promtool")
-def test_each_alert_fires_at_its_fault_alone_and_none_while_all_is_well(tmp_path: Path) -> None:
+def test_each_alert_fires_only_on_its_fault_and_none_on_a_healthy_server(tmp_path: Path) -> None:
     assert FAULTS.keys() == {rule.name for rule in rules() if rule.is_alert}
     asked = 'count by (alertname) (ALERTS{alertstate="firing"})'
     tests = [
@@ -102,7 +102,7 @@ def test_each_alert_fires_at_its_fault_alone_and_none_while_all_is_well(tmp_path
 
 
 @pytest.mark.django_db
-def test_the_server_takes_them_itself() -> None:
+def test_the_server_accepts_the_rules() -> None:
     call_command("rules", "load", str(FILE))
     loaded = [rule for kept in groups_of(("anonymous",)) for rule in kept.group.rules]
 
@@ -110,7 +110,7 @@ def test_the_server_takes_them_itself() -> None:
     assert sorted(rule.name for rule in loaded) == sorted(rule.name for rule in rules())
 
 
-def test_they_ask_for_metrics_that_there_are(site: Site) -> None:
+def test_the_rules_use_existing_metrics(site: Site) -> None:
     kinds = metrics(site)
     series = {
         name + end for name, kind in kinds.items() for end in (("_count", "_bucket") if kind == "histogram" else ("",))

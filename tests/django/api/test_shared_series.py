@@ -33,7 +33,7 @@ def test_several_senders_are_recognised(offsets_ms: list[int]) -> None:
 
 
 @pytest.mark.parametrize(("jitter_ms", "lost"), [(0, 0), (3000, 0), (30, 0.1), (30, 0.3), (2000, 0.2)])
-def test_one_uneven_sender_is_not_taken_for_several(jitter_ms: int, lost: float) -> None:
+def test_one_irregular_sender_is_not_mistaken_for_several(jitter_ms: int, lost: float) -> None:
     rng = random.Random(1)
     assert not any(has_several_senders(timestamps([0], rng, jitter_ms, lost)) for _ in range(200))
 

@@ -1,4 +1,4 @@
-"""Whose data a request reads and writes."""
+"""Which tenant's data a request reads and writes."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ def many_tenants(site: Site, settings: object) -> Site:
     return site
 
 
-def test_with_one_tenant_the_header_is_not_looked_at(site: Site) -> None:
+def test_in_single_tenant_mode_the_header_is_ignored(site: Site) -> None:
     assert site.call(PUSH, push_request(pprof()), **{"X-Scope-OrgID": "../../etc"}).status_code == 200
     assert site.distributor.pushes[0][0] == "anonymous"
 
 
-def test_with_many_tenants_the_header_decides(many_tenants: Site) -> None:
+def test_in_multi_tenant_mode_the_header_selects_the_tenant(many_tenants: Site) -> None:
     assert many_tenants.call(PUSH, push_request(pprof()), **{"X-Scope-OrgID": "team-a"}).status_code == 200
     assert many_tenants.distributor.pushes[0][0] == "team-a"
     for tenant, names in (("team-a", True), ("team-b", False)):
@@ -31,7 +31,7 @@ def test_with_many_tenants_the_header_decides(many_tenants: Site) -> None:
         assert bool(answer) is names
 
 
-def test_with_many_tenants_a_request_without_one_is_unauthenticated(many_tenants: Site) -> None:
+def test_in_multi_tenant_mode_a_request_without_a_tenant_is_unauthenticated(many_tenants: Site) -> None:
     response = many_tenants.call(PUSH, push_request(pprof()))
     assert (response.status_code, response.json()["code"]) == (401, "unauthenticated")
     rest = many_tenants.get("labels")

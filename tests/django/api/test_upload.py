@@ -1,4 +1,4 @@
-"""Files of any known format are stored by one address and drawn by another."""
+"""Files of any known format are stored by one endpoint and rendered by another."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def test_a_file_is_stored_however_it_is_sent(site: Site, body: bytes, content_ty
     assert row.stacks == {("a", "b"): 30_000_000}
 
 
-def test_both_answers_say_what_of_a_file_is_in_no_profile(site: Site) -> None:
+def test_both_responses_report_the_parts_of_a_file_that_are_in_no_profile(site: Site) -> None:
     events = [Event("jdk.ExecutionSample"), Event("test.NotRead"), Event("test.NotRead")]
     data = write_chunk(events, [(("Billing", "sum", 12),)])
     for address in ("api/v1/inspect", "api/v1/upload?service_name=web&time=now"):
@@ -113,11 +113,11 @@ def test_inspect_reports_stacks_beyond_the_depth_limit(site: Site, depth: int, d
 
 
 def field(name: str, value: str) -> bytes:
-    """A field of a form that is no file, as ``curl -F name=value`` sends it."""
+    """A non-file form field, as ``curl -F name=value`` sends it."""
     return f'--{BOUNDARY}\r\nContent-Disposition: form-data; name="{name}"\r\n\r\n{value}\r\n'.encode()
 
 
-def test_the_fields_of_a_form_count_like_parameters(site: Site) -> None:
+def test_form_fields_work_like_parameters(site: Site) -> None:
     body = field("service_name", " web ") + field("sample_rate", "100") + field("type", "cpu")
     response = site.post("api/v1/upload?region=eu", body + form(("stacks", b"a;b 3\n")), FORM)
     assert response.status_code == 200, response.content
@@ -127,7 +127,7 @@ def test_the_fields_of_a_form_count_like_parameters(site: Site) -> None:
     assert (labels["service_name"], labels["region"]) == ("web", "eu")
 
 
-def test_of_two_files_none_is_left_out_in_silence(site: Site) -> None:
+def test_a_second_file_is_never_silently_ignored(site: Site) -> None:
     response = site.post("api/v1/upload", form(("one", b"a 1\n"), ("two", b"b 1\n")), FORM)
     assert (response.status_code, "2 files" in response.json()["message"]) == (400, True)
 
@@ -141,7 +141,9 @@ def test_of_two_files_none_is_left_out_in_silence(site: Site) -> None:
         (" service_name = web & city =K%C3%B6ln ", {"service_name": "web", "city": "Köln"}, 3),
     ],
 )
-def test_the_spellings_of_ingest_are_no_labels(site: Site, query: str, labels: dict[str, str], value: int) -> None:
+def test_ingest_parameter_names_do_not_become_labels(
+    site: Site, query: str, labels: dict[str, str], value: int
+) -> None:
     response = site.post(f"api/v1/upload?{query.replace(' ', '%20')}", b"a;b 3\n", "")
     assert response.status_code == 200, response.content
     [(_, [series])] = site.distributor.pushes
@@ -149,12 +151,12 @@ def test_the_spellings_of_ingest_are_no_labels(site: Site, query: str, labels: d
     assert site.distributor.rows[0].stacks == {("a", "b"): value}
 
 
-def test_what_is_said_twice_and_differently_is_refused(site: Site) -> None:
+def test_conflicting_duplicate_parameters_are_rejected(site: Site) -> None:
     response = site.post("api/v1/upload?sampleRate=99&sample_rate=100", b"a 1\n", "")
     assert (response.status_code, "sample_rate" in response.json()["message"]) == (400, True)
 
 
-def test_the_senders_labels_come_before_the_files(site: Site) -> None:
+def test_request_labels_take_precedence_over_file_labels(site: Site) -> None:
     site.post("api/v1/upload?__name__=mine&stacks=x", recording("cprofile.pstats"), "")
     [(_, [series])] = site.distributor.pushes
     assert dict(series.labels) == {"__name__": "mine", "stacks": "x"}
@@ -167,7 +169,7 @@ def test_several_profiles_of_a_file_are_one_push(site: Site) -> None:
     assert [dict(one.labels)["__name__"] for one in series] == ["wall", "process_cpu", "memory"]
 
 
-def test_the_time_that_was_said_is_the_profiles(site: Site) -> None:
+def test_the_given_time_becomes_the_profile_time(site: Site) -> None:
     site.post("api/v1/upload?time=1700000000", pprof(time_ns=5 * 10**17), "")
     assert site.distributor.rows[0].time_ms == 1_700_000_000_000
 
@@ -185,14 +187,16 @@ def test_the_time_that_was_said_is_the_profiles(site: Site) -> None:
         (b"a 1\n", "sample_rate=-1", 400, "bad_request"),
     ],
 )
-def test_what_is_refused(site: Site, address: str, body: bytes, query: str, status: int, reason: str) -> None:
+def test_invalid_uploads_are_rejected(
+    site: Site, address: str, body: bytes, query: str, status: int, reason: str
+) -> None:
     response = site.post(f"api/v1/{address}?{query}", body, "application/octet-stream")
     assert (response.status_code, response.json()["reason"]) == (status, reason)
     assert site.distributor.pushes == []
 
 
 @pytest.mark.parametrize("address", ["upload", "inspect"])
-def test_what_is_announced_as_too_large_is_refused_unread(site: Site, address: str) -> None:
+def test_a_declared_oversized_body_is_rejected_unread(site: Site, address: str) -> None:
     length = 8 * DEFAULT_LIMITS.max_profile_size_bytes + 1
     response = site.client.generic("POST", f"/api/v1/{address}", b"a 1", CONTENT_LENGTH=str(length))
     assert (response.status_code, response.json()["reason"]) == (413, "body_too_large")
@@ -205,11 +209,11 @@ def test_what_is_announced_as_too_large_is_refused_unread(site: Site, address: s
         ("?format=collapsed", "line 3 ends in 'x', which is not a count"),
     ],
 )
-def test_a_broken_file_is_told_what_it_was_taken_for_and_where_it_breaks(site: Site, query: str, message: str) -> None:
+def test_a_broken_file_gets_its_detected_format_and_the_error_position(site: Site, query: str, message: str) -> None:
     assert site.post(f"api/v1/inspect{query}", b"a;b 1\na;c 2\na;d x\n", "").json()["message"] == message
 
 
-def test_a_refusal_of_the_distributor_is_told(site: Site) -> None:
+def test_a_distributor_rejection_is_reported(site: Site) -> None:
     site.distributor.script = [ItemResult(0, 0, Outcome.REJECTED, Reason.NOT_IN_INGESTION_WINDOW, "too old")]
     response = site.post("api/v1/upload", b"a 1\n", "")
     assert (response.status_code, response.json()["reason"]) == (400, "not_in_ingestion_window")
@@ -219,20 +223,20 @@ def test_an_empty_form_holds_no_file(site: Site) -> None:
     assert site.post("api/v1/upload", form(), FORM).json()["reason"] == "no_profiles"
 
 
-def test_a_broken_form_is_refused(site: Site) -> None:
+def test_a_broken_form_is_rejected(site: Site) -> None:
     assert site.post("api/v1/upload", form(("file", b"a 1"))[:-5], FORM).json()["reason"] == "bad_request"
 
 
 # ------------------------------------------------------------------------------------------------------------- inspect
 
 
-def test_what_pushing_would_leave_out_is_counted(site: Site) -> None:
+def test_inspect_counts_the_data_that_a_push_would_omit(site: Site) -> None:
     samples = [Sample((("main", "a.py", 1),), (value,)) for value in (7, -3, -2)]
     answer = site.post("api/v1/inspect", Profile(samples).encode(), "").json()
     assert (answer["dropped"], answer["profiles"][0]["total"]) == ({"negative_samples": 2}, 7)
 
 
-def test_a_file_is_drawn_and_not_kept(site: Site) -> None:
+def test_an_inspected_file_is_drawn_and_not_stored(site: Site) -> None:
     answer = site.post("api/v1/inspect", pprof(time_ns=1), "").json()
     assert (answer["format"], answer["left_out"], answer["dropped"]) == ("pprof", 0, {})
     [graph] = answer["profiles"]
@@ -253,14 +257,14 @@ def test_every_type_of_every_profile_is_drawn(site: Site) -> None:
     assert [one["labels"]["profile_name"] for one in two] == ['Thread 13196 ""', 'Thread 13199 "other"']
 
 
-def test_more_graphs_than_an_answer_has_are_counted(site: Site) -> None:
+def test_graphs_beyond_the_response_limit_are_counted(site: Site) -> None:
     file = json.loads(recording("py-spy.speedscope.json"))
     file["profiles"] = [{**file["profiles"][0], "name": str(number)} for number in range(40)]
     answer = site.post("api/v1/inspect", json.dumps(file).encode(), "").json()
     assert (len(answer["profiles"]), answer["left_out"]) == (32, 8)
 
 
-def test_a_graph_is_cut_to_the_nodes_asked_for(site: Site) -> None:
+def test_a_graph_is_truncated_to_the_requested_nodes(site: Site) -> None:
     body = b"".join(b"f%d %d\n" % (number, number) for number in range(1, 100))
     whole = site.post("api/v1/inspect", body, "").json()["profiles"][0]
     cut = site.post("api/v1/inspect?max_nodes=10", body, "").json()["profiles"][0]
@@ -270,18 +274,18 @@ def test_a_graph_is_cut_to_the_nodes_asked_for(site: Site) -> None:
     assert (too_many.status_code, too_many.json()["reason"]) == (400, "flamegraph_limit")
 
 
-def test_what_pushing_would_refuse_is_refused(site: Site) -> None:
+def test_inspect_rejects_a_file_that_a_push_would_reject(site: Site) -> None:
     too_many = b"".join(b"f%d 1\n" % number for number in range(100_001))
     assert site.post("api/v1/inspect", too_many, "").json()["reason"] == "samples_limit"
 
 
-def test_with_many_tenants_one_must_be_named(site: Site, settings: object) -> None:
+def test_in_multi_tenant_mode_a_tenant_must_be_named(site: Site, settings: object) -> None:
     settings.INGEST = dataclasses.replace(current.INGEST, multitenancy_enabled=True)  # type: ignore[attr-defined]
     for address in ("upload", "inspect"):
         assert site.post(f"api/v1/{address}", b"a 1\n", "").status_code == 401
 
 
-def test_a_file_with_times_is_also_drawn_in_their_order(site: Site) -> None:
+def test_a_file_with_timestamps_also_gets_a_flame_chart(site: Site) -> None:
     trace = b'[{"ph": "X", "name": "work", "ts": 1, "dur": 2}, {"ph": "X", "name": "work", "ts": 5, "dur": 1}]'
     kind = "application/octet-stream"
     assert [site.post("api/v1/inspect", one, kind).json()["may_have_times"] for one in (trace, pprof())] == [

@@ -1,4 +1,4 @@
-"""What the catalogue says of a tenant's blocks."""
+"""Catalogue queries about a tenant's blocks."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def block(number: int, tenant: str, first_ns: int, last_ns: int) -> None:
     )  # fmt: skip
 
 
-def test_totals_are_those_of_the_overlapping_blocks_of_the_tenant() -> None:
+def test_totals_cover_the_overlapping_blocks_of_the_tenant() -> None:
     block(1, "alice", 10, 20)
     block(2, "alice", 15, 40)
     block(4, "alice", 41, 50)
@@ -42,7 +42,7 @@ def test_totals_are_those_of_the_overlapping_blocks_of_the_tenant() -> None:
 
 
 def uploaded(numbers: Iterable[int]) -> list[tuple[dict[str, Any], str]]:
-    """Return metas as an ingester gives them, each of another tenant."""
+    """Return metas as an ingester reports them, each for a different tenant."""
     files = tuple(BlockFile(path, 100, 1, "0" * 16) for path in FORMATS)
     stats = BlockStats(series=1, rows=2, profiles=1, samples=3)
     ulids = [f"01{number:024d}" for number in numbers]
@@ -50,7 +50,7 @@ def uploaded(numbers: Iterable[int]) -> list[tuple[dict[str, Any], str]]:
     return [(json.loads(meta.to_json()), f"of-{meta.ulid.lower()}") for meta in metas]
 
 
-def test_new_blocks_become_visible_and_one_on_its_way_out_does_not_return() -> None:
+def test_new_blocks_become_visible_and_a_block_pending_deletion_does_not() -> None:
     catalogue = OrmCatalogue()
     catalogue.add_all(uploaded([1]))
     BlockRecord.objects.update(state=BlockState.MARKED)
@@ -69,7 +69,7 @@ def test_many_blocks_take_no_more_queries_than_one() -> None:
     assert queries(range(30)) == queries([100])
 
 
-def test_a_database_that_fails_makes_the_query_try_again_later() -> None:
+def test_a_database_failure_is_a_retryable_error() -> None:
     catalogue = OrmCatalogue()
     assert list(catalogue.blocks("anonymous", 0, 1)) == []
     with connection.cursor() as cursor:

@@ -1,4 +1,4 @@
-"""``catalogue rebuild``: the rows afterwards are those of the bucket, whatever an ingester uploads meanwhile."""
+"""After ``catalogue rebuild`` the rows match the bucket, even if an ingester uploads concurrently."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def key_of(block: BlockMeta) -> str:
 
 @dataclass
 class Upload:
-    """An ingester's two last steps, each before the operation of the bucket with its number (or at the very end)."""
+    """An ingester's last two upload steps, each run before the numbered bucket operation or at the very end."""
 
     block: BlockMeta
     put_at: int
@@ -59,7 +59,7 @@ class Upload:
             OrmCatalogue().add(json.loads(self.block.to_json()), escape_component(self.block.tenant))
 
     def finish(self) -> None:
-        """Take the steps that the rebuild was too short for."""
+        """Run the steps that were not reached during the rebuild."""
         for number in range(self.operations, max(self.put_at, self.add_at) + 1):
             self.run(number)
 
@@ -90,7 +90,7 @@ def test_after_losing_every_row_a_rebuild_brings_the_same_rows() -> None:
     assert len(before) == 451
 
 
-def test_what_the_catalogue_lacks_is_added_and_nothing_else_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_rows_are_added_and_nothing_else_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
     bucket = uploaded(*(meta(number) for number in range(450)))
     before = rows()
     BlockRecord.objects.filter(ulid__in=[meta(7).ulid, meta(300).ulid]).delete()
@@ -104,7 +104,7 @@ def test_what_the_catalogue_lacks_is_added_and_nothing_else_is_read(monkeypatch:
     assert add_unlisted(bucket, OrmCatalogue()) == RebuildResult(0, (), ())
 
 
-def test_a_rebuild_of_a_catalogue_that_is_right_changes_nothing() -> None:
+def test_a_rebuild_of_a_correct_catalogue_changes_nothing() -> None:
     bucket = uploaded(meta(1), meta(2))
     before, identifiers = rows(), set(BlockRecord.objects.values_list("id", "registered_at"))
     assert rebuild(bucket) == RebuildResult(2, (), ())
@@ -112,7 +112,7 @@ def test_a_rebuild_of_a_catalogue_that_is_right_changes_nothing() -> None:
     assert set(BlockRecord.objects.values_list("id", "registered_at")) == identifiers
 
 
-def test_a_row_that_says_something_else_is_mended() -> None:
+def test_a_mismatched_row_is_repaired() -> None:
     bucket = uploaded(meta(1))
     before = rows()
     BlockRecord.objects.update(tenant="somebody else", prefix="elsewhere", max_time_ns=0, size_bytes=1)
@@ -140,7 +140,7 @@ def test_a_row_without_a_block_is_removed_and_named() -> None:
     ],
 )
 @pytest.mark.parametrize("has_row", [True, False])
-def test_a_damaged_meta_is_left_out_and_named_and_costs_the_others_nothing(
+def test_a_damaged_meta_is_skipped_and_named_without_affecting_other_blocks(
     content: bytes, reason: str, has_row: bool
 ) -> None:
     bucket = uploaded(meta(1), *([meta(2)] if has_row else []))
@@ -152,7 +152,7 @@ def test_a_damaged_meta_is_left_out_and_named_and_costs_the_others_nothing(
     assert set(rows()) == {meta(1).ulid}
 
 
-def test_objects_that_only_look_like_metas_are_left_out() -> None:
+def test_objects_that_only_look_like_metas_are_skipped() -> None:
     bucket = uploaded(meta(1))
     bucket.objects["meta.json"] = b"{}"
     bucket.objects["anonymous/meta.json"] = b"{}"
@@ -201,12 +201,12 @@ def test_a_bucket_that_cannot_be_read_removes_nothing() -> None:
         assert rows() == before
 
 
-def test_the_command_names_what_it_leaves_out_and_removes(
+def test_the_command_names_the_blocks_that_it_skips_and_removes(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     bucket = LocalBucket(tmp_path)
     monkeypatch.setattr("ingest.management.commands.catalogue.blocks_bucket", lambda: bucket)
-    advance_sequence(bucket)  # paired: without that, a bucket with none of the listed blocks counts as missing
+    advance_sequence(bucket)  # pair first, or a bucket with none of the listed blocks counts as missing
     bucket.put(key_of(meta(1)), meta(1).to_json())
     bucket.put(key_of(meta(2)), b"{")
     uploaded(meta(3))

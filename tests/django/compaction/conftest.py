@@ -1,4 +1,4 @@
-"""A catalogue and a bucket with blocks of three ingesters, a merge that is a few lines, and jobs at given times."""
+"""A catalogue and a bucket with three ingesters' blocks, a trivial merger, and jobs on a test clock."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ ROWS = "profiles.parquet"
 def write_block(
     folder: Path, name: str, owner: str, level: int, sources: Sequence[str], times: Sequence[int]
 ) -> BlockMeta:
-    """Write a block whose profiles are the minutes of ``times``, kept as JSON in the file of rows."""
+    """Write a block whose profiles are the minutes of ``times``, stored as JSON in the rows file."""
     content = dict.fromkeys(FORMATS, b"{}") | {ROWS: json.dumps(sorted(times)).encode()}
     target = folder / name
     target.mkdir(parents=True)
@@ -76,7 +76,7 @@ class SetMerger:
 
 
 class Clocked(OrmCompaction):
-    """Jobs by a clock that tests move."""
+    """Jobs on a clock that tests control."""
 
     def __init__(self, clock_ns: Callable[[], int]) -> None:
         self._clock_ns = clock_ns
@@ -86,7 +86,7 @@ class Clocked(OrmCompaction):
 
 
 class ClockedRetention(OrmRetention):
-    """Retention's records by the same clock."""
+    """Retention records on the same clock."""
 
     def __init__(self, clock_ns: Callable[[], int]) -> None:
         self._clock_ns = clock_ns
@@ -147,14 +147,14 @@ class Scene:
         return outcomes
 
     def retain(self, days: int = 2) -> None:
-        """Run two rounds of retention a day. In the first goes all that compaction left behind, rows included."""
+        """Run retention twice a day. The first run removes everything that compaction left behind, including rows."""
         for _ in range(2 * days):
             self.now_ns += DELAY_NS
             clock = lambda: self.now_ns  # noqa: E731
             Retention(ClockedRetention(clock), self.bucket, HELD_NS, DELAY_NS, clock, GRACE_NS).round(10**12)
 
     def visible(self) -> list[int]:
-        """Return the profiles of the blocks that queries read, as often as they are there. Each block is whole."""
+        """Return the profiles in the blocks that queries read, with duplicates. Each block must be complete."""
         refs = OrmCatalogue().blocks("ours", 0, 2**62)
         assert all(len(list(self.bucket.list(f"ours/{ref.part_id}/"))) == 7 for ref in refs)
         return sorted(time for ref in refs for time in json.loads(self.bucket.get(f"ours/{ref.part_id}/{ROWS}")))

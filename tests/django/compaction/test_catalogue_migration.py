@@ -1,4 +1,4 @@
-"""The migration keeps the blocks of an earlier version, and its processes may go on adding some."""
+"""The migration preserves an earlier version's blocks, and processes of that version can still add blocks."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def add_as_before(data_dir: Path, ulid: str) -> None:
 
 
 @pytest.mark.slow
-def test_blocks_of_an_earlier_version_are_those_of_ingesters(tmp_path: Path) -> None:
+def test_blocks_of_an_earlier_version_count_as_ingester_blocks(tmp_path: Path) -> None:
     manage(tmp_path, "migrate", "ingest", "0011")
     add_as_before(tmp_path, "before")
     manage(tmp_path, "migrate", "ingest")

@@ -1,4 +1,6 @@
-"""Jobs over the real catalogue: what queries see before, while and after, and what makes a job void."""
+"""Compaction jobs on the real catalogue: what queries see before, during and after a job, and what
+invalidates a job.
+"""
 
 from __future__ import annotations
 
@@ -26,12 +28,12 @@ from tests.support.storage.memory_bucket import MemoryBucket
 
 PROFILES = list(range(40, 100))
 LEASE_NS = LEASE_SECONDS * 10**9
-#: After it the hours of a day are merged.
+#: After this delay, the hours of a day are compacted.
 DAYS_NS = HOURS_STAY_NS + NS_PER_DAY
 
 
 class Meddling(SetMerger):
-    """Lets something happen while a job merges."""
+    """Runs a callback in the middle of a compaction."""
 
     def __init__(self, happens: Callable[[Sequence[LocalSource]], None]) -> None:
         super().__init__()
@@ -49,7 +51,7 @@ class Meddling(SetMerger):
         return super().merge(sources, deletions, window_ns, scratch, duplicates)
 
 
-def test_three_copies_become_one_an_hour_then_one_a_day(scene: Scene, replicas: list[str]) -> None:
+def test_three_replicas_become_hourly_blocks_and_then_daily_blocks(scene: Scene, replicas: list[str]) -> None:
     assert scene.visible() == sorted(PROFILES * 3)
     assert scene.run(scene.plan()[0]) is not None
     assert scene.visible() == PROFILES
@@ -66,7 +68,7 @@ def test_three_copies_become_one_an_hour_then_one_a_day(scene: Scene, replicas: 
     assert scene.compact() == []
 
 
-def test_replaced_blocks_are_named_until_no_ingester_can_have_them(scene: Scene, replicas: list[str]) -> None:
+def test_replaced_blocks_are_listed_until_no_ingester_can_have_them(scene: Scene, replicas: list[str]) -> None:
     catalogue = OrmCatalogue()
     assert catalogue.superseded("ours", 0, 2**62) == set()
     scene.compact()
@@ -80,12 +82,12 @@ def test_replaced_blocks_are_named_until_no_ingester_can_have_them(scene: Scene,
     assert catalogue.superseded("ours", 0, 2**62) == set()
 
 
-def test_blocks_that_retention_deleted_are_not_replaced_ones(scene: Scene) -> None:
+def test_blocks_that_retention_deleted_do_not_count_as_replaced(scene: Scene) -> None:
     BlockRecord.objects.filter(ulid=scene.upload([1])).update(state="deleting")
     assert OrmCatalogue().superseded("ours", 0, 2**62) == set()
 
 
-def test_replaced_blocks_are_deleted_after_the_grace_and_nothing_else(scene: Scene, replicas: list[str]) -> None:
+def test_only_replaced_blocks_are_deleted_after_the_grace_period(scene: Scene, replicas: list[str]) -> None:
     scene.compact()
     assert all(scene.bucket.exists(f"ours/{ulid}/meta.json") for ulid in replicas)
     scene.retain()
@@ -94,7 +96,7 @@ def test_replaced_blocks_are_deleted_after_the_grace_and_nothing_else(scene: Sce
     assert scene.visible() == PROFILES
 
 
-def test_a_late_copy_is_merged_without_the_rest_and_doubles_nothing_for_ever(scene: Scene, replicas: list[str]) -> None:
+def test_a_late_replica_is_compacted_separately_and_never_stays_duplicated(scene: Scene, replicas: list[str]) -> None:
     scene.compact()
     scene.upload([45, 46], "ingester-3")
     scene.compact()
@@ -105,7 +107,7 @@ def test_a_late_copy_is_merged_without_the_rest_and_doubles_nothing_for_ever(sce
 
 
 @pytest.mark.parametrize("state", ["marked", "deleting", "superseded"])
-def test_a_source_that_goes_another_way_makes_the_job_void(scene: Scene, replicas: list[str], state: str) -> None:
+def test_a_source_that_is_removed_meanwhile_invalidates_the_job(scene: Scene, replicas: list[str], state: str) -> None:
     rows = BlockRecord.objects.filter(ulid=replicas[0])
     scene.merger = Meddling(lambda _: rows.update(state=state))
     done = scene.run(scene.plan()[0])
@@ -118,7 +120,7 @@ def test_a_source_that_goes_another_way_makes_the_job_void(scene: Scene, replica
     assert not CompactionJob.objects.exists()
 
 
-def test_a_source_that_went_before_the_job_began_costs_no_merge(scene: Scene, replicas: list[str]) -> None:
+def test_a_source_removed_before_the_job_starts_costs_no_compaction(scene: Scene, replicas: list[str]) -> None:
     job = scene.plan()[0]
     BlockRecord.objects.filter(ulid=replicas[0]).update(state="marked")
     done = scene.run(job, bucket=MemoryBucket())
@@ -126,7 +128,7 @@ def test_a_source_that_went_before_the_job_began_costs_no_merge(scene: Scene, re
     assert done.outcome == "void"
 
 
-def test_who_has_lost_the_job_to_another_worker_changes_nothing(scene: Scene, replicas: list[str]) -> None:
+def test_a_worker_that_lost_its_job_changes_nothing(scene: Scene, replicas: list[str]) -> None:
     job = scene.plan()[0]
     other = Scene(scene.folder / "other", scene.bucket)
     other.merger.made = 100
@@ -146,14 +148,14 @@ def test_who_has_lost_the_job_to_another_worker_changes_nothing(scene: Scene, re
     assert scene.visible() == PROFILES
 
 
-def test_the_job_of_a_killed_worker_goes_on_within_a_minute_unless_it_kills_the_next_too(
+def test_the_job_of_a_killed_worker_resumes_within_a_minute_unless_it_kills_again(
     scene: Scene, replicas: list[str], settings: Any
 ) -> None:
     planning = Planner(scene.jobs, PlanLimits(0, 1 << 20, 50), at_once=1)
     tick_ns = round(settings.INGEST.tick_seconds * 1e9)
 
     def seconds_until_sent() -> float:
-        """Let a worker take the job and say no more."""
+        """Let a worker claim the job and then stop renewing its lease."""
         assert scene.jobs.take(job) is not None
         killed_ns = scene.now_ns
         scene.now_ns -= 1_000_000  # ticks come at the worst moments
@@ -169,8 +171,8 @@ def test_the_job_of_a_killed_worker_goes_on_within_a_minute_unless_it_kills_the_
     assert (done.outcome, scene.visible()) == ("done", PROFILES)
 
 
-def test_an_import_of_days_is_merged_into_days_at_once(scene: Scene) -> None:
-    days = [range(day * 1440 + 30, (day + 1) * 1440 + 30, 20) for day in range(3)]  # each reaches into the next
+def test_an_import_of_several_days_is_compacted_into_days_immediately(scene: Scene) -> None:
+    days = [range(day * 1440 + 30, (day + 1) * 1440 + 30, 20) for day in range(3)]  # each block overlaps the next
     for times in days:
         for number in range(3):
             scene.upload(times, f"ingester-{number}")
@@ -181,7 +183,7 @@ def test_an_import_of_days_is_merged_into_days_at_once(scene: Scene) -> None:
     assert set(BlockRecord.objects.filter(state="kept").values_list("level", flat=True)) == {3}
 
 
-def test_a_job_is_taken_once_and_a_lost_message_sent_again(scene: Scene, replicas: list[str]) -> None:
+def test_a_job_is_claimed_once_and_a_lost_message_is_resent(scene: Scene, replicas: list[str]) -> None:
     (job,) = scene.plan()
     assert scene.plan() == []
     claim = scene.jobs.take(job)
@@ -198,7 +200,7 @@ def test_a_job_is_taken_once_and_a_lost_message_sent_again(scene: Scene, replica
     assert scene.plan() == [job]
 
 
-def test_a_worker_goes_on_renewing_its_lease_while_the_database_is_away(scene: Scene, replicas: list[str]) -> None:
+def test_a_worker_keeps_renewing_its_lease_during_a_database_outage(scene: Scene, replicas: list[str]) -> None:
     tried = threading.Semaphore(0)
 
     class Away(Clocked):
@@ -215,7 +217,7 @@ def test_a_worker_goes_on_renewing_its_lease_while_the_database_is_away(scene: S
     assert done.outcome == "done"
 
 
-def test_after_three_failures_a_job_is_set_aside_for_a_day_and_its_sources_stay(
+def test_after_three_failures_a_job_is_quarantined_for_a_day_and_its_sources_stay(
     scene: Scene, replicas: list[str]
 ) -> None:
     def fail(_: object) -> None:
@@ -238,7 +240,7 @@ def test_after_three_failures_a_job_is_set_aside_for_a_day_and_its_sources_stay(
     assert scene.visible() == PROFILES
 
 
-def test_a_damaged_block_is_set_aside_alone(scene: Scene, replicas: list[str]) -> None:
+def test_only_the_damaged_block_is_quarantined(scene: Scene, replicas: list[str]) -> None:
     def find(sources: Sequence[LocalSource]) -> None:
         if any(source.meta.ulid == replicas[1] for source in sources):
             raise BlockDamagedError(replicas[1], "stacks.parquet", "is cut off")
@@ -250,7 +252,7 @@ def test_a_damaged_block_is_set_aside_alone(scene: Scene, replicas: list[str]) -
     assert scene.jobs.retry(None) == 1
 
 
-def test_a_merge_that_lost_something_replaces_nothing(scene: Scene, replicas: list[str]) -> None:
+def test_a_compaction_that_lost_data_replaces_nothing(scene: Scene, replicas: list[str]) -> None:
     class Forgetful(SetMerger):
         def merge(
             self,
@@ -270,7 +272,7 @@ def test_a_merge_that_lost_something_replaces_nothing(scene: Scene, replicas: li
     assert scene.visible() == sorted(PROFILES * 3)
 
 
-def test_a_disk_without_room_is_left_alone(scene: Scene, replicas: list[str]) -> None:
+def test_no_compaction_starts_on_a_full_disk(scene: Scene, replicas: list[str]) -> None:
     scene.free_bytes = 1000
     done = scene.run(scene.plan()[0])
     assert done is not None
@@ -279,7 +281,7 @@ def test_a_disk_without_room_is_left_alone(scene: Scene, replicas: list[str]) ->
     assert list((scene.folder / "scratch").iterdir()) == []
 
 
-def test_scratch_that_a_killed_process_left_goes_with_the_next_job(scene: Scene, replicas: list[str]) -> None:
+def test_scratch_files_of_a_killed_process_are_removed_by_the_next_job(scene: Scene, replicas: list[str]) -> None:
     left = scene.folder / "scratch" / "7-1" / "merged"
     left.mkdir(parents=True)
     scene.compact()
@@ -302,7 +304,7 @@ def test_a_rebuild_shows_neither_replaced_blocks_nor_unfinished_ones(scene: Scen
     assert scene.visible() == PROFILES
 
 
-def test_a_rebuild_of_a_lost_catalogue_shows_sources_or_what_replaced_them(scene: Scene, replicas: list[str]) -> None:
+def test_a_rebuild_of_a_lost_catalogue_shows_sources_or_their_replacements(scene: Scene, replicas: list[str]) -> None:
     scene.compact()
     rows = BlockRecord.objects.all()
     rows.delete()

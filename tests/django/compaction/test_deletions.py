@@ -1,4 +1,4 @@
-"""From a deletion to blocks without the profiles: by merges that are due anyway, and by rewrites of merged blocks."""
+"""Deleted profiles leave the blocks through regular compactions and through rewrites of compacted blocks."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Bucket(Scene):
     """A scene with real blocks and the real merge."""
 
     def put(self, numbers: Iterable[int]) -> str:
-        """Upload a block of an ingester with these profiles; odd ones are of the service that leaks."""
+        """Upload a block of an ingester with these profiles; odd profiles belong to the service that leaks."""
         self.heads += 1
         ulid = f"01J{self.heads:023d}"
         uploads = self.folder / "uploads"
@@ -75,7 +75,7 @@ def scene(db: None, tmp_path: Path) -> Bucket:
     return made
 
 
-def test_a_merge_that_is_due_leaves_them_out(scene: Bucket) -> None:
+def test_a_regular_compaction_drops_deleted_profiles(scene: Bucket) -> None:
     row = scene.delete(LEAKY)
     assert set(scene.compact()) == {"done"}
     assert scene.stored() == [0, 2, 70, 72]
@@ -87,7 +87,7 @@ def test_a_merge_that_is_due_leaves_them_out(scene: Bucket) -> None:
     assert row.removed_ms > 0
 
 
-def test_merged_blocks_are_rewritten_if_they_hold_them_and_only_then(scene: Bucket) -> None:
+def test_compacted_blocks_are_rewritten_only_if_they_hold_deleted_profiles(scene: Bucket) -> None:
     scene.now_ns = START_NS + 5 * NS_PER_HOUR  # hours are over, the day is not
     scene.compact()
     before = scene.states()
@@ -101,7 +101,7 @@ def test_merged_blocks_are_rewritten_if_they_hold_them_and_only_then(scene: Buck
     assert scene.compact() == [], "nothing is rewritten twice"
 
 
-def test_a_block_of_which_nothing_is_left_goes(scene: Bucket) -> None:
+def test_a_fully_deleted_block_is_removed(scene: Bucket) -> None:
     scene.compact()
     row = scene.delete("{}")
     scene.compact()
@@ -120,7 +120,7 @@ def test_late_uploads_and_rebuilds_bring_nothing_back(scene: Bucket) -> None:
     scene.compact()
     row.refresh_from_db()
     assert row.removed_ms > 0
-    scene.put([1, 3, 4, 5])  # out of a log that was away
+    scene.put([1, 3, 4, 5])  # from a WAL that was unavailable
     row.refresh_from_db()
     assert row.removed_ms == 0, "they are in the bucket again"
     assert deletions_in("team-a", START_NS, START_NS + 1), "queries go on passing over them"
@@ -139,7 +139,7 @@ def test_late_uploads_and_rebuilds_bring_nothing_back(scene: Bucket) -> None:
     assert set(scene.stored()) == {0, 2, 4, 70, 72}
 
 
-def test_what_may_not_be_deleted_is_refused_and_what_is_deleted_is_audited(scene: Bucket) -> None:
+def test_forbidden_deletions_are_rejected_and_deletions_are_audited(scene: Bucket) -> None:
     with pytest.raises(ValidationError, match="not in the future"):
         new_deletion("team-a", (), START_NS, 2**62)
     with pytest.raises(ValidationError, match="must end after its start"):

@@ -1,4 +1,4 @@
-"""A job of compaction may fail or be killed at any point."""
+"""A compaction job may fail or be killed at any point."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ PROFILES = list(range(40, 100))
 
 
 class Fuse:
-    """Raises at the call with this number, counted before and after each."""
+    """Raises at the given fault point. There is one fault point before and one after each call."""
 
     def __init__(self, at: int, error: BaseException) -> None:
         self.left = at
@@ -41,7 +41,7 @@ class Fuse:
 
 
 class Fused(Clocked):
-    """Jobs whose writes burn the fuse."""
+    """Jobs whose writes are fault points."""
 
     fuse: Fuse
 
@@ -63,7 +63,7 @@ class Fused(Clocked):
 
 
 class FusedMerger(SetMerger):
-    """A merge that burns the fuse."""
+    """A merger that is a fault point."""
 
     fuse: Fuse
 
@@ -82,7 +82,7 @@ class FusedMerger(SetMerger):
 
 
 def broken_job(scene: Scene, job: int, fuse: Fuse) -> None:
-    """Run a job until the fuse has burnt down, or to its end."""
+    """Run a job until the fault is injected or the job finishes."""
     bucket = MemoryBucket(before=fuse.burn, after=fuse.burn)
     bucket.objects = scene.bucket.objects
     jobs = Fused(lambda: scene.now_ns)
@@ -94,7 +94,7 @@ def broken_job(scene: Scene, job: int, fuse: Fuse) -> None:
 
 
 def remains(scene: Scene) -> tuple[object, ...]:
-    """Return all that outlives a process, which is all that later ones can go by."""
+    """Return the persistent state, which is all that later processes see."""
     blocks = BlockRecord.objects.order_by("ulid").values_list("ulid", "state", "state_since_ms", "is_superseded")
     jobs = CompactionJob.objects.values_list("state", "sources", "token", "until_ms", "failures")
     scratch = sorted(path.name for path in scene.folder.glob("scratch/*"))
@@ -105,7 +105,7 @@ def check_that_others_finish(scene: Scene) -> None:
     assert scene.visible() in (PROFILES, sorted(PROFILES * 3))
     scene.merger = SetMerger()
     scene.merger.made = 50
-    for _ in range(2):  # the lease is over by the first, the pause after a failure by the second
+    for _ in range(2):  # the first time is after the lease expires, and the second is after the retry delay
         scene.now_ns += 3600 * 10**9
         scene.compact()
     assert scene.visible() == PROFILES
@@ -117,7 +117,7 @@ def check_that_others_finish(scene: Scene) -> None:
 
 
 @pytest.mark.parametrize("error", [BucketError("away", transient=True), MemoryError()], ids=repr)
-def test_whatever_ends_a_job_loses_and_doubles_nothing(scene: Scene, replicas: list[str], error: BaseException) -> None:
+def test_no_failure_of_a_job_loses_or_duplicates_data(scene: Scene, replicas: list[str], error: BaseException) -> None:
     (job,) = scene.plan()
     objects, now_ns = scene.bucket.objects, scene.now_ns
     seen: list[tuple[object, ...]] = []
@@ -148,14 +148,14 @@ UPLOAD, DELETE, COMPACT, RETAIN = range(4)
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_what_a_killed_process_left_is_neither_lost_nor_doubled_nor_brought_back(tmp_path: Path) -> None:
+def test_a_kill_loses_duplicates_and_resurrects_nothing(tmp_path: Path) -> None:
     command = [sys.executable, "-c", PROGRAM, str(tmp_path)]
     environment = {**os.environ, "DJANGO_SETTINGS_MODULE": "tests.settings"}
     done = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr[-4000:]
     lines = [json.loads(line) for line in (tmp_path / "found").read_text().splitlines()]
     for line in lines:
-        # The last line of a step is that of its end.
+        # A step's last line describes its completion.
         is_deleted = line["step"] > DELETE or (line["step"] == DELETE and line["change"] == 1)
         assert line["first"].get("kept") == 1, line
         assert line["first"].get("deleted", 0) == (not is_deleted), line

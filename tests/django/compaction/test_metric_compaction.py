@@ -1,4 +1,4 @@
-"""Blocks of metrics take the way of those of profiles: merged, rewritten without what was deleted, kept by rules."""
+"""Metric blocks are handled like profile blocks: compacted, rewritten after deletions, and retained by rules."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ EVER = (-(2**62), 2**62)
 
 
 class ClockedMetrics(Clocked, OrmMetricCompaction):
-    """Jobs of metrics by a clock that tests move."""
+    """Metrics jobs on a clock that tests control."""
 
 
 class ClockedRetention(OrmMetricRetention):
@@ -57,7 +57,7 @@ class ClockedRetention(OrmMetricRetention):
 
 
 class Metrics(Scene):
-    """A scene whose blocks are of metrics."""
+    """A scene with metric blocks."""
 
     def run(self, job: int) -> JobResult | None:  # type: ignore[override]
         scratch = Scratch(self.folder / "scratch", 0, lambda _: 1 << 40)
@@ -95,7 +95,7 @@ class Metrics(Scene):
         return found
 
     def stored(self) -> dict[str, list[int]]:
-        """Return the minutes of each metric in these blocks, as often as they are there."""
+        """Return the minutes of each metric in these blocks, with duplicates."""
         found: dict[str, list[int]] = {}
         for block in self.blocks():
             held: Spelled = decoded_samples(merged(SampleBlock(block).read((), *EVER)))
@@ -130,7 +130,7 @@ def scene(db: None, tmp_path: Path) -> Metrics:
     return made
 
 
-def test_replicas_become_one_and_hours_a_day(scene: Metrics) -> None:
+def test_replicas_are_deduplicated_and_hours_become_a_day(scene: Metrics) -> None:
     assert set(scene.compact()) == {"done"}
     assert [block.meta.level for block in scene.blocks()] == [2, 2, 2]
     assert scene.stored() == {"up": list(range(180)), "go_gc": list(range(180))}
@@ -145,7 +145,7 @@ def test_replicas_become_one_and_hours_a_day(scene: Metrics) -> None:
     assert [row.level for row in MetricBlockRecord.objects.all()] == [3]
 
 
-def test_native_histograms_are_merged_deleted_and_leave_the_bucket_in_the_same_way(scene: Metrics) -> None:
+def test_native_histograms_are_compacted_deleted_and_expired_the_same_way(scene: Metrics) -> None:
     def sums() -> dict[str, list[float]]:
         held = decoded_samples_by_kind(one for block in scene.blocks() for one in SampleBlock(block).read((), *EVER))
         return {name: [one.sum for _, one in held[name]] for name in held.keys() & {"wait", "size"}}
@@ -162,13 +162,13 @@ def test_native_histograms_are_merged_deleted_and_leave_the_bucket_in_the_same_w
     assert sum(key.endswith("histograms.parquet") for key in scene.bucket.objects) == 1
 
 
-def test_workers_that_merge_profiles_leave_the_jobs_of_metrics(scene: Metrics) -> None:
+def test_profile_workers_ignore_metrics_jobs(scene: Metrics) -> None:
     [job] = scene.plan()
     assert Clocked(lambda: scene.now_ns).take(job) is None
     assert scene.jobs.take(job) is not None
 
 
-def test_a_deletion_that_names_metrics_holds_at_once_and_leaves_the_bucket(scene: Metrics) -> None:
+def test_a_deletion_of_metrics_applies_immediately_and_reaches_the_bucket(scene: Metrics) -> None:
     scene.compact()
     before = {block.part_id for block in scene.blocks()}
     scene.delete('{pod=""}')
@@ -193,7 +193,7 @@ def test_a_deletion_that_names_metrics_holds_at_once_and_leaves_the_bucket(scene
     assert row.removed_ms > 0
 
 
-def test_metrics_of_a_rule_go_by_themselves(scene: Metrics, settings) -> None:  # type: ignore[no-untyped-def]
+def test_metrics_under_a_retention_rule_expire_separately(scene: Metrics, settings) -> None:  # type: ignore[no-untyped-def]
     rules = '{__name__=~"go_.*"} 2d\n{pod=""} 1d'
     settings.LIMITS = replace(settings.LIMITS, compactor_retention_rules=rules)
     assert list(rule_shares("team-a", settings.LIMITS, scene.bucket)) == [

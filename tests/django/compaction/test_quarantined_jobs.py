@@ -1,4 +1,4 @@
-"""What an administrator sees of jobs that failed too often."""
+"""How an administrator sees jobs that failed too often."""
 
 from __future__ import annotations
 

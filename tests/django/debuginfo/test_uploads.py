@@ -28,7 +28,7 @@ SERVICE = "/debuginfo.v1alpha1.DebuginfoService"
 
 @pytest.fixture(autouse=True)
 def sent() -> Iterator[list[tuple[str, str]]]:
-    """Return what workers were told to read."""
+    """Return the read tasks that were sent to workers."""
     jobs: list[tuple[str, str]] = []
     uploads = DebugUploads(OrmDebugFiles(), MemoryBucket(), lambda: 5_000, lambda *job: jobs.append(job))
     with override(tenant_settings=default_settings(), debug_uploads=uploads):
@@ -43,7 +43,7 @@ def bring(build_id: str, content: bytes) -> HttpResponse:
     return Client().generic("POST", f"{SERVICE}/Upload/{build_id}", content, "application/octet-stream")
 
 
-def test_an_agent_offers_brings_and_finishes_a_binary(sent: list[tuple[str, str]]) -> None:
+def test_an_agent_offers_uploads_and_finishes_a_binary(sent: list[tuple[str, str]]) -> None:
     made = program("shop.cpp")
     file = {"gnuBuildId": made.build_id, "name": "shop", "type": "TYPE_EXECUTABLE_FULL"}
     offer = debuginfo_pb2.ShouldInitiateUploadRequest(
@@ -69,7 +69,7 @@ def test_an_agent_offers_brings_and_finishes_a_binary(sent: list[tuple[str, str]
     assert call("ListDebuginfo", {}).json() == {}
 
 
-def test_what_is_no_binary_or_another_or_too_large_is_refused_with_the_reason(settings) -> None:
+def test_an_invalid_mismatched_or_oversized_binary_is_rejected_with_the_reason(settings) -> None:
     made = program("shop.cpp")
     for build_id, content, status, reason in (
         (made.build_id, b"#!/bin/sh", 415, "unsupported_media"),
@@ -86,7 +86,7 @@ def test_what_is_no_binary_or_another_or_too_large_is_refused_with_the_reason(se
     assert "uploads are disabled" in bring(made.build_id, made.whole.read_bytes()).json()["message"]
 
 
-def test_binaries_without_symbols_are_listed_until_there_are_some() -> None:
+def test_binaries_without_symbols_are_listed_until_symbols_arrive() -> None:
     files = OrmDebugFiles()
     files.want("anonymous", {"abcdef01": "libshop.so", "go/id": "not a GNU build ID"}, 1_000)
     files.put("anonymous", DebugFile("abcdef02", "shop\0", DebugState.READY, has_names=True, changed_at_ms=2_000))
@@ -103,7 +103,7 @@ def test_binaries_without_symbols_are_listed_until_there_are_some() -> None:
     assert len(files.all("anonymous")) == MAX_WANTED + 1
 
 
-def test_a_debuginfod_server_is_asked_once_a_day_for_what_is_missing() -> None:
+def test_a_debuginfod_server_is_queried_once_a_day_for_missing_files() -> None:
     files, day_ms = OrmDebugFiles(), MISSING_MS
     files.want("anonymous", {"abcdef01": "libc.so.6"}, 1_000)
     assert files.claim(2_000, 5) == [("anonymous", "abcdef01")]
@@ -115,7 +115,7 @@ def test_a_debuginfod_server_is_asked_once_a_day_for_what_is_missing() -> None:
     assert files.claim(3_001 + day_ms, 5) == [("anonymous", "abcdef01")]
 
 
-def test_a_debuginfod_server_that_failed_is_asked_again_after_a_pause() -> None:
+def test_a_failed_debuginfod_server_is_retried_after_a_delay() -> None:
     files = OrmDebugFiles()
     files.want("anonymous", {"abcdef01": "libc.so.6"}, 1_000)
     files.claim(2_000, 5)
@@ -125,7 +125,7 @@ def test_a_debuginfod_server_that_failed_is_asked_again_after_a_pause() -> None:
     assert files.claim(3_001 + RETRY_MS, 5) == [("anonymous", "abcdef01")]
 
 
-def test_more_uploads_than_there_is_room_for_are_sent_away_for_a_while(
+def test_uploads_beyond_the_capacity_are_asked_to_retry_later(
     sent: list[tuple[str, str]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     made = program("shop.cpp")

@@ -1,4 +1,4 @@
-"""adhocprofiles.v1.AdHocProfileService: a file is uploaded, listed, looked at and compared, by its tenant alone."""
+"""adhocprofiles.v1.AdHocProfileService: only its own tenant can list, view and compare an uploaded file."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def upload(content: bytes, name: str = "cpu.pb", **more: object) -> dict:
     return response.json()
 
 
-def test_an_upload_is_answered_with_its_flame_graph() -> None:
+def test_an_upload_returns_its_flame_graph() -> None:
     answer = upload(pprof())
     document = json.loads(answer["flamebearerProfile"])
     assert document["flamebearer"]["numTicks"] == sum(STACKS.values())
@@ -53,7 +53,7 @@ def test_an_upload_is_answered_with_its_flame_graph() -> None:
     assert int(answer["uploadedAt"]) > 1_700_000_000_000
 
 
-def test_it_is_listed_and_looked_at_again() -> None:
+def test_an_upload_is_listed_and_can_be_viewed_again() -> None:
     first, second = upload(pprof(), "a"), upload(b"main;x 3\nmain;y 4\n", "b")
     listed = call("List", {}).json()["profiles"]
     assert {one["id"] for one in listed} == {first["id"], second["id"]}
@@ -70,7 +70,7 @@ def test_one_type_of_several_is_chosen() -> None:
     assert (other.status_code, other.json()["code"]) == (400, "invalid_argument")
 
 
-def test_the_number_of_nodes_is_bounded_as_asked() -> None:
+def test_the_number_of_nodes_is_limited_as_requested() -> None:
     answer = upload(pprof(), maxNodes=1)
     assert json.loads(answer["flamebearerProfile"])["flamebearer"]["names"] == ["total", "a", "other"]
     refused = call("Get", {"id": answer["id"], "maxNodes": 10**9})
@@ -90,7 +90,7 @@ def test_files_without_a_type_in_common_are_not_compared() -> None:
     assert (answer.status_code, "in common" in answer.json()["message"]) == (400, True)
 
 
-def test_nobody_else_finds_it() -> None:
+def test_other_tenants_cannot_find_an_upload() -> None:
     answer = upload(pprof())
     assert call("List", {}, "team-b").json() == {}
     assert call("Get", {"id": answer["id"]}, "team-b").status_code == 404
@@ -98,7 +98,7 @@ def test_nobody_else_finds_it() -> None:
     assert call("List", {}, "team-a|team-b").status_code == 400
 
 
-def test_a_name_is_kept_as_far_as_it_is_harmless() -> None:
+def test_a_name_is_sanitized() -> None:
     answer = upload(pprof(), '../é"\r\n' + "x" * 500)
     assert answer["name"] == ".._____" + "x" * 193
     assert call("Get", {"id": answer["id"]}).status_code == 200
@@ -116,7 +116,7 @@ def test_a_name_is_kept_as_far_as_it_is_harmless() -> None:
         ("Diff", {"rightId": "x"}),
     ],
 )
-def test_what_cannot_be_read_is_refused(method: str, body: dict) -> None:
+def test_an_unreadable_file_is_rejected(method: str, body: dict) -> None:
     response = call(method, body)
     assert (response.status_code, response.json()["code"]) == (400, "invalid_argument")
 
@@ -126,7 +126,7 @@ def test_an_unknown_id_is_not_found() -> None:
     assert (response.status_code, response.json()["code"]) == (404, "not_found")
 
 
-def test_a_file_that_has_no_room_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_file_beyond_the_quota_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ingest.adapters.tenants.orm_adhoc.MAX_UPLOADS_BYTES", 10)
     response = call("Upload", {"name": "a", "profile": base64.b64encode(pprof()).decode()})
     assert (response.status_code, response.json()["code"]) == (400, "invalid_argument")

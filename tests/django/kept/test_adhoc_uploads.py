@@ -1,4 +1,4 @@
-"""Uploads are each tenant's own, come back as they were, and make room by age, number and size."""
+"""Uploads are isolated per tenant, read back unchanged, and evicted by age, count and size."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.django_db
 
 @dataclass
 class Shelf:
-    """Uploads under a clock that stands still until it is moved."""
+    """Uploads on a clock that the test controls."""
 
     now_ms: int = 1_800_000_000_000
     numbers: itertools.count = field(default_factory=lambda: itertools.count(1))
@@ -38,7 +38,7 @@ def shelf() -> Shelf:
 
 
 @pytest.mark.parametrize("content", [b"", b"\0\xff" * 1000, os.urandom(5000)])
-def test_a_file_comes_back_as_it_was(shelf: Shelf, content: bytes) -> None:
+def test_a_file_is_read_back_unchanged(shelf: Shelf, content: bytes) -> None:
     entry = shelf.uploads.add("t", "cpu.pb", content)
     assert entry is not None
     assert (entry.key, entry.uploaded_at_ms) == (f"{ULID.from_int(1)}-cpu.pb", shelf.now_ms)
@@ -46,7 +46,7 @@ def test_a_file_comes_back_as_it_was(shelf: Shelf, content: bytes) -> None:
     assert shelf.uploads.all("t") == (entry,)
 
 
-def test_nobody_sees_what_is_another_tenants(shelf: Shelf) -> None:
+def test_uploads_are_isolated_per_tenant(shelf: Shelf) -> None:
     entry = shelf.uploads.add("t", "a", b"x")
     assert entry is not None
     assert shelf.uploads.get("other", entry.key) is None
@@ -62,7 +62,7 @@ def test_the_newest_come_first(shelf: Shelf) -> None:
     assert shelf.names() == ["c", "b", "a", "earlier"]
 
 
-def test_the_oldest_make_room_for_new_ones(shelf: Shelf, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_oldest_uploads_are_evicted_for_new_uploads(shelf: Shelf, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(orm_adhoc, "MAX_UPLOADS", 2)
     shelf.uploads.add("other", "z", b"")
     for name in "abc":
@@ -82,7 +82,7 @@ def test_the_bytes_of_a_tenant_are_bounded(shelf: Shelf, monkeypatch: pytest.Mon
     assert shelf.names() == ["c", "b"]
 
 
-def test_old_ones_are_gone_at_once_and_removed_by_the_next(shelf: Shelf) -> None:
+def test_expired_uploads_are_hidden_immediately_and_removed_by_the_next_upload(shelf: Shelf) -> None:
     entry = shelf.uploads.add("t", "old", b"x")
     assert entry is not None
     shelf.now_ms += UPLOAD_RETENTION_MS

@@ -1,4 +1,4 @@
-"""What pages remember is each tenant's own, bounded, and an older change never undoes a newer one."""
+"""Page settings are per tenant and bounded, and an older change never overwrites a newer change."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def call(method: str, body: dict, tenant: str = "team-a") -> HttpResponse:
     )  # fmt: skip
 
 
-def test_a_setting_is_remembered_and_forgotten(settings_of_pages: OrmPageSettings) -> None:
+def test_a_setting_is_stored_and_deleted(settings_of_pages: OrmPageSettings) -> None:
     assert call("Get", {}).json() == {}
     stored = call("Set", {"setting": {"name": "theme", "value": "dark", "modifiedAt": "5"}})
     assert stored.json() == {"setting": {"name": "theme", "value": "dark", "modifiedAt": "5"}}
@@ -51,12 +51,12 @@ def test_a_setting_is_remembered_and_forgotten(settings_of_pages: OrmPageSetting
     assert [one["name"] for one in call("Get", {}).json()["settings"]] == ["a"]
 
 
-def test_a_change_without_a_time_is_of_now(settings_of_pages: OrmPageSettings) -> None:
+def test_a_change_without_a_time_gets_the_current_time(settings_of_pages: OrmPageSettings) -> None:
     stored = call("Set", {"setting": {"name": "theme", "value": "dark"}}).json()
     assert int(stored["setting"]["modifiedAt"]) > 1_700_000_000_000
 
 
-def test_an_older_change_is_refused_and_an_equal_one_replaces(settings_of_pages: OrmPageSettings) -> None:
+def test_an_older_change_is_rejected_and_an_equally_old_change_replaces(settings_of_pages: OrmPageSettings) -> None:
     assert settings_of_pages.put("t", Setting("a", "new", 10)) is SaveResult.DONE
     assert settings_of_pages.put("t", Setting("a", "old", 9)) is SaveResult.OLDER
     assert settings_of_pages.put("t", Setting("a", "same time", 10)) is SaveResult.DONE
@@ -66,7 +66,7 @@ def test_an_older_change_is_refused_and_an_equal_one_replaces(settings_of_pages:
     assert (older.status_code, older.json()["code"]) == (409, "already_exists")
 
 
-def test_tenants_see_their_own(settings_of_pages: OrmPageSettings) -> None:
+def test_tenants_see_only_their_own_settings(settings_of_pages: OrmPageSettings) -> None:
     call("Set", {"setting": {"name": "secret", "value": "of a"}}, "team-a")
     assert call("Get", {}, "team-b").json() == {}
     call("Delete", {"name": "secret"}, "team-b")
@@ -74,7 +74,7 @@ def test_tenants_see_their_own(settings_of_pages: OrmPageSettings) -> None:
     assert call("Get", {}, "team-a|team-b").status_code == 400
 
 
-def test_there_are_only_so_many(settings_of_pages: OrmPageSettings, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_number_of_settings_is_bounded(settings_of_pages: OrmPageSettings, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(orm_page_settings, "MAX_SETTINGS", 2)
     assert [settings_of_pages.put("t", Setting(name, "", 1)) for name in "abc"] == [
         SaveResult.DONE, SaveResult.DONE, SaveResult.FULL
@@ -91,18 +91,18 @@ def test_there_are_only_so_many(settings_of_pages: OrmPageSettings, monkeypatch:
         {"name": "n\0"}, {"name": "n", "value": "\0"},
     ],
 )  # fmt: skip
-def test_what_is_no_setting_is_refused(settings_of_pages: OrmPageSettings, setting: dict) -> None:
+def test_an_invalid_setting_is_rejected(settings_of_pages: OrmPageSettings, setting: dict) -> None:
     response = call("Set", {"setting": setting})
     assert (response.status_code, response.json()["code"]) == (400, "invalid_argument")
     assert not PageSetting.objects.exists()
 
 
 @pytest.mark.parametrize(("method", "body"), [("Set", {}), ("Delete", {}), ("Delete", {"name": "\0"})])
-def test_nothing_named_is_refused(settings_of_pages: OrmPageSettings, method: str, body: dict) -> None:
+def test_a_missing_name_is_rejected(settings_of_pages: OrmPageSettings, method: str, body: dict) -> None:
     assert call(method, body).status_code == 400
 
 
-def test_the_longest_name_and_value_are_kept(settings_of_pages: OrmPageSettings) -> None:
+def test_the_longest_name_and_value_are_stored(settings_of_pages: OrmPageSettings) -> None:
     longest = Setting("ñ" * saved_items.MAX_SETTING_NAME_CHARS, "v" * saved_items.MAX_SETTING_VALUE_CHARS, 1)
     assert settings_of_pages.put("t", longest) is SaveResult.DONE
     assert settings_of_pages.all("t") == (longest,)

@@ -14,7 +14,7 @@ from tests.support.writing.scripted_ingesters import NOW_NS
 
 
 class Settings:
-    """Settings of tenants that are those of the scene."""
+    """Tenant settings that come from the scene."""
 
     def __init__(self, scene: Scene) -> None:
         self.limits = scene.limits_of
@@ -24,7 +24,7 @@ class Settings:
 
 
 class Forwarding:
-    """The distributor that the scene has when a push comes."""
+    """Forwards each push to the scene's current distributor."""
 
     def __init__(self, scene: Scene) -> None:
         self._scene = scene
@@ -36,7 +36,7 @@ class Forwarding:
 @pytest.fixture
 def scene(settings, db: None) -> Iterator[Scene]:  # type: ignore[no-untyped-def]
     made = Scene(settings)
-    nobody: object = None  # whoever is refused asks no source
+    nobody: object = None  # a rejected query reaches no source
     querier = Querier(nobody, made.limits_of, lambda: NOW_NS // 1_000_000)  # type: ignore[arg-type]
     with processes.override(
         distributor=Forwarding(made),

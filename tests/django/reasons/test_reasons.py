@@ -1,4 +1,4 @@
-"""Every reason by what leads to it: the same word in every protocol, in the metric and in the push inbox.
+"""Every rejection reason has the same name in every protocol, in the metric and in the push inbox.
 
 A reason without a row in the table fails here.
 """
@@ -21,9 +21,10 @@ def test_every_reason_has_one_row() -> None:
 
 
 def check(endpoint: str, response: HttpResponse, row: Row) -> None:
-    """Hold an answer against the row: status, code, and the reason by name."""
+    """Compare a response's status, code and reason with the row."""
     assert response.status_code == row.statuses[endpoint], (endpoint, response.content)
-    if endpoint == "grpc" and response.status_code == 200:  # else it was refused before the protocol was looked at
+    # otherwise the request was rejected before the protocol was determined
+    if endpoint == "grpc" and response.status_code == 200:
         told = trailers(response)
         assert int(told["grpc-status"]) == row.grpc
         assert told.get("phlare-reason") == (row.reason.value if row.grpc else None)
@@ -38,7 +39,7 @@ def check(endpoint: str, response: HttpResponse, row: Row) -> None:
 
 
 @pytest.mark.parametrize("row", EVERY)
-def test_a_reason_is_answered_alike_by_every_endpoint_and_counted(scene: Scene, row: Row) -> None:
+def test_every_endpoint_reports_and_counts_a_reason_the_same_way(scene: Scene, row: Row) -> None:
     profiles, size = discarded(row.reason.value, "samples"), discarded(row.reason.value, "bytes")
     answers = row.send(scene)
     assert set(answers) == set(row.statuses)
@@ -51,7 +52,7 @@ def test_a_reason_is_answered_alike_by_every_endpoint_and_counted(scene: Scene, 
 
 
 def check_inbox(scene: Scene, row: Row, pushes: int) -> None:
-    """Hold the rows of the push inbox against the row: each endpoint once, with the verdict and the reason."""
+    """Compare the push inbox with the row: one entry per endpoint, with the verdict and the reason."""
     told, lost = scene.inbox.take()
     assert lost == 0
     if not row.inbox:
@@ -66,7 +67,7 @@ def check_inbox(scene: Scene, row: Row, pushes: int) -> None:
 
 
 @pytest.mark.parametrize("row", EVERY)
-def test_the_table_says_what_the_code_of_the_reason_means(row: Row) -> None:
+def test_the_table_matches_the_code_of_each_reason(row: Row) -> None:
     if row.code:
         code = ConnectCode(row.code)
         assert CONNECT_CODE[row.reason] is code
@@ -74,7 +75,7 @@ def test_the_table_says_what_the_code_of_the_reason_means(row: Row) -> None:
         assert row.statuses.get("connect", HTTP_STATUS[code]) == HTTP_STATUS[code]
 
 
-def test_whoever_may_try_again_later_is_told_when(scene: Scene) -> None:
+def test_a_retryable_rejection_has_a_retry_delay(scene: Scene) -> None:
     by_reason = {row.reason: row for row in ROWS}
     for response in by_reason[Reason.RATE_LIMITED].send(scene).values():
         told = (
@@ -83,7 +84,7 @@ def test_whoever_may_try_again_later_is_told_when(scene: Scene) -> None:
         assert int(told or response["Retry-After"]) >= 1
 
 
-def test_a_refusal_of_one_tenant_is_not_counted_for_another(scene: Scene) -> None:
+def test_a_rejection_of_one_tenant_is_not_counted_for_another(scene: Scene) -> None:
     before = discarded(Reason.RATE_LIMITED.value, "samples")
     scene.lender.levels["somebody-else"] = (0, scene.clock.seconds)
     scene.set_limits(ingestion_rate_bytes_per_second=1000, ingestion_burst_bytes=100_000)

@@ -1,4 +1,4 @@
-"""The webhook gets a week of a tenant once: from whichever worker comes first, and again only if it did not arrive."""
+"""The webhook gets each tenant's weekly report once, from the first worker. Only a failed delivery is repeated."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ TAKEN, AWAY, TOO_LARGE = ScriptedResponse(200), ScriptedResponse(503), ScriptedR
 
 
 class NoRecords:
-    """The state of receivers, which is away."""
+    """An unavailable store of receiver states."""
 
     def note(self, *_noted: object) -> None:
         raise UnavailableError
@@ -62,7 +62,7 @@ def told(script: Script) -> list[tuple[str, int]]:
     return [(one["tenant"], one["until_ms"]) for one in (json.loads(body) for _, _, body in script.requests)]
 
 
-def test_on_monday_morning_each_tenant_is_told_once(settings: Any) -> None:
+def test_on_monday_morning_each_tenant_gets_one_report(settings: Any) -> None:
     with chat(settings, TAKEN, site_url="https://profiles.example") as (script, _):
         for now_ms in (MONDAY_MS - 60_000, MONDAY_MS, MONDAY_MS + 60_000, MONDAY_MS + MS_PER_WEEK - 60_000):
             send_weekly(now_ms)
@@ -77,7 +77,7 @@ def test_on_monday_morning_each_tenant_is_told_once(settings: Any) -> None:
     ]
 
 
-def test_what_did_not_arrive_is_sent_again_an_hour_later_and_what_was_refused_is_not(settings: Any) -> None:
+def test_an_undelivered_report_is_retried_after_an_hour_and_a_rejected_report_is_not(settings: Any) -> None:
     with chat(settings, AWAY, TOO_LARGE, TAKEN) as (script, _):
         for now_ms in (MONDAY_MS, MONDAY_MS + CLAIM_MS // 2):
             send_weekly(now_ms)
@@ -87,7 +87,7 @@ def test_what_did_not_arrive_is_sent_again_an_hour_later_and_what_was_refused_is
     assert [tenant for tenant, _ in told(script)] == ["a", "b", "a"]
 
 
-def test_a_report_that_cannot_be_made_is_made_later(settings: Any) -> None:
+def test_a_report_that_cannot_be_built_is_built_later(settings: Any) -> None:
     with chat(settings, TAKEN) as (script, querier):
         querier.refuse = UnavailableError("No ingester answers.")
         send_weekly(MONDAY_MS)
@@ -96,13 +96,13 @@ def test_a_report_that_cannot_be_made_is_made_later(settings: Any) -> None:
     assert told(script) == [("a", END_MS), ("b", END_MS)]
 
 
-def test_it_can_be_switched_off(settings: Any) -> None:
+def test_weekly_reports_can_be_disabled(settings: Any) -> None:
     with chat(settings, TAKEN, weekly_report=False) as (script, _):
         send_weekly(MONDAY_MS)
     assert script.requests == []
 
 
-def test_while_one_worker_makes_a_report_another_does_not() -> None:
+def test_only_one_worker_builds_a_report_at_a_time() -> None:
     report, sent = Fortnight().run("shop", BOTH).report(), list[str]()
 
     def worker(name: str, meanwhile: WeeklyReports | None = None) -> WeeklyReports:

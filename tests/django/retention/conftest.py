@@ -1,4 +1,4 @@
-"""A catalogue and a bucket with blocks of given ages, and rounds of retention at given times."""
+"""A catalogue and a bucket with blocks of given ages, and retention runs at given times."""
 
 from __future__ import annotations
 
@@ -25,7 +25,9 @@ PERIOD = "compactor_blocks_retention_period"
 
 
 def meta(number: int, age_days: float, tenant: str = "ours") -> BlockMeta:
-    """Return the meta of a block whose newest profile is so old at the start, and whose first one is an hour older."""
+    """Return the meta of a block whose newest profile has the given age at the start, and whose first profile is an
+    hour older.
+    """
     ulid = f"01{number:024d}"
     files = tuple(BlockFile(path, 100, 1, "0" * 16) for path in FORMATS)
     newest_ns = START_NS - round(age_days * DAY_NS)
@@ -39,7 +41,7 @@ def folder_of(block: BlockMeta) -> str:
 
 
 class Clocked(OrmRetention):
-    """Retention's records by a clock that tests move."""
+    """Retention records on a clock that tests control."""
 
     def __init__(self, now_ns: Callable[[], int]) -> None:
         self._now_ns = now_ns
@@ -70,7 +72,7 @@ class Scene:
         row.save()
 
     def round(self, bucket: Bucket | None = None, wall_ns: Callable[[], int] | None = None) -> RetentionResult:
-        """Run a round now."""
+        """Run retention now."""
         clock = lambda: self.now_ns  # noqa: E731
         made = Retention(Clocked(clock), bucket or self.bucket, HELD_NS, DELAY_NS, wall_ns or clock, GRACE_NS)
         return made.round(10**10)
@@ -83,11 +85,11 @@ class Scene:
         return dict(BlockRecord.objects.values_list("ulid", "state"))
 
     def readable(self, tenant: str = "ours") -> set[str]:
-        """Return the blocks that queries of all times read."""
+        """Return the blocks that queries over all time read."""
         return {ref.part_id for ref in OrmCatalogue().blocks(tenant, 0, 2**62)}
 
     def objects(self, block: BlockMeta) -> list[str]:
-        """Return what lies in the folder of a block."""
+        """Return the objects in a block's folder."""
         return list(self.bucket.list(folder_of(block)))
 
 

@@ -1,4 +1,4 @@
-"""A round that ends at any operation on the bucket, or before any write of a state: later rounds end what it began."""
+"""A retention run may die at any bucket operation or before any state write. Later runs finish its work."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ THIRTY_DAYS = 30 * DAY_NS
 
 
 class Killed(BaseException):
-    """Stands for the end of the process: nothing catches it."""
+    """Simulates the death of the process. Nothing catches it."""
 
 
 class Fuse:
@@ -33,7 +33,7 @@ class Fuse:
 
 
 class Fused(Clocked):
-    """Records whose writes burn the fuse."""
+    """Records whose writes are fault points."""
 
     fuse: Fuse
 
@@ -47,7 +47,7 @@ class Fused(Clocked):
 
 
 def killed_round(scene: Scene, at: int) -> bool:
-    """Run a round that is killed before its operation ``at``; returns whether it got that far."""
+    """Run retention and kill it before operation ``at``. Returns whether the run got that far."""
     fuse = Fuse(at)
     bucket = MemoryBucket(before=fuse.burn)
     bucket.objects = scene.bucket.objects
@@ -61,7 +61,7 @@ def killed_round(scene: Scene, at: int) -> bool:
 
 
 def is_whole_or_unseen(scene: Scene, blocks: Sequence[str], objects: Sequence[Sequence[str]]) -> bool:
-    """Whether every block that queries see has all its objects, and every other one no meta without its files."""
+    """Return whether every visible block has all its objects, and no hidden block has a meta without its files."""
     seen = scene.readable()
     whole = all(len(keys) == 7 for ulid, keys in zip(blocks, objects, strict=True) if ulid in seen)
     metas_whole = all(len(keys) == 7 for keys in objects if any(key.endswith("meta.json") for key in keys))
@@ -69,7 +69,7 @@ def is_whole_or_unseen(scene: Scene, blocks: Sequence[str], objects: Sequence[Se
 
 
 @pytest.mark.parametrize("stage", ["mark", "delete", "forget"])
-def test_a_kill_before_any_operation_leaves_no_half_block_and_later_rounds_finish(scene: Scene, stage: str) -> None:
+def test_a_kill_before_any_operation_leaves_no_partial_block_and_later_runs_finish(scene: Scene, stage: str) -> None:
     at = 0
     while True:
         BlockRecord.objects.all().delete()
@@ -96,7 +96,7 @@ def test_a_kill_before_any_operation_leaves_no_half_block_and_later_rounds_finis
     assert at >= {"mark": 1, "delete": 20, "forget": 4}[stage]
 
 
-def test_what_has_begun_is_finished_though_the_period_is_longer_by_then(scene: Scene) -> None:
+def test_a_started_deletion_is_finished_even_if_the_period_has_grown(scene: Scene) -> None:
     block = scene.upload(meta(1, 31))
     scene.keep("ours", THIRTY_DAYS)
     scene.round()
@@ -109,7 +109,7 @@ def test_what_has_begun_is_finished_though_the_period_is_longer_by_then(scene: S
     assert scene.readable() == set()
 
 
-def test_a_longer_period_that_comes_while_a_round_goes_on_stops_its_deletions(scene: Scene) -> None:
+def test_extending_the_period_during_a_run_stops_its_deletions(scene: Scene) -> None:
     blocks = [scene.upload(meta(number, 31)) for number in range(4)]
     scene.keep("ours", THIRTY_DAYS)
     scene.round()
@@ -127,7 +127,7 @@ def test_a_longer_period_that_comes_while_a_round_goes_on_stops_its_deletions(sc
     assert all(len(scene.objects(block)) == 7 for block in blocks[1:])
 
 
-def test_trouble_with_the_blocks_of_one_tenant_stops_nobody_else(scene: Scene) -> None:
+def test_a_failure_in_one_tenant_does_not_stop_other_tenants(scene: Scene) -> None:
     theirs, ours = scene.upload(meta(1, 31, "broken")), scene.upload(meta(2, 31))
     for tenant in ("ours", "broken"):
         scene.keep(tenant, THIRTY_DAYS)
@@ -148,7 +148,7 @@ def test_trouble_with_the_blocks_of_one_tenant_stops_nobody_else(scene: Scene) -
     assert scene.objects(theirs) == []
 
 
-def test_two_rounds_at_once_delete_and_count_a_block_once(scene: Scene) -> None:
+def test_two_concurrent_runs_delete_and_count_a_block_once(scene: Scene) -> None:
     block = scene.upload(meta(1, 31))
     scene.keep("ours", THIRTY_DAYS)
     scene.round()

@@ -1,4 +1,4 @@
-"""Blocks of metrics have a catalogue of their own, which a rebuild finds again, and go when their time is over."""
+"""Metric blocks have their own catalogue, which a rebuild restores, and are deleted when they expire."""
 
 from __future__ import annotations
 

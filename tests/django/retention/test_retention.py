@@ -1,4 +1,4 @@
-"""Rounds of retention over the real catalogue: what goes and when, what stays, and what is never touched."""
+"""Retention runs on the real catalogue: what is deleted and when, what stays, and what is never touched."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ PERIODS = [
 ]
 
 
-def test_without_a_period_nothing_goes_however_old_it_is(scene: Scene) -> None:
+def test_without_a_period_nothing_is_deleted(scene: Scene) -> None:
     block = scene.upload(meta(1, 10_000))
     for _ in range(4):
         assert scene.round() == RetentionResult()
@@ -54,7 +54,7 @@ def test_a_block_is_hidden_then_deleted_then_forgotten_and_a_younger_one_stays(s
     assert scene.readable() == {young.ulid}
 
 
-def test_totals_of_queries_are_those_of_the_blocks_they_read(scene: Scene) -> None:
+def test_query_totals_match_the_blocks_that_queries_read(scene: Scene) -> None:
     scene.upload(meta(1, 31)), scene.upload(meta(2, 25))
     scene.keep("ours", THIRTY_DAYS)
     scene.round()
@@ -62,7 +62,7 @@ def test_totals_of_queries_are_those_of_the_blocks_they_read(scene: Scene) -> No
 
 
 @pytest.mark.parametrize("longer_ns", [0, 60 * DAY_NS])
-def test_a_longer_period_before_the_delay_is_over_brings_everything_back(scene: Scene, longer_ns: int) -> None:
+def test_extending_the_period_within_the_delay_restores_everything(scene: Scene, longer_ns: int) -> None:
     block = scene.upload(meta(1, 31))
     scene.keep("ours", THIRTY_DAYS)
     scene.round()
@@ -75,7 +75,7 @@ def test_a_longer_period_before_the_delay_is_over_brings_everything_back(scene: 
     assert scene.round() == RetentionResult()
 
 
-def test_the_default_counts_for_tenants_without_a_period_and_never_for_one_that_keeps_for_ever(scene: Scene) -> None:
+def test_the_default_applies_to_tenants_without_a_period_but_not_to_unlimited_tenants(scene: Scene) -> None:
     ours, theirs = scene.upload(meta(1, 31)), scene.upload(meta(2, 31, "Team B"))
     scene.keep("ours", 0)
     with override_settings(LIMITS=replace(DEFAULT_LIMITS, compactor_blocks_retention_period_ns=THIRTY_DAYS)):
@@ -87,11 +87,11 @@ def test_the_default_counts_for_tenants_without_a_period_and_never_for_one_that_
     assert scene.objects(theirs) == []
 
 
-def test_a_period_that_may_not_be_followed_keeps_all_and_is_told(scene: Scene) -> None:
+def test_an_invalid_period_deletes_nothing_and_is_reported(scene: Scene) -> None:
     block = scene.upload(meta(1, 31))
     scene.keep("ours", THIRTY_DAYS)
     scene.round()
-    scene.keep("ours", DAY_NS // 24)  # as after a longer age of heads was set
+    scene.keep("ours", DAY_NS // 24)  # as after the maximum head age was raised
     scene.pass_days(5)
     done = scene.round()
     assert (done.unmarked, done.deleted, done.failed) == (1, 0, 1)
@@ -108,7 +108,7 @@ def test_nothing_but_the_folder_of_the_block_is_touched(scene: Scene) -> None:
         "ours/notes.txt",
         f"theirs/{old.ulid}/meta.json",
         f"{old.ulid}/meta.json",
-        f"ours/01{99:024d}/profiles.parquet",  # an upload that has not ended
+        f"ours/01{99:024d}/profiles.parquet",  # an unfinished upload
     ]
     for key in beside:
         scene.bucket.put(key, b"mine")
@@ -125,7 +125,7 @@ def test_nothing_but_the_folder_of_the_block_is_touched(scene: Scene) -> None:
         pytest.param({"max_time_ns": START_NS - 31 * DAY_NS}, "differ in tenant, time", id="an older time"),
     ],
 )
-def test_a_row_that_says_something_else_than_its_block_deletes_nothing(
+def test_a_row_that_does_not_match_its_block_deletes_nothing(
     scene: Scene, wrong: dict[str, object], words: str
 ) -> None:
     block, other = scene.upload(meta(1, 10)), scene.upload(meta(2, 31))
@@ -146,7 +146,7 @@ def test_a_row_that_says_something_else_than_its_block_deletes_nothing(
     assert scene.readable() == {block.ulid}
 
 
-def test_a_block_whose_meta_is_damaged_is_left_for_somebody_to_look_at(scene: Scene) -> None:
+def test_a_block_with_a_damaged_meta_is_left_for_inspection(scene: Scene) -> None:
     block = scene.upload(meta(1, 31))
     scene.keep("ours", THIRTY_DAYS)
     scene.round()
@@ -158,7 +158,7 @@ def test_a_block_whose_meta_is_damaged_is_left_for_somebody_to_look_at(scene: Sc
     assert len(scene.objects(block)) == 7
 
 
-def test_each_round_that_deleted_something_is_a_line_of_the_audit_log(scene: Scene) -> None:
+def test_each_run_that_deleted_something_is_audited(scene: Scene) -> None:
     scene.upload(meta(1, 31)), scene.upload(meta(2, 32)), scene.upload(meta(3, 31, "theirs"))
     for tenant in ("ours", "theirs"):
         scene.keep(tenant, THIRTY_DAYS)
@@ -175,7 +175,7 @@ def test_each_round_that_deleted_something_is_a_line_of_the_audit_log(scene: Sce
     assert lines[1].detail == f"deleted 1 block (600 bytes) {times}"
 
 
-def test_a_clock_that_cannot_be_believed_changes_nothing(scene: Scene) -> None:
+def test_an_implausible_clock_changes_nothing(scene: Scene) -> None:
     scene.upload(meta(1, 31))
     scene.keep("ours", THIRTY_DAYS)
     with pytest.raises(ClockSkewError, match="301 s apart"):
@@ -183,7 +183,7 @@ def test_a_clock_that_cannot_be_believed_changes_nothing(scene: Scene) -> None:
     assert set(scene.states().values()) == {"kept"}
 
 
-def test_a_round_that_is_out_of_time_leaves_the_rest_to_the_next(scene: Scene) -> None:
+def test_a_run_that_is_out_of_time_leaves_the_rest_to_the_next_run(scene: Scene) -> None:
     for number in range(6):
         scene.upload(meta(number, 31))
     scene.keep("ours", THIRTY_DAYS)
@@ -192,13 +192,13 @@ def test_a_round_that_is_out_of_time_leaves_the_rest_to_the_next(scene: Scene) -
     looks = iter(range(100))
     done = scene.round(
         wall_ns=lambda: scene.now_ns + next(looks) * 4 * 10**9
-    )  # of the ten seconds each look takes four
+    )  # each clock read takes four of the ten seconds
     assert done.is_cut_short
     assert 0 < done.deleted < 6
     assert scene.round().deleted == 6 - done.deleted
 
 
-def test_a_rebuild_brings_nothing_back_that_goes(scene: Scene) -> None:
+def test_a_rebuild_does_not_restore_blocks_pending_deletion(scene: Scene) -> None:
     marked, deleting = scene.upload(meta(1, 31)), scene.upload(meta(2, 31))
     scene.keep("ours", THIRTY_DAYS)
     scene.round()
@@ -210,14 +210,14 @@ def test_a_rebuild_brings_nothing_back_that_goes(scene: Scene) -> None:
     assert scene.objects(deleting) == []
 
 
-def test_what_an_ingester_uploads_again_is_not_seen_and_goes_again(scene: Scene) -> None:
+def test_a_reuploaded_expired_block_stays_hidden_and_is_deleted_again(scene: Scene) -> None:
     block = scene.upload(meta(1, 31))
     scene.keep("ours", THIRTY_DAYS)
     scene.round()
     scene.pass_days(1)
     scene.round()
     scene.pass_days(0.5)
-    scene.upload(block)  # out of a log that was away
+    scene.upload(block)  # from a WAL that was unavailable
     assert scene.readable() == set()
     scene.pass_days(0.5)
     scene.round()
@@ -228,7 +228,7 @@ def test_what_an_ingester_uploads_again_is_not_seen_and_goes_again(scene: Scene)
     assert scene.states() == {}
 
 
-def test_the_blocks_a_round_looks_at_are_all_that_a_plan_has_a_step_for(scene: Scene) -> None:
+def test_a_run_selects_every_block_for_which_a_plan_has_a_step(scene: Scene) -> None:
     rng = random.Random(7)
     for number in range(300):
         scene.upload(meta(number, rng.choice([10, 30, 31, 40])))

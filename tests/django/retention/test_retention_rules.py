@@ -50,12 +50,12 @@ def kept() -> dict[str, int]:
     return dict(BlockRecord.objects.filter(state="kept").values_list("retention_rule", "profiles"))
 
 
-def test_staging_goes_after_three_days_and_the_rest_stays(scene: Scene) -> None:
+def test_staging_expires_after_three_days_and_the_rest_stays(scene: Scene) -> None:
     tenant("retention-period", "30d")
     tenant("retention-rules", f"{STAGING} 3d")
     assert scene.compact() == ["done"]
     assert kept() == {"": 6, STAGING: 2}
-    scene.retain()  # two days, in which the ingesters' blocks go
+    scene.retain()  # two days, in which the ingesters' blocks are deleted
     BlockRecord.objects.all().delete()
     rebuild_catalogue(scene.bucket, OrmCatalogue(), lambda keys: keys)
     assert kept() == {"": 6, STAGING: 2}, "the bucket knows the rules of blocks"
@@ -64,7 +64,7 @@ def test_staging_goes_after_three_days_and_the_rest_stays(scene: Scene) -> None:
     assert len(list(scene.bucket.list("team-a/"))) == 7
 
 
-def test_another_period_of_a_rule_holds_for_the_blocks_there_are(scene: Scene) -> None:
+def test_a_changed_rule_period_applies_to_existing_blocks(scene: Scene) -> None:
     tenant("retention-period", "3d")
     tenant("retention-rules", f"{STAGING} 3d")
     scene.compact()
@@ -74,7 +74,7 @@ def test_another_period_of_a_rule_holds_for_the_blocks_there_are(scene: Scene) -
     assert kept() == {STAGING: 2}
 
 
-def test_the_preview_tells_how_much_a_rule_is_about(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_preview_shows_how_much_data_a_rule_covers(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(command, "blocks_bucket", lambda: scene.bucket)
     out = io.StringIO()
     rules = f'{STAGING} 3d\n{{env=~".+"}} 0\n{{env="production"}} 5d'

@@ -1,4 +1,4 @@
-"""A round costs what is due in it, not a turn for each tenant."""
+"""The cost of a retention run depends on the due work, not on the number of tenants."""
 
 from __future__ import annotations
 
@@ -35,12 +35,12 @@ def test_tenants_without_anything_due_cost_no_queries(scene: Scene) -> None:
 
 
 def periods_or_problem(limits: Limits) -> Periods | str:
-    """Return the periods, or a problem for those of a day."""
+    """Return the periods, or a problem if a period is one day."""
     is_short = limits.compactor_blocks_retention_period_ns == DAY_NS
     return "too short" if is_short else periods_of(limits)
 
 
-def test_due_is_exactly_who_has_candidates_or_a_setting_that_cannot_be_followed(scene: Scene) -> None:
+def test_exactly_the_tenants_with_candidates_or_an_invalid_setting_are_due(scene: Scene) -> None:
     choose = random.Random(5)
     tenants = [f"team-{number}" for number in range(80)]
     for number, tenant in enumerate(tenants):

@@ -104,7 +104,7 @@ def test_status_shows_every_instance(store: RedisRingStore) -> None:
     ]
 
 
-def test_status_names_what_is_wrong(store: RedisRingStore) -> None:
+def test_status_names_the_problems(store: RedisRingStore) -> None:
     silence(store, "i-1")
     store.client.hset(store.key, "instance:i-9", "{")
     shown = run("status")
@@ -120,7 +120,7 @@ def test_status_as_json_has_the_same_content(store: RedisRingStore) -> None:
     assert content["name"] == "command"
 
 
-def test_a_silent_instance_is_forgotten_and_the_history_says_by_whom(store: RedisRingStore) -> None:
+def test_an_instance_without_heartbeats_is_forgotten_and_the_history_names_the_actor(store: RedisRingStore) -> None:
     silence(store, "i-1")
     assert "i-1 is forgotten" in run("forget", "i-1")
     assert sorted(store.load().view.ring.instances) == ["i-0", "i-2"]
@@ -138,7 +138,7 @@ def test_a_live_instance_is_forgotten_by_force_only(store: RedisRingStore) -> No
         run("forget", "i-1")
 
 
-def test_whom_status_calls_unhealthy_can_be_forgotten_before_the_timeout(store: RedisRingStore) -> None:
+def test_an_instance_shown_as_unhealthy_can_be_forgotten_before_the_timeout(store: RedisRingStore) -> None:
     _, now_ms = store.entry("i-1")
     assert CONFIG.silence_ms + 1000 < CONFIG.rules.heartbeat_timeout_ms / 2
     store.client.hset(store.key, "heartbeat:i-1", now_ms - CONFIG.silence_ms - 1000)
@@ -187,7 +187,7 @@ def test_every_action_leaves_a_line_in_the_audit_log(store: RedisRingStore) -> N
         ('{"read_only_reason": "/srv has 9 MiB free."}', 1, "i-0 is not ready: /srv has 9 MiB free. Free space"),
     ],
 )
-def test_the_probe_ends_with_0_or_1(store: RedisRingStore, said: str | None, code: int, words: str) -> None:
+def test_the_probe_exits_with_0_or_1(store: RedisRingStore, said: str | None, code: int, words: str) -> None:
     if said is not None:
         store.client.set(ingester_status_key("i-0"), said)
     ended, shown = probe("i-0")
@@ -204,7 +204,7 @@ def probe(*instance: str) -> tuple[int, str]:
     return 0, out.getvalue()
 
 
-def test_without_a_name_it_is_asked_whether_pushes_are_accepted(store: RedisRingStore) -> None:
+def test_without_a_name_the_probe_checks_whether_pushes_are_accepted(store: RedisRingStore) -> None:
     assert probe() == (0, "Pushes are accepted, queries are answered.\n")
     assert run("read-only", "i-0") == "i-0 is read-only.\n"
     assert "\nAll pushes are rejected, queries are answered." in run("read-only", "i-1")
@@ -217,13 +217,13 @@ def test_without_a_name_it_is_asked_whether_pushes_are_accepted(store: RedisRing
     assert probe("i-0") == (0, "i-0 is ready. It is read-only: it accepts no pushes.\n")
 
 
-def test_status_says_what_keeps_an_ingester_from_being_ready(store: RedisRingStore) -> None:
+def test_status_shows_why_an_ingester_is_not_ready(store: RedisRingStore) -> None:
     store.client.set(ingester_status_key("i-0"), '{"why_not_ready": "It waits."}')
     assert "i-0 is not ready: It waits." in run("status")
     assert json.loads(run("status", "--json"))["why_not_ready"]["i-0"] == "It waits."
 
 
-def test_without_redis_the_command_fails_with_a_sentence(settings, tmp_path: Path) -> None:  # type: ignore[no-untyped-def]
+def test_without_redis_the_command_fails_with_a_message(settings, tmp_path: Path) -> None:  # type: ignore[no-untyped-def]
     settings.REDIS_URL = f"unix://{tmp_path / 'absent.sock'}"
     settings.RING = CONFIG
     with pytest.raises(CommandError, match="Redis is unavailable"):

@@ -13,7 +13,7 @@ from tests.support.ring.rings import NOW_MS, TIMEOUT_MS, instance, snapshot
 
 
 class SlowRing:
-    """Three ingesters, each of whose flushes takes longer than a heartbeat holds."""
+    """Three ingesters, each of whose flushes takes longer than the heartbeat timeout."""
 
     def __init__(self, states: str, failing: str) -> None:
         self.snapshot = snapshot(
@@ -47,7 +47,7 @@ def flush_for_a_backup(monkeypatch: pytest.MonkeyPatch, states: str, failing: st
     ("states", "failing", "why"),
     [("AAA", "", ""), ("AAA", "a", ""), ("AAA", "ab", "a failed. b failed."), ("ASS", "", "ingesters are unhealthy")],
 )
-def test_a_backup_goes_on_after_a_long_flush_or_says_why_not(
+def test_a_backup_continues_after_a_long_flush_or_reports_why_not(
     monkeypatch: pytest.MonkeyPatch, states: str, failing: str, why: str
 ) -> None:
     refusal = ""

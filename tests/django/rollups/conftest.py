@@ -1,4 +1,4 @@
-"""Real blocks in a bucket, merged and deleted by a clock that tests move, and the history of their functions."""
+"""Real blocks in a bucket, compacted and deleted on a clock that tests control, and the history of their functions."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def profile(minute: int, value: int = 1, version: str = "1.5") -> Group:
 
 
 class NoNames:
-    """Knows no native code."""
+    """A symbolizer without any symbols."""
 
     def has_any(self, tenants: Sequence[str]) -> bool:
         return False
@@ -76,7 +76,7 @@ class Scene:
     bucket: MemoryBucket = field(default_factory=MemoryBucket)
     now_ns: int = START_NS + 2 * NS_PER_DAY
     new_ulid: Callable[[], str] = field(default_factory=ulids)
-    asked: list[tuple[ReadOp, int]] = field(default_factory=list)  #: of the bucket, and of how many blocks
+    asked: list[tuple[ReadOp, int]] = field(default_factory=list)  #: bucket reads, and the number of blocks in each
 
     def upload(self, groups: Iterable[Group], owners: Iterable[str] = "abc") -> None:
         """Put the same block of some ingesters into the bucket and the catalogue."""
@@ -88,7 +88,7 @@ class Scene:
             OrmCatalogue().add(json.loads(block.meta.to_json()), escape_component(TENANT))
 
     def compact(self, make_rollups: Callable[[Sequence[BlockMeta], Path], None] | None = None) -> list[str]:
-        """Merge until nothing is due; returns the outcomes."""
+        """Compact until nothing is due; returns the outcomes."""
         jobs = _at(OrmCompaction, self)
         compactor = Compactor(
             jobs,
@@ -104,7 +104,7 @@ class Scene:
         return outcomes
 
     def retain(self, days: float) -> None:
-        """Let days pass and run rounds of retention until nothing more is due."""
+        """Let days pass and run retention until nothing more is due."""
         self.now_ns += round(days * NS_PER_DAY)
         for _ in range(4):
             self.now_ns += DELAY_NS
@@ -114,7 +114,7 @@ class Scene:
                 ).round(10**12)
 
     def keep_blocks(self, days: int) -> None:
-        """Set how long the tenant keeps its blocks."""
+        """Set the tenant's block retention period."""
         Tenant.objects.create(name=TENANT, **{PERIOD: column_value(BY_COLUMN[PERIOD], days * NS_PER_DAY)})
 
     def history(self, function: str = "work", **more: object) -> FunctionHistory:
@@ -145,7 +145,7 @@ class Scene:
         return Selection((TENANT,), matchers, parse_profile_type(TYPE), *times)
 
     def querier(self) -> Querier:
-        """Return what answers questions about the bucket. Ingesters have nothing."""
+        """Return a querier over the bucket. The ingesters are empty."""
         catalogue = OrmCatalogue()
         rollups = RollupQuerier(OrmRollups(), self.bucket, ["version"])
         gatherer = QueryFanout(self, self, catalogue, 1.0, 10_000, deletions=catalogue.deletions, rollups=rollups)
@@ -166,7 +166,7 @@ class Scene:
         return replies
 
     def missing(self) -> list[tuple[int, int]]:
-        """Return the hours of the first two days that the history says are missing, as numbers from their beginning."""
+        """Return the hours of the first two days that the history reports as missing, counted from the start."""
         return [
             ((span.from_ms - START_MS) // MS_PER_HOUR, (span.until_ms - START_MS) // MS_PER_HOUR)
             for span in self.history().missing
@@ -185,7 +185,7 @@ class Scene:
 
 
 def _at(records: type, scene: Scene) -> object:
-    """Return records of a kind by the clock of the scene."""
+    """Return records of the given kind that use the scene's clock."""
     return type("Clocked", (records,), {"now_ns": lambda self: scene.now_ns})()
 
 

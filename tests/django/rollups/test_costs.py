@@ -1,4 +1,4 @@
-"""Libraries and functions cost the same whether profiles, blocks or roll-ups tell it, over REST and on the page."""
+"""Library and function costs are the same from profiles, blocks and roll-ups, over REST and on the page."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ from tests.support.profiles.python_stacks import python_stack
 from tests.support.site.fakes import default_settings
 from tests.support.storage.pushes import Group, Sample
 
-#: Both ends of the range; profiles begin with it.
+#: Both ends of the range. The profiles start at its beginning.
 HOURS = 96
 RANGE = {"from": START_MS, "until": START_MS + HOURS * MS_PER_HOUR}
-#: CPU time of one of the four profiles of a service that makes one core on average.
+#: CPU time of one of the four profiles of a service that uses one core on average.
 CORE_NS = HOURS * NS_PER_HOUR // 4
 
 
@@ -47,7 +47,7 @@ def ran(day: int) -> list[Group]:
 
 @pytest.fixture
 def days(scene: Scene, settings: Any) -> Scene:
-    """Three days that are merged, and one of which only the three copies of ingesters are there."""
+    """Three compacted days, and one day that exists only as the three ingesters' replicas."""
     settings.INGEST = replace(settings.INGEST, multitenancy_enabled=True)
     scene.now_ns += 3 * NS_PER_DAY
     for day in range(3):
@@ -75,7 +75,7 @@ def cores(rows: list[dict[str, Any]], name: str) -> list[tuple[str, float, float
 LIBRARIES = [("python:json", 3, 4), ("python:pickle", 2, 2), ("python:app", 1, 7), ("python:re", 1, 1)]
 
 
-def test_rollups_answer_for_merged_blocks_and_profiles_for_the_last_hours(days: Scene) -> None:
+def test_rollups_serve_compacted_blocks_and_profiles_serve_the_last_hours(days: Scene) -> None:
     found = ask(days)
     assert cores(found["libraries"], "library") == LIBRARIES
     assert (found["cores"], found["service_count"], found["profiles"]) == (7, 2, 8)
@@ -85,7 +85,9 @@ def test_rollups_answer_for_merged_blocks_and_profiles_for_the_last_hours(days: 
 
 @pytest.mark.parametrize("asked", [{}, {"by": "function"}, {"library": "python:json"}, {"service": "mail"}], ids=str)
 @pytest.mark.parametrize("content", [None, b"damaged"])
-def test_blocks_tell_the_same_where_a_rollup_has_no_costs(days: Scene, asked: dict, content: bytes | None) -> None:
+def test_blocks_give_the_same_result_where_a_rollup_has_no_costs(
+    days: Scene, asked: dict, content: bytes | None
+) -> None:
     whole = ask(days, **asked)
     for key in [key for key in days.bucket.list("") if key.endswith(COSTS)]:
         days.bucket.delete(key)
@@ -94,7 +96,7 @@ def test_blocks_tell_the_same_where_a_rollup_has_no_costs(days: Scene, asked: di
     assert {**ask(days, **asked), "sources": None} == {**whole, "sources": None}
 
 
-def test_the_sums_of_a_week_are_read_once(days: Scene) -> None:
+def test_the_rollups_of_a_week_are_read_once(days: Scene) -> None:
     with processes.override(querier=days.querier(), tenant_settings=default_settings()):
         before = Client().get("/api/v1/costs", RANGE, headers={"X-Scope-OrgID": TENANT}).json()
         for key in [key for key in days.bucket.list("") if key.endswith(COSTS)]:
@@ -103,7 +105,7 @@ def test_the_sums_of_a_week_are_read_once(days: Scene) -> None:
     assert [blocks for op, blocks in days.asked if op is ReadOp.MERGE] == [1, 1]
 
 
-def test_functions_of_one_name_in_two_libraries_are_two(days: Scene) -> None:
+def test_functions_with_the_same_name_in_two_libraries_stay_separate(days: Scene) -> None:
     found = ask(days, by="function")["functions"]
     assert [(row["library"], row["function"]) for row in found[:2]] == [
         ("python:json", "encode"),
@@ -112,7 +114,7 @@ def test_functions_of_one_name_in_two_libraries_are_two(days: Scene) -> None:
     assert (found[1]["total_cores"], found[1]["services"]) == (2, None)
 
 
-def test_the_functions_of_one_service_are_its_own(days: Scene) -> None:
+def test_a_service_lists_only_its_own_functions(days: Scene) -> None:
     assert cores(ask(days, by="function", service="mail")["functions"], "function") == [
         ("loads", 2, 2),
         ("dumps", 1, 1),
@@ -141,7 +143,7 @@ def test_averages_begin_with_the_first_profile(days: Scene) -> None:
     assert (found["from_ms"], found["cores"]) == (START_MS, 7)
 
 
-def test_costs_outlast_the_profiles_and_those_that_cannot_be_used_are_named(days: Scene) -> None:
+def test_costs_outlast_the_profiles_and_unusable_rollups_are_named(days: Scene) -> None:
     rolled_up = list(RollupRecord.objects.order_by("min_time_ns").values_list("ulid", flat=True))
     BlockRecord.objects.filter(ulid__in=rolled_up).delete()
     assert cores(ask(days)["libraries"], "library") == LIBRARIES
@@ -150,7 +152,7 @@ def test_costs_outlast_the_profiles_and_those_that_cannot_be_used_are_named(days
     assert "their roll-ups cannot be used for this page" in page(days)
 
 
-def test_money_is_shown_where_there_is_a_price(days: Scene, settings: Any) -> None:
+def test_money_is_shown_if_a_price_is_set(days: Scene, settings: Any) -> None:
     assert ask(days)["libraries"][0]["self_per_month"] is None
     assert "per month" not in page(days)
     settings.INGEST = replace(settings.INGEST, core_hour_price=0.04, currency="EUR")
@@ -158,7 +160,7 @@ def test_money_is_shown_where_there_is_a_price(days: Scene, settings: Any) -> No
     assert "87.60 EUR" in page(days)
 
 
-def test_the_page_says_it_in_a_sentence_and_leads_to_the_source_in_the_same_tenant(days: Scene) -> None:
+def test_the_page_summarizes_costs_and_links_to_the_source_in_the_same_tenant(days: Scene) -> None:
     text = page(days, library="python:json")
     assert "<code>json</code> takes 4.00 cores in 2 services; its own code takes 3.00." in text
     [address] = re.findall(r'<a href="([^"]+)">reply</a>', text)
@@ -177,7 +179,7 @@ def test_the_page_says_it_in_a_sentence_and_leads_to_the_source_in_the_same_tena
         ({"tenant": "other"}, "No CPU time in this time range"),
     ],
 )
-def test_the_page_says_why_it_has_no_numbers(days: Scene, asked: dict, said: str) -> None:
+def test_the_page_explains_why_it_has_no_figures(days: Scene, asked: dict, said: str) -> None:
     assert said in page(days, **asked)
 
 

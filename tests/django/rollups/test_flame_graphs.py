@@ -1,4 +1,4 @@
-"""Flame graphs of long ranges come from roll-ups, say the same as the profiles, and stay when these are deleted."""
+"""Flame graphs of long ranges come from roll-ups, match the profiles, and outlive the profiles."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ from tests.support.storage.pushes import read_names
 
 DAY = 24 * 60  #: minutes
 WEEK = 7 * DAY
-#: Some hours of each of six days, two profiles of each; one of them is worth 15.
+#: Some hours of each of six days, with two profiles per hour. Each profile has a total of 15.
 MINUTES = [day * DAY + hour * 60 + minute for day in range(6) for hour in (0, 1, 20) for minute in (10, 50)]
 
 
 class Merged(NamedTuple):
-    """All that stays of merged blocks."""
+    """The persistent state of compacted blocks."""
 
     objects: dict[str, bytes]
     rows: list[Model]
@@ -36,13 +36,13 @@ class Merged(NamedTuple):
 
 @pytest.fixture(scope="module")
 def merged() -> list[Merged]:
-    """Return a place for what the first test merges: the database is each test's own."""
+    """Return a cache for the blocks that the first test compacts, because each test has its own database."""
     return []
 
 
 @pytest.fixture
 def week(scene: Scene, merged: list[Merged]) -> Scene:
-    """Return the scene with six merged days, the profiles of one pod each, every second of another version."""
+    """Return the scene with six compacted days. Each day has one pod's profiles, and the versions alternate."""
     scene.now_ns = START_NS + 9 * NS_PER_DAY
     if merged:
         [made] = merged
@@ -74,8 +74,8 @@ def delete(scene: Scene, selector: str, first_minute: int, last_minute: int) -> 
 
 
 @pytest.mark.parametrize("selector", ["{}", '{service_name="shop", version="1.6"}', '{version!="1.6"}'])
-def test_they_equal_those_of_the_profiles_and_edges_are_read(week: Scene, selector: str) -> None:
-    first, last = 55, 5 * DAY + 90  # the first and the last day are cut
+def test_rollup_graphs_equal_profile_graphs_and_range_edges_are_read_from_blocks(week: Scene, selector: str) -> None:
+    first, last = 55, 5 * DAY + 90  # the first and the last day are partial
     answer = week.flame_graph(first, last, selector)
     assert "rollups" in answer.sources.asked
     assert merged_blocks(week) == 2
@@ -96,14 +96,14 @@ def test_a_process_reads_each_roll_up_once(week: Scene) -> None:
     assert [level.tolist() for level in again.levels] == [level.tolist() for level in first.levels]
 
 
-def test_what_roll_ups_cannot_tell_comes_from_the_profiles(week: Scene) -> None:
+def test_queries_that_roll_ups_cannot_serve_use_the_profiles(week: Scene) -> None:
     for selector, last in (('{pod="10"}', WEEK), ("{}", 2 * DAY)):
         answer = week.flame_graph(0, last, selector)
         assert "rollups" not in answer.sources.asked
         assert answer.value.total == 15 * (1 if "pod" in selector else 12)
 
 
-def test_late_copies_and_late_profiles_count_once(week: Scene) -> None:
+def test_late_replicas_and_late_profiles_count_once(week: Scene) -> None:
     week.upload([profile(10), profile(11)])
     querier = week.querier()
     totals = [querier.merge_stacktraces(week.selection(0, WEEK), 0).value.total for _ in range(4)]
@@ -120,7 +120,7 @@ def test_deleted_profiles_are_in_no_flame_graph_before_and_after_they_are_remove
     assert (week.flame_graph(0, WEEK).value.total, merged_blocks(week)) == (left, 0)
 
 
-def test_hours_stay_when_the_profiles_go(week: Scene) -> None:
+def test_hourly_data_stays_when_the_profiles_expire(week: Scene) -> None:
     week.keep_blocks(days=30)
     week.retain(days=40)
     assert not BlockRecord.objects.exists()
@@ -132,7 +132,7 @@ def test_hours_stay_when_the_profiles_go(week: Scene) -> None:
     assert week.flame_graph(0, WEEK, '{pod="10"}').value.total == 0
 
 
-def test_of_deleted_blocks_hours_are_left_out_that_may_have_deleted_profiles(week: Scene) -> None:
+def test_hours_of_expired_blocks_are_omitted_if_they_may_have_deleted_profiles(week: Scene) -> None:
     week.keep_blocks(days=30)
     delete(week, '{pod="none"}', 0, DAY)
     week.now_ns += NS_PER_HOUR
@@ -145,7 +145,7 @@ def test_of_deleted_blocks_hours_are_left_out_that_may_have_deleted_profiles(wee
     assert week.flame_graph(0, WEEK).value.total == 15 * (len(MINUTES) - 1)
 
 
-def test_a_lost_file_costs_nothing_while_there_are_profiles_and_is_named_later(week: Scene) -> None:
+def test_a_lost_file_is_harmless_while_profiles_exist_and_is_reported_afterwards(week: Scene) -> None:
     lost = RollupRecord.objects.filter(state="kept")[0].ulid
     week.bucket.delete(f"{TENANT}/rollups/{lost}/{FLAMEGRAPHS_1H}")
     assert week.flame_graph(0, WEEK).value.total == 15 * len(MINUTES)
@@ -156,8 +156,8 @@ def test_a_lost_file_costs_nothing_while_there_are_profiles_and_is_named_later(w
     assert [one.name for one in answer.sources.missing] == [f"rollups/{lost}"]
 
 
-def test_a_flame_graph_asks_the_catalogue_with_queries_that_are_written_out(scene: Scene) -> None:
-    """Django takes longer to write one query than an ingester takes to answer a small question."""
+def test_a_flame_graph_queries_the_catalogue_with_raw_sql(scene: Scene) -> None:
+    """Django takes longer to build one query than an ingester takes to serve a small request."""
     called: set[str] = set()
     sys.setprofile(lambda frame, event, _: called.add(frame.f_code.co_qualname))
     try:

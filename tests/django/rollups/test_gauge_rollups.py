@@ -1,4 +1,4 @@
-"""Memory in use is the same from profiles and from what roll-ups keep of them, also when the profiles are gone."""
+"""Memory in use is the same from profiles and from roll-ups, also after the profiles are deleted."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ DAY = 24 * 60  #: minutes
 
 
 def held(pod: str, number: int, size: int, version: str = "1.5") -> Group:
-    """Return what a pod holds in a minute, some seconds into it."""
+    """Return a pod's profile for a minute, timestamped a few seconds into that minute."""
     labels = (("__name__", "memory"), ("pod", pod), ("service_name", "shop"), ("version", version))
     offset_ns = (7 + 2 * (pod == "b")) * 10**9
     time_ns = START_NS + number * 60 * 10**9 + offset_ns
@@ -34,8 +34,8 @@ def held(pod: str, number: int, size: int, version: str = "1.5") -> Group:
 
 @pytest.fixture
 def week(scene: Scene) -> Scene:
-    """Return the scene with four merged days. One pod holds 50 bytes all the time; two of another version, which hold
-    100, replaced each other.
+    """Return the scene with four compacted days. One pod always holds 50 bytes. Two pods of another version hold 100,
+    and one replaces the other.
     """
     scene.now_ns = START_NS + 7 * NS_PER_DAY
     for day in range(4):
@@ -55,7 +55,7 @@ RANGES = [(3 * 60, 3 * 60 + 30), (0, DAY), (0, 30 * DAY)]
 
 
 def forget_times(scene: Scene, folder: Path) -> None:
-    """Make of the roll-ups what earlier versions wrote."""
+    """Rewrite the roll-ups in the format of earlier versions."""
     for key in scene.objects(f"{TENANT}/rollups"):
         (folder / "rollup").write_bytes(scene.bucket.objects[key])
         file = pq.ParquetFile(folder / "rollup")
@@ -68,7 +68,7 @@ def forget_times(scene: Scene, folder: Path) -> None:
         RollupRecord.objects.filter(ulid=key.split("/")[-2]).update(**{column: size}, gauge_version=0)
 
 
-def test_it_is_what_instances_hold_together(week: Scene) -> None:
+def test_a_gauge_is_the_sum_over_instances(week: Scene) -> None:
     assert [total(week, *between) for between in RANGES] == [150] * 3
     week.asked.clear()
     assert (total(week, 0, 30 * DAY), {op for op, _ in week.asked}) == (150, {ReadOp.DIGESTS}), "no profile is read"
@@ -84,7 +84,7 @@ def test_the_history_of_a_function_has_averages(week: Scene) -> None:
         assert {(one.self_value, one.total_value, one.whole) for one in line.points} == {(120, 120, 150)}
 
 
-def test_what_earlier_versions_summed_counts_as_one_process_of_each_release(week: Scene, tmp_path: Path) -> None:
+def test_rollups_of_earlier_versions_count_as_one_process_per_release(week: Scene, tmp_path: Path) -> None:
     forget_times(week, tmp_path)
     assert [total(week, *between) for between in RANGES] == [150] * 3
     assert {op for op, _ in week.asked} >= {ReadOp.DIGESTS, ReadOp.MERGE}, "the profiles are there"

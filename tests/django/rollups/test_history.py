@@ -1,4 +1,4 @@
-"""Roll-ups say what merged blocks hold, each profile once, and go on saying it when these are deleted."""
+"""Roll-ups reflect the compacted blocks, count each profile once, and outlive those blocks."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.django.rollups.conftest import START_MS, START_NS, TENANT, Scene, pro
 from tests.support.storage.memory_bucket import MemoryBucket
 
 
-def test_three_copies_count_once_and_the_answer_names_the_hours_that_may_lack_profiles(scene: Scene) -> None:
+def test_three_replicas_count_once_and_the_result_names_possibly_incomplete_hours(scene: Scene) -> None:
     scene.upload(profile(minute) for minute in (0, 59, 60, 600))
     assert (scene.history().lines, scene.missing()) == ((), [(0, 48)])
     assert set(scene.compact()) == {"done"}
@@ -33,9 +33,9 @@ def test_three_copies_count_once_and_the_answer_names_the_hours_that_may_lack_pr
     assert scene.missing() == [(47, 48)], "the last hour may be on ingesters only"
 
 
-def test_merging_hours_into_days_changes_nothing(scene: Scene) -> None:
+def test_compacting_hours_into_days_changes_nothing(scene: Scene) -> None:
     scene.upload(profile(minute) for minute in (0, 1, 60))
-    scene.upload([profile(1500)])  # a day with one hour alone keeps the block of that hour
+    scene.upload([profile(1500)])  # a day with only one hour keeps that hour's block
     scene.compact()
     before = scene.history().lines
     scene.now_ns += 3 * NS_PER_DAY
@@ -46,7 +46,7 @@ def test_merging_hours_into_days_changes_nothing(scene: Scene) -> None:
     assert set(kept) == set(BlockRecord.objects.filter(state="kept").values_list("ulid", flat=True))
 
 
-def test_late_profiles_are_added_and_said_to_be_missing_until_then(scene: Scene) -> None:
+def test_late_profiles_are_reported_as_missing_until_they_are_added(scene: Scene) -> None:
     scene.upload(profile(minute) for minute in (0, 1, 2))
     scene.compact()
     scene.upload(profile(minute) for minute in (3, *range(60, 100)))
@@ -88,18 +88,18 @@ def test_deleted_profiles_leave_the_history_at_once(scene: Scene) -> None:
     assert (scene.totals(), scene.missing()) == ({0: 20, 1: 10}, [])
 
 
-def test_what_a_worker_of_an_earlier_version_merged_counts_once(scene: Scene) -> None:
+def test_blocks_compacted_by_an_earlier_version_count_once(scene: Scene) -> None:
     scene.upload([profile(0)])
     scene.compact()
     scene.upload([profile(0), profile(1)])
     scene.compact(make_rollups=lambda blocks, folder: None)
-    RollupRecord.objects.update(state="kept")  # which such a worker leaves as it is
+    RollupRecord.objects.update(state="kept")  # an older worker leaves this unchanged
     scene.upload([profile(60)])
     scene.compact()
     assert (scene.totals(), scene.missing()) == ({1: 10}, [(0, 1), (47, 48)])
 
 
-def test_a_damaged_or_lost_rollup_costs_its_hours_alone(scene: Scene) -> None:
+def test_a_damaged_or_lost_rollup_affects_only_its_hours(scene: Scene) -> None:
     scene.upload(profile(minute) for minute in (0, 60, 120))
     scene.compact()
     first, second, _ = (key for key in scene.objects("team-a/rollups") if key.endswith(FUNCTIONS_1H))
@@ -109,7 +109,9 @@ def test_a_damaged_or_lost_rollup_costs_its_hours_alone(scene: Scene) -> None:
 
 
 @pytest.mark.parametrize("small_bytes", [0, 1 << 20], ids=["read in parts", "read whole"])
-def test_a_bucket_that_is_away_is_no_damage(scene: Scene, small_bytes: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unavailable_bucket_is_not_treated_as_damage(
+    scene: Scene, small_bytes: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def fail(operation: str, key: str) -> None:
         if operation in ("get", "read") and is_away:
             raise BucketError("away", transient=True)
@@ -125,14 +127,14 @@ def test_a_bucket_that_is_away_is_no_damage(scene: Scene, small_bytes: int, monk
         scene.history()
 
 
-def test_a_history_that_was_given_up_ends(scene: Scene) -> None:
+def test_a_cancelled_history_query_stops(scene: Scene) -> None:
     scene.upload([profile(0)])
     scene.compact()
     with reading_while(lambda: False), pytest.raises(UnavailableError, match="stopped waiting"):
         scene.history()
 
 
-def test_the_history_stays_when_the_profiles_go_and_goes_after_its_own_time(scene: Scene) -> None:
+def test_the_history_outlives_the_profiles_and_has_its_own_retention(scene: Scene) -> None:
     scene.keep_blocks(days=30)
     scene.upload(profile(minute) for minute in (0, 30))
     scene.compact()
@@ -153,9 +155,7 @@ def test_a_tenant_that_keeps_its_blocks_for_ever_keeps_the_history(scene: Scene)
 
 
 @pytest.mark.parametrize("is_stored", [False, True], ids=["refused", "stored, but the answer is lost"])
-def test_a_block_without_its_rollup_is_not_published_and_what_was_left_is_deleted(
-    scene: Scene, is_stored: bool
-) -> None:
+def test_a_block_without_its_rollup_is_not_published_and_leftovers_are_deleted(scene: Scene, is_stored: bool) -> None:
     broken = [True]
 
     def fail(operation: str, key: str) -> None:
@@ -177,6 +177,6 @@ def test_a_block_without_its_rollup_is_not_published_and_what_was_left_is_delete
     assert (len(scene.objects("team-a/rollups")), RollupRecord.objects.count()) == (3, 1)
 
 
-def test_a_label_that_is_not_kept_is_refused_by_name(scene: Scene) -> None:
+def test_a_label_that_rollups_lack_is_rejected_by_name(scene: Scene) -> None:
     with pytest.raises(QueryRejectedError, match=r"label pod\. Available labels: service_name, version\."):
         scene.history(matchers=(Matcher("pod", "=", "1"),))

@@ -14,7 +14,7 @@ from tests.support.reading.memory_sources import MemorySources
 from tests.support.site.fakes import MemoryQuerier, default_settings
 
 
-def test_the_rest_route_answers_for_a_service_of_the_tenant(scene: Scene) -> None:
+def test_the_rest_route_returns_the_history_of_a_service(scene: Scene) -> None:
     scene.upload([profile(0)])
     scene.upload([profile(1500)])
     scene.now_ns += NS_PER_DAY
@@ -43,8 +43,8 @@ def test_the_rest_route_answers_for_a_service_of_the_tenant(scene: Scene) -> Non
     assert other.json()["series"] == []
 
 
-def test_releases_of_a_month_are_read_from_sums(scene: Scene) -> None:
-    """The profiles themselves are not there: nothing else could have told."""
+def test_releases_of_a_month_are_read_from_rollups(scene: Scene) -> None:
+    """The profiles themselves are gone, so the result can only come from roll-ups."""
     scene.upload([profile(minute, version=version) for minute, version in ((0, "1.4"), (900, "1.4"), (1200, "1.5"))])
     scene.now_ns += NS_PER_DAY
     scene.compact()
@@ -60,7 +60,7 @@ def test_releases_of_a_month_are_read_from_sums(scene: Scene) -> None:
     ]
 
 
-def test_a_range_of_weeks_is_answered_from_sums(scene: Scene) -> None:
+def test_a_range_of_weeks_is_served_from_rollups(scene: Scene) -> None:
     scene.upload([profile(0)])
     scene.upload([profile(1500)])
     scene.now_ns += NS_PER_DAY

@@ -1,4 +1,6 @@
-"""``GET /api/v1/occurrences`` says in which services and releases a function ran, by sums that outlast the profiles."""
+"""``GET /api/v1/occurrences`` lists the services and releases in which a function ran, from roll-ups that outlast the
+profiles.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,7 @@ from tests.django.rollups.conftest import START_MS, START_NS, TYPE, Scene, profi
 
 @pytest.fixture
 def merged(scene: Scene) -> Scene:
-    """Two releases over two days, the tenant of the requests."""
+    """Two releases over two days, in the tenant that the requests use."""
     scene.upload([profile(0), profile(61), profile(600, version="1.6")])
     scene.upload([profile(1500, version="1.6")])
     scene.now_ns += NS_PER_DAY
@@ -64,7 +66,7 @@ def test_each_release_has_its_first_and_last_hour(merged: Scene) -> None:
         ({"function": "work", "profile_type": TYPE.replace(":cpu", ":wall")}, []),
     ],
 )
-def test_a_search_is_for_a_whole_name_or_its_beginning(
+def test_a_search_matches_a_whole_name_or_a_prefix(
     merged: Scene, asked: dict[str, object], lines: list[tuple[str, str, int, int, int]]
 ) -> None:
     assert hours(ask(merged, **asked)) == lines
@@ -79,7 +81,7 @@ def test_deleted_profiles_are_not_found(merged: Scene) -> None:
     assert found["missing"] == [{"from_ms": START_MS, "until_ms": START_MS + MS_PER_HOUR}]
 
 
-def test_a_name_that_says_too_little_is_refused(merged: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_name_that_is_too_short_is_rejected(merged: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(occurrences, "MOST", 1)
     found = ask(merged, function="m", prefix="true")
     assert (found["status"], found["reason"]) == (400, "bad_request")

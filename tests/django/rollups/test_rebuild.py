@@ -1,4 +1,4 @@
-"""After the database was lost, ``catalogue rebuild`` lets the history tell what it told before."""
+"""After the database was lost, ``catalogue rebuild`` restores the same function history."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from ingest.models import RollupRecord
 from tests.django.rollups.conftest import Scene, profile
 
 
-def test_a_rebuild_brings_the_history_back_also_of_deleted_profiles(scene: Scene) -> None:
+def test_a_rebuild_restores_the_history_also_of_expired_profiles(scene: Scene) -> None:
     scene.keep_blocks(days=30)
     scene.upload([profile(0)])
     scene.compact()
@@ -26,7 +26,7 @@ def test_a_rebuild_brings_the_history_back_also_of_deleted_profiles(scene: Scene
     assert scene.totals() == {0: 10}
 
 
-def test_a_rebuild_does_not_count_what_was_replaced(scene: Scene) -> None:
+def test_a_rebuild_does_not_count_replaced_rollups(scene: Scene) -> None:
     scene.upload([profile(0)])
     scene.compact()
     scene.upload([profile(0), profile(1)])
@@ -37,7 +37,7 @@ def test_a_rebuild_does_not_count_what_was_replaced(scene: Scene) -> None:
     assert (dict(RollupRecord.objects.values_list("ulid", "state")), scene.totals()) == (states, {0: 20})
 
 
-def test_a_rebuild_forgets_what_the_bucket_has_lost(scene: Scene) -> None:
+def test_a_rebuild_drops_rollups_that_the_bucket_has_lost(scene: Scene) -> None:
     scene.upload([profile(0)])
     scene.compact()
     for key in scene.objects("team-a/rollups"):

@@ -1,4 +1,4 @@
-"""Migrations are about the database: what people read in forms is in none."""
+"""Migrations cover only the schema, not the texts of forms."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from phlareweb.schema_changes import SchemaChanges
 
 
 def operations(**fields: models.Field) -> list[Operation]:
-    """Return what a migration has to do after these fields of a tenant's record were changed or added."""
+    """Return the migration operations needed after these fields of the tenant model were changed or added."""
     before, after = ProjectState.from_apps(apps), ProjectState.from_apps(apps)
     after.models["ingest", "tenant"].fields.update(fields)
     changes = SchemaChanges(before, after)._detect_changes(graph=MigrationGraph())
     return [operation for migration in changes.get("ingest", []) for operation in migration.operations]
 
 
-def test_other_texts_need_no_migration() -> None:
+def test_changed_texts_need_no_migration() -> None:
     name = apps.get_model("ingest", "Tenant")._meta.get_field("name").clone()
     name.help_text, name._verbose_name, name.choices = "Another.", "customer", [("a", "Ada")]
     assert operations(name=name) == []

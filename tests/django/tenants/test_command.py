@@ -19,7 +19,7 @@ def run(*arguments: str) -> str:
     return out.getvalue()
 
 
-def test_a_setting_is_set_shown_listed_and_given_up() -> None:
+def test_a_setting_is_set_shown_listed_and_reset() -> None:
     assert "shard-size of team-a is 6; takes effect for writes in 30 s" in run("set", "team-a", "shard-size", "6")
     assert "out-of-order-window of team-a is 10m" in run("set", "team-a", "out-of-order-window", "10m")
     assert "shard-size  6  (override; the default is 0)" in run("show", "team-a")
@@ -28,7 +28,7 @@ def test_a_setting_is_set_shown_listed_and_given_up() -> None:
     assert Tenant.objects.get(name="team-a").ingestion_tenant_shard_size is None
 
 
-def test_every_limit_can_be_set_to_what_is_shown_of_it() -> None:
+def test_every_limit_can_be_set_to_its_displayed_value() -> None:
     limits, _, _ = run("show", "team-a").partition("\n\n")
     shown = dict(line.split("  ")[:2] for line in limits.splitlines())
     assert set(shown) == set(BY_OPTION)
@@ -37,7 +37,7 @@ def test_every_limit_can_be_set_to_what_is_shown_of_it() -> None:
     assert len(Tenant.objects.get(name="team-a").own_limits()) == len(BY_OPTION)
 
 
-def test_without_redis_the_settings_are_shown_all_the_same(settings, tmp_path) -> None:  # type: ignore[no-untyped-def]
+def test_without_redis_the_settings_are_still_shown(settings, tmp_path) -> None:  # type: ignore[no-untyped-def]
     settings.REDIS_URL = f"unix://{tmp_path / 'absent.sock'}"
     assert "shard: unknown, because Redis is unavailable" in run("show", "team-a")
 
@@ -56,7 +56,7 @@ def test_the_history_names_what_was_changed_and_by_whom() -> None:
     assert run("history", "team-a").splitlines() == [older]
 
 
-def test_what_a_terminal_obeys_in_a_rule_is_shown() -> None:
+def test_terminal_control_characters_in_a_rule_are_escaped() -> None:
     rule = '- action: drop\n  source_labels: [pod]\n  regex: "\x9b31m"'
     Tenant.objects.create(name="team-a", ingestion_relabeling_rules=rule)
     for shown in (run("show", "team-a"), run("list")):
@@ -88,7 +88,7 @@ def test_what_a_terminal_obeys_in_a_rule_is_shown() -> None:
         (("team-a:x", "shard-size", "6"), "must not contain a colon"),
     ],
 )
-def test_what_cannot_be_a_setting_is_refused_with_the_reason(arguments: tuple[str, ...], message: str) -> None:
+def test_an_invalid_setting_is_rejected_with_the_reason(arguments: tuple[str, ...], message: str) -> None:
     with pytest.raises(CommandError, match=message.replace("..", r"\.\.")):
         run("set", *arguments)
     assert not Tenant.objects.exists()

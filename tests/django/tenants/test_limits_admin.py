@@ -1,4 +1,4 @@
-"""The admin's form of a tenant: values as people write them, the defaults beside them, and what is in force."""
+"""The admin's tenant form: human-readable values, their defaults, and the effective values."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def page(admin_client: Client) -> Iterator[Client]:
 
 
 def row_of(text: str, limit: str) -> list[str]:
-    """Return the cells of a limit in the table of what is in force."""
+    """Return the cells of a limit in the table of effective values."""
     [row] = re.findall(rf'data-limit="{limit}">(.*?)</tr>', text, re.DOTALL)
     return [re.sub("<[^>]+>", " ", cell).strip() for cell in re.findall(r"<t[hd][^>]*>(.*?)</t[hd]>", row, re.DOTALL)]
 
@@ -46,7 +46,7 @@ def test_the_form_has_every_limit_with_its_meaning_and_default(page: Client) -> 
     assert "Default: 1h." in text
 
 
-def test_values_are_written_as_people_write_them_and_shown_again_so(page: Client) -> None:
+def test_values_are_entered_and_shown_in_human_readable_form(page: Client) -> None:
     values = {"name": "team-a", "max_profile_size_bytes": "8MiB", "reject_older_than": "1d"}
     assert page.post(ADD, values).status_code == 302
     tenant = Tenant.objects.get(name="team-a")
@@ -55,13 +55,13 @@ def test_values_are_written_as_people_write_them_and_shown_again_so(page: Client
     text = page.get(change(tenant)).content.decode()
     assert 'value="8MiB"' in text
     assert 'value="1d"' in text
-    # What is in force is what this process goes by, which has not followed yet.
+    # The effective values are those of this process, which has not yet polled the change.
     assert row_of(text, "max_profile_size_bytes")[:4] == ["Max profile size", "16MiB", "8MiB", "16MiB"]
     assert "admin" in row_of(text, "max_profile_size_bytes")[5]
     assert "max_profile_size_bytes=8MiB, reject_older_than=1d" in page.get("/admin/ingest/tenant/").content.decode()
 
 
-def test_the_limits_page_leads_whoever_may_to_the_form_of_its_tenant(page: Client) -> None:
+def test_the_limits_page_links_authorized_users_to_the_tenant_form(page: Client) -> None:
     [of] = re.findall(r'data-change="([^"]+)"', page.get("/limits").content.decode())
     new = page.get(of.replace("TENANT", "team-a"))
     assert new["Location"] == f"{ADD}?name=team-a"
@@ -71,7 +71,7 @@ def test_the_limits_page_leads_whoever_may_to_the_form_of_its_tenant(page: Clien
     assert "data-change" not in Client().get("/limits").content.decode()
 
 
-def test_only_what_was_changed_is_in_the_history(page: Client) -> None:
+def test_only_changed_settings_are_in_the_history(page: Client) -> None:
     page.post(ADD, {"name": "team-a", "max_profile_size_bytes": "8MiB", "reject_older_than": "1d"})
     tenant = Tenant.objects.get(name="team-a")
     page.post(change(tenant), {"name": "team-a", "max_profile_size_bytes": "8192KiB", "reject_older_than": ""})
@@ -92,21 +92,21 @@ def test_only_what_was_changed_is_in_the_history(page: Client) -> None:
         ({"max_profile_size_bytes": "1GiB"}, "No request could hold the largest profile"),
     ],
 )
-def test_what_cannot_be_a_limit_is_refused_with_a_sentence(page: Client, values: dict[str, str], words: str) -> None:
+def test_an_invalid_limit_is_rejected_with_a_message(page: Client, values: dict[str, str], words: str) -> None:
     response = page.post(ADD, {"name": "team-a", **values})
     assert response.status_code == 200
     assert words in response.content.decode()
     assert not Tenant.objects.exists()
 
 
-def test_what_has_few_values_is_chosen(page: Client) -> None:
+def test_a_setting_with_few_values_is_a_select_field(page: Client) -> None:
     form = {"name": "team-a", "ingestion_relabeling_default_rules_position": "last"}
     assert '<option value="disabled">' in page.get(ADD).content.decode()
     assert page.post(ADD, form).status_code == 302
     assert Tenant.objects.get(name="team-a").ingestion_relabeling_default_rules_position == "last"
 
 
-def test_where_a_default_comes_from_and_when_a_change_is_in_effect(page: Client, settings) -> None:  # type: ignore[no-untyped-def]
+def test_the_form_shows_the_origin_of_a_default_and_when_a_change_applies(page: Client, settings) -> None:  # type: ignore[no-untyped-def]
     settings.LIMITS = replace(settings.LIMITS, max_label_name_length=77)
     page.post(ADD, {"name": "team-a", "ingestion_tenant_shard_size": "6"})
     text = page.get(change(Tenant.objects.get(name="team-a"))).content.decode()

@@ -1,4 +1,4 @@
-"""What is kept of tenants: rows, and the history of every change that processes follow."""
+"""Stored tenant settings: the rows, and the change history that processes poll."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_a_change_leaves_a_row_for_each_setting_that_it_changes() -> None:
     ]
 
 
-def test_a_tenant_that_is_renamed_leaves_its_settings_behind() -> None:
+def test_a_renamed_tenant_leaves_its_settings_behind() -> None:
     tenant = Tenant(name="team-a", ingestion_tenant_shard_size=6)
     save_tenant(tenant, "ann")
     tenant.name = "team-b"
@@ -57,13 +57,13 @@ def test_a_tenant_that_is_renamed_leaves_its_settings_behind() -> None:
     assert history()[1:] == [("team-a", SHARD_SIZE, None, "ann"), ("team-b", SHARD_SIZE, 6, "ann")]
 
 
-def test_writers_follow_a_size_later_than_readers_and_other_settings_at_once() -> None:
+def test_writers_apply_a_shard_size_later_than_readers_and_other_settings_at_once() -> None:
     save_tenant(Tenant(name="a", ingestion_tenant_shard_size=6, out_of_order_window=timedelta(0)), "ann")
     waits = {change.setting: change.effective_at - change.changed_at for change in TenantChange.objects.all()}
     assert waits == {SHARD_SIZE: PROPAGATION, "out_of_order_window": timedelta(0)}
 
 
-def test_what_is_loaded_is_what_was_saved() -> None:
+def test_loaded_settings_match_the_saved_settings() -> None:
     save_tenant(Tenant(name="a", ingestion_tenant_shard_size=6, out_of_order_window=timedelta(minutes=1)), "ann")
     save_tenant(Tenant(name="b", ingestion_tenant_shard_size=0), "ann")
     records = load()
@@ -72,20 +72,20 @@ def test_what_is_loaded_is_what_was_saved() -> None:
     assert 0 <= records.sizes["a"][0].effective_ms - revision().now_ms <= PROPAGATION.total_seconds() * 1000
 
 
-def test_any_change_is_another_revision_and_time_alone_is_not() -> None:
+def test_every_change_creates_a_revision_and_time_alone_does_not() -> None:
     empty = revision()
     assert revision() == empty
     save_tenant(Tenant(name="a", ingestion_tenant_shard_size=6), "ann")
     one = revision()
     assert one != empty
-    # The transaction of an older number may be seen after a newer one.
+    # A transaction with a lower number may become visible after one with a higher number.
     TenantChange.objects.create(
         id=-1, tenant="b", setting=SHARD_SIZE, changed_at="2020-01-01T00:00Z", effective_at="2020-01-01T00:00Z"
     )
     assert revision() != one
 
 
-def test_the_default_size_is_noted_when_it_is_another_one() -> None:
+def test_the_default_size_is_recorded_when_it_changes() -> None:
     for size in (0, 0, 6, 6, 0):
         record_default_size(size, "web")
     assert history() == [("", SHARD_SIZE, 6, "web"), ("", SHARD_SIZE, 0, "web")]
@@ -94,7 +94,7 @@ def test_the_default_size_is_noted_when_it_is_another_one() -> None:
 def test_the_admin_writes_the_history_too(admin_user: object) -> None:
     request = RequestFactory().post("/")
     request.user = admin_user  # type: ignore[assignment]
-    autodiscover()  # as the site's addresses do
+    autodiscover()  # as the site's URL configuration does
     admin = site._registry[Tenant]
     tenant = Tenant(name="team-a", ingestion_tenant_shard_size=6)
     admin.save_model(request, tenant, None, False)

@@ -1,4 +1,4 @@
-"""A tenant's relabelling rules are judged when they are saved and in force from then on."""
+"""A tenant's relabelling rules are validated on save and apply from then on."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def rules_of(tenant: str) -> Relabeling:
     return found
 
 
-def test_saved_rules_are_those_of_the_tenant_alone() -> None:
+def test_saved_rules_apply_only_to_their_tenant() -> None:
     save("ingestion-relabeling-rules", RULES)
     save("ingestion-relabeling-default-rules-position", "disabled")
     save("sample-type-relabeling-rules", "[{action: drop, source_labels: [__type__], regex: alloc.*}]")
@@ -47,7 +47,9 @@ def test_saved_rules_are_those_of_the_tenant_alone() -> None:
         ("sample-type-relabeling-rules", "[{target_label: a}]", "sample types must be keep or drop"),
     ],
 )
-def test_a_fault_is_refused_with_a_sentence_and_the_former_rules_stay(option: str, text: str, message: str) -> None:
+def test_invalid_rules_are_rejected_with_a_message_and_the_previous_rules_stay(
+    option: str, text: str, message: str
+) -> None:
     save("ingestion-relabeling-rules", RULES)
     with pytest.raises(CommandError, match=message):
         save(option, text)

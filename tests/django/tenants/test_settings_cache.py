@@ -1,4 +1,4 @@
-"""Settings in memory: what a process uses after a change, while the database is away, and before it was ever read."""
+"""A process's settings cache after a change, during a database outage, and before the first load."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ DELAY_MS = 30_000
 
 @dataclass
 class Database:
-    """Records and two clocks: that of the database in ms, that of the process in seconds."""
+    """Records and two clocks: the database's in milliseconds, and the process's in seconds."""
 
     now_ms: int = NOW_MS
     seconds: float = 1000.0
@@ -71,7 +71,7 @@ def test_a_tenant_without_settings_has_the_defaults(database: Database) -> None:
     assert settings.write_size("team-a") == 0
 
 
-def test_a_limit_is_followed_at_the_next_look(database: Database) -> None:
+def test_a_limit_takes_effect_at_the_next_poll(database: Database) -> None:
     settings = database.settings()
     settings.refresh()
     database.limits["team-a"] = {"out_of_order_window_ns": 5}
@@ -103,7 +103,7 @@ def test_readers_know_a_size_before_writers_use_it(database: Database) -> None:
     assert (settings.write_size("team-a"), settings.read_size("team-a", HOUR_MS)) == (9, 9)
 
 
-def test_readers_remember_the_larger_size_for_the_whole_look_back_and_the_time_a_writer_may_be_late(
+def test_readers_keep_the_larger_size_for_the_lookback_plus_the_writer_delay(
     database: Database,
 ) -> None:
     settings = database.settings()
@@ -118,11 +118,11 @@ def test_readers_remember_the_larger_size_for_the_whole_look_back_and_the_time_a
     assert settings.read_size("team-a", HOUR_MS) == 3
 
 
-def test_a_size_of_all_is_the_largest(database: Database) -> None:
+def test_a_shard_of_all_ingesters_counts_as_the_largest_size(database: Database) -> None:
     settings = database.settings()
     database.set_size("team-a", 9)
     settings.refresh()
-    assert settings.read_size("team-a", HOUR_MS) == 0  # before the first change it was the default, all
+    assert settings.read_size("team-a", HOUR_MS) == 0  # before the first change the size was the default, all ingesters
 
 
 def test_a_tenant_without_a_size_follows_the_changes_of_the_default(database: Database) -> None:
@@ -139,7 +139,7 @@ def test_a_tenant_without_a_size_follows_the_changes_of_the_default(database: Da
     assert (settings.write_size("team-b"), settings.read_size("team-b", HOUR_MS)) == (6, 9)
 
 
-def test_while_the_database_is_away_the_last_values_stay_and_it_is_logged_once(database: Database) -> None:
+def test_during_a_database_outage_cached_values_stay_and_one_line_is_logged(database: Database) -> None:
     settings = database.settings()
     database.set_size("team-a", 6)
     database.pass_time(24 * 3600)
@@ -156,7 +156,7 @@ def test_while_the_database_is_away_the_last_values_stay_and_it_is_logged_once(d
     assert [entry["event"] for entry in logs] == ["tenant_settings_read_again"]
 
 
-def test_readers_ask_everybody_once_their_settings_are_too_old_to_trust(database: Database) -> None:
+def test_readers_query_all_ingesters_once_their_settings_are_stale(database: Database) -> None:
     settings = database.settings()
     database.set_size("team-a", 6)
     database.pass_time(24 * 3600)
@@ -167,7 +167,7 @@ def test_readers_ask_everybody_once_their_settings_are_too_old_to_trust(database
     assert settings.read_size("team-a", HOUR_MS) == 0
 
 
-def test_before_the_first_look_nothing_can_be_placed_and_everybody_is_read(database: Database) -> None:
+def test_before_the_first_poll_nothing_is_placed_and_all_ingesters_are_read(database: Database) -> None:
     database.away = True
     settings = database.settings()
     settings.refresh()
@@ -176,7 +176,7 @@ def test_before_the_first_look_nothing_can_be_placed_and_everybody_is_read(datab
     assert settings.limits("team-a") is DEFAULT_LIMITS
 
 
-def test_whoever_places_writes_notes_the_default_once(database: Database) -> None:
+def test_a_process_that_places_writes_records_the_default_once(database: Database) -> None:
     database.away = True
     settings = database.settings(notes_default=True)
     settings.refresh()

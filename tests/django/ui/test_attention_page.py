@@ -1,4 +1,4 @@
-"""The first page: sentences without scripts, links that go on working, and what was seen put aside."""
+"""The first page: findings without scripts, stable links, and dismissal."""
 
 from __future__ import annotations
 
@@ -41,23 +41,23 @@ def page(client: Client) -> str:
 
 
 @pytest.mark.parametrize("query", ["query=%7Bservice_name%3D%22a%22%7D&from=now-1h", "type=x&tenant=t", "view=table"])
-def test_bookmarks_of_queries_lead_to_the_page_that_has_them(client: Client, query: str) -> None:
+def test_old_query_bookmarks_redirect_to_the_right_page(client: Client, query: str) -> None:
     answer = client.get(f"/?{query}")
     assert (answer.status_code, answer["Location"]) == (302, f"/explore?{query}")
 
 
-def test_before_the_first_profile_it_says_how_to_send_one(client: Client, inbox: FixedInbox) -> None:
+def test_before_the_first_profile_the_page_explains_how_to_send_one(client: Client, inbox: FixedInbox) -> None:
     found = client.get("/", headers={"Host": "profiles.example:4040"}).content.decode()
     assert "phlareweb demo --url http://profiles.example:4040" in found
     assert 'href="/start"' in found
 
 
-def test_nothing_to_say_is_one_line(client: Client, inbox: FixedInbox) -> None:
+def test_no_findings_is_one_line(client: Client, inbox: FixedInbox) -> None:
     attention_records.write_state("anonymous", AttentionState(judged_ms=1))
     assert "Nothing needs attention." in page(client)
 
 
-def test_a_sentence_is_a_link_with_a_chart_and_text_stays_text(client: Client, inbox: FixedInbox) -> None:
+def test_a_finding_is_a_link_with_a_chart_and_its_text_is_escaped(client: Client, inbox: FixedInbox) -> None:
     judged(text=HOSTILE)
     found = page(client)
     assert '<a class="sentence" href="/explore?q=a">&lt;script&gt;alert(1)&lt;/script&gt;</a>' in found
@@ -65,7 +65,7 @@ def test_a_sentence_is_a_link_with_a_chart_and_text_stays_text(client: Client, i
     assert 'd="M60.0 23.5L120.0 1.0"' in found
 
 
-def test_what_is_put_aside_comes_back_when_it_is_clearly_worse_or_asked_for(client: Client, inbox: FixedInbox) -> None:
+def test_a_dismissed_finding_returns_when_clearly_worse_or_on_request(client: Client, inbox: FixedInbox) -> None:
     one = judged()
     assert client.post("/aside", {"finding": one.id, "whom": "all"}).status_code == 302
     assert "1 dismissed" in page(client)
@@ -77,7 +77,7 @@ def test_what_is_put_aside_comes_back_when_it_is_clearly_worse_or_asked_for(clie
     assert "dismissed</summary>" not in page(client)
 
 
-def test_profiles_that_cannot_be_looked_at_are_not_called_fine(client: Client, inbox: FixedInbox) -> None:
+def test_unreadable_profiles_are_not_reported_as_healthy(client: Client, inbox: FixedInbox) -> None:
     attention_records.write_state(
         "anonymous", AttentionState(judged_ms=1, problem="The limit max_query_length is 1 ms.")
     )
@@ -86,7 +86,7 @@ def test_profiles_that_cannot_be_looked_at_are_not_called_fine(client: Client, i
     assert "Nothing needs attention" not in found
 
 
-def test_without_redis_the_rest_is_said_and_what_is_missing_too(client: Client, inbox: FixedInbox) -> None:
+def test_without_redis_the_page_shows_the_other_findings_and_the_outage(client: Client, inbox: FixedInbox) -> None:
     judged()
     inbox.is_away = True
     found = page(client)

@@ -1,4 +1,4 @@
-"""Text and marks stand out from what is behind them in both themes, by the measure of WCAG 2.2 (1.4.3 and 1.4.11)."""
+"""Text and marks have enough contrast in both themes, according to WCAG 2.2 (1.4.3 and 1.4.11)."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ import pytest
 from phlareweb import admin_theme
 
 FOLDER = Path(__file__).resolve().parents[3] / "static" / "phlare"
-#: Least contrast of text, and of what has to be seen to use a page or understand it: edges of fields, focus, charts.
+#: Minimum contrast of text, and of essential graphics: field borders, focus rings and charts.
 TEXT, MARKS = 4.5, 3.0
 THEMES = ("dark", "light")
 BACKGROUNDS = ("--bg", "--panel", "--raised", "--overlay")
 
-Colour = tuple[float, float, float]  # red, green, blue of light, 0 to 1
+Colour = tuple[float, float, float]  # linear red, green and blue, 0 to 1
 
 
 def sheets() -> dict[str, str]:
@@ -44,7 +44,7 @@ def tokens(theme: str) -> dict[str, str]:
 
 
 def colour(text: str, of: dict[str, str]) -> Colour:
-    """Return the light of a colour: ``#rrggbb``, ``oklch()``, ``color-mix()`` in oklab, or a token."""
+    """Return the linear RGB of a colour: ``#rrggbb``, ``oklch()``, ``color-mix()`` in oklab, or a token."""
     if variable := re.fullmatch(r"var\((--[\w-]+)\)", text):
         return colour(of[variable[1]], of)
     if mix := re.fullmatch(r"color-mix\(in oklab, (.+) (\d+)%, (.+)\)", text):
@@ -64,7 +64,7 @@ def linear(channel: float) -> float:
 
 
 def oklab(light: Colour) -> Colour:
-    """Björn Ottosson's space, as CSS Color 4 has it."""
+    """Björn Ottosson's space, as defined in CSS Color 4."""
     red, green, blue = light
     long, middle, short = (
         math.cbrt(a * red + b * green + c * blue)
@@ -109,13 +109,15 @@ def contrast(one: Colour, other: Colour) -> float:
 
 
 def text_tokens() -> set[str]:
-    """Return every token that a sheet colours text with; states and sides stand for several."""
+    """Return every token that a style sheet uses as a text colour. State and side variables expand to
+    several tokens.
+    """
     named = {name for sheet in SHEETS.values() for name in re.findall(r"(?<![\w-])color: var\((--[\w-]+)\)", sheet)}
     assigned = {name for sheet in SHEETS.values() for name in re.findall(r"--(?:state|side): var\((--[\w-]+)\)", sheet)}
     return (named | assigned) - {"--state", "--side", "--on-accent"}
 
 
-def test_the_measure_is_that_of_wcag() -> None:
+def test_the_contrast_formula_matches_wcag() -> None:
     assert contrast(colour("#ffffff", {}), colour("#000000", {})) == pytest.approx(21)
     assert contrast(colour("#777777", {}), colour("#ffffff", {})) == pytest.approx(4.48, abs=0.005)
     assert from_oklab(*oklab(colour("#47bd89", {}))) == pytest.approx(colour("#47bd89", {}), abs=1e-6)
@@ -123,7 +125,7 @@ def test_the_measure_is_that_of_wcag() -> None:
 
 @pytest.mark.parametrize("theme", THEMES)
 @pytest.mark.parametrize("background", BACKGROUNDS)
-def test_text_can_be_read(theme: str, background: str) -> None:
+def test_text_has_enough_contrast(theme: str, background: str) -> None:
     of = tokens(theme)
     behind = colour(of[background], of)
     found = text_tokens()
@@ -135,20 +137,20 @@ def test_text_can_be_read(theme: str, background: str) -> None:
 @pytest.mark.parametrize(
     ("text", "background"), [("--on-accent", "--accent"), ("--flame-dim", "--flame-muted"), ("--fg", "--flame-muted")]
 )
-def test_text_on_colours_can_be_read(theme: str, text: str, background: str) -> None:
+def test_text_on_colours_has_enough_contrast(theme: str, text: str, background: str) -> None:
     of = tokens(theme)
     assert contrast(colour(of[text], of), colour(of[background], of)) >= TEXT
 
 
-def test_no_text_is_faded_but_what_is_about_to_be_replaced() -> None:
+def test_only_text_that_is_about_to_be_replaced_is_faded() -> None:
     rules = [rule for sheet in SHEETS.values() for rule in re.findall(r"([^{};]+)\{[^{}]*?\bopacity: ([\d.]+)", sheet)]
     faded = {selector.strip() for selector, opacity in rules if float(opacity) < 1}
-    assert faded == {".busy", ".outside .share, .outside .swatch", "50%"}  # the last is of a dot that pulses
+    assert faded == {".busy", ".outside .share, .outside .swatch", "50%"}  # the last belongs to a pulsing dot
 
 
 @pytest.mark.parametrize("theme", THEMES)
 @pytest.mark.parametrize("background", BACKGROUNDS)
-def test_fields_and_the_focus_can_be_seen(theme: str, background: str) -> None:
+def test_fields_and_the_focus_ring_have_enough_contrast(theme: str, background: str) -> None:
     of = tokens(theme)
     assert re.search(r"input, select, textarea \{ border-color: var\(--edge\);", SHEETS["theme.css"])
     assert ":focus-visible { outline: 2px solid var(--accent);" in SHEETS["theme.css"]
@@ -157,7 +159,7 @@ def test_fields_and_the_focus_can_be_seen(theme: str, background: str) -> None:
 
 
 @pytest.mark.parametrize("theme", THEMES)
-def test_lines_of_a_chart_can_be_seen(theme: str) -> None:
+def test_chart_lines_have_enough_contrast(theme: str) -> None:
     of = tokens(theme)
     script = (FOLDER / "time_chart.js").read_text("utf-8")
     listed = re.search(r"^const HUES = \[([\d, ]+)\];$", script, re.MULTILINE)

@@ -1,4 +1,4 @@
-"""What the upload page makes of one file and of two: tabs, pairs, and a name to keep a file under."""
+"""The upload page's logic for one or two files: tabs, pairing, and the service name under which a file is stored."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ OTHER_CPU = "profile:cpu:nanoseconds::"
 
 
 def held(*types: str, totals: dict[str, int] | None = None, **labels: list[str]) -> dict[str, Any]:
-    """Return the answer for a file with a profile of each type."""
+    """Return the response for a file with a profile of each type."""
     return {
         "profiles": [
             {
@@ -48,9 +48,7 @@ def held(*types: str, totals: dict[str, int] | None = None, **labels: list[str])
         (held(WALL, WALL), ["wall (nanoseconds) · 1", "wall (nanoseconds) · 2"], 0),
     ],
 )
-def test_a_file_has_a_tab_for_each_profile_and_begins_with_time(
-    file: dict[str, Any], labels: list[str], first: int
-) -> None:
+def test_a_file_has_a_tab_per_profile_and_opens_with_time(file: dict[str, Any], labels: list[str], first: int) -> None:
     made = in_node("file_pairs", "[m.tabsOf(data).map((tab) => tab.label), m.firstTab(m.tabsOf(data))]", file)
     assert made == [labels, first]
 
@@ -67,7 +65,7 @@ def test_a_file_has_a_tab_for_each_profile_and_begins_with_time(
         (held(WALL), held(CPU), []),
     ],
 )
-def test_two_files_are_paired_by_type_then_by_what_they_count(
+def test_two_files_are_paired_by_type_then_by_measured_quantity(
     left: dict[str, Any], right: dict[str, Any], pairs: list[tuple[str, int, int]]
 ) -> None:
     expression = "m.pairsOf(...data).map(({ type, graphs }) => [type, graphs[0].number, graphs[1].number])"
@@ -75,7 +73,7 @@ def test_two_files_are_paired_by_type_then_by_what_they_count(
     assert [tuple(one) for one in made] == pairs
 
 
-def test_a_file_is_kept_under_a_name_that_needs_no_quotes() -> None:
+def test_a_file_is_stored_under_a_name_that_needs_no_quotes() -> None:
     names = {
         "cpu.pb.gz": "cpu",
         "C:\\work\\My Profile (2).speedscope.json": "My-Profile-2",
@@ -88,5 +86,5 @@ def test_a_file_is_kept_under_a_name_that_needs_no_quotes() -> None:
     assert dict(zip(names, made, strict=True)) == names
 
 
-def test_the_page_names_every_format_that_is_read() -> None:
+def test_the_page_lists_every_supported_format() -> None:
     assert set(CREATED_BY) == set(FileFormat)

@@ -22,7 +22,7 @@ Node = tuple[int, int, int, int]
 
 
 def profile(seed: int) -> Any:
-    """Return a small profile of few names, so that both sides share stacks and functions call themselves."""
+    """Return a small profile of few names, so that both sides share stacks and functions recurse."""
     draw = random.Random(seed)
     stacks = [
         (plain(*(draw.choice("abcdef") for _ in range(draw.randint(1, 7)))), draw.randint(1, 40))
@@ -37,7 +37,7 @@ def graph_of(stacks: Any, max_nodes: int = 0) -> dict[str, Any]:
 
 
 def by_path(graph: dict[str, Any]) -> dict[tuple[str, ...], Node]:
-    """Return both sides of each path of names; checks that frames lie in their parents, side by side."""
+    """Return both sides of each path of names; checks that frames lie within their parents without overlapping."""
     paths: list[tuple[str, ...]] = []
     found: dict[tuple[str, ...], Node] = {}
     sides, ends = graph["sides"], {}
@@ -58,7 +58,7 @@ def of_the_server(left: Any, right: Any) -> dict[str, Any]:
     return {"names": diff.names, "levels": [level.tolist() for level in diff.levels]}
 
 
-def test_joined_graphs_are_what_the_server_makes_of_the_two() -> None:
+def test_joined_graphs_match_the_diff_of_the_server() -> None:
     pairs = [(profile(seed), profile(seed + 1000)) for seed in range(40)]
     sent = [[graph_of(left), graph_of(right), of_the_server(left, right)] for left, right in pairs]
     both = DECODED % "data.map(([left, right, wanted]) => [m.joined(decode(left), decode(right)), decode(wanted)])"
@@ -68,7 +68,7 @@ def test_joined_graphs_are_what_the_server_makes_of_the_two() -> None:
         assert graph["parent"] == wanted["parent"]
 
 
-def test_as_shares_both_sides_are_as_wide_and_every_frame_is_the_mean_of_its_shares() -> None:
+def test_in_share_mode_both_sides_are_equally_wide_and_a_frame_is_the_mean_of_its_shares() -> None:
     sent = [[graph_of(profile(seed)), graph_of(profile(seed + 700))] for seed in range(20)]
     laid_out = (
         DECODED % "data.map(([left, right]) => m.joined(decode(left), decode(right)))"
@@ -83,7 +83,7 @@ def test_as_shares_both_sides_are_as_wide_and_every_frame_is_the_mean_of_its_sha
             assert graph["total"][node] / graph["total"][0] == pytest.approx(mean)
 
 
-def test_of_one_empty_side_the_width_is_that_of_the_other() -> None:
+def test_with_one_empty_side_the_width_comes_from_the_other_side() -> None:
     width = DECODED % "m.byShares(m.joined(decode(data[0]), decode(data[1]))).total"
     total = in_node("diff_data", width, [EMPTY, graph_of(profile(7))])
     assert total[0] == graph_of(profile(7))["levels"][0][1]
@@ -121,7 +121,7 @@ def test_a_side_without_data_is_an_empty_graph() -> None:
     assert (half["count"], half["total"]) == (1, [0])
 
 
-def test_the_table_of_two_files_is_that_of_the_server() -> None:
+def test_the_table_of_two_files_matches_the_table_of_the_server() -> None:
     pairs = [(profile(seed), profile(seed + 300)) for seed in range(20)]
     sent = [[graph_of(left), graph_of(right)] for left, right in pairs]
     rows = DECODED % ("data.map(([left, right]) => m.functionRows(functions(m.joined(decode(left), decode(right)))))")
@@ -144,7 +144,7 @@ def test_the_table_of_two_files_is_that_of_the_server() -> None:
         ((0, 0, 0, 0), "share", "same", 0, 0),
     ],
 )
-def test_a_change_is_of_shares_or_of_values_and_new_and_gone_have_names(
+def test_a_change_is_in_shares_or_values_and_added_and_removed_functions_are_labelled(
     values: Node, mode: str, kind: str, change: float, ratio: float | None
 ) -> None:
     found = in_node("change", f"m.changeOf(...data, '{mode}')", list(values))

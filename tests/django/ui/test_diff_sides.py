@@ -35,7 +35,7 @@ def changed(expression: str) -> dict[str, str]:
     ("preset", "left_from", "left_until"),
     [("previous", "now-2h", "now-1h"), ("yesterday", "now-25h", "now-1d"), ("last-week", "now-169h", "now-7d")],
 )
-def test_a_preset_makes_a_what_b_was_before(preset: str, left_from: str, left_until: str) -> None:
+def test_a_preset_sets_a_to_an_earlier_range_of_b(preset: str, left_from: str, left_until: str) -> None:
     made = changed(f"m.PRESETS['{preset}'](data.state, data.now)")
     assert made == {
         "left_query": '{service_name="web"}',
@@ -122,7 +122,7 @@ def test_an_invalid_range_is_reported_with_its_side(change: dict[str, str], side
 
 
 @pytest.mark.parametrize("text", ["now", "now-90m", "1700000000000"])
-def test_a_time_that_was_written_is_shown_and_read_again(text: str) -> None:
+def test_an_entered_time_is_displayed_and_parsed_back(text: str) -> None:
     assert in_node("diff_sides", "m.readMoment(m.showMoment(data))", text) == text
 
 
@@ -136,5 +136,5 @@ def test_a_time_that_was_written_is_shown_and_read_again(text: str) -> None:
         ("12", False),
     ],
 )
-def test_dates_are_read_and_anything_else_is_no_time(text: str, is_time: bool) -> None:
+def test_dates_are_parsed_and_other_input_is_invalid(text: str, is_time: bool) -> None:
     assert bool(in_node("diff_sides", "m.readMoment(data)", text)) == is_time

@@ -1,4 +1,4 @@
-"""The page's modules held against naive models, in the script engine of node where there is one: ``tests/page``."""
+"""Runs ``tests/page`` in Node.js, if installed. Those tests compare the pages' modules with naive models."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.skipif(NODE is None, reason="no node on this machine; i
 
 @pytest.fixture(scope="module", params=["as written", "as sent"])
 def copied(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Modules and their tests beside each other, in a folder that says that they are modules."""
+    """The modules and their tests, in a folder that is marked as containing ES modules."""
     folder = tmp_path_factory.mktemp("page")
     (folder / "package.json").write_text('{"type": "module"}', "utf-8")
     shutil.copytree(ROOT / "static" / "phlare", folder / "phlare")
@@ -31,12 +31,12 @@ def copied(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
             sent = bundled(module, "esm")
             assert sent is not None
             (folder / "phlare" / module.name).write_bytes(sent)
-    # One program: node starts a process for each file otherwise.
+    # Use one program, or Node.js would start a process per file.
     (folder / "tests" / "all.js").write_text("".join(f"import './{path.name}';\n" for path in TESTS), "utf-8")
     return folder
 
 
-def test_page_code(copied: Path) -> None:
+def test_the_javascript_unit_tests_pass(copied: Path) -> None:
     assert NODE is not None
     run = subprocess.run(
         [NODE, "--test", "tests/all.js"], cwd=copied, capture_output=True, text=True, timeout=START_SECONDS, check=False

@@ -1,4 +1,4 @@
-"""The pages: complete without scripts or styles from elsewhere, and honest about an empty or absent ring."""
+"""The pages need no external scripts or styles, and report an empty or missing ring."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class Card:
 
 @dataclass
 class FixedRingView:
-    """A ring that stands still."""
+    """A ring that never changes."""
 
     snapshot: Snapshot
     silent: frozenset[str] = frozenset()
@@ -67,7 +67,7 @@ class FixedRingView:
 
 
 @pytest.mark.parametrize("path", ["/explore", "/inbox", "/ring", "/api/docs"])
-def test_a_page_loads_nothing_from_elsewhere_and_every_file_it_names_exists(client: Client, path: str) -> None:
+def test_a_page_loads_nothing_external_and_every_referenced_file_exists(client: Client, path: str) -> None:
     response = client.get(path)
     assert response.status_code == 200
     page = response.content.decode()
@@ -90,7 +90,7 @@ def test_a_script_imports_only_its_neighbours(script: Path) -> None:
 
 @pytest.mark.django_db
 @pytest.mark.parametrize("script", ["explore.js", "graph_panel.js", "ring.js", "ring_actions.js", "ring_lookup.js"])
-def test_every_element_a_script_asks_for_is_on_its_page(client: Client, admin_client: Client, script: str) -> None:
+def test_every_element_that_a_script_looks_up_is_on_its_page(client: Client, admin_client: Client, script: str) -> None:
     asker = admin_client if script == "ring_actions.js" else client
     page = asker.get("/ring" if script.startswith("ring") else "/explore").content.decode()
     text = (ROOT / "static" / "phlare" / script).read_text(encoding="utf-8")
@@ -98,7 +98,7 @@ def test_every_element_a_script_asks_for_is_on_its_page(client: Client, admin_cl
     assert wanted <= set(re.findall(r'id="([^"]+)"', page))
 
 
-def test_an_empty_database_shows_how_to_push_with_the_address_of_this_server(client: Client) -> None:
+def test_an_empty_database_shows_how_to_push_to_this_server(client: Client) -> None:
     page = client.get("/explore", headers={"Host": "profiles.example:4040"}).content.decode()
     assert "phlareweb demo --url http://profiles.example:4040" in page
 
@@ -122,7 +122,9 @@ def test_the_ring_is_a_page_or_json_by_the_accept_header(client: Client, accept:
 
 
 @pytest.mark.django_db
-def test_only_staff_gets_what_acting_needs(client: Client, admin_client: Client, django_user_model: type[User]) -> None:
+def test_only_staff_gets_the_data_for_actions(
+    client: Client, admin_client: Client, django_user_model: type[User]
+) -> None:
     assert 'id="confirm"' in admin_client.get("/ring").content.decode()
     django_user_model.objects.create_user("joe", password="right")
     sign_in = 'href="/admin/login/?next=/ring"'
@@ -133,7 +135,7 @@ def test_only_staff_gets_what_acting_needs(client: Client, admin_client: Client,
     assert 'id="confirm"' not in page
 
 
-def test_every_member_comes_with_what_it_does(client: Client) -> None:
+def test_every_member_is_listed_with_its_activity(client: Client) -> None:
     ring = ring_of("ingester-1", "ingester-2")
     with processes.override(ring_view=FixedRingView(ring, frozenset({"ingester-2"}))):
         document = client.get("/ring", headers={"Accept": "application/json"}).json()

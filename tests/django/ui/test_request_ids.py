@@ -1,4 +1,4 @@
-"""The name of a request: made here or taken from a proxy, in the answer and in the log."""
+"""A request id is generated or taken from a proxy, and appears in the response and in the log."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from phlareweb.request_ids import RequestIdMiddleware
 
 
 @pytest.mark.parametrize("path", ["/explore", "/api/v1/nothing", "/healthz"])
-def test_every_answer_names_its_request(client: Client, path: str) -> None:
+def test_every_response_has_a_request_id(client: Client, path: str) -> None:
     first, second = client.get(path)["X-Request-ID"], client.get(path)["X-Request-ID"]
     assert re.fullmatch(r"[0-9a-f]{16}", first)
     assert first != second
@@ -31,11 +31,11 @@ def test_every_answer_names_its_request(client: Client, path: str) -> None:
         ("", False),
     ],
 )
-def test_a_name_from_outside_is_kept_when_it_is_short_and_plain(client: Client, given: str, is_kept: bool) -> None:
+def test_an_external_id_is_used_if_it_is_short_and_plain(client: Client, given: str, is_kept: bool) -> None:
     assert (client.get("/healthz", headers={"X-Request-ID": given})["X-Request-ID"] == given) is is_kept
 
 
-def test_what_is_logged_meanwhile_carries_the_name() -> None:
+def test_log_lines_carry_the_request_id() -> None:
     seen: list[object] = []
 
     def view(_request: HttpRequest) -> HttpResponse:

@@ -1,4 +1,4 @@
-"""The circle as the ring page draws it, and what else of that page is plain arithmetic, in node where there is one."""
+"""The ring page's circle geometry and other arithmetic, tested in Node.js if it is installed."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def geometry(expression: str) -> object:
     return in_node("ring_geometry", expression)
 
 
-def test_a_key_belongs_to_the_instance_the_ring_says() -> None:
+def test_a_key_belongs_to_the_same_instance_as_in_the_ring() -> None:
     ring = snapshot(random_ring(5, tokens=40))
     lists = [list(one.tokens) for one in ring.instances]
     rng = random.Random(3)
@@ -32,7 +32,7 @@ def test_a_key_belongs_to_the_instance_the_ring_says() -> None:
     assert found == owners.tolist()
 
 
-def test_an_empty_circle_belongs_to_nobody() -> None:
+def test_an_empty_circle_has_no_owner() -> None:
     assert geometry("[ownerAt(circleOf([]), 5), bands(circleOf([]), 3), runs(bands(circleOf([]), 3))]") == [
         -1,
         [-1, -1, -1],
@@ -40,19 +40,19 @@ def test_an_empty_circle_belongs_to_nobody() -> None:
     ]
 
 
-def test_each_step_is_of_the_owner_of_its_longest_arc() -> None:
+def test_each_step_belongs_to_the_owner_of_its_longest_arc() -> None:
     # Instance 1 owns the first half and a sliver of the fourth quarter, instance 0 the rest.
     lists = [[QUARTER * 3, QUARTER * 4 - 1], [QUARTER * 2, QUARTER * 3 + 5]]
     assert geometry(f"bands(circleOf({lists}), 4)") == [1, 1, 0, 0]
     assert geometry(f"runs(bands(circleOf({lists}), 4))") == [[1, 0, 2], [0, 2, 4]]
 
 
-def test_the_last_arc_goes_over_the_seam() -> None:
+def test_the_last_arc_wraps_around() -> None:
     assert geometry(f"bands(circleOf([[{QUARTER}], [{QUARTER * 2}]]), 4)") == [0, 1, 0, 0]
 
 
 @pytest.mark.parametrize("steps", [360, 1000])
-def test_what_is_drawn_shares_the_circle_as_the_tokens_do(steps: int) -> None:
+def test_drawn_arcs_divide_the_circle_as_the_tokens_do(steps: int) -> None:
     members = random_ring(4, tokens=64)
     ring = snapshot(members)
     owned = ring.topology.owned / RING_SIZE
@@ -63,7 +63,7 @@ def test_what_is_drawn_shares_the_circle_as_the_tokens_do(steps: int) -> None:
 
 def test_a_point_and_its_angle_are_the_same_token() -> None:
     tokens = [0, 1 << 20, QUARTER, QUARTER * 2 + 7, QUARTER * 3, RING_SIZE - 1024]
-    angle = "(turnOf(token) - 0.25) * 2 * Math.PI"  # from the right, as sine and cosine have it
+    angle = "(turnOf(token) - 0.25) * 2 * Math.PI"  # measured from the right, as for sine and cosine
     there_and_back = f"{tokens}.map((token) => tokenAt(Math.cos({angle}), Math.sin({angle})))"
     assert geometry(there_and_back) == pytest.approx(tokens, abs=2)
 
@@ -77,18 +77,18 @@ def test_a_point_and_its_angle_are_the_same_token() -> None:
         pytest.param([], 0, "", id="nothing known"),
     ],
 )
-def test_the_line_of_a_queue_runs_over_the_last_minutes_with_the_most_at_the_top(
+def test_the_queue_sparkline_covers_the_last_minutes_with_its_maximum_at_the_top(
     points: list[list[int]], now: int, expected: str
 ) -> None:
     assert in_node("ring_queues", f"corners({points}, {now})") == expected
 
 
 @pytest.mark.parametrize(("rate", "said"), [(0, "0/s"), (0.01, "under 0.1/s"), (0.25, "0.3/s"), (1284, "1.28 k/s")])
-def test_a_rate_tells_little_from_nothing(rate: float, said: str) -> None:
+def test_a_small_rate_is_distinguished_from_zero(rate: float, said: str) -> None:
     assert in_node("format", f"rate({rate})") == said
 
 
-def test_a_series_is_written_without_what_only_the_server_adds() -> None:
+def test_a_series_is_shown_without_server_added_labels() -> None:
     labels = {"__name__": "cpu", "__profile_type__": "cpu:x", "k8s.node": 'a"b', "service_name": "web"}
     assert in_node("series_text", "m.seriesText(data)", labels) == (
         '{__name__="cpu", "k8s.node"="a\\"b", service_name="web"}'

@@ -1,4 +1,4 @@
-"""The Services page is whole without scripts: sorted, filtered, with what grew at the top."""
+"""The Services page is complete without scripts: sorted, filtered, and with growing services first."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.unit.querier.test_overview import START_MS, Fleet
 
 @pytest.fixture
 def shown() -> Iterator[Callable[..., str]]:
-    """Return the page of three services, of which one got a release that takes more."""
+    """Return the page of three services, of which one got a release that uses more CPU."""
     fleet = Fleet()
     for hours_ago, version in ((1, "1.4"), (0, "1.5")):
         fleet.ran("<b>large", 4, hours_ago)
@@ -45,7 +45,7 @@ def test_services_are_sorted_and_filtered(shown: Callable[..., str], asked: dict
     assert names(shown(**asked)) == listed
 
 
-def test_a_release_that_takes_more_leads_to_its_comparison(shown: Callable[..., str]) -> None:
+def test_a_more_expensive_release_links_to_its_comparison(shown: Callable[..., str]) -> None:
     page = shown()
     [address] = re.findall(r'<a href="([^"]+)"><b>shop</b></a> uses 1 cores more than before; release 1.5 is new', page)
     asked = parse_qs(urlsplit(unescape(address)).query)
@@ -54,5 +54,5 @@ def test_a_release_that_takes_more_leads_to_its_comparison(shown: Callable[..., 
     assert '<td class="number risen">+100 %</td><td class="number share-of-all">33.3 %</td>' in page
 
 
-def test_a_range_that_is_none_is_refused_in_words(shown: Callable[..., str]) -> None:
+def test_an_invalid_range_is_rejected_with_a_message(shown: Callable[..., str]) -> None:
     assert "is not a time" in shown(until="soon")

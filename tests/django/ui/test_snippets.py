@@ -1,4 +1,6 @@
-"""Snippets with a token, with a tenant, and with neither: each is what its language reads, with nothing left open."""
+"""Snippets with a token, with a tenant, and with neither: each is valid in its language and has no stray
+placeholder.
+"""
 
 from __future__ import annotations
 
@@ -26,14 +28,14 @@ def code(name: str, asked: str) -> str:
 
 @pytest.mark.parametrize("name", CODES)
 @pytest.mark.parametrize("asked", ASKED)
-def test_only_what_is_asked_for_is_left_to_fill_in(name: str, asked: str) -> None:
+def test_only_required_placeholders_remain(name: str, asked: str) -> None:
     left = set(re.findall(r"@[A-Z]+@", code(name, asked)))
     assert left == {"nothing": set(), "a token": {"@TOKEN@"}, "a tenant": {"@TENANT@"}}[asked]
     assert URL in code(name, asked)
 
 
 @pytest.mark.parametrize("asked", ASKED)
-def test_python_reads_its_snippet(asked: str) -> None:
+def test_the_python_snippet_parses(asked: str) -> None:
     (call,) = [one for one in ast.walk(ast.parse(code("python", asked))) if isinstance(one, ast.Call)]
     names = {keyword.arg for keyword in call.keywords}
     assert names >= {"application_name", "server_address"}
@@ -61,13 +63,13 @@ def test_brackets_are_closed(name: str, asked: str) -> None:
 
 @pytest.mark.parametrize("asked", ASKED)
 @pytest.mark.parametrize("name", ["curl", "django", "java", "dotnet", "coding agent"])
-def test_lines_of_a_shell_go_on_where_they_say_so(name: str, asked: str) -> None:
+def test_shell_line_continuations_are_correct(name: str, asked: str) -> None:
     lines = code(name, asked).rstrip().splitlines()
     assert not lines[-1].endswith("\\")
     assert all(line.startswith(" ") for before, line in itertools.pairwise(lines) if before.endswith("\\"))
 
 
-def test_a_coding_agent_is_not_given_the_token_that_only_pushes(admin_client: Client, settings: Any) -> None:
+def test_a_coding_agent_is_not_given_a_push_only_token(admin_client: Client, settings: Any) -> None:
     settings.ACCESS_ENABLED = True
     page = unescape(admin_client.get("/start").content.decode())
     command = page[page.index("claude mcp add") : page.index("phlareweb http://testserver/mcp")]

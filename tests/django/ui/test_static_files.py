@@ -1,4 +1,4 @@
-"""Collected files have names with a digest; a copy that is not of today's files is not believed."""
+"""Collected static files have content-hashed names, and an outdated collection is not used."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ NAME = "phlare/page.js"
 
 @pytest.fixture
 def sources(settings: Settings, tmp_path: Path) -> Path:
-    """A project with one module, whose files nobody has collected."""
+    """A project with one module, whose files have not been collected."""
     folder = tmp_path / "static"
     (folder / "phlare").mkdir(parents=True)
     (folder / NAME).write_text("export const one = [" + "1," * 1000 + "];\n")
@@ -51,7 +51,7 @@ def test_collected_files_are_named_by_content_and_compressed(sources: Path, sett
 
 
 @pytest.mark.parametrize("change", ["content", "new file", "gone"])
-def test_a_copy_of_other_files_is_not_believed(sources: Path, change: str) -> None:
+def test_an_outdated_collection_is_not_used(sources: Path, change: str) -> None:
     call_command("collect_static")
     before = address()
     match change:
@@ -68,14 +68,14 @@ def test_a_copy_of_other_files_is_not_believed(sources: Path, change: str) -> No
         assert address() not in (before, f"/static/{NAME}")
 
 
-def test_a_copy_is_believed_whatever_the_times_of_the_files(sources: Path) -> None:
-    """An image that was sent to a registry and fetched from there has files of other times."""
+def test_a_collection_is_used_regardless_of_file_times(sources: Path) -> None:
+    """An image that was pushed to a registry and pulled again has different file times."""
     call_command("collect_static")
     os.utime(sources / NAME, (1, 1))
     assert static_files.is_collected()
 
 
-def test_the_script_of_all_pages_is_sent_with_what_it_imports(sources: Path, settings: Settings) -> None:
+def test_the_shared_script_is_bundled_with_its_imports(sources: Path, settings: Settings) -> None:
     folder = sources / "phlare"
     (folder / "main.js").write_text("// Of all pages.\nimport { one } from './page.js';\nconsole.log(one.length);\n")
     (folder / "theme.js").write_text("const colours = 2; // no variable of the page\nconsole.log(colours);\n")
@@ -90,7 +90,7 @@ def test_the_script_of_all_pages_is_sent_with_what_it_imports(sources: Path, set
     assert sent["phlare/theme.js"].startswith("(()=>{")
 
 
-def test_the_name_of_the_script_of_all_pages_changes_with_what_it_imports(sources: Path) -> None:
+def test_the_name_of_the_shared_script_changes_with_its_imports(sources: Path) -> None:
     (sources / "phlare" / "main.js").write_text("import { one } from './page.js';\nconsole.log(one);\n")
     names = set()
     for number in "12":
@@ -102,7 +102,7 @@ def test_the_name_of_the_script_of_all_pages_changes_with_what_it_imports(source
 
 
 @pytest.mark.parametrize("lack", ["no wheel", "cannot run", "another system's", "says no"])
-def test_without_a_bundler_modules_are_sent_as_they_are_written(
+def test_without_a_bundler_modules_are_served_unchanged(
     sources: Path, settings: Settings, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, lack: str
 ) -> None:
     program = tmp_path / "bun"
@@ -124,13 +124,13 @@ def test_without_a_bundler_modules_are_sent_as_they_are_written(
     assert Path(settings.STATIC_ROOT, NAME).read_text() == (sources / NAME).read_text()
 
 
-def test_a_script_that_is_none_stops_nothing_else(sources: Path, settings: Settings) -> None:
+def test_an_invalid_script_does_not_block_other_files(sources: Path, settings: Settings) -> None:
     (sources / "phlare" / "main.js").write_text("import { one } from './nowhere.js';\n")
     call_command("collect_static")
     assert Path(settings.STATIC_ROOT, StaticFilesStorage().stored_name("phlare/main.js")).is_file()
 
 
-def test_nobody_has_to_have_collected_anything(sources: Path) -> None:
+def test_static_files_work_without_collection(sources: Path) -> None:
     assert f"/static/{NAME}" in StaticFilesMiddleware(lambda _request: None).files
 
 

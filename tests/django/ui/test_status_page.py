@@ -1,4 +1,4 @@
-"""The status as a page, as JSON and as text, from the same document; secrets are nowhere in it."""
+"""The status as a page, as JSON and as text, from the same document; the document contains no secrets."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def refuse() -> str:
 
 @pytest.fixture
 def parts() -> Iterator[None]:
-    """A Redis that answers, a bucket that does not, and two ingesters."""
+    """A Redis that responds, a bucket that does not, and two ingesters."""
     checks = HealthChecks(
         [ComponentCheck("redis", "service", lambda: "version 9"), ComponentCheck("bucket", "service", refuse)],
         lambda: 5.0,
@@ -61,7 +61,7 @@ def test_a_terminal_gets_columns(client: Client) -> None:
 
 
 @pytest.mark.usefixtures("parts")
-def test_secrets_are_only_said_to_be_set(client: Client) -> None:
+def test_secrets_are_shown_only_as_set_or_unset(client: Client) -> None:
     response = client.get("/api/v1/status")
     assert settings.SECRET_KEY not in response.content.decode()
     named = {one["name"]: one for one in response.json()["configuration"]}
@@ -82,7 +82,7 @@ def test_an_ingester_whose_heartbeat_is_old_is_down(client: Client) -> None:
     assert ingester["detail"].endswith("Redis has not responded for 12 s")
 
 
-def test_an_ingester_that_answers_no_read_is_down_though_its_heart_beats(client: Client) -> None:
+def test_an_ingester_that_serves_no_read_is_down_despite_its_heartbeat(client: Client) -> None:
     def probe(source: str) -> str:
         if source == "ingester-1":
             raise TimeoutError("no response within 3.0 s")
@@ -97,7 +97,7 @@ def test_an_ingester_that_answers_no_read_is_down_though_its_heart_beats(client:
     assert other["health"] == "ok"
 
 
-def test_an_ingester_that_cannot_be_read_from_is_not_asked(client: Client) -> None:
+def test_an_ingester_that_is_not_readable_is_not_probed(client: Client) -> None:
     asked: list[str] = []
 
     class Late(FixedRingView):

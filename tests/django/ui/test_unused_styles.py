@@ -1,4 +1,4 @@
-"""What style sheets name is somewhere in a page: a class, an element's id, a token. What nobody uses is taken out."""
+"""Every class, element id and token in the style sheets is used by some page."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def used_words() -> set[str]:
 
 
 def composed() -> set[str]:
-    """Return what comes before a value in composed names, as ``status-`` in ``status-${verdict}``."""
+    """Return the prefixes of composed names, such as ``status-`` in ``status-${verdict}``."""
     files = [*SCRIPTS, *(ROOT / "templates").rglob("*.html")]
     return {start for path in files for start in re.findall(r"\b([a-z]+-)(?:\$\{|\{\{)", path.read_text("utf-8"))}
 

@@ -1,4 +1,4 @@
-"""The state of a page as the query of its address and back, in the script engine of node where there is one."""
+"""Converts page state to a query string and back, in Node.js if it is installed."""
 
 from __future__ import annotations
 
@@ -47,9 +47,7 @@ def test_values_are_read_and_the_rest_are_defaults(search: str, changed: dict[st
         ("?range=6h", {"range": "1h"}, ""),
     ],
 )
-def test_what_is_a_default_is_left_out_and_other_names_stay(
-    search: str, values: dict[str, object], expected: str
-) -> None:
+def test_defaults_are_omitted_and_other_parameters_stay(search: str, values: dict[str, object], expected: str) -> None:
     assert write(search, values) == expected
 
 
@@ -60,7 +58,7 @@ def test_what_is_a_default_is_left_out_and_other_names_stay(
         {"type": "", "range": "", "label": [], "view": []},
     ],
 )
-def test_what_is_written_is_read_back(values: dict[str, object]) -> None:
+def test_state_survives_a_round_trip(values: dict[str, object]) -> None:
     assert read(str(write("?tenant=t", values))) == values
 
 

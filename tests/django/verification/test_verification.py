@@ -1,4 +1,4 @@
-"""``manage.py verify`` finds what is wrong with a bucket and its catalogue, says what to do, and changes nothing."""
+"""``manage.py verify`` finds problems in a bucket and its catalogue, says what to do, and changes nothing."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ HOUR_NS = 3600 * 10**9
 
 @pytest.fixture(scope="module")
 def written(tmp_path_factory: pytest.TempPathFactory) -> list[Path]:
-    """Return two replicas and a compacted block of other profiles, which nobody may harm."""
+    """Return two replicas and a compacted block of other profiles, which tests must not modify."""
     folder = tmp_path_factory.mktemp("written") / "team-a"
     made = upload(folder, map(profile, range(20)), 1, replicas=2)
     return made + merge(folder, upload(folder, map(profile, range(20, 40)), 10), 100)
@@ -44,7 +44,7 @@ def written(tmp_path_factory: pytest.TempPathFactory) -> list[Path]:
 
 @pytest.fixture
 def blocks(written: list[Path], tmp_path: Path) -> list[Path]:
-    """Return copies of them, all in bucket and catalogue."""
+    """Return copies of those blocks, all in the bucket and the catalogue."""
     made = [shutil.copytree(block, tmp_path / "bucket" / "team-a" / block.name) for block in written]
     OrmCatalogue().put_all([(read_meta(block), "team-a") for block in made])
     return made
@@ -77,7 +77,7 @@ def files_of(folder: Path) -> dict[str, tuple[int, int]]:
     return {str(path): (path.stat().st_size, path.stat().st_mtime_ns) for path in folder.rglob("*")}
 
 
-def test_all_is_whole(blocks: list[Path], tmp_path: Path) -> None:
+def test_intact_blocks_give_no_finding(blocks: list[Path], tmp_path: Path) -> None:
     before = files_of(tmp_path), list(BlockRecord.objects.values())
     size_bytes = sum(read_meta(block).size_bytes for block in blocks)
     assert run() == (0, {"blocks": 3, "bytes": size_bytes, "findings": []})
@@ -149,7 +149,7 @@ def be_replaced_long_ago(block: Path) -> None:
         (be_replaced_long_ago, "overdue", "superseded and should have been deleted", False),
     ],
 )
-def test_each_harm_is_one_finding(
+def test_each_kind_of_damage_is_one_finding(
     harm: Callable[[Path], None], kind: str, detail: str, is_in_content: bool, number: int, blocks: list[Path]
 ) -> None:
     harm(blocks[number])
@@ -161,7 +161,7 @@ def test_each_harm_is_one_finding(
     assert run("--quick")[0] == (0 if is_in_content else 1)
 
 
-def test_blocks_of_metrics_are_looked_at_as_well(tmp_path: Path) -> None:
+def test_metric_blocks_are_verified_too(tmp_path: Path) -> None:
     folder = tmp_path / "bucket" / "team-a" / "metrics"
     whole, damaged = (
         write_samples(named({"up": [(1000, 1.0)]}), BlockIdentity(ulid, "team-a", "ingester", 1), folder)
@@ -177,8 +177,8 @@ def test_blocks_of_metrics_are_looked_at_as_well(tmp_path: Path) -> None:
     assert (code, sorted(one["kind"] for one in found["findings"])) == (1, ["damaged", "lost"])
 
 
-def test_what_is_on_its_way_is_no_finding(blocks: list[Path]) -> None:
-    """Blocks that are being deleted or uploaded, and things of others in the bucket."""
+def test_blocks_in_transition_give_no_finding(blocks: list[Path]) -> None:
+    """Blocks that are being deleted or uploaded, and foreign objects in the bucket."""
     now_ms = OrmVerification().now_ns() // 10**6
     for block, state in zip(blocks, (BlockState.SUPERSEDED, BlockState.DELETING, BlockState.PENDING), strict=True):
         BlockRecord.objects.filter(ulid=block.name).update(state=state, state_since_ms=now_ms)
@@ -188,7 +188,9 @@ def test_what_is_on_its_way_is_no_finding(blocks: list[Path]) -> None:
     assert run()[0] == 0
 
 
-def test_a_block_that_is_deleted_meanwhile_is_no_finding(blocks: list[Path], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_block_that_is_deleted_meanwhile_gives_no_finding(
+    blocks: list[Path], monkeypatch: pytest.MonkeyPatch
+) -> None:
     objects = {f"team-a/{path.parent.name}/{path.name}": path.read_bytes() for one in blocks for path in one.iterdir()}
 
     def delete(operation: str, key: str) -> None:
@@ -204,7 +206,7 @@ def test_a_block_that_is_deleted_meanwhile_is_no_finding(blocks: list[Path], mon
     assert not any(blocks[0].name in key for key in bucket.objects), "it was deleted while it was read"
 
 
-def test_a_bucket_that_is_away_is_no_verdict(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unavailable_bucket_gives_no_result(monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(operation: str, key: str) -> None:
         raise BucketError("no answer", transient=True)
 
@@ -215,7 +217,7 @@ def test_a_bucket_that_is_away_is_no_verdict(monkeypatch: pytest.MonkeyPatch) ->
 
 
 @pytest.mark.parametrize("harm", [change_a_byte_of_the_rows, change_the_meta, lose_a_folder])
-def test_a_block_that_is_set_aside_is_found_no_more_and_can_be_put_back(
+def test_a_quarantined_block_is_no_longer_reported_and_can_be_restored(
     harm: Callable[[Path], None], blocks: list[Path], tmp_path: Path
 ) -> None:
     bucket, block = LocalBucket(tmp_path / "bucket"), blocks[2]
