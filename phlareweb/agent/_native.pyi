@@ -20,8 +20,11 @@ def stop() -> None:
 def drain() -> bytes:
     """Return the events since the last call, followed by each thread's CPU time. One thread at a time may call it."""
 
-def register_thread() -> None:
-    """Start the calling thread's timer, unblock its signal, and record the thread's CPU time when it ends."""
+def register_thread() -> bool:
+    """Start the calling thread's timer and record its CPU time when it ends. Return whether this process records."""
+
+def stack_fingerprint() -> int | None:
+    """Return a hash of the instruction addresses in the caller's stack, or None if this process does not record."""
 
 def wait(seconds: float, /) -> bool:
     """Wait until the next flush is due; return whether SIGTERM is waiting for it. The caller is never sampled."""

@@ -1,13 +1,12 @@
-"""Labels the samples of requests and jobs, once the program imports a supported framework."""
+"""Counts requests and tasks and labels their samples, once the program imports a supported framework."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
 from functools import partial, wraps
 from importlib import import_module
 from typing import Any
 
-from phlareweb.agent.labels import ActiveLabels, current
+from phlareweb.agent.calls import RunningCall, end_call
 from phlareweb.agent.profiler import ProcessProfiler
 
 MIDDLEWARE = "phlareweb.agent.middleware.AgentMiddleware"
@@ -37,33 +36,27 @@ def _hook_flask(profiler: ProcessProfiler, module: Any) -> None:
 
     @wraps(original)
     def dispatch_request(*arguments: Any, **keywords: Any) -> Any:
-        route = getattr(getattr(request, "url_rule", None), "rule", None)
-        outer = profiler.enter_labels((("route", str(route)),) if route is not None else ())
+        if (route := getattr(getattr(request, "url_rule", None), "rule", None)) is None:
+            return original(*arguments, **keywords)
+        call = profiler.begin_call((("route", str(route)),))
         try:
             return original(*arguments, **keywords)
         finally:
-            current.set(outer)
+            end_call(call)
 
     module.Flask.dispatch_request = dispatch_request
-
-
-async def _handle_labelled(
-    profiler: ProcessProfiler, pattern: object, handle: Callable[..., Awaitable[None]], *arguments: Any
-) -> None:
-    outer = profiler.enter_labels((("route", str(pattern)),))
-    profiler.tasks.note_running_loop()
-    try:
-        await handle(*arguments)
-    finally:
-        current.set(outer)
 
 
 def _hook_starlette(profiler: ProcessProfiler, module: Any) -> None:
     original = module.Route.handle
 
     @wraps(original)
-    def handle(route: Any, scope: Any, receive: Any, send: Any) -> Awaitable[None]:
-        return _handle_labelled(profiler, getattr(route, "path", ""), original, route, scope, receive, send)
+    async def handle(route: Any, scope: Any, receive: Any, send: Any) -> None:
+        call = profiler.begin_call((("route", str(getattr(route, "path", ""))),))
+        try:
+            await original(route, scope, receive, send)
+        finally:
+            end_call(call)
 
     module.Route.handle = handle
 
@@ -72,14 +65,21 @@ def _hook_fastapi(profiler: ProcessProfiler, module: Any) -> None:
     if (original := vars(module.APIRoute).get("handle")) is None:  # older versions inherit Starlette's
         return
 
+    async def handle_included(pattern: object, *arguments: Any) -> None:
+        call = profiler.begin_call((("route", str(pattern)),))
+        try:
+            await original(*arguments)
+        finally:
+            end_call(call)
+
     @wraps(original)
     def handle(route: Any, scope: Any, receive: Any, send: Any) -> Any:
         # A route of an included router has its full pattern here. The others go on to Starlette's method.
         details = scope.get("fastapi")
         included = details.get("effective_route_context") if type(details) is dict else None
-        if included is None:
+        if included is None or getattr(included, "original_route", None) is not route:
             return original(route, scope, receive, send)
-        return _handle_labelled(profiler, getattr(included, "path_format", ""), original, route, scope, receive, send)
+        return handle_included(getattr(included, "path_format", ""), route, scope, receive, send)
 
     module.APIRoute.handle = handle
 
@@ -98,19 +98,20 @@ def _hook_django(_profiler: ProcessProfiler, module: Any) -> None:
 
 
 def _hook_celery(profiler: ProcessProfiler, signals: Any) -> None:
-    outer_labels: dict[str, ActiveLabels] = {}  # by task id
+    running: dict[int, RunningCall] = {}  # by the address of the task's request; a retry has the same task id
 
     def on_worker_start(**_keywords: Any) -> None:
         profiler.ensure_started()
 
-    def on_task_start(task_id: str = "", task: Any = None, **_keywords: Any) -> None:
-        delivery = getattr(getattr(task, "request", None), "delivery_info", None) or {}
+    def on_task_start(task: Any = None, **_keywords: Any) -> None:
+        request = getattr(task, "request", None)
+        delivery = getattr(request, "delivery_info", None) or {}
         labels = (("task", str(getattr(task, "name", ""))), ("queue", str(delivery.get("routing_key") or "")))
-        outer_labels.setdefault(task_id, profiler.enter_labels(labels))
+        running[id(request)] = profiler.begin_call(labels)
 
-    def on_task_end(task_id: str = "", **_keywords: Any) -> None:
-        if (outer := outer_labels.pop(task_id, None)) is not None:
-            current.set(outer)
+    def on_task_end(task: Any = None, **_keywords: Any) -> None:
+        if (call := running.pop(id(getattr(task, "request", None)), None)) is not None:
+            end_call(call)
 
     signals.worker_process_init.connect(on_worker_start, weak=False)
     signals.task_prerun.connect(on_task_start, weak=False)
@@ -126,10 +127,10 @@ def _hook_rq(profiler: ProcessProfiler, module: Any) -> None:
             labels = (("task", str(job.func_name)), ("queue", str(job.origin)))
         except Exception:  # the job cannot be deserialized, which RQ reports itself
             labels = (("task", ""), ("queue", ""))
-        outer = profiler.enter_labels(labels)
+        call = profiler.begin_call(labels)
         try:
             return original(job, *arguments, **keywords)
         finally:
-            current.set(outer)
+            end_call(call)
 
     module.Job.perform = perform

@@ -13,6 +13,8 @@ from phlareweb.agent.delivery.profiles import LabelPairs
 
 #: Label values may come from users' data. Beyond this many sets, work keeps the labels of its enclosing block.
 MAX_LABEL_SETS = 1000
+#: Routes and tasks have a higher limit, so that other labels cannot crowd them out.
+MAX_CALL_LABEL_SETS = 2 * MAX_LABEL_SETS
 
 _NUMBER = re.compile(r"[0-9]+")
 
@@ -40,28 +42,28 @@ class ActiveLabels:
         self._by_address: dict[int, ActiveLabels] = parent._by_address if parent else {}
         self._by_address[id(self)] = self
 
-    def extended(self, pairs: LabelPairs) -> ActiveLabels:
-        """Return these labels with ``pairs`` added or replaced."""
+    def extended(self, pairs: LabelPairs, limit: int = MAX_LABEL_SETS) -> ActiveLabels:
+        """Return these labels with ``pairs`` added or replaced, or unchanged if ``limit`` sets exist already."""
         if (known := self._children.get(pairs)) is not None:
             return known
         merged = tuple(dict(pairs if self.is_task_name else self.pairs + pairs).items())
-        return self._add_child(pairs, merged, is_task_name=False)
+        return self._add_child(pairs, merged, False, limit)
 
     def for_task(self, name: str) -> ActiveLabels:
         """Return the labels for a new task. A task that inherits no labels is labelled with its name."""
         if self.pairs and not self.is_task_name:
             return self
         name = without_numbers(name)
-        return self._children.get(name) or self._add_child(name, (("task", name),), is_task_name=True)
+        return self._children.get(name) or self._add_child(name, (("task", name),), True, MAX_LABEL_SETS)
 
     def at_address(self, address: int) -> ActiveLabels:
         """Return the label set whose ``id()`` is ``address``. If the address is unknown, return this set."""
         return self._by_address.get(address, self)
 
-    def _add_child(self, key: LabelPairs | str, pairs: LabelPairs, is_task_name: bool) -> ActiveLabels:
+    def _add_child(self, key: LabelPairs | str, pairs: LabelPairs, is_task_name: bool, limit: int) -> ActiveLabels:
         if (pairs, is_task_name) == (self.pairs, self.is_task_name):  # recursion must not use up the limit
             return self._children.setdefault(key, self)
-        if len(self._by_address) > MAX_LABEL_SETS:
+        if len(self._by_address) > limit:
             return self
         return self._children.setdefault(key, ActiveLabels(pairs, self, is_task_name))
 

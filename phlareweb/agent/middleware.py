@@ -1,4 +1,4 @@
-"""Labels the samples of a Django request with its view and route."""
+"""Counts Django requests, and labels their samples with the route and the view."""
 
 from __future__ import annotations
 
@@ -9,9 +9,13 @@ from asgiref.sync import iscoroutinefunction
 from django.http import HttpRequest
 from django.utils.decorators import sync_and_async_middleware
 
+from phlareweb.agent.calls import now_ns
 from phlareweb.agent.delivery.profiles import LabelPairs
 from phlareweb.agent.labels import current
 from phlareweb.agent.process import installed_profiler
+
+#: The attribute of a request that passes the running call from ``process_view`` to the end of the request.
+_CALL = "_phlare_call"
 
 
 @sync_and_async_middleware
@@ -19,22 +23,25 @@ def AgentMiddleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[Htt
     """The first middleware of a profiled project. ``phlareweb.agent`` adds it to the settings.
 
     It uses closures instead of methods, because each method call would slow a small application down by about 0.3 %.
+    It does not use ``end_call``, which would restore labels that an inner middleware has set and already removed.
     """
     is_async = iscoroutinefunction(get_response)
     labels_by_route: dict[tuple[str | None, str], LabelPairs] = {}
+    profiler = None
 
     def process_view(request: Any, view: Callable[..., Any], _arguments: Any, _keywords: Any) -> None:
-        """Set the view and route labels. This is the earliest point at which Django knows the route."""
-        if (profiler := installed_profiler()) is None:  # a fork may get one later
+        """Begin the call. This is the earliest point at which Django knows the route."""
+        nonlocal profiler
+        if profiler is None and (profiler := installed_profiler()) is None:  # a fork may get one later
+            return
+        if _CALL in request.__dict__:  # another middleware runs the request again
             return
         match = request.resolver_match
         key = (match.route, match.view_name) if match is not None else (None, _name_of(view))
         if (labels := labels_by_route.get(key)) is None:
             route = "" if key[0] is None else f"/{key[0]}"
-            labels = labels_by_route[key] = (("view", str(key[1] or _name_of(view))), ("route", route))
-        profiler.enter_labels(labels)
-        if is_async:
-            profiler.tasks.note_running_loop()
+            labels = labels_by_route[key] = (("route", route), ("view", str(key[1] or _name_of(view))))
+        request.__dict__[_CALL] = profiler.begin_call(labels)
 
     def respond(request: Any) -> Any:
         outer = current.get()
@@ -42,6 +49,9 @@ def AgentMiddleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[Htt
             return get_response(request)
         finally:
             current.set(outer)
+            if call := request.__dict__.pop(_CALL, None):
+                _, durations, start_ns = call
+                durations.append(now_ns() - start_ns)
 
     async def process_view_async(*arguments: Any) -> None:
         """The asynchronous ``process_view``. Without it, Django would run the synchronous version in a thread."""
@@ -53,6 +63,9 @@ def AgentMiddleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[Htt
             return await get_response(request)
         finally:
             current.set(outer)
+            if call := request.__dict__.pop(_CALL, None):
+                _, durations, start_ns = call
+                durations.append(now_ns() - start_ns)
 
     middleware: Any = respond_async if is_async else respond
     middleware.process_view = process_view_async if is_async else process_view

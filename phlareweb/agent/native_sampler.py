@@ -61,6 +61,7 @@ class NativeSampler(StackSampler):
                 _hook_allocators(self._import_hooks)
 
     ensure_thread = staticmethod(_native.register_thread)
+    stack_fingerprint = staticmethod(_native.stack_fingerprint)
     prepare_hard_exit = staticmethod(_native.set_exiting)
 
     def wait(self, seconds: float, finish: Callable[[], None]) -> None:

@@ -9,6 +9,7 @@ from importlib import import_module
 
 from phlareweb.agent import otel
 from phlareweb.agent.config import AgentConfig, agent_config
+from phlareweb.agent.databases import count_queries
 from phlareweb.agent.delivery.channel import report_once
 from phlareweb.agent.delivery.program_name import program_name
 from phlareweb.agent.delivery.validation import is_server_url
@@ -40,6 +41,7 @@ def install(config: AgentConfig) -> None:
     if not _installed:
         _installed.append(profiler := ProcessProfiler(config))
         label_frameworks(profiler)
+        count_queries(profiler)
         profiler.import_hooks.register(otel.MODULE, otel.hook_opentelemetry)
 
 

@@ -19,6 +19,7 @@ from time import monotonic  # bound early, so that the flush thread does not cal
 from typing import Any, NoReturn
 
 from phlareweb.agent import schemas
+from phlareweb.agent.calls import CallCounter, RunningCall, now_ns
 from phlareweb.agent.config import AgentConfig, Clock
 from phlareweb.agent.delivery.channel import Channel, report_once
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile
@@ -26,6 +27,7 @@ from phlareweb.agent.fork_warning import add_fork_filter, remove_fork_filter
 from phlareweb.agent.heap import read_resident_memory
 from phlareweb.agent.import_hooks import ImportHooks
 from phlareweb.agent.labels import ActiveLabels, current
+from phlareweb.agent.queries import QueryCounter
 from phlareweb.agent.sampler import StackSampler, unpatched
 from phlareweb.agent.schemas import SamplesBySchema, add_sample
 from phlareweb.agent.tasks import SuspendedTasks
@@ -47,7 +49,10 @@ class ProcessProfiler:
         self._cpu_schema = schemas.CPU._replace(period=10**9 // config.sample_rate_hz)
         self.import_hooks = ImportHooks()
         self.tasks = SuspendedTasks()
+        self.queries = QueryCounter(lambda: None)
+        self._calls = CallCounter()
         self._sampler: StackSampler | None = None
+        self._ensure_thread: Callable[[], bool] = lambda: False  #: the sampler's method, once there is a sampler
         self._locks: dict[int, Any] = {}
         self._thread_ended: Any = None  #: a lock that the flush thread releases when it ends
         self._attempted_pid = 0  #: the process in which a start was last attempted
@@ -86,13 +91,24 @@ class ProcessProfiler:
 
     def enter_labels(self, pairs: LabelPairs) -> ActiveLabels:
         """Add labels to the current context, starting the profiler if necessary. Return the labels to restore."""
-        if os.getpid() != self._attempted_pid:
+        if not self._ensure_thread():
             self.ensure_started()
-        if self._sampler is not None:
-            self._sampler.ensure_thread()
         outer = current.get()
         current.set(outer.extended(pairs))
         return outer
+
+    def begin_call(self, pairs: LabelPairs) -> RunningCall:
+        """Label a request or task, starting the profiler if necessary. Pass the result to ``end_call``.
+
+        The first pair names the route or task. This runs for every request, so it usually calls no Python function.
+        """
+        outer = current.get()
+        if not (self._ensure_thread() and (known := self._calls.known.get((outer, pairs)))):
+            self.ensure_started()
+            self.tasks.note_running_loop()
+            known = self._calls.register(outer, pairs) if self._ensure_thread() else (outer, [])
+        current.set(known[0])
+        return outer, known[1], now_ns()
 
     def stop(self) -> None:
         """Send the last samples to the uploader.
@@ -124,7 +140,9 @@ class ProcessProfiler:
         if self._sampler is None:
             self._channel.open()
             self._sampler = _best_sampler(self._config, self.import_hooks)
+            self._ensure_thread = self._sampler.ensure_thread
             self._install_hooks(self._sampler)
+        self._calls, self.queries = CallCounter(), QueryCounter(self._sampler.stack_fingerprint)
         self._started_ns = self._flushed_ns = _unix_time_ns()
         self._gauges_ns = 0
         self._run = object()
@@ -185,6 +203,7 @@ class ProcessProfiler:
         collected = sampler.collect(is_last)
         start_ns, end_ns = self._flushed_ns, max(_unix_time_ns(), self._flushed_ns)
         self._flushed_ns = end_ns
+        collected[schemas.CALLS], collected[schemas.QUERIES] = self._calls.take(), self.queries.take()
         wall = collected.setdefault(schemas.WALL, {})
         if self._config.clock is Clock.WALL:
             collected[schemas.CPU] = {key: values.copy() for key, values in wall.items()}

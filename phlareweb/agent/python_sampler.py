@@ -14,7 +14,7 @@ import sys
 import threading
 import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from contextlib import suppress
 from opcode import opmap
 from types import FrameType
@@ -23,7 +23,7 @@ from phlareweb.agent import schemas
 from phlareweb.agent.config import AgentConfig
 from phlareweb.agent.delivery.profiles import Samples
 from phlareweb.agent.labels import current, with_defaults
-from phlareweb.agent.sampler import StackSampler, stack_of, unpatched
+from phlareweb.agent.sampler import StackSampler, fingerprint_of, stack_of, unpatched
 from phlareweb.agent.schemas import SampleKey, SamplesBySchema, add_sample
 
 LIMITS = (
@@ -65,6 +65,7 @@ class PythonSampler(StackSampler):
         self._sleep = unpatched("time", "sleep")
         self._get_ident = unpatched("_thread", "get_ident")
         self._handler = self._on_timer
+        self._sampled_pid = 0  #: 0 when stopped
         self._reset()
 
     def _reset(self) -> None:
@@ -79,26 +80,30 @@ class PythonSampler(StackSampler):
         self._sampled_at_ns = time.monotonic_ns()
         self._explained_ns = time.process_time_ns()
         self._own_ns = 0
-        self._has_stopped = False
 
     def start(self) -> None:
         super().start()
         self._reset()
+        self._sampled_pid = os.getpid()
         if threading.get_native_id() == os.getpid() and _signal.getsignal(_signal.SIGURG) in (0, self._handler):
             with suppress(OSError, ValueError):  # then the main thread is sampled like the others
                 _signal.signal(_signal.SIGURG, self._handler)
                 _signal.siginterrupt(_signal.SIGURG, False)
                 self._timer = _MainThreadTimer(self._cpu_period_ns)
 
-    def ensure_thread(self) -> None:
+    def ensure_thread(self) -> bool:
         self._idents[threading.get_native_id()] = self._get_ident()
+        return self._sampled_pid == os.getpid()
+
+    def stack_fingerprint(self) -> Hashable | None:
+        return fingerprint_of(sys._getframe(1)) if self._sampled_pid == os.getpid() else None
 
     def prepare_hard_exit(self) -> None:
         _signal.pthread_sigmask(_signal.SIG_BLOCK, [_signal.SIGTERM])
 
     def wait(self, seconds: float, finish: Callable[[], None]) -> None:
         end = time.monotonic() + seconds
-        while time.monotonic() < end and not self._has_stopped:
+        while time.monotonic() < end and self._sampled_pid:
             self._sleep(min(self._wall_period_ns / 1e9, seconds))
             self._sample_threads()
         own_ns = time.thread_time_ns()
@@ -111,7 +116,7 @@ class PythonSampler(StackSampler):
             if timer is not None:
                 timer.delete()
         if is_last:
-            self._has_stopped = True
+            self._sampled_pid = 0
             self._sample_threads()
         cpu: Samples = {}
         while self._cpu_samples:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 import threading
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from types import FrameType
 from typing import Any
 
@@ -43,8 +43,18 @@ class StackSampler(ABC):
         self.ensure_thread()
 
     @abstractmethod
-    def ensure_thread(self) -> None:
-        """Register the calling thread, however it was started. This is cheap enough to call for every request."""
+    def ensure_thread(self) -> bool:
+        """Register the calling thread, however it was started. This is cheap enough to call for every request.
+
+        Return whether this process is being sampled. A fork is not, until it calls :meth:`start`.
+        """
+
+    @abstractmethod
+    def stack_fingerprint(self) -> Hashable | None:
+        """Return a value that identifies the caller's stack, or None if this process is not being sampled.
+
+        The value is valid for as long as the code objects of the stack exist.
+        """
 
     @abstractmethod
     def wait(self, seconds: float, finish: Callable[[], None]) -> None:
@@ -77,6 +87,15 @@ def stack_of(frame: FrameType | None) -> Stack:
         frames.append(frame_of(frame))
         frame = frame.f_back
     return tuple(frames)
+
+
+def fingerprint_of(frame: FrameType | None) -> Hashable:
+    """Return a value that identifies the stack from ``frame`` outwards, for as long as its code objects exist."""
+    parts: list[int] = []
+    while frame is not None and len(parts) < 2 * MAX_FRAMES:
+        parts += id(frame.f_code), frame.f_lasti
+        frame = frame.f_back
+    return tuple(parts)
 
 
 def unpatched(module: str, name: str) -> Any:

@@ -13,7 +13,9 @@ MAX_FRAMES = 256
 _NS, _COUNT, _BYTES = "nanoseconds", "count", "bytes"
 _SPACE = ("space", _BYTES)
 
-# Every schema with two sample types has the amount first and the count second.
+CALLS = ProfileSchema("calls", (("calls", _COUNT), ("duration", _NS)))
+QUERIES = ProfileSchema("sql", (("queries", _COUNT), ("duration", _NS)))
+# The sampled schemas with two sample types have the amount first and the count second.
 CPU = ProfileSchema("process_cpu", (("cpu", _NS), ("samples", _COUNT)), ("cpu", _NS))
 WALL = ProfileSchema("wall", (("wall", _NS), ("samples", _COUNT)), ("wall", _NS))
 LOCK_WAITS = ProfileSchema("mutex", (("delay", _NS), ("contentions", _COUNT)), ("contentions", _COUNT))
@@ -30,8 +32,8 @@ NOT_SAMPLED: Frame = ("[not sampled]", "", 0)
 OTHER_RESIDENT: Frame = ("[resident memory without a stack]", "", 0)
 
 
-def add_sample(samples: Samples, key: SampleKey, amount: int, count: int) -> None:
-    """Add values to the sample that has the given stack and labels."""
+def add_sample(samples: Samples, key: SampleKey, first: int, second: int) -> None:
+    """Add two values to the sample that has the given stack and labels."""
     values = samples.setdefault(key, [0, 0])
-    values[0] += amount
-    values[1] += count
+    values[0] += first
+    values[1] += second

@@ -36,6 +36,7 @@ FUNCTION(open) {
                           &l.frame_instruction, &l.frame_owner, &l.code_first_line, &l.code_first_traceable,
                           &l.code_instructions, &l.ascii_data, &l.unicode_data, &variable))
         return NULL;
+    fingerprint_open(&l);
     if (!has_fork_handler) has_fork_handler = (errno = pthread_atfork(NULL, NULL, reset_after_fork)) == 0;
     return none_or_os_error(has_fork_handler && log_open() && threads_open() && stacks_open(&l, variable));
 }
@@ -100,7 +101,11 @@ FUNCTION(register_thread) {
         register_this_thread(false);
         unblock_timer_signal();
     }
-    return Py_NewRef(Py_None);
+    return Py_NewRef(is_recording ? Py_True : Py_False);
+}
+
+FUNCTION(stack_fingerprint) {
+    return is_recording ? PyLong_FromUnsignedLongLong(stack_fingerprint()) : Py_NewRef(Py_None);
 }
 
 FUNCTION(wait) {
@@ -174,6 +179,7 @@ static PyMethodDef methods[] = {
     METHOD(stop, METH_NOARGS),
     METHOD(drain, METH_NOARGS),
     METHOD(register_thread, METH_NOARGS),
+    METHOD(stack_fingerprint, METH_NOARGS),
     METHOD(wait, METH_O),
     METHOD(terminate, METH_NOARGS),
     METHOD(set_exiting, METH_NOARGS),

@@ -91,6 +91,11 @@ unsigned long native_id_of(PyThreadState *state);
  * thread. Returns NULL if the stack is inconsistent or the log is full. Needs the lock. */
 struct event *log_stack(enum event_kind kind, pid_t thread, PyThreadState *state, int depth);
 
+/* ----------------------------------------------------------------------------------------------------- fingerprint.c */
+
+void fingerprint_open(const struct layout *offsets);
+uint64_t stack_fingerprint(void); /* of the calling thread; needs the GIL */
+
 /* --------------------------------------------------------------------------------------------------------- threads.c */
 
 struct thread {

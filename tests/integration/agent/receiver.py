@@ -24,7 +24,7 @@ class ReceivedSample:
 
     sample_type: str
     functions: tuple[str, ...]  #: innermost first
-    line: int  #: of the innermost function
+    lines: tuple[int, ...]  #: of the functions
     labels: Mapping[str, str]  #: of the series and of the sample
     time_ns: int
     value: int
@@ -99,10 +99,10 @@ def _decode(data: bytes, series_labels: Mapping[str, str]) -> Iterator[ReceivedS
     for sample in profile.sample:
         stack = [lines[location] for location in sample.location_id]
         functions = tuple(names[line.function_id] for line in stack)
+        numbers = tuple(line.line for line in stack)
         labels = {**series_labels, **{strings[label.key]: strings[label.str] for label in sample.label}}
         for kind, value in zip(profile.sample_type, sample.value, strict=True):
-            line = stack[0].line if stack else 0
-            yield ReceivedSample(strings[kind.type], functions, line, labels, profile.time_nanos, value)
+            yield ReceivedSample(strings[kind.type], functions, numbers, labels, profile.time_nanos, value)
 
 
 @contextmanager

@@ -41,7 +41,8 @@ def shown_shares(
 ) -> dict[str, float]:
     """Run ``seconds`` of handlers at a share ``load`` of a core, then stop the service with SIGTERM.
 
-    Return shown divided by measured CPU time: for each function, and for each route or task.
+    Return shown divided by measured CPU time: for each function, and for each route or task. Asserts that the call
+    counts are exact, so the ratio of a route also applies to its CPU time per call.
     """
     costs = folder / "costs"
     costs.touch()
@@ -55,15 +56,21 @@ def shown_shares(
 
     by_function: Counter[str] = Counter()
     by_handler: Counter[str] = Counter()
+    calls: Counter[str] = Counter()
     for handler, functions in map(json.loads, costs.read_text("utf-8").splitlines()):
         by_function.update(functions)
         by_handler[handler] += sum(functions.values())
+        calls[handler] += 1
+    wait_for(lambda: receiver.total("calls") >= calls.total(), 30, "all calls arrive")
     wait_for(lambda: receiver.cpu_seconds("compute") > 0.8 * by_function.total(), 30, "the CPU time arrives")
 
     shares = {function: receiver.cpu_seconds(function) / true for function, true in by_function.items()}
     for handler, true in by_handler.items():
         label, value = ("route", f"/{handler}") if service in WEB_SERVERS else ("task", f"measured.{handler}")
+        assert receiver.total("calls", **{label: value}) == calls[handler]
         shares[value] = receiver.cpu_seconds("compute", **{label: value}) / true
+        if service in WEB_SERVERS:  # includes the framework's work inside the route, as the server's figure does
+            shares[f"{value} per call"] = receiver.cpu_seconds(route=value) / true
     return shares
 
 

@@ -85,7 +85,7 @@ def test_names_beyond_ascii_and_lines_are_kept(receiver: ProfileReceiver) -> Non
     wait_for(lambda: receiver.cpu_seconds() >= 0.3, 30, "all CPU time arrives")
 
     for name in ("größe", "计算", "𠮷"):
-        assert max(receiver.select("cpu", name), key=lambda one: one.value).line == 3
+        assert max(receiver.select("cpu", name), key=lambda one: one.value).lines[0] == 3
 
 
 def test_lock_waits_and_holds_are_true_to_scale(receiver: ProfileReceiver) -> None:

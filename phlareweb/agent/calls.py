@@ -1,0 +1,58 @@
+"""Counts requests and tasks, and measures their duration."""
+
+from __future__ import annotations
+
+import time
+from functools import partial
+
+from phlareweb.agent.delivery.profiles import LabelPairs, Samples
+from phlareweb.agent.labels import MAX_CALL_LABEL_SETS, ActiveLabels, current
+from phlareweb.agent.schemas import SampleKey, add_sample
+
+#: The nanoseconds that each completed operation took. ``append`` is atomic, so threads need no lock.
+Durations = list[int]
+#: The labels to restore, the list that receives the duration, and the start time.
+RunningCall = tuple[ActiveLabels, Durations, int]
+
+#: The partial hides the clock from freezegun, which replaces it in the globals of every module.
+now_ns = partial(time.monotonic_ns)
+
+
+def end_call(call: RunningCall) -> None:
+    """Count a call that ``ProcessProfiler.begin_call`` began, and restore the labels from before it."""
+    outer, durations, start_ns = call
+    durations.append(now_ns() - start_ns)
+    current.set(outer)
+
+
+def move_durations(durations: Durations, samples: Samples, key: SampleKey) -> None:
+    """Move the durations into a sample. Those that other threads append meanwhile stay in the list."""
+    if count := len(durations):
+        add_sample(samples, key, count, sum(durations[:count]))
+        del durations[:count]
+
+
+class CallCounter:
+    """The completed calls of one process. A fork gets a new counter, so it never counts its parent's calls."""
+
+    def __init__(self) -> None:
+        #: By the enclosing labels and the call's own labels: all labels during the call, and its durations.
+        self.known: dict[tuple[ActiveLabels, LabelPairs], tuple[ActiveLabels, Durations]] = {}
+
+    def register(self, outer: ActiveLabels, pairs: LabelPairs) -> tuple[ActiveLabels, Durations]:
+        """Add an entry to :attr:`known` and return it. The first pair names the route or task.
+
+        Beyond the limit of label sets the call is not counted, because it would appear to use no CPU time.
+        """
+        labels = outer.extended(pairs, MAX_CALL_LABEL_SETS)
+        if not set(pairs) <= set(labels.pairs):
+            return labels, []
+        return self.known.setdefault((outer, pairs), (labels, []))
+
+    def take(self) -> Samples:
+        """Return the number and the total duration of the calls that completed since the last call."""
+        samples: Samples = {}
+        for (_, pairs), (_, durations) in self.known.copy().items():
+            if durations:
+                move_durations(durations, samples, (((pairs[0][1] or "[unknown]", "", 0),), pairs))
+        return samples

@@ -1,0 +1,101 @@
+"""Counts the SQL queries of Django and SQLAlchemy, once the program imports them.
+
+The hooks use ``try`` instead of ``contextlib.suppress``, because ``try`` costs nothing unless an exception is raised.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from functools import partial, wraps
+from typing import Any
+
+from phlareweb.agent.calls import now_ns
+from phlareweb.agent.delivery.channel import report_once
+from phlareweb.agent.profiler import ProcessProfiler
+from phlareweb.agent.queries import awaiting
+
+
+def count_queries(profiler: ProcessProfiler) -> None:
+    """Register the hooks of all database libraries."""
+    for module, hook in {
+        "django.db.backends.signals": _hook_django,
+        "asgiref.sync": _hook_asgiref,
+        "sqlalchemy": _hook_sqlalchemy,
+    }.items():
+        profiler.import_hooks.register(module, partial(hook, profiler))
+
+
+def _report(error: Exception) -> None:
+    if not isinstance(error, RecursionError):  # the report would raise it again
+        report_once(f"some SQL queries are not counted: {type(error).__name__}")
+
+
+def _hook_django(profiler: ProcessProfiler, signals: Any) -> None:
+    def count_query(execute: Callable[..., Any], sql: Any, parameters: Any, many: Any, context: Any) -> Any:
+        start_ns = now_ns()
+        try:
+            return execute(sql, parameters, many, context)
+        finally:
+            try:
+                profiler.queries.count(now_ns() - start_ns)
+            except Exception as error:
+                _report(error)
+
+    def on_connection(connection: Any = None, **_keywords: Any) -> None:
+        wrappers = getattr(connection, "execute_wrappers", None)
+        if type(wrappers) is list and count_query not in wrappers:
+            wrappers.insert(0, count_query)  # not last: an open `execute_wrapper` block removes the last one
+
+    signals.connection_created.connect(on_connection, weak=False)
+    # The program may have connected before it started the profiler. Asking too early would load its settings.
+    connections = getattr(sys.modules["django.db"], "connections", None)
+    if connections is not None and "settings" in vars(connections):
+        for connection in connections.all(initialized_only=True):
+            on_connection(connection)
+
+
+def _hook_asgiref(profiler: ProcessProfiler, module: Any) -> None:
+    """Django's asynchronous ORM runs queries in another thread, whose stack has no frame of the application."""
+    original = module.SyncToAsync.__call__
+
+    @wraps(original)
+    async def call_in_thread(function: Any, /, *arguments: Any, **keywords: Any) -> Any:
+        outer = awaiting.get()
+        try:
+            awaiting.set(profiler.queries.call_site())
+        except Exception as error:
+            _report(error)
+        try:
+            return await original(function, *arguments, **keywords)
+        finally:
+            awaiting.set(outer)
+
+    module.SyncToAsync.__call__ = call_in_thread
+
+
+def _hook_sqlalchemy(profiler: ProcessProfiler, sqlalchemy: Any) -> None:
+    started: dict[int, int] = {}  # by the address of the connection, which runs one statement at a time
+
+    def before_query(connection: Any, _cursor: Any, statement: Any, parameters: Any, *_more: Any) -> tuple[Any, Any]:
+        started[id(connection)] = now_ns()
+        return statement, parameters
+
+    def after_query(connection: Any, *_more: Any) -> None:
+        try:
+            end_ns = now_ns()
+            # An asynchronous query runs in a greenlet. The coroutines that await it are in the greenlet's parent.
+            parent = sys.modules["greenlet"].getcurrent().parent if connection.dialect.is_async else None
+            duration_ns = end_ns - started.pop(id(connection), end_ns)
+            profiler.queries.count(duration_ns, None if parent is None else parent.gr_frame)
+        except Exception as error:
+            _report(error)
+
+    def on_error(context: Any) -> None:
+        if id(connection := getattr(context, "connection", None)) in started:
+            after_query(connection)
+
+    engine, listen = sqlalchemy.engine.Engine, sqlalchemy.event.listen
+    listen(engine, "after_cursor_execute", after_query)
+    listen(engine, "handle_error", on_error)
+    listen(engine, "before_cursor_execute", before_query, retval=True)

@@ -1,0 +1,67 @@
+"""Requests, tasks and SQL queries are counted exactly."""
+
+from __future__ import annotations
+
+import sys
+from collections import Counter
+from pathlib import Path
+
+import pytest
+
+from tests.integration.agent.programs.counted import CART_SECONDS, CARTS, FAILURES, ITEMS
+from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, run
+from tests.support.cluster.cluster import wait_for
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+
+
+def calls_by_name(receiver: ProfileReceiver) -> Counter[str]:
+    counts: Counter[str] = Counter()
+    for sample in receiver.select("calls"):
+        counts[sample.functions[0]] += sample.value
+    return counts
+
+
+def check_counts(receiver: ProfileReceiver, program: str) -> None:
+    wait_for(lambda: receiver.total("calls") >= CARTS + FAILURES, 30, "all calls arrive")
+    assert calls_by_name(receiver) == {"/cart": CARTS, "/fail": FAILURES}
+    assert receiver.total("calls", route="/cart") == CARTS
+    assert receiver.total("queries", route="/cart") == CARTS * (1 + ITEMS)
+    assert receiver.total("queries", route="/fail") == FAILURES
+
+    in_calls, in_queries = (receiver.total("duration", route="/cart", __name__=name) for name in ("calls", "sql"))
+    assert 0 < in_queries < in_calls - 0.9e9 * CARTS * CART_SECONDS
+
+    source = (PROGRAMS / "counted.py").read_text("utf-8").splitlines()
+    line = next(number for number, text in enumerate(source, 1) if text.endswith(f"# per item: {program}"))
+    frame = (f"{program}.<locals>.cart", line)
+    per_item = [one for one in receiver.select("queries") if frame in zip(one.functions, one.lines, strict=True)]
+    assert sum(one.value for one in per_item) == CARTS * ITEMS
+
+
+@pytest.mark.parametrize("program", ["django_sync", "django_async", "flask", "fastapi"])
+def test_concurrent_and_failing_requests_are_counted_with_the_lines_of_their_queries(
+    receiver: ProfileReceiver, program: str, tmp_path: Path
+) -> None:
+    done = receiver.profile([sys.executable, "counted.py", program], DATABASE=str(tmp_path / "shop.db"))
+
+    check_counts(receiver, program)
+    assert [line for line in done.stderr.splitlines() if not line.startswith("phlare: profiling")] == []
+
+
+def test_the_python_sampler_counts_too(receiver: ProfileReceiver, tmp_path: Path) -> None:
+    start = f"from phlareweb import agent; agent.start('plain', {receiver.url!r})"
+    code = f"import sys; sys.modules['phlareweb.agent._native'] = None; {start}; import counted; counted.flask()"
+
+    done = run([sys.executable, "-c", code], DATABASE=str(tmp_path / "shop.db"))
+
+    assert "compiled part is missing" in done.stderr
+    check_counts(receiver, "flask")
+
+
+def test_nested_calls_and_calls_inherited_by_a_fork_count_once(receiver: ProfileReceiver) -> None:
+    receiver.profile([sys.executable, "counted.py", "nested_and_forked"])
+    wait_for(lambda: receiver.total("calls") >= 13, 30, "all calls arrive")
+
+    assert calls_by_name(receiver) == {"/order": 4, "pay": 8, "/fork": 1}
+    assert receiver.total("calls", route="/order") == 4
