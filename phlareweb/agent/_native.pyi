@@ -5,7 +5,7 @@ from typing import Any
 
 from phlareweb.agent.layout import Layout
 
-def open(layout: Layout, labels: ContextVar[Any], /) -> None:
+def open(layout: Layout, labels: ContextVar[Any], span: ContextVar[bytes], /) -> None:
     """Allocate the log and the tables. Raises OSError if the process may not read its own memory."""
 
 def probe() -> bytes:
@@ -15,7 +15,7 @@ def start(cpu_period_ns: int, wall_period_ns: int, /) -> None:
     """Start recording in this process. Raises OSError. A fork does not record until it calls this itself."""
 
 def stop() -> None:
-    """Delete the timers, end the wall-clock thread and wake :func:`wait`."""
+    """Delete the timers, end the sampling threads and wake :func:`wait`."""
 
 def drain() -> bytes:
     """Return the events since the last call, followed by each thread's CPU time. One thread at a time may call it."""
@@ -25,6 +25,12 @@ def register_thread() -> bool:
 
 def stack_fingerprint() -> int | None:
     """Return a hash of the instruction addresses in the caller's stack, or None if this process does not record."""
+
+def watch_loop(period_ns: int, is_in_callback: bool, /) -> bool:
+    """Poll the calling thread's event loop for long callbacks; return whether the watchdog thread is running."""
+
+def unwatch_loop(thread: int, /) -> None:
+    """Stop polling a thread."""
 
 def wait(seconds: float, /) -> bool:
     """Wait until the next flush is due; return whether SIGTERM is waiting for it. The caller is never sampled."""

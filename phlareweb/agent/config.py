@@ -11,6 +11,8 @@ from phlareweb.variables import Problem, ProblemId, Variables
 DEFAULT_SAMPLE_RATE_HZ = 100
 #: Above this rate the overhead outweighs the gain in resolution.
 MAX_SAMPLE_RATE_HZ = 1000
+#: The same as asyncio's ``slow_callback_duration``.
+DEFAULT_STALL_MS = 100
 
 
 class Clock(StrEnum):
@@ -41,6 +43,7 @@ class AgentConfig:
     sample_rate_hz: int = DEFAULT_SAMPLE_RATE_HZ
     upload_seconds: int = 10
     start: Start = Start.FIRST_USE
+    stall_ms: int = DEFAULT_STALL_MS  #: a callback that blocks its event loop this long is a stall
 
 
 def agent_config(env: Variables, application: str, folder: str = "") -> AgentConfig:
@@ -79,6 +82,9 @@ def agent_config(env: Variables, application: str, folder: str = "") -> AgentCon
         ),
         upload_seconds=env.env_int("PHLARE_AGENT_UPLOAD_SECONDS", 10, unit="seconds", minimum=1, maximum=300),
         start=Start(env.env_choice("PHLARE_AGENT_START", Start.FIRST_USE, list(Start))),
+        stall_ms=env.env_int(
+            "PHLARE_AGENT_STALL_MS", DEFAULT_STALL_MS, unit="milliseconds", minimum=10, maximum=60_000
+        ),
     )
 
 

@@ -25,8 +25,9 @@ LOCK_WAIT = 10  #: value: nanoseconds; count: waits
 LOCK_HOLD = 11  #: value: nanoseconds; count: releases
 _EXCEPTION_TYPE = 12  #: precedes EXCEPTION; payload: UTF-8
 EXCEPTION = 13  #: count: exceptions
+STALL = 14  #: value: nanoseconds blocked since the last one; count: identifies the callback; detail: its `StallCause`
 
-_HEADER = struct.Struct("=IIQQqqQ")
+_HEADER = struct.Struct("=IIQQqqQ24s")
 _CO_COROUTINE = 0x80
 _EMPTY_CODE = (lambda: None).__code__
 
@@ -40,6 +41,7 @@ class SamplerEvent(NamedTuple):
     value: int
     weight: int  #: the field ``count``
     detail: int
+    span: bytes  #: a value of ``spans.current_span``
     stack: Stack
     is_in_coroutine: bool
     exception_type: str
@@ -86,7 +88,7 @@ class EventDecoder:
         texts: list[tuple[bytes, int]] = []
         exception_type, position = "", 0
         while position < len(log):
-            kind, size, thread, labels, value, count, detail = _HEADER.unpack_from(log, position)
+            kind, size, thread, labels, value, count, detail, span = _HEADER.unpack_from(log, position)
             position += _HEADER.size
             payload = log[position : position + size]
             position += size + -size % 8
@@ -103,7 +105,7 @@ class EventDecoder:
             else:
                 if (stack := stacks.get(payload)) is None:
                     stack = stacks[payload] = self._stack(payload)
-                yield SamplerEvent(kind, thread, labels, value, count, detail, *stack, exception_type)
+                yield SamplerEvent(kind, thread, labels, value, count, detail, span, *stack, exception_type)
 
     def _stack(self, payload: bytes) -> tuple[Stack, bool]:
         locations = memoryview(payload).cast("Q").tolist()

@@ -24,6 +24,8 @@ from phlareweb.agent.labels import NO_LABELS, current, with_defaults
 from phlareweb.agent.layout import LAYOUTS
 from phlareweb.agent.sampler import StackSampler, stack_of
 from phlareweb.agent.schemas import SampleKey, SamplesBySchema, add_sample
+from phlareweb.agent.spans import current_span, span_labels
+from phlareweb.agent.stalls import POLLS_PER_THRESHOLD, StallDetector
 
 #: Of the two ids of ``sys.monitoring`` that are not reserved for a kind of tool, the one that is tried last.
 _MONITORING_TOOL = 4
@@ -33,23 +35,24 @@ _UNNAMED_TASK = (("task", "Task-_"),)
 class NativeSampler(StackSampler):
     """Converts the C extension's events into samples."""
 
-    own_threads = 1
-
     def __init__(self, config: AgentConfig, import_hooks: ImportHooks) -> None:
         """Raises OSError if the C extension does not support this interpreter."""
         super().__init__(config)
         if (layout := LAYOUTS.get(sys.version_info[:2])) is None:
             raise OSError("this version of Python is not supported yet")
-        _native.open(layout, current)
+        _native.open(layout, current, current_span)
         if not _reads_stacks_correctly():
             raise OSError("this build of Python has an unknown memory layout")
         self._decoder, self._callers, self._cpu = EventDecoder(), CallerFinder(), CpuAttribution()
         self._import_hooks, self._samples_memory = import_hooks, config.memory
+        self._stall_ns = config.stall_ms * 10**6
+        self._stalls = StallDetector(self._stall_ns)
         self._has_hooks = False
 
     def start(self) -> None:
         super().start()
         self._decoder, self._callers, self._cpu = EventDecoder(), CallerFinder(), CpuAttribution()
+        self._stalls, self.own_threads = StallDetector(self._stall_ns), 1
         _native.start(self._cpu_period_ns, self._wall_period_ns)
         if not self._has_hooks:
             self._has_hooks = True
@@ -62,7 +65,11 @@ class NativeSampler(StackSampler):
 
     ensure_thread = staticmethod(_native.register_thread)
     stack_fingerprint = staticmethod(_native.stack_fingerprint)
+    unwatch_loop = staticmethod(_native.unwatch_loop)
     prepare_hard_exit = staticmethod(_native.set_exiting)
+
+    def watch_loop(self, is_in_callback: bool) -> None:
+        self.own_threads = 1 + _native.watch_loop(self._stall_ns // POLLS_PER_THRESHOLD, is_in_callback)
 
     def wait(self, seconds: float, finish: Callable[[], None]) -> None:
         if _native.wait(seconds):
@@ -82,13 +89,15 @@ class NativeSampler(StackSampler):
             if event.kind == events.CPU:
                 self._add_cpu_sample(event)
             elif event.kind == events.CALLER:
-                candidates.append(PossibleCaller(self._key(event), event.detail, event.value))
+                candidates.append(PossibleCaller(self._key_with_span(event), event.detail, event.value))
             elif event.kind == events.NATIVE:
                 keys = self._callers.stacks(candidates[len(candidates) - event.value :])
                 self._cpu.add_native_sample(event.thread, keys, event.weight)
             elif event.kind == events.CPU_TIME:
                 self._cpu.add_time(event.thread, event.value, bool(event.detail))
                 ended += [event.thread] if event.detail else []
+            elif event.kind == events.STALL:
+                self._add_stall_sample(event)
             elif event.kind == events.FREE:
                 self.heap.free(event.detail)
             else:
@@ -96,17 +105,23 @@ class NativeSampler(StackSampler):
         collected[schemas.CPU] = self._cpu.take(self._thread_names, is_last)
         for thread in ended:
             self._thread_names.pop(thread, None)
+            self._stalls.end_thread(thread)
+        collected[schemas.STALLS] = self._stalls.take()
         return collected
 
     def _add_cpu_sample(self, event: SamplerEvent) -> None:
-        stack, labels = self._key(event)
+        stack, labels = self._key_with_span(event)
         if event.detail:
             stack = (schemas.GARBAGE_COLLECTION, *event.stack)
         self._cpu.add_sample(event.thread, (stack, labels), event.weight)
 
+    def _add_stall_sample(self, event: SamplerEvent) -> None:
+        if event.value:
+            self._stalls.add_sample(event.thread, event.weight, self._key_with_span(event), event.detail, event.value)
+
     def _add_weighted_sample(self, event: SamplerEvent, collected: SamplesBySchema) -> None:
         if event.kind == events.WALL:
-            add_sample(collected[schemas.WALL], self._key(event), event.value, event.weight)
+            add_sample(collected[schemas.WALL], self._key_with_span(event), event.value, event.weight)
         elif event.kind == events.ALLOCATION:
             key = self._key(event)
             add_sample(collected[schemas.ALLOCATIONS], key, event.value, event.weight)
@@ -120,6 +135,9 @@ class NativeSampler(StackSampler):
             key = self._key(event, (("lock", f"{file.rpartition('/')[2]}:{line}"),))
             schema = schemas.LOCK_WAITS if event.kind == events.LOCK_WAIT else schemas.LOCK_HOLDS
             add_sample(collected[schema], key, event.value, event.weight)
+
+    def _key_with_span(self, event: SamplerEvent) -> SampleKey:
+        return self._key(event, span_labels(event.span))
 
     def _key(self, event: SamplerEvent, more: LabelPairs = ()) -> SampleKey:
         labels = NO_LABELS.at_address(event.labels).pairs or (_UNNAMED_TASK if event.is_in_coroutine else ())

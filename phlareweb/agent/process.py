@@ -7,7 +7,7 @@ import sys
 from dataclasses import replace
 from importlib import import_module
 
-from phlareweb.agent import otel
+from phlareweb.agent import otel, spans
 from phlareweb.agent.config import AgentConfig, agent_config
 from phlareweb.agent.databases import count_queries
 from phlareweb.agent.delivery.channel import report_once
@@ -43,6 +43,7 @@ def install(config: AgentConfig) -> None:
         label_frameworks(profiler)
         count_queries(profiler)
         profiler.import_hooks.register(otel.MODULE, otel.hook_opentelemetry)
+        profiler.import_hooks.register(spans.MODULE, spans.follow_spans)
 
 
 def start() -> bool:

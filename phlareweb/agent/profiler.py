@@ -27,6 +27,7 @@ from phlareweb.agent.fork_warning import add_fork_filter, remove_fork_filter
 from phlareweb.agent.heap import read_resident_memory
 from phlareweb.agent.import_hooks import ImportHooks
 from phlareweb.agent.labels import ActiveLabels, current
+from phlareweb.agent.loops import RunningLoops
 from phlareweb.agent.queries import QueryCounter
 from phlareweb.agent.sampler import StackSampler, unpatched
 from phlareweb.agent.schemas import SamplesBySchema, add_sample
@@ -48,7 +49,8 @@ class ProcessProfiler:
         self._channel = Channel(config)
         self._cpu_schema = schemas.CPU._replace(period=10**9 // config.sample_rate_hz)
         self.import_hooks = ImportHooks()
-        self.tasks = SuspendedTasks()
+        self._loops = RunningLoops()
+        self._tasks = SuspendedTasks(self._loops)
         self.queries = QueryCounter(lambda: None)
         self._calls = CallCounter()
         self._sampler: StackSampler | None = None
@@ -59,8 +61,8 @@ class ProcessProfiler:
         self._run: object | None = None  #: identifies the flush thread; None when not profiling
         self._started_ns = self._flushed_ns = self._gauges_ns = 0
         atexit.register(self._at_exit)  # early, so that it runs last
-        self.import_hooks.register("asyncio", self.tasks.hook_asyncio)
-        self.import_hooks.register("gevent", self.tasks.hook_gevent)
+        self.import_hooks.register("asyncio", self._hook_asyncio)
+        self.import_hooks.register("gevent", self._tasks.hook_gevent)
 
     @property
     def is_running(self) -> bool:
@@ -105,7 +107,7 @@ class ProcessProfiler:
         outer = current.get()
         if not (self._ensure_thread() and (known := self._calls.known.get((outer, pairs)))):
             self.ensure_started()
-            self.tasks.note_running_loop()
+            self._loops.discover()
             known = self._calls.register(outer, pairs) if self._ensure_thread() else (outer, [])
         current.set(known[0])
         return outer, known[1], now_ns()
@@ -128,6 +130,10 @@ class ProcessProfiler:
             self._thread_ended.acquire(timeout=_LOCK_SECONDS)
         self._attempted_pid = 0
 
+    def _hook_asyncio(self, asyncio: Any) -> None:
+        self._loops.hook_asyncio(asyncio)
+        self._tasks.hook_asyncio(asyncio)
+
     def _at_exit(self) -> None:
         """Stop, and let the flush thread end before the interpreter is finalized."""
         was_running = self.is_running
@@ -146,8 +152,9 @@ class ProcessProfiler:
         self._started_ns = self._flushed_ns = _unix_time_ns()
         self._gauges_ns = 0
         self._run = object()
-        self.tasks.reset()
+        self._tasks.reset()
         self._sampler.start()
+        self._loops.restart(self._sampler)
         self._thread_ended = _new_lock()
         self._thread_ended.acquire()
         _start_hidden_thread(self._flush_periodically, self._sampler, self._run)
@@ -168,7 +175,7 @@ class ProcessProfiler:
             due = monotonic() + _FLUSH_SECONDS
             while self._run is run:
                 pause = max(0, min(due - monotonic(), _FLUSH_SECONDS))
-                if self.tasks.exist:  # at random times, so as not to fall into step with a periodic task
+                if self._tasks.exist:  # at random times, so as not to fall into step with a periodic task
                     pause = min(pause, _TASK_SAMPLE_SECONDS * (0.5 + os.urandom(1)[0] / 256))
                 wakes_at = monotonic() + pause
                 sampler.wait(pause, finish)
@@ -176,7 +183,7 @@ class ProcessProfiler:
                 if self._run is not run:
                     break
                 with self._lock:
-                    self.tasks.sample()
+                    self._tasks.sample()
                 if now >= due or now < wakes_at:  # woken early: the event log is filling up
                     due = now + _FLUSH_SECONDS
                     self._flush(self._channel.submit, is_last=False)
@@ -207,7 +214,7 @@ class ProcessProfiler:
         wall = collected.setdefault(schemas.WALL, {})
         if self._config.clock is Clock.WALL:
             collected[schemas.CPU] = {key: values.copy() for key, values in wall.items()}
-        for key, values in self.tasks.take().items():
+        for key, values in self._tasks.take().items():
             add_sample(wall, key, *values)
         # A snapshot can be large, and the uploader keeps only the last one of each interval.
         if self._config.memory and (is_last or end_ns - self._gauges_ns >= self._config.upload_seconds * 10**9 // 4):

@@ -25,10 +25,11 @@ from phlareweb.agent.delivery.profiles import Samples
 from phlareweb.agent.labels import current, with_defaults
 from phlareweb.agent.sampler import StackSampler, fingerprint_of, stack_of, unpatched
 from phlareweb.agent.schemas import SampleKey, SamplesBySchema, add_sample
+from phlareweb.agent.spans import current_span, span_labels
 
 LIMITS = (
-    "only the main thread has labels and precise CPU stacks; locks, exceptions, allocations, garbage collection and "
-    "the callers of native threads are not seen"
+    "only the main thread has labels and precise CPU stacks; locks, exceptions, allocations, garbage collection, "
+    "event-loop stalls and the callers of native threads are not seen"
 )
 
 #: A thread that is paused at one of these instructions was forced to release the GIL, so it is not blocked.
@@ -135,7 +136,9 @@ class PythonSampler(StackSampler):
             thread, now_ns = os.getpid(), time.thread_time_ns()
             cpu_ns, self._clocks[thread] = now_ns - self._clocks[thread], now_ns
             if frame is not None and cpu_ns > 0:
-                labels = with_defaults(current.get().pairs, (("thread", "MainThread"),))
+                labels = with_defaults(
+                    current.get().pairs, (("thread", "MainThread"), *span_labels(current_span.get()))
+                )
                 self._cpu_samples.append(((stack_of(frame), labels), cpu_ns))
 
     def _sample_threads(self) -> None:

@@ -56,6 +56,15 @@ class StackSampler(ABC):
         The value is valid for as long as the code objects of the stack exist.
         """
 
+    def watch_loop(self, is_in_callback: bool) -> None:  # noqa: B027
+        """Sample the stalls of the event loop in the calling thread, if this sampler can.
+
+        The caller is either the loop, which is about to run, or one of its callbacks.
+        """
+
+    def unwatch_loop(self, thread: int, /) -> None:  # noqa: B027
+        """Stop sampling the stalls of a thread whose event loop has stopped."""
+
     @abstractmethod
     def wait(self, seconds: float, finish: Callable[[], None]) -> None:
         """Block the flush thread between flushes. If a signal is about to terminate the process, call

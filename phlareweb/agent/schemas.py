@@ -20,6 +20,7 @@ CPU = ProfileSchema("process_cpu", (("cpu", _NS), ("samples", _COUNT)), ("cpu", 
 WALL = ProfileSchema("wall", (("wall", _NS), ("samples", _COUNT)), ("wall", _NS))
 LOCK_WAITS = ProfileSchema("mutex", (("delay", _NS), ("contentions", _COUNT)), ("contentions", _COUNT))
 LOCK_HOLDS = ProfileSchema("lock_hold", (("hold", _NS), ("releases", _COUNT)))
+STALLS = ProfileSchema("stalls", (("stall", _NS), ("stalls", _COUNT)))
 EXCEPTIONS = ProfileSchema("exceptions", (("exceptions", _COUNT),))
 ALLOCATIONS = ProfileSchema("memory", (("alloc_space", _BYTES), ("alloc_objects", _COUNT)), _SPACE)
 IN_USE = ProfileSchema("memory", (("inuse_space", _BYTES), ("inuse_objects", _COUNT)), _SPACE, is_gauge=True)
@@ -30,6 +31,7 @@ NATIVE_THREADS: Frame = ("[native threads]", "", 0)
 NO_PYTHON_FRAME: Frame = ("[no Python frame]", "", 0)
 NOT_SAMPLED: Frame = ("[not sampled]", "", 0)
 OTHER_RESIDENT: Frame = ("[resident memory without a stack]", "", 0)
+WAITING_FOR_GIL: Frame = ("[waiting for the GIL]", "", 0)
 
 
 def add_sample(samples: Samples, key: SampleKey, first: int, second: int) -> None:

@@ -14,8 +14,10 @@ from weakref import WeakSet
 
 from phlareweb.agent.delivery.profiles import Frame, Samples, Stack
 from phlareweb.agent.labels import NO_LABELS, current, without_numbers
+from phlareweb.agent.loops import RunningLoops
 from phlareweb.agent.sampler import frame_of, stack_of
 from phlareweb.agent.schemas import MAX_FRAMES, add_sample
+from phlareweb.agent.spans import NO_SPAN, current_span, span_labels
 
 #: One sample walks at most about this many tasks, and these represent the others.
 _MAX_TASKS = 50
@@ -24,10 +26,9 @@ _MAX_TASKS = 50
 class SuspendedTasks:
     """Samples the stacks of suspended tasks, which do not appear in the stack of any thread."""
 
-    def __init__(self) -> None:
+    def __init__(self, loops: RunningLoops) -> None:
         self._asyncio: Any = None
-        self._loops: WeakSet[Any] = WeakSet()
-        self._noted_loop = 0  #: the id of the loop that was added last, which spares each request a lookup
+        self._loops = loops
         self._greenlets: WeakSet[Any] = WeakSet()
         self._samples: Samples = {}
         self._sampled_at_ns = time.clock_gettime_ns(time.CLOCK_MONOTONIC)
@@ -57,31 +58,24 @@ class SuspendedTasks:
 
         gevent.Greenlet.add_spawn_callback(on_spawn)
 
-    def note_running_loop(self) -> None:
-        """Register the calling thread's event loop, if there is one, so that its tasks are sampled."""
-        if self._asyncio and (loop := self._asyncio._get_running_loop()) is not None and id(loop) != self._noted_loop:
-            self._noted_loop = id(loop)
-            with suppress(TypeError):  # a loop that does not support weak references
-                self._loops.add(loop)
-
     def sample(self) -> None:
         """Add the time since the last call to the stack of each suspended task."""
         now_ns = time.clock_gettime_ns(time.CLOCK_MONOTONIC)
         elapsed_ns, self._sampled_at_ns = now_ns - self._sampled_at_ns, now_ns
         try:
-            loops = [loop for loop in self._loops if loop.is_running()]
+            loops = self._loops.running()
             tasks = [*self._greenlets, *(task for loop in loops for task in self._asyncio.all_tasks(loop))]
         except RuntimeError:  # another thread changed a set
             return
         step = len(tasks) // _MAX_TASKS + 1
         self._rounds += 1
-        self._noted_loop = 0  # a new loop may have that id
         for task in tasks[self._rounds % step :: step]:
             stack, context, name = _inspect(task)
             if stack:
                 labels = context.get(current, NO_LABELS) if context else NO_LABELS
                 pairs = labels.pairs if labels.pairs and not labels.is_task_name else (("task", without_numbers(name)),)
-                add_sample(self._samples, (stack, pairs), elapsed_ns * step, step)
+                span = span_labels(context.get(current_span, NO_SPAN) if context else NO_SPAN)
+                add_sample(self._samples, (stack, pairs + span), elapsed_ns * step, step)
 
     def take(self) -> Samples:
         """Return the wall time since the last call."""
@@ -89,16 +83,15 @@ class SuspendedTasks:
         return samples
 
     def reset(self) -> None:
-        """Clear all state after a fork, because the parent's event loops do not run in the child."""
-        self._loops.clear()
-        self._noted_loop = 0
+        """Discard the parent's samples after a fork."""
         self._samples, self._sampled_at_ns = {}, time.clock_gettime_ns(time.CLOCK_MONOTONIC)
 
     def _naming(self, create_task: Callable[..., Any]) -> Callable[..., Any]:
         @wraps(create_task)
         def create_named_task(*arguments: Any, **keywords: Any) -> Any:
-            self.note_running_loop()
-            if type(name := keywords.get("name")) is not str:
+            if self._loops.need_discovery:
+                self._loops.discover()
+            if not keywords or type(name := keywords.get("name")) is not str:
                 return create_task(*arguments, **keywords)
             token = current.set(current.get().for_task(name))
             try:

@@ -11,6 +11,9 @@ LabelPairs: TypeAlias = tuple[tuple[str, str], ...]
 Samples: TypeAlias = dict[tuple[Stack, LabelPairs], list[int]]  #: one value per sample type
 ValueType: TypeAlias = tuple[str, str]  #: type and unit
 
+#: Sample labels that the server stores with the sample, instead of creating a series.
+TRACE_ID, SPAN_ID = "trace_id", "span_id"
+
 
 class ProfileSchema(NamedTuple):
     """What the values of a profile measure. Each sample type becomes one profile type on the server."""

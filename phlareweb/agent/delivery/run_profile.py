@@ -9,9 +9,9 @@ from collections import Counter
 from contextlib import suppress
 from pathlib import Path
 
-from phlareweb.agent.delivery.accumulator import ProfileAccumulator
+from phlareweb.agent.delivery.accumulator import ProfileAccumulator, add_samples
 from phlareweb.agent.delivery.pprof import encode_pprof
-from phlareweb.agent.delivery.profiles import ProcessProfile, ProfileSchema
+from phlareweb.agent.delivery.profiles import SPAN_ID, TRACE_ID, ProcessProfile, ProfileSchema, Samples
 from phlareweb.user_folders import user_cache_folder
 
 #: Distinct samples per saved profile, which bounds the uploader's memory and the file, however long the program runs.
@@ -37,7 +37,7 @@ class RunProfile:
         if schema.name == _MEMORY and schema.is_gauge:
             self._snapshots[process] = profile
         elif schema.name in (_CPU, _MEMORY) or (schema.name == _WALL and not self._has(_CPU)):
-            self._sums.setdefault(schema, ProfileAccumulator(profile.schema, MAX_SAMPLES)).add(profile)
+            self._sums.setdefault(schema, ProfileAccumulator(profile.schema, MAX_SAMPLES)).add(_without_spans(profile))
 
     def time_profile(self) -> ProcessProfile:
         """Return the CPU profile, or the wall-time profile if only wall time was sampled."""
@@ -75,6 +75,14 @@ class RunProfile:
             }
             merged.add(part._replace(samples=samples))
         return merged.profile
+
+
+def _without_spans(profile: ProcessProfile) -> ProcessProfile:
+    """Merge the samples that differ only in their span, which would soon use up ``MAX_SAMPLES``."""
+    merged: Samples = {}
+    for (stack, labels), values in profile.samples.items():
+        add_samples(merged, {(stack, tuple([pair for pair in labels if pair[0] not in (TRACE_ID, SPAN_ID)])): values})
+    return profile._replace(samples=merged)
 
 
 def top_functions(service: str, profile: ProcessProfile) -> list[str]:

@@ -41,23 +41,35 @@ static uintptr_t runtime_address, runtime_size; /* of `_PyRuntime`, which contai
 /* The kernel's encoding of a thread's CPUCLOCK_PROF, which advances in whole ticks. 0 is the calling thread. */
 clockid_t tick_clock_of(pid_t tid) { return (clockid_t)(~(unsigned)tid << 3 | 4); }
 
-static enum caller_state state_of_caller(struct thread *thread) {
-    char path[48] = "/proc/self/task/", text[48] = {0}, *end = path + strlen(path);
-    for (pid_t rest = thread->tid; rest; rest /= 10) end++;
-    strcpy(end, "/syscall");
-    for (pid_t rest = thread->tid; rest; rest /= 10) *--end = (char)('0' + rest % 10);
+bool read_thread_file(pid_t tid, const char *name, char *text, size_t size) {
+    char path[48] = "/proc/self/task/", *end = path + strlen(path);
+    for (pid_t rest = tid; rest; rest /= 10) end++;
+    strcpy(end, name);
+    for (pid_t rest = tid; rest; rest /= 10) *--end = (char)('0' + rest % 10);
     /* libc's wrappers are cancellation points: pthread_cancel would end this thread while it holds the lock. */
     int file = (int)syscall(SYS_openat, AT_FDCWD, path, O_RDONLY | O_CLOEXEC);
-    if (file < 0) return CALLER_UNRELATED;
-    ssize_t size = syscall(SYS_read, file, text, sizeof text - 1);
+    if (file < 0) return false;
+    bool has_text = syscall(SYS_read, file, text, size) > 0;
     syscall(SYS_close, file);
-    if (size <= 0) return CALLER_UNRELATED;
+    return has_text;
+}
 
+enum thread_activity activity_of(pid_t tid) {
+    char text[48] = {0}, *end;
+    if (!read_thread_file(tid, "/syscall", text, sizeof text - 1)) return ACTIVITY_UNKNOWN;
     /* "running", "-1 ..." during a page fault, or the number of a system call and its arguments. */
-    if (text[0] == 'r' || text[0] == '-') return holds_gil(thread->state) ? CALLER_UNRELATED : CALLER_RUNS;
-    if (strtol(text, &end, 10) != SYS_futex) return CALLER_SLEEPS;
-    bool waits_for_gil = strtoul(end, NULL, 16) - runtime_address < runtime_size;
-    return waits_for_gil ? CALLER_UNRELATED : CALLER_WAITS;
+    if (text[0] == 'r' || text[0] == '-') return ACTIVITY_RUNNABLE;
+    if (strtol(text, &end, 10) != SYS_futex) return ACTIVITY_SLEEPS;
+    return strtoul(end, NULL, 16) - runtime_address < runtime_size ? ACTIVITY_WAITS_FOR_GIL : ACTIVITY_WAITS_ON_FUTEX;
+}
+
+static enum caller_state state_of_caller(struct thread *thread) {
+    switch (activity_of(thread->tid)) {
+    case ACTIVITY_RUNNABLE: return holds_gil(thread->state) ? CALLER_UNRELATED : CALLER_RUNS;
+    case ACTIVITY_WAITS_ON_FUTEX: return CALLER_WAITS;
+    case ACTIVITY_SLEEPS: return CALLER_SLEEPS;
+    default: return CALLER_UNRELATED;
+    }
 }
 
 /* Fills `found` with the Python threads that were active most recently. Returns their number. */

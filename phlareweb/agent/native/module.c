@@ -12,6 +12,7 @@ static void reset_after_fork(void) {
     log_reset_after_fork();
     threads_reset_after_fork();
     memory_reset();
+    stalls_stop();
     termination_reset();
 }
 
@@ -30,15 +31,16 @@ static PyObject *take_log(void) {
 FUNCTION(open) {
     static bool has_fork_handler;
     struct layout l;
-    PyObject *variable;
-    if (!PyArg_ParseTuple(arguments, "(iiiiiiiiiiiiii)O", &l.thread_frame, &l.cframe_frame, &l.thread_status,
+    PyObject *labels, *span;
+    if (!PyArg_ParseTuple(arguments, "(iiiiiiiiiiiiii)OO", &l.thread_frame, &l.cframe_frame, &l.thread_status,
                           &l.thread_context, &l.thread_native_id, &l.frame_code, &l.frame_previous,
                           &l.frame_instruction, &l.frame_owner, &l.code_first_line, &l.code_first_traceable,
-                          &l.code_instructions, &l.ascii_data, &l.unicode_data, &variable))
+                          &l.code_instructions, &l.ascii_data, &l.unicode_data, &labels, &span))
         return NULL;
     fingerprint_open(&l);
+    stalls_open(&l);
     if (!has_fork_handler) has_fork_handler = (errno = pthread_atfork(NULL, NULL, reset_after_fork)) == 0;
-    return none_or_os_error(has_fork_handler && log_open() && threads_open() && stacks_open(&l, variable));
+    return none_or_os_error(has_fork_handler && log_open() && threads_open() && stacks_open(&l, labels, span));
 }
 
 FUNCTION(probe) {
@@ -56,6 +58,7 @@ static void stop_recording(void) {
     threads_stop();
     log_unlock();
     wall_stop();
+    stalls_stop();
     request_flush();
 }
 
@@ -106,6 +109,20 @@ FUNCTION(register_thread) {
 
 FUNCTION(stack_fingerprint) {
     return is_recording ? PyLong_FromUnsignedLongLong(stack_fingerprint()) : Py_NewRef(Py_None);
+}
+
+FUNCTION(watch_loop) {
+    long long period_ns;
+    int is_in_callback;
+    if (!PyArg_ParseTuple(arguments, "Lp", &period_ns, &is_in_callback)) return NULL;
+    return PyBool_FromLong(watch_loop(period_ns, is_in_callback));
+}
+
+FUNCTION(unwatch_loop) {
+    long tid = PyLong_AsLong(arguments);
+    if (PyErr_Occurred()) return NULL;
+    unwatch_loop((pid_t)tid);
+    return Py_NewRef(Py_None);
 }
 
 FUNCTION(wait) {
@@ -180,6 +197,8 @@ static PyMethodDef methods[] = {
     METHOD(drain, METH_NOARGS),
     METHOD(register_thread, METH_NOARGS),
     METHOD(stack_fingerprint, METH_NOARGS),
+    METHOD(watch_loop, METH_VARARGS),
+    METHOD(unwatch_loop, METH_O),
     METHOD(wait, METH_O),
     METHOD(terminate, METH_NOARGS),
     METHOD(set_exiting, METH_NOARGS),

@@ -23,6 +23,7 @@
 #define SECOND (1000 * MILLISECOND)
 #define NEVER (3600 * SECOND)
 #define MAX_FRAMES 256
+#define SPAN_SIZE 24
 
 #ifdef __GLIBC__ /* which otherwise calls malloc at a thread's first access */
 #define THREAD_LOCAL __thread __attribute__((tls_model("initial-exec")))
@@ -47,7 +48,7 @@ void reset_to_zero(void *mapping, size_t size);
 /* `events.py` documents the fields of each kind. */
 enum event_kind {
     EVENT_RESET, EVENT_TEXT, EVENT_FUNCTION, EVENT_CPU_TIME, EVENT_CPU, EVENT_CALLER, EVENT_NATIVE, EVENT_WALL,
-    EVENT_ALLOCATION, EVENT_FREE, EVENT_LOCK_WAIT, EVENT_LOCK_HOLD, EVENT_EXCEPTION_TYPE, EVENT_EXCEPTION,
+    EVENT_ALLOCATION, EVENT_FREE, EVENT_LOCK_WAIT, EVENT_LOCK_HOLD, EVENT_EXCEPTION_TYPE, EVENT_EXCEPTION, EVENT_STALL,
 };
 
 struct event {
@@ -55,6 +56,7 @@ struct event {
     uint64_t thread, labels;
     int64_t value, count;
     uint64_t detail;
+    char span[SPAN_SIZE]; /* the trace id and the span id, or zeros */
     char payload[]; /* padded to a multiple of 8 bytes */
 };
 
@@ -81,14 +83,15 @@ struct layout {
     int code_first_line, code_first_traceable, code_instructions, ascii_data, unicode_data;
 };
 
-bool stacks_open(const struct layout *offsets, PyObject *labels_variable);
+bool stacks_open(const struct layout *offsets, PyObject *labels, PyObject *span);
+bool read_memory(uintptr_t address, void *target, size_t size); /* false if the address is invalid */
 void stacks_reset(void); /* forgets all functions; needs the lock */
 void stacks_expire(void);
 bool is_running_python(PyThreadState *state);
 bool holds_gil(PyThreadState *state);
 unsigned long native_id_of(PyThreadState *state);
-/* Appends an event with the labels and at most `depth` frames of `state`, which may be NULL or belong to another
- * thread. Returns NULL if the stack is inconsistent or the log is full. Needs the lock. */
+/* Appends an event with the labels, the span and at most `depth` frames of `state`, which may be NULL or belong to
+ * another thread. Returns NULL if the stack is inconsistent or the log is full. Needs the lock. */
 struct event *log_stack(enum event_kind kind, pid_t thread, PyThreadState *state, int depth);
 
 /* ----------------------------------------------------------------------------------------------------- fingerprint.c */
@@ -145,6 +148,12 @@ void restart_cpu_timers(void);
 extern _Atomic(PyThreadState *) collecting_state; /* of the thread that runs the garbage collector */
 extern int64_t tick_ns;
 
+enum thread_activity {
+    ACTIVITY_UNKNOWN, ACTIVITY_RUNNABLE, ACTIVITY_WAITS_FOR_GIL, ACTIVITY_WAITS_ON_FUTEX, ACTIVITY_SLEEPS,
+};
+
+enum thread_activity activity_of(pid_t tid);
+bool read_thread_file(pid_t tid, const char *name, char *text, size_t size); /* in /proc/self/task */
 clockid_t tick_clock_of(pid_t tid);
 /* The following need the lock, except `unblock_timer_signal`. */
 bool cpu_start(int64_t period_ns);
@@ -164,6 +173,14 @@ int64_t poll_missed_threads(int64_t now); /* returns the mean time until the nex
 
 bool wall_start(int64_t period_ns);
 void wall_stop(void);
+
+/* ---------------------------------------------------------------------------------------------------------- stalls.c */
+
+void stalls_open(const struct layout *offsets);
+/* The following need the GIL, except `stalls_stop` in a fork. */
+bool watch_loop(int64_t poll_period_ns, bool is_caller_in_callback); /* returns whether the watchdog is running */
+void unwatch_loop(pid_t tid);
+void stalls_stop(void);
 
 /* --------------------------------------------------------------------------------------------------------- counted.c */
 

@@ -26,8 +26,8 @@ struct function {
 
 static struct layout layout;
 static pid_t pid;
-static uintptr_t code_type, bitmap_node_type, labels_key;
-static uint32_t labels_hash;
+static uintptr_t code_type, bitmap_node_type;
+static struct variable { uintptr_t key; uint32_t hash; } labels_variable, span_variable;
 static PyThreadState *(*gil_holder)(void); /* Python 3.11 only */
 
 static struct function *functions;
@@ -41,7 +41,7 @@ static uint64_t locations[MAX_FRAMES];
 static char block[BLOCK];
 static uintptr_t block_address;
 
-static bool read_memory(uintptr_t address, void *target, size_t size) {
+bool read_memory(uintptr_t address, void *target, size_t size) {
     struct iovec local = {target, size}, remote = {(void *)address, size};
     return process_vm_readv(pid, &local, 1, &remote, 1, 0) == (ssize_t)size;
 }
@@ -168,12 +168,11 @@ static uintptr_t root_node(uintptr_t context) {
     return context ? read_word(read_word(context + CONTEXT_VARIABLES) + HAMT_ROOT) : 0;
 }
 
-/* Looks up the labels variable in the thread's context, a hash array mapped trie. Returns the value's address, or 0. */
-static uintptr_t read_labels(PyThreadState *state) {
-    uintptr_t node = state ? root_node(read_word((uintptr_t)state + layout.thread_context)) : 0;
+/* Looks up a variable in a context, given the root of its hash array mapped trie. Returns the value's address, or 0. */
+static uintptr_t read_variable(uintptr_t node, struct variable variable) {
     for (int shift = 0; node && shift < 32; shift += 5) {
         char header[BITMAP_NODE_ITEMS];
-        uint32_t index = labels_hash >> shift & 31;
+        uint32_t index = variable.hash >> shift & 31;
         if (!read_memory(node, header, sizeof header)) return 0;
         if (word_at(header, OBJECT_TYPE) != bitmap_node_type) {
             node = read_word(node + ARRAY_NODE_ITEMS + index * sizeof node);
@@ -184,20 +183,32 @@ static uintptr_t read_labels(PyThreadState *state) {
         size_t position = (size_t)__builtin_popcount(bitmap & (bit - 1));
         if (!(bitmap & bit) || !read_memory(node + BITMAP_NODE_ITEMS + position * sizeof item, item, sizeof item))
             return 0;
-        if (item[0]) return item[0] == labels_key ? item[1] : 0;
+        if (item[0]) return item[0] == variable.key ? item[1] : 0;
         node = item[1];
     }
     return 0;
 }
 
+static void read_span(uintptr_t root, char *span) {
+    char bytes[BYTES_DATA + SPAN_SIZE];
+    uintptr_t value = read_variable(root, span_variable);
+    bool is_valid = value && read_memory(value, bytes, sizeof bytes) && word_at(bytes, OBJECT_SIZE) == SPAN_SIZE &&
+                    word_at(bytes, OBJECT_TYPE) == (uintptr_t)&PyBytes_Type;
+    if (is_valid) memcpy(span, bytes + BYTES_DATA, SPAN_SIZE);
+}
+
 struct event *log_stack(enum event_kind kind, pid_t thread, PyThreadState *state, int depth) {
     if (function_count > FUNCTION_SLOTS / 2) stacks_reset();
-    uintptr_t labels = read_labels(state);
+    uintptr_t root = state ? root_node(read_word((uintptr_t)state + layout.thread_context)) : 0;
+    uintptr_t labels = read_variable(root, labels_variable);
+    char span[SPAN_SIZE] = {0};
+    read_span(root, span);
     int count = walk_frames(state, depth);
     if (count < 0 || (count = resolve_frames(count)) < 0) return NULL;
     struct event *event = log_append(kind, thread, count * sizeof *locations);
     if (!event) return NULL;
     memcpy(event->payload, locations, event->payload_size);
+    memcpy(event->span, span, sizeof span);
     event->labels = labels;
     return event;
 }
@@ -230,7 +241,12 @@ void stacks_expire(void) {
     if (++drains >= DRAINS_PER_RESET) stacks_reset();
 }
 
-bool stacks_open(const struct layout *offsets, PyObject *labels_variable) {
+static struct variable variable_of(PyObject *variable) {
+    Py_hash_t hash = PyObject_Hash(variable);
+    return (struct variable){(uintptr_t)Py_NewRef(variable), (uint32_t)hash ^ (uint32_t)((uint64_t)hash >> 32)};
+}
+
+bool stacks_open(const struct layout *offsets, PyObject *labels, PyObject *span) {
     PyObject *(*new_context)(void) = dlsym(RTLD_DEFAULT, "PyContext_New");
     layout = *offsets;
     pid = getpid();
@@ -239,12 +255,11 @@ bool stacks_open(const struct layout *offsets, PyObject *labels_variable) {
     if (!new_context || !code_type || (layout.thread_status < 0 && !gil_holder)) return errno = ENOSYS, false;
     if (!functions && !(functions = map_zeroed(FUNCTION_SLOTS * sizeof *functions))) return false;
 
-    Py_hash_t hash = PyObject_Hash(labels_variable);
-    labels_hash = (uint32_t)hash ^ (uint32_t)((uint64_t)hash >> 32);
-    labels_key = (uintptr_t)Py_NewRef(labels_variable);
+    labels_variable = variable_of(labels);
+    span_variable = variable_of(span);
     PyObject *empty = new_context();
     if (!empty) return errno = ENOMEM, false;
     bitmap_node_type = read_word(root_node((uintptr_t)empty) + OBJECT_TYPE);
     Py_DECREF(empty);
-    return read_word(labels_key + OBJECT_TYPE) != 0; /* a seccomp filter may deny process_vm_readv */
+    return read_word(labels_variable.key + OBJECT_TYPE) != 0; /* a seccomp filter may deny process_vm_readv */
 }

@@ -1,0 +1,56 @@
+"""The ids of the current OpenTelemetry span.
+
+Ids are unbounded, so they are not part of ``ActiveLabels``. They have their own context variable, whose value the C
+extension copies into each sample. The server stores them with the sample and creates no series for them.
+"""
+
+from __future__ import annotations
+
+import sys
+from contextvars import ContextVar
+from functools import wraps
+from typing import Any
+
+from phlareweb.agent.delivery.profiles import SPAN_ID, TRACE_ID, LabelPairs
+
+MODULE = "opentelemetry.context.contextvars_context"
+
+NO_SPAN = bytes(24)
+#: The 16 bytes of the trace id, followed by the 8 bytes of the span id.
+current_span: ContextVar[bytes] = ContextVar("phlare_span", default=NO_SPAN)
+
+
+def span_labels(span: bytes) -> LabelPairs:
+    """Return the sample labels for a value of :data:`current_span`."""
+    return () if span == NO_SPAN else ((TRACE_ID, span[:16].hex()), (SPAN_ID, span[16:].hex()))
+
+
+def follow_spans(module: Any) -> None:
+    """Update :data:`current_span` whenever OpenTelemetry's current context changes.
+
+    A span processor could not do this: it sees spans start and end, but not where they are current.
+    """
+    runtime = module.ContextVarsRuntimeContext
+    original_attach, original_detach = runtime.attach, runtime.detach
+
+    @wraps(original_attach)
+    def attach(self: Any, context: Any) -> Any:
+        token = original_attach(self, context)
+        current_span.set(_span_of(context))
+        return token
+
+    @wraps(original_detach)
+    def detach(self: Any, token: Any) -> None:
+        original_detach(self, token)
+        current_span.set(_span_of(self.get_current()))
+
+    runtime.attach, runtime.detach = attach, detach
+
+
+def _span_of(context: Any) -> bytes:
+    """Return the ids of a context's span. A trace that is not sampled has none, because no backend stores it."""
+    try:
+        span = sys.modules["opentelemetry.trace"].get_current_span(context).get_span_context()
+        return int.to_bytes(span.trace_id << 64 | span.span_id, 24) if span.trace_flags.sampled else NO_SPAN
+    except Exception:  # the program uses contexts without traces, or a test has mocked the span
+        return NO_SPAN

@@ -1,0 +1,84 @@
+"""Decides which of the long event-loop callbacks that the watchdog sampled are stalls."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from enum import IntEnum
+
+from phlareweb.agent.delivery.profiles import Samples
+from phlareweb.agent.schemas import GARBAGE_COLLECTION, WAITING_FOR_GIL, SampleKey, add_sample
+
+#: The watchdog polls this many times per threshold.
+POLLS_PER_THRESHOLD = 4
+_IMPORT_FILE = "<frozen importlib._bootstrap>"
+_CALL_LABELS = ("route", "queue")
+
+
+class StallCause(IntEnum):
+    """What kept a callback from returning, at the time of a sample."""
+
+    CODE = 0  #: its own code, running or waiting
+    GARBAGE_COLLECTION = 1  #: in any thread
+    GIL = 2  #: another thread held the GIL
+
+
+_CAUSE_FRAMES = {StallCause.GARBAGE_COLLECTION: (GARBAGE_COLLECTION,), StallCause.GIL: (WAITING_FOR_GIL,)}
+
+
+@dataclass(slots=True)
+class _Callback:
+    number: int
+    blocked_ns: int = 0
+    unreported: Samples = field(default_factory=dict)
+    is_counted: bool = False
+    is_startup: bool = False
+
+
+class StallDetector:
+    """Reports the samples of each callback that has blocked its loop for at least the threshold."""
+
+    def __init__(self, threshold_ns: int) -> None:
+        self._threshold_ns = threshold_ns
+        self._running: dict[int, _Callback] = {}  #: the callback that was sampled last, by thread
+        self._samples: Samples = {}
+
+    def add_sample(self, thread: int, number: int, key: SampleKey, cause: int, blocked_ns: int) -> None:
+        """Add the time for which a callback has blocked since its last sample. ``number`` identifies the callback."""
+        if (callback := self._running.get(thread)) is None or callback.number != number:
+            self.end_thread(thread)
+            callback = self._running[thread] = _Callback(number)
+        callback.blocked_ns += blocked_ns
+        callback.is_startup = callback.is_startup or _imports_outside_call(key)
+        add_sample(callback.unreported, (_CAUSE_FRAMES.get(StallCause(cause), ()) + key[0], key[1]), blocked_ns, 0)
+
+    def end_thread(self, thread: int) -> None:
+        """Finish the thread's last callback."""
+        if (callback := self._running.pop(thread, None)) is not None:
+            self._report(callback)
+
+    def take(self) -> Samples:
+        """Return the time and the number of stalls since the last call, including the time of unfinished stalls."""
+        for callback in self._running.values():
+            self._report(callback)
+        samples, self._samples = self._samples, {}
+        return samples
+
+    def _report(self, callback: _Callback) -> None:
+        if callback.blocked_ns < self._threshold_ns:
+            return
+        samples, callback.unreported = callback.unreported, {}
+        if callback.is_startup:
+            return
+        if not callback.is_counted:
+            callback.is_counted = True
+            # On average, the callback ran for half a period before its first poll and after its last one.
+            longest = max(samples, key=lambda key: samples[key][0])
+            add_sample(samples, longest, self._threshold_ns // POLLS_PER_THRESHOLD, 1)
+        for key, values in samples.items():
+            add_sample(self._samples, key, *values)
+
+
+def _imports_outside_call(key: SampleKey) -> bool:
+    """Return whether a sample looks like start-up. Servers such as uvicorn import the application inside the loop."""
+    stack, labels = key
+    return not any(name in _CALL_LABELS for name, _ in labels) and any(file == _IMPORT_FILE for _, file, _ in stack)

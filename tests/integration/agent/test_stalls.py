@@ -1,0 +1,49 @@
+"""Callbacks that block an event loop are reported as stalls, and nothing else is."""
+
+from __future__ import annotations
+
+import sys
+from collections import Counter
+
+import pytest
+
+from tests.integration.agent.receiver import ProfileReceiver, run
+from tests.integration.agent.test_behaviour import PYTHONS
+from tests.support.cluster.cluster import wait_for
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+
+
+@pytest.mark.parametrize("start", ["phlare run", "after importing uvloop"])
+def test_a_blocking_call_in_one_request_of_50_is_the_top_row(receiver: ProfileReceiver, start: str) -> None:
+    if start == "phlare run":
+        done = receiver.profile([sys.executable, "loops.py", "blocked", "asyncio"])
+    else:
+        code = f"import uvloop, loops, phlareweb.agent as agent; agent.start('late', {receiver.url!r})"
+        done = run([sys.executable, "-c", f"{code}; uvloop.run(loops.blocked())"])
+    wait_for(lambda: receiver.total("calls") == 150, 30, f"all requests arrive; {done.stderr}")
+
+    rows: Counter[tuple[str, str | None]] = Counter()
+    for sample in receiver.select("stall"):
+        rows[sample.functions[0], sample.labels.get("route")] += sample.value
+    top, nanoseconds = rows.most_common(1)[0]
+    assert top == ("read_legacy_database", "/items/{number:int}")
+    assert nanoseconds / 1e9 == pytest.approx(float(done.stdout), rel=0.35)
+    assert receiver.total("stalls") == 3
+
+
+@pytest.mark.parametrize(("python", "loop"), [(sys.executable, "uvloop"), *[(one, "asyncio") for one in PYTHONS[1:]]])
+def test_code_garbage_collection_and_the_gil_are_told_apart(receiver: ProfileReceiver, python: str, loop: str) -> None:
+    receiver.profile([python, "loops.py", "causes", loop])
+    wait_for(lambda: receiver.total("stalls") >= 4, 30, "four stalls arrive")
+
+    for function in ("compute", "read_legacy_database", "[garbage collection]", "[waiting for the GIL]"):
+        assert 0.1 <= receiver.total("stall", function) / 1e9 <= 0.45, function
+
+
+@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
+def test_an_idle_saturated_or_stopped_loop_has_no_stall(receiver: ProfileReceiver, loop: str) -> None:
+    receiver.profile([sys.executable, "loops.py", "healthy", loop])
+    wait_for(lambda: receiver.total("wall", "run") > 0 and receiver.cpu_seconds() > 0.4, 30, "the samples arrive")
+
+    assert receiver.select("stall") == []
