@@ -60,10 +60,13 @@ def collect_garbage():
 
 
 def generated_code():
-    """The code is freed before its samples are decoded."""
-    for name in ("größe", "计算", "𠮷"):
+    """The code is freed before its samples are decoded.
+
+    The functions differ in size: the sampler cannot tell equal-sized code apart if all its addresses are reused.
+    """
+    for size, name in enumerate(("größe", "计算", "𠮷"), 1):
         end = time.thread_time() + 0.1
-        source = f"def {name}():\n    while clock() < end:\n        sum(range(20000))\n{name}()"
+        source = f"def {name}():\n    while clock() < end:\n        sum(range(20000)){' + end' * size}\n{name}()"
         exec(source, {"clock": time.thread_time, "end": end})
         gc.collect()
 
