@@ -42,7 +42,7 @@ def merged() -> list[Merged]:
 
 @pytest.fixture
 def week(scene: Scene, merged: list[Merged]) -> Scene:
-    """Return the scene with six compacted days. Each day has one pod's profiles, and the versions alternate."""
+    """Return the scene with six compacted days, whose profiles alternate between two versions."""
     scene.now_ns = START_NS + 9 * NS_PER_DAY
     if merged:
         [made] = merged
