@@ -20,6 +20,9 @@ QUERIES: Final = ProfileType("sql", "queries", "count", "", "")
 QUERY_DURATION: Final = ProfileType("sql", "duration", "nanoseconds", "", "")
 STALL_TIME: Final = ProfileType("stalls", "stall", "nanoseconds", "", "")
 STALLS: Final = ProfileType("stalls", "stalls", "count", "", "")
+#: The type that each of these profiles is usually queried by, and their names. None is a service's default type.
+MAIN_COUNTS: Final = (CALLS, QUERIES, STALL_TIME)
+COUNT_NAMES: Final = frozenset(one.name for one in MAIN_COUNTS)
 
 LABEL_ROUTE: Final = "route"
 LABEL_ENDPOINT: Final = "endpoint"  #: the route, as Datadog's profilers name it
@@ -45,7 +48,7 @@ class Handler(NamedTuple):
 WHOLE_SERVICE: Final = Handler("", "")
 
 
-def handler_of(labels: Mapping[str, str], counted: Container[Handler] | None = None) -> Handler | None:
+def handler_of(labels: Mapping[str, str], counted: Container[Handler | None] | None = None) -> Handler | None:
     """Return the handler of a series, or None for samples outside any call.
 
     Profilers also put the names of asyncio tasks into the ``task`` label. If ``counted`` is given, a task is therefore

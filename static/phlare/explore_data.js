@@ -6,6 +6,7 @@ import { parseSelector, quoted } from './selector.js';
 
 const LIST = new Intl.ListFormat('en-GB');
 const PREFERRED_TYPES = ['process_cpu:cpu:', 'process_cpu:', 'wall:wall:', 'wall:', 'memory:inuse_space:', 'memory:'];
+const COUNT_TYPES = /^(calls|sql|stalls):/;
 
 /** Group profile types by service. @returns Map of service -> Set of type ids, sorted by name */
 export function servicesOf(series) {
@@ -31,8 +32,8 @@ export function typesOf(services, query) {
   return [...new Set(own ?? [...services.values()].flatMap((types) => [...types]))].sort();
 }
 
-/** Sort profile types with the most commonly used first. */
-export const byPreference = (types) => [...new Set([...PREFERRED_TYPES.flatMap((start) => types.filter((id) => id.startsWith(start))), ...types])];
+/** Sort profile types with the most commonly used first, and counts of calls, queries and stalls last. */
+export const byPreference = (types) => [...new Set([...PREFERRED_TYPES.flatMap((start) => types.filter((id) => id.startsWith(start))), ...types.filter((id) => !COUNT_TYPES.test(id)), ...types])];
 
 /** The initial profile type. */
 export const preferredType = (types) => byPreference(types)[0] ?? '';

@@ -19,6 +19,7 @@ from msgspec import Meta
 
 from ingest.api.mcp.text import CUT, DEFAULT_BYTES, LEAST_BYTES, MOST_BYTES, shown
 from ingest.api.sources import check_complete
+from ingest.profiles.calls import COUNT_NAMES, MAIN_COUNTS
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.labels.selector import Matcher, parse_selector, selector_text
@@ -242,7 +243,8 @@ def _nothing_there(selection: Selection) -> str:
     )
 
 
-def _type_priority(one: ProfileType) -> tuple[bool, bool, bool, str]:
-    """Sort key for profile types: CPU time, other time, memory in use, then the rest."""
-    is_time = one.sample_unit == "nanoseconds"
-    return not (is_time and one.sample_type == "cpu"), not is_time, one.sample_type != "inuse_space", one.id
+def _type_priority(one: ProfileType) -> tuple[bool | str, ...]:
+    """Sort key for profile types: CPU time, other time, memory in use, the rest, and counts of calls last."""
+    is_time = one.sample_unit == "nanoseconds" and one.name not in COUNT_NAMES
+    is_cpu, is_in_use = is_time and one.sample_type == "cpu", one.sample_type == "inuse_space"
+    return not is_cpu, not is_time, not is_in_use, one.name in COUNT_NAMES, one not in MAIN_COUNTS, one.id

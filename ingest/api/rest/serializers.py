@@ -33,6 +33,7 @@ _MAX_VALUE = 2**63 - 1
 _ORIGIN = re.compile(rf"\A(?:{'|'.join(OriginKind)}):.", re.DOTALL)
 _PROFILE_ID = re.compile(r"\A(?:[0-9a-f]{8}-(?:[0-9a-f]{4}-){3}[0-9a-f]{12}|[0-9a-f]{32})\Z", re.ASCII | re.IGNORECASE)
 _SPAN_ID = re.compile(r"\A(?!0{16})[0-9a-f]{16}\Z", re.ASCII | re.IGNORECASE)
+_TRACE_ID = re.compile(r"\A(?!0+\Z)(?:[0-9a-f]{16}){1,2}\Z", re.ASCII | re.IGNORECASE)
 
 
 def _many(child: serializers.Field, help_text: str) -> serializers.ListField:
@@ -146,6 +147,10 @@ class SampleQuery(ProfileQuery):
         serializers.RegexField(_SPAN_ID, error_messages={"invalid": "must be 16 hex digits, not all zero."}),
         "Only samples of these spans.",
     )
+    trace = _many(
+        serializers.RegexField(_TRACE_ID, error_messages={"invalid": "must be 32 or 16 hex digits, not all zero."}),
+        "Only samples of these traces. A 64-bit id is padded with leading zeros.",
+    )
     min_value = CountField(
         required=False,
         min_value=0,
@@ -165,6 +170,7 @@ class SampleQuery(ProfileQuery):
         attrs["choice"] = SampleFilter(
             profile_ids=tuple(sorted({bytes.fromhex(text.replace("-", "")) for text in attrs["profile_id"]})),
             spans=tuple(sorted({int(text, 16) for text in attrs["span"]})),
+            traces=tuple(sorted({bytes.fromhex(text.zfill(32)) for text in attrs["trace"]})),
             call_site=tuple(attrs["call_site"]),
             band=_band(attrs),
         )

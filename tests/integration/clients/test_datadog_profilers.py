@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from ingest.api.http.form import read_parts
+from ingest.profiles.calls import CALLS
 from ingest.profiles.formats.unpack import unpack
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Rejection
@@ -206,6 +207,9 @@ def test_function_values_are_close_to_the_measured_work(ran: Run) -> None:
         # Profilers estimate from samples. For the other types, the function has nearly the whole value.
         expected = did.get(profile_type, totals["total"])
         assert totals.get(function, 0) == pytest.approx(expected, rel=0.5), profile_type
+    if requests := ran.did.get("requests"):
+        assert ran.program.totals(CALLS.id, endpoint="GET /count") == {"total": requests, "GET /count": requests}
+        assert ran.program.totals(CPU, endpoint="GET /count")["total"] == pytest.approx(did[CPU], rel=0.5)
 
 
 def test_tags_become_labels(ran: Run) -> None:

@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from ingest.profiles.budget import check_json_values
+from ingest.profiles.calls import CALLS
 from ingest.profiles.formats.app_name import AppName
 from ingest.profiles.formats.converted import ConvertedProfile
+from ingest.profiles.formats.datadog.endpoint_counts import calls_profile
 from ingest.profiles.formats.datadog.profiles import convert_file
+from ingest.profiles.formats.datadog.sample_types import CPU
 from ingest.profiles.formats.datadog.upload import DatadogUpload, read_upload
 from ingest.profiles.formats.errors import ConversionError
 from ingest.profiles.formats.jfr.convert import convert_jfr
@@ -15,6 +18,8 @@ from ingest.profiles.formats.parameters import DEFAULT_SAMPLE_RATE, IngestParame
 from ingest.profiles.formats.unpack import unpack
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
+from ingest.profiles.pprof.decode import decode_pprof
+from ingest.profiles.pprof.wire_kernels import DURATION_NANOS, TIME_NANOS
 from ingest.profiles.reasons import Reason, Rejection
 
 _RECORDING = b"FLR\0"
@@ -33,7 +38,8 @@ def convert_upload(
             return Rejection(Reason.NO_PROFILES, "The form has no profile. Attach a pprof file or a JFR recording.")
         # Decompress all files first, so that a form over its size budget is rejected before any conversion.
         files = [(name, unpack(content, limits)) for name, content in upload.files]
-        return [one for name, plain in files for one in _convert(name, plain, upload, limits)]
+        profiles = [one for name, plain in files for one in _convert(name, plain, upload, limits)]
+        return [*profiles, *_calls(profiles, upload)]
     except ConversionError as error:
         return error.rejection
 
@@ -45,6 +51,24 @@ def _convert(name: str, plain: bytes, upload: DatadogUpload, limits: Limits) -> 
         return [ConvertedProfile(_labels(dict(one.labels), upload), one.pprof, one.dropped) for one in converted]
     messages = convert_file(plain, name, upload)
     return [ConvertedProfile(_labels({LABEL_NAME: family.name}, upload), message) for family, message in messages]
+
+
+def _calls(profiles: Sequence[ConvertedProfile], upload: DatadogUpload) -> list[ConvertedProfile]:
+    """Return the upload's endpoint counts as a profile with the time of its CPU profile, so that every range has both
+    or neither.
+
+    The endpoints of the ddtrace-based versions of ``phlareweb.agent`` are names of label sets, and are not counted.
+    """
+    cpu = next((one for one in profiles if (LABEL_NAME, CPU.name) in one.labels), None)
+    if cpu is None or not upload.endpoint_counts or upload.label_sets is not None:
+        return []
+    decoded = decode_pprof(cpu.pprof)
+    if isinstance(decoded, Rejection):
+        raise ConversionError(decoded)
+    message = calls_profile(
+        upload.endpoint_counts, int(decoded.header[TIME_NANOS]), int(decoded.header[DURATION_NANOS])
+    )
+    return [ConvertedProfile(_labels({LABEL_NAME: CALLS.name}, upload), message)]
 
 
 def _labels(own: Mapping[str, str], upload: DatadogUpload) -> tuple[tuple[str, str], ...]:

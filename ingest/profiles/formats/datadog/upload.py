@@ -51,6 +51,7 @@ _SESSION_DIGITS: Final = 16
 #: Up to a day. As nanoseconds, a hundred thousand of them still fit into int64.
 _Microseconds = Annotated[int, msgspec.Meta(ge=0, le=86_400_000_000)]
 _Threads = Annotated[dict[str, tuple[_Microseconds, _Microseconds]], msgspec.Meta(max_length=100_000)]
+_Counts = Annotated[dict[str, Annotated[int, msgspec.Meta(ge=0, le=1 << 40)]], msgspec.Meta(max_length=100_000)]
 
 
 class _Event(msgspec.Struct):
@@ -61,6 +62,7 @@ class _Event(msgspec.Struct):
     custom_attributes: list[str] | None = None
     label_sets: dict[str, dict[str, str]] | None = None
     short_threads: _Threads | None = None
+    endpoint_counts: _Counts | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +79,8 @@ class DatadogUpload:
     label_sets: Mapping[str, Mapping[str, str]] | None = None
     #: Also from that agent: CPU time and lifetime in microseconds, by name, of the threads that started and ended.
     short_threads: Mapping[str, tuple[int, int]] = field(default_factory=dict)
+    #: Completed requests by endpoint. The tracer counts them, so they are absent if tracing is off.
+    endpoint_counts: Mapping[str, int] = field(default_factory=dict)
 
 
 def read_upload(parts: Sequence[tuple[str, bytes]], now_ns: int) -> DatadogUpload:
@@ -95,6 +99,7 @@ def read_upload(parts: Sequence[tuple[str, bytes]], now_ns: int) -> DatadogUploa
         files=tuple([one for one in files if PurePath(one[0]).suffix in _PROFILE_ENDINGS]),
         label_sets=metadata.label_sets,
         short_threads=metadata.short_threads or {},
+        endpoint_counts={name: count for name, count in (metadata.endpoint_counts or {}).items() if name and count},
     )
 
 

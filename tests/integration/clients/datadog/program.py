@@ -10,6 +10,8 @@ import sys
 import threading
 import time
 
+from ddtrace.trace import tracer
+
 KEPT: list[bytes] = []
 LOCK = threading.Lock()
 
@@ -40,16 +42,18 @@ def main() -> None:
     waiting = [threading.Thread(target=wait_in_turn, args=(deadline,), name=f"waiting-{n}") for n in range(2)]
     for thread in waiting:
         thread.start()
-    counted_ns = 0
+    counted_ns = requests = 0
     while time.monotonic() < deadline:
-        began_ns = time.thread_time_ns()
-        count_to(2_000_000)
-        counted_ns += time.thread_time_ns() - began_ns
+        with tracer.trace("request", resource="GET /count", span_type="web"):
+            began_ns = time.thread_time_ns()
+            count_to(2_000_000)
+            counted_ns += time.thread_time_ns() - began_ns
+        requests += 1
         keep()
         time.sleep(0.01)
     for thread in waiting:
         thread.join()
-    print(json.dumps({"counted_ns": counted_ns, "kept_bytes": sum(map(len, KEPT))}))
+    print(json.dumps({"counted_ns": counted_ns, "requests": requests, "kept_bytes": sum(map(len, KEPT))}))
 
 
 if __name__ == "__main__":

@@ -268,3 +268,15 @@ def test_a_program_that_did_nothing_sends_an_empty_profile() -> None:
     [one] = converted(event(), ("p.pprof", file))
     assert dict(one.labels)["__name__"] == "process_cpu"
     assert not profile_of(one).sample
+
+
+def test_endpoint_counts_become_a_calls_profile_with_the_time_of_the_cpu_profile() -> None:
+    file = "profile.pprof", Profile([Sample(STACK, (5,))], types=(("cpu-time", "nanoseconds"),)).encode()
+    profiles = converted(event(endpoint_counts={"GET /cart": 7, "GET /": 2, "unused": 0}), file)
+
+    assert totals_of(profiles)["calls:calls:count::"] == 9
+    cpu, calls = map(profile_of, profiles)
+    assert (calls.time_nanos, calls.duration_nanos) == (cpu.time_nanos, cpu.duration_nanos)
+    texts = calls.string_table
+    counts = {(texts[label.key], texts[label.str]): one.value[0] for one in calls.sample for label in one.label}
+    assert counts == {("endpoint", "GET /cart"): 7, ("endpoint", "GET /"): 2}

@@ -1,0 +1,71 @@
+"""Counts of calls and trace ids pass through the same storage as any profile."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from ingest.api.proto import push_pb2
+from ingest.profiles.calls import CALLS
+from ingest.profiles.stacks.columns import Labels
+from tests.support.comparing.traffic import CPU, Route, Traffic
+from tests.support.model.deployment import INGESTERS
+from tests.support.model.in_process import InProcessDeployment, in_process
+from tests.support.model.workload import DAY_MS, HOUR_MS
+from tests.support.profiles.pprof_model import Profile, Sample
+
+pytestmark = pytest.mark.django_db
+
+START_MS = 20_000 * DAY_MS
+
+
+def push(deployment: InProcessDeployment, profiles: Sequence[tuple[Labels, bytes]]) -> None:
+    request = push_pb2.PushRequest()
+    for labels, data in profiles:
+        pairs = [{"name": name, "value": value} for name, value in labels]
+        request.series.add(labels=pairs).samples.add(raw_profile=data)
+    deployment.push(request.SerializeToString())
+
+
+def get(deployment: InProcessDeployment, path: str, **parameters: object) -> Any:
+    return json.loads(deployment.get(f"/api/v1/{path}", {"from": START_MS, "until": START_MS + HOUR_MS, **parameters}))
+
+
+def test_counts_are_selected_deduplicated_rolled_up_and_expired(tmp_path: Path) -> None:
+    routes = [Route("/cart", 2, 20), Route("/search", 0.5, 90)]
+    traffic = Traffic(START_MS).run((5, 300), routes, pod="a").run((70, 200), routes, pod="b")
+    every, of_b = len(traffic.ledger), len(traffic.calls("/cart", '{pod="b"}'))
+    with in_process(tmp_path, START_MS + HOUR_MS) as deployment:
+
+        def counts() -> list[int]:
+            selectors = '{service_name="shop"}', '{pod="b", route="/cart"}'
+            return [get(deployment, "flamegraph", profile_type=CALLS.id, query=one)["total"] for one in selectors]
+
+        push(deployment, traffic.profiles)
+        deployment.flush(INGESTERS[0], evict=True)
+        push(deployment, traffic.profiles[:20])
+        assert counts() == [every, of_b]
+        for ingester in INGESTERS:
+            deployment.flush(ingester, evict=True)
+        deployment.wait_until_due(START_MS + 2 * DAY_MS)
+        deployment.compact()
+        assert counts() == [every, of_b]
+        deployment.expire(START_MS + DAY_MS)
+        assert counts() == [every, 0]  # roll-ups outlive the blocks, but have neither label
+
+
+def test_a_trace_is_selected_without_a_series_of_its_own(tmp_path: Path) -> None:
+    traces = {"ab" * 16: 3, "0" * 16 + "cd" * 8: 40, "ef" * 16: 500}
+    samples = [Sample((("work", "a.py", 1),), (value,), (("trace_id", one),)) for one, value in traces.items()]
+    labels = (("__name__", CPU.name), ("service_name", "shop"))
+    with in_process(tmp_path, START_MS + HOUR_MS) as deployment:
+        push(deployment, [(labels, Profile(samples, time_ns=(START_MS + 1000) * 10**6).encode())])
+        assert len(get(deployment, "series")["series"]) == 1
+        for ingester in INGESTERS:  # from heads, then from heads and blocks, then from blocks
+            deployment.flush(ingester, evict=True)
+            chosen = "AB" * 16, "cd" * 8, "12" * 16
+            assert [get(deployment, "top", profile_type=CPU.id, trace=one)["total"] for one in chosen] == [3, 40, 0]
