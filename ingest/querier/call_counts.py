@@ -32,7 +32,7 @@ from ingest.profiles.stacks.columns import Labels
 from ingest.promql.evaluate import Range
 from ingest.promql.series import F64
 from ingest.querier.call_coverage import HandlerSteps, Mask, covered_by_metric, covered_by_profile
-from ingest.querier.call_metric import CallMetric, CounterSource
+from ingest.querier.call_metric import MIN_STEP_MS, CallMetric, CounterSource
 from ingest.querier.service import Querier
 from ingest.querier.tenants import together
 from ingest.querier.types import QueryRejectedError, QueryResult, Selection
@@ -106,7 +106,8 @@ class CallCounts:
         """Return the calls per process, handler and step, with the totals of ``sel.profile_type`` and of ``also``.
 
         The profile types must be additive. ``by`` names process labels that the series must have, such as the release
-        label. Steps should be longer than the interval between profiles. Raises QueryRejectedError and
+        label. Steps should be longer than the interval between profiles; for a counter they are at least two minutes.
+        Raises QueryRejectedError and
         UnavailableError.
         """
         start_ms, end_ms = self._querier.bounds(sel)
@@ -139,7 +140,9 @@ class CallCounts:
         return replace(reader.empty, source=CallSource.PROFILE, series=series, process_labels=tuple(process_labels))
 
     def _from_metric(self, reader: _Reader, by: Sequence[str], also: Sequence[ProfileType]) -> CountedCalls | None:
-        sel, empty = reader.sel, reader.empty
+        sel = reader.sel
+        length_ms = sel.end_ms - sel.start_ms + 1
+        empty = reader.empty = replace(reader.empty, step_ms=min(max(reader.empty.step_ms, MIN_STEP_MS), length_ms))
         counters = parse_call_metrics(self._limits_of(sel.tenants[0]).call_metrics)
         if isinstance(counters, Rejection) or not counters:
             return None

@@ -21,8 +21,8 @@ from ingest.time_units import MS_PER_MINUTE, MS_PER_SECOND
 
 #: For a label of profiles, the label that stands in for it in a metric that lacks it.
 _ALIASES: Final = {LABEL_SERVICE_NAME: "job", LABEL_ROUTE: "http_route"}
-#: Shortest window of a rate. It contains two samples at OpenTelemetry's default export interval of one minute.
-_MIN_WINDOW_MS: Final = 2 * MS_PER_MINUTE
+#: Shortest step. It contains two samples and two profiles if both are sent once a minute.
+MIN_STEP_MS: Final = 2 * MS_PER_MINUTE
 
 
 class CounterSource(SeriesSource, Protocol):
@@ -70,7 +70,7 @@ class CallMetric:
         Raises QueryRejectedError if the query exceeds a limit.
         """
         by = ", ".join(sorted(set(self.names.values())))
-        query = f"sum by ({by}) (rate({selector_text(self.matchers)}[{max(steps.step_ms, _MIN_WINDOW_MS)}ms]))"
+        query = f"sum by ({by}) (rate({selector_text(self.matchers)}[{steps.step_ms}ms]))"
         try:
             rates = Evaluator(self.source, steps).evaluate(parse(query))
         except QueryError as error:

@@ -5,13 +5,17 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from pathlib import Path
+from statistics import fmean
 from typing import Any
 
 import pytest
 
+from ingest.api.mcp.arguments import Caller
+from ingest.api.mcp.calls import CostPerCall, cost_per_call
 from ingest.api.proto import push_pb2
 from ingest.profiles.calls import CALLS
 from ingest.profiles.stacks.columns import Labels
+from ingest.profiles.tenant import DEFAULT_TENANT
 from tests.support.comparing.traffic import CPU, Route, Traffic
 from tests.support.model.deployment import INGESTERS
 from tests.support.model.in_process import InProcessDeployment, in_process
@@ -69,3 +73,22 @@ def test_a_trace_is_selected_without_a_series_of_its_own(tmp_path: Path) -> None
             deployment.flush(ingester, evict=True)
             chosen = "AB" * 16, "cd" * 8, "12" * 16
             assert [get(deployment, "top", profile_type=CPU.id, trace=one)["total"] for one in chosen] == [3, 40, 0]
+
+
+def test_the_mcp_table_equals_the_ledger_and_leaves_out_a_pod_without_counts(tmp_path: Path) -> None:
+    traffic = Traffic(START_MS).run((5, 900), [Route("/cart", 2, 21, 30, 3)], pod="a", version="1.4")
+    traffic.run((900, 1800), [Route("/cart", 1, 38, 30, 41)], pod="b", version="1.5")
+    traffic.run((300, 600), [Route("/cart", 1, 500)], (0, 0), pod="old", version="1.4")
+    with in_process(tmp_path, START_MS + HOUR_MS) as deployment:
+        push(deployment, traffic.profiles)
+        lines = cost_per_call(
+            Caller((DEFAULT_TENANT,), False, "", deployment.now_ns()), CostPerCall(service="shop")
+        ).lines
+    before, after, both = (
+        fmean(one.cpu_ms for one in traffic.calls("/cart", f'{{pod=~"{pods}"}}')) for pods in ("a", "b", "a|b")
+    )
+    name, rate, cpu, waiting, _, change = lines[-1].split(" | ")
+    assert (name, cpu, waiting) == ("route=/cart", f"{both:.3g} ms", "30 ms")
+    assert float(rate) == pytest.approx((2 * 595 + 900) / 1495, rel=0.07)
+    assert change == f"{before:.3g} ms → {after:.3g} ms, 3 → 41 queries"
+    assert "without call counts (pod=old version=1.4)" in lines[1]

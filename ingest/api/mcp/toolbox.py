@@ -11,6 +11,7 @@ import msgspec
 import structlog
 
 from ingest.api.mcp.arguments import Caller, FunctionArguments, ToolArguments, ToolError
+from ingest.api.mcp.calls import CostPerCall, cost_per_call
 from ingest.api.mcp.comparison import Compare, compare
 from ingest.api.mcp.functions import TopFunctions, function_lines, function_neighbors, top_functions
 from ingest.api.mcp.history import FunctionHistory, function_history
@@ -61,6 +62,14 @@ TOOLS: Final = (
         "and base='version=\"1.4.0\"'.",
         Compare,
         compare,
+    ),
+    Tool(
+        "cost_per_call",
+        "Cost per request or task",
+        "Lists the routes and tasks of a service: calls per second, CPU time, waiting and SQL queries per call, and "
+        "the change since the last release. Answers: which route is expensive, and is it slower or called more often?",
+        CostPerCall,
+        cost_per_call,
     ),
     Tool(
         "top_functions",

@@ -1,0 +1,68 @@
+"""The ``cost_per_call`` tool: what one request or task of a service takes."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from msgspec import Meta
+
+from ingest.api.mcp.arguments import (
+    Caller,
+    RangeArguments,
+    ToolError,
+    complete,
+    explore_link,
+    matchers_of,
+    range_ms,
+    span,
+    typed,
+)
+from ingest.api.mcp.text import TextBuilder, shown
+from ingest.profiles.call_rows import ROUGH_NOTE
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.labels.selector import selector_text
+from ingest.querier.types import Selection
+from ingest.text.units import share
+from ingest.wiring import processes
+from ingest.wiring.calls import get_call_costs
+
+#: Notes contain label values, so they are escaped like names, but may be longer.
+_NOTE_CHARS = 600
+
+
+class CostPerCall(RangeArguments, kw_only=True):
+    """The arguments of ``cost_per_call``."""
+
+    service: Annotated[
+        str, Meta(description='Name of the service, optionally with labels: `checkout` or `checkout{env="prod"}`.')
+    ]
+
+
+def cost_per_call(caller: Caller, args: CostPerCall) -> TextBuilder:
+    """Return a line for each route and task."""
+    matchers = matchers_of(args.service)
+    if not any((one.name, one.op) == (LABEL_SERVICE_NAME, "=") for one in matchers):
+        raise ToolError("Name one service, as list_services gives it.")
+    sel = Selection(caller.tenants, matchers, None, *range_ms(args.start, args.until, caller.now_ns))
+    sel = typed(sel, ":cpu:nanoseconds:")
+    table = complete(get_call_costs().table(sel, processes.get_limits(caller.tenants[0]).release_label))
+    selector = selector_text(matchers)
+    report = TextBuilder(explore_link(caller, sel))
+    report.add(f"{shown(selector)}, {span(table.start_ms, table.end_ms)}")
+    report.add(*(shown(one, _NOTE_CHARS) for one in table.notes))
+    if not table.rows:
+        report.add("top_functions and compare work without call counts.")
+        return report
+    report.add(f"{share(round(table.outside_ns), round(table.cpu_ns))} of the CPU time is outside any call.")
+    report.add(*([ROUGH_NOTE] if any(one.is_rough for one in table.rows) else []))
+    release = table.release
+    change = (
+        ""
+        if release is None
+        else f" | from release {shown(release.before)} to {shown(release.value)}, not tested for significance"
+    )
+    report.add(f"label=name | calls per second | CPU per call | waiting per call | queries per call{change}")
+    for one in table.rows:
+        name = f"{one.label}={shown(one.name)}" if one.label else one.title
+        report.add(" | ".join(filter(None, (name, *one.figures, one.change.text if one.change else ""))))
+    return report

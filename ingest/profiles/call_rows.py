@@ -1,0 +1,91 @@
+"""The rows of a table of costs per call, and their text."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from ingest.text.units import quantity
+from ingest.time_units import NS_PER_SECOND
+
+#: A mean of less CPU time than this rests on fewer than 100 samples at 100 Hz, so it may be off by more than 10 %.
+_ROUGH_NS: Final = NS_PER_SECOND
+ROUGH_NOTE: Final = "~ marks a figure that is based on less than a second of sampled CPU time."
+UNKNOWN: Final = "\N{EN DASH}"
+
+
+@dataclass(frozen=True, slots=True)
+class PerCall:
+    """Means per call. A value is None if no process reports it for time in which it also counted calls."""
+
+    calls: float
+    cpu_ns: float | None = None
+    wait_ns: float | None = None  #: the calls' wall time minus their CPU time
+    queries: float | None = None
+
+    @property
+    def is_rough(self) -> bool:
+        """Whether the CPU time is based on few samples."""
+        return self.cpu_ns is not None and self.cpu_ns * self.calls < _ROUGH_NS
+
+    @property
+    def cpu_text(self) -> str:
+        """The CPU time, or why there is none."""
+        if not self.calls:
+            return "no calls"
+        return f"{'~' * self.is_rough}{_duration(self.cpu_ns)}" if self.cpu_ns else "no samples"
+
+
+@dataclass(frozen=True, slots=True)
+class ReleaseCosts:
+    """A handler's costs in the previous and in the latest release."""
+
+    before: PerCall
+    after: PerCall
+
+    @property
+    def text(self) -> str:
+        """The CPU time of both releases, and their queries if these differ."""
+        cpu = f"{self.before.cpu_text} \N{RIGHTWARDS ARROW} {self.after.cpu_text}"
+        before, after = _number(self.before.queries), _number(self.after.queries)
+        return cpu if before == after else f"{cpu}, {before} \N{RIGHTWARDS ARROW} {after} queries"
+
+
+@dataclass(frozen=True, slots=True)
+class HandlerCost:
+    """The costs of one route or task."""
+
+    label: str  #: the label that names the handler; empty for all calls of the service
+    name: str
+    per_second: float | None  #: None if there is no time in which all processes counted calls
+    per_call: PerCall
+    cpu_ns: float  #: all CPU time of the handler, with or without counts
+    change: ReleaseCosts | None  #: None unless both releases have counted calls
+
+    @property
+    def title(self) -> str:
+        """The handler's name, which comes from profiles and is not escaped."""
+        return self.name or "(all calls)"
+
+    @property
+    def figures(self) -> tuple[str, str, str, str]:
+        """Calls per second, then CPU time, waiting and queries per call."""
+        mean = self.per_call
+        return _number(self.per_second), mean.cpu_text, _duration(mean.wait_ns), _number(mean.queries)
+
+    @property
+    def is_rough(self) -> bool:
+        """Whether a figure of the row needs :data:`ROUGH_NOTE`."""
+        sides = () if self.change is None else (self.change.before, self.change.after)
+        return any(one.is_rough and one.cpu_ns for one in (self.per_call, *sides))
+
+
+def _duration(time_ns: float | None) -> str:
+    return UNKNOWN if time_ns is None else quantity(round(time_ns), "nanoseconds") if time_ns else "0"
+
+
+def _number(value: float | None) -> str:
+    """Format a mean with three significant digits and without an exponent."""
+    if value is None:
+        return UNKNOWN
+    return "< 0.001" if 0 < value < 0.001 else f"{value:.0f}" if value >= 100 else f"{value:.3g}"

@@ -1,0 +1,12 @@
+"""Wires up costs per call."""
+
+from __future__ import annotations
+
+from ingest.querier.call_costs import CallCosts
+from ingest.wiring import processes
+from ingest.wiring.metrics import get_call_counts
+
+
+def get_call_costs() -> CallCosts:
+    """Return the service that computes costs per call."""
+    return CallCosts(processes.get_querier(), get_call_counts(), processes.get_releases())
