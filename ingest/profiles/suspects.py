@@ -23,7 +23,8 @@ class Suspect(StrEnum):
     CLOCK_SKEW = "clock_skew"  #: the timestamp is in the future or far in the past
 
 
-#: Synchronised clocks differ by less than this. Profiles are sent after they end, so the past gets more tolerance.
+#: Tolerances for timestamps in the future and in the past. Synchronized clocks differ by less than the first tolerance.
+#: The tolerance for the past is larger, because profiles are sent only after they end.
 AHEAD_NS = NS_PER_MINUTE
 BEHIND_NS = 10 * NS_PER_MINUTE
 #: User agent of the demo client, which deliberately pushes profiles backdated by up to an hour.
@@ -33,9 +34,7 @@ _TIME_UNITS = frozenset({"nanoseconds", "microseconds", "milliseconds", "seconds
 
 
 def suspect_time(time_ns: int, duration_ns: int, now_ns: int) -> Suspect | None:
-    """Return what is suspicious about a profile's timestamp, or None. A timestamp of 0 means that the profile has no
-    timestamp.
-    """
+    """Return what is suspicious about a profile's timestamp, or None. A timestamp of 0 counts as missing."""
     if time_ns <= 0:
         return None
     if time_ns < _YEAR_NS:

@@ -10,7 +10,7 @@ from ingest.text.token_text import TOKEN
 #: Longest tenant id in bytes (all valid characters are ASCII).
 MAX_TENANT_BYTES = 150
 
-#: Maximum tenants per query. They are queried sequentially.
+#: Maximum number of tenants per query. The tenants are queried sequentially.
 MAX_TENANTS = 32
 
 #: Tenant of every request while multi-tenancy is off.
@@ -25,7 +25,7 @@ def validate_tenant(text: str) -> str | Rejection:
     An id has 1 to 150 letters, digits or ``! - _ . * ' ( )``. It must not be ``.`` or ``..``, because it is used as a
     folder name. Metadata after a colon is removed. Several ids joined by ``|`` are rejected.
 
-    Returns ``Rejection(missing_tenant)`` for an empty value and ``Rejection(bad_tenant)`` for an invalid one.
+    Returns ``Rejection(missing_tenant)`` for an empty value and ``Rejection(bad_tenant)`` for an invalid id.
     """
     if not text:
         return Rejection(Reason.MISSING_TENANT, "no tenant id: send the header X-Scope-OrgID")

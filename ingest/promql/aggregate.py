@@ -48,9 +48,7 @@ _OF_ANY_VALUE: Final = frozenset({"count", "count_values", "group", "limit_ratio
 
 
 def grouping(names: Sequence[str], *, are_dropped: bool) -> Grouping:
-    """Return the grouping function for ``by (names)``. If ``are_dropped`` is true, return the one for ``without
-    (names)``.
-    """
+    """Return the grouping function for ``by (names)``, or for ``without (names)`` if ``are_dropped`` is true."""
     if are_dropped:
         dropped = frozenset((*names, METRIC_NAME_LABEL))
         return lambda labels: tuple([pair for pair in labels if pair[0] not in dropped])

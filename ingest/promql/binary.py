@@ -173,7 +173,7 @@ def _joined(labels: Labels, of_one: Labels, matching: Matching) -> Labels:
 
 
 def _duplicates(key: Labels, found: Sequence[Labels], side: str) -> str:
-    """Return the error message for duplicate series. It lists only two, because there may be thousands."""
+    """Return the error message for duplicate series. It lists only two series, because there may be thousands."""
     return (
         f"found duplicate series for the match group {braced(key)} on the {side} hand-side of the operation: "
         f"[{', '.join(sorted(map(braced, found))[:2])}];many-to-many matching not allowed: "

@@ -80,9 +80,7 @@ def _each(vector: Vector, compute: _Compute, notes: Notes, if_falling: str = "")
 
 
 def _histograms(vector: Vector, notes: Notes) -> Iterator[tuple[Labels, list[int], F64]]:
-    """Yield, for each histogram, its labels, the row numbers of its buckets sorted by upper bound, and the upper
-    bounds.
-    """
+    """Yield the labels, bucket rows and upper bounds of each histogram. Buckets are sorted by upper bound."""
     found: dict[Labels, list[tuple[float, int]]] = defaultdict(list)
     for row, labels in enumerate(vector.labels):
         text = dict(labels).get(_BUCKET, "")

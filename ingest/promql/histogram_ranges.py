@@ -24,9 +24,7 @@ _OF_TIMES: Final = frozenset(
 
 
 def of_range(name: str, windows: Windows, notes: Notes) -> Vector:
-    """Evaluate a function from :data:`OF_ONE_RANGE`. Most of these functions support only floats, and ignore
-    histograms.
-    """
+    """Evaluate a function from :data:`OF_ONE_RANGE`. Most of these functions ignore histograms."""
     if windows.histograms is None or name in _OF_TIMES:
         return OF_ONE_RANGE[name](windows)
     if name in _OF_BOTH:
@@ -102,8 +100,8 @@ class _Mixed:
     def _growth(self, first: I64, last: I64) -> math.HistogramSums:
         """Return each counter's increase: the last sample minus the first, plus the value before each reset.
 
-        If a reset directly follows the first sample, that sample would be subtracted and added again. It is omitted
-        instead, because its bucket layout may be incompatible.
+        If a reset directly follows the first sample, that sample would be subtracted and added again. The first sample
+        is omitted instead, because its bucket layout may be incompatible.
         """
         is_reset = np.append(False, math.are_resets(self._table, np.arange(1, len(self._table))))
         resets, before = np.flatnonzero(is_reset), offsets_of(is_reset)

@@ -89,7 +89,7 @@ class IndexedHistograms:
         return IndexedHistograms(rows, self.table)
 
     def in_order(self) -> IndexedHistograms | None:
-        """Return the same histograms with a table that has exactly one row for each, in the order of their positions.
+        """Return the same histograms, with the table rearranged to have exactly one row per position, in order.
 
         Returns None if there are no histograms. Raises TooManySamplesError.
         """

@@ -28,7 +28,8 @@ Order = Literal["self", "total"]
 
 #: A twelfth of a year.
 HOURS_OF_MONTH: Final = 730
-#: Minimum averaging period, unless the range is shorter, because the first profile covers time before its timestamp.
+#: Minimum averaging period, unless the range itself is shorter. A minimum is needed because the first profile also
+#: covers time before its timestamp.
 _LEAST_MS: Final = 3_600_000
 _USUAL_CPU_TYPE: Final = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
 _compute: Any = pc
@@ -83,7 +84,8 @@ def cost_report(querier: Querier, query: CostQuery) -> QueryResult[CostReport]:
     """Return the costs in a selection. Raises QueryRejectedError and UnavailableError."""
     sel, choice = query.selection, query.choice
     types = querier.profile_types(sel.tenants, sel.start_ms, sel.end_ms)
-    # Profile types are listed from raw profiles. If retention has deleted all of those, roll-ups still have the costs.
+    # Profile types are listed from raw profiles. If retention has deleted all raw profiles, the roll-ups still have the
+    # costs.
     cpu_types = [one for one in types.value if one.is_cpu_time] or [_USUAL_CPU_TYPE]
     of_type = {one: replace(sel, profile_type=one) for one in cpu_types}
     lists = {one: querier.costs(of_type[one], CostFilter(CostView.LIBRARIES)) for one in of_type}
@@ -112,7 +114,7 @@ def monthly(cores: float, core_hour_price: float) -> float:
 def _one_type_a_service(
     tables: dict[ProfileType, Costs],
 ) -> tuple[dict[str, ProfileType], list[int], dict[ProfileType, list[str]]]:
-    """Choose one CPU profile type per service: if two profilers cover a service, the one with more CPU time wins.
+    """Choose one CPU profile type per service. If a service has several types, choose the type with most CPU time.
 
     Returns the chosen type by service, the CPU time of each service, and the services to exclude from each type.
     """

@@ -76,7 +76,7 @@ class QueryFanout:
         deletions: DeletionsOf = lambda _tenant, _start_ns, _end_ns: [],
         rollups: RollupQuerier | None = None,
     ) -> None:
-        """A query that needs more than ``max_blocks`` blocks from the bucket is rejected.
+        """Create the fan-out. A query that needs more than ``max_blocks`` blocks from the bucket is rejected.
 
         Without ``minimized``, all ingesters are queried at once. ``deletions`` returns the deletions for a tenant and
         time range.
@@ -142,13 +142,15 @@ class QueryFanout:
 
     def _attempt(self, reading: ReadSources, request: ReadRequest, rotation: int, from_rollups: bool) -> FanoutResult:
         reading.forget_damage()
-        # 1. Fetch a digest per series from every source. Some sources also run the full query ahead.
+        # 1. Fetch a digest per series from every source. Some sources also run the full query speculatively
+        # (read-ahead).
         digest_replies, ignored, blocks = self._digests(reading, request)
         ahead = {source: reply for source, reply in digest_replies.items() if reply.rows or reply.values}
         digests = {source: _digests_of(source, reply) for source, reply in digest_replies.items()}
         counted = [one for each in digests.values() for one in each if one.part_id not in ignored]
         if (wider := _without_sample_labels(request, digest_replies.values())) is not None:
-            # The holds of gauge profiles also depend on the samples of the same processes that do not match.
+            # The validity interval of a gauge profile also depends on samples of the same process that do not match the
+            # selector.
             selected = np.concatenate([np.zeros(0, np.uint64), *(one.processes for one in counted)])
             request = wider
             digest_replies, ignored, blocks = self._digests(reading, request)
@@ -197,7 +199,8 @@ class QueryFanout:
         unknown = [block for part_id, block in blocks.items() if part_id not in known]
         self._check_blocks(len(unknown))
         replies |= self._query_bucket(reading, digest_request, unknown)
-        # Compacted blocks contain all rows of superseded blocks, so those are needed only if a bucket read failed.
+        # Compacted blocks contain all rows of superseded blocks, so superseded blocks are needed only if a bucket read
+        # failed.
         ignored = frozenset() if reading.lacks_bucket else frozenset(superseded)
         return replies, ignored, blocks
 
@@ -229,8 +232,8 @@ class QueryFanout:
     ) -> Collection[ReadReply]:
         """Fetch profile timestamps from the parts in ``wanted``.
 
-        ``wanted`` also lists, for each part, the processes whose profiles are interleaved in time with those in other
-        parts.
+        ``wanted`` also lists, for each part, the processes whose profiles are interleaved in time with profiles in
+        other parts.
         """
         selections = (
             (read.source, msgspec.structs.replace(_selection(read), interleaved=u64_bytes(wanted[read.part_id])))
@@ -303,8 +306,8 @@ class QueryFanout:
     ) -> dict[str, ReadReply]:
         """Read ``blocks`` from the bucket.
 
-        If the bucket or one of the blocks is unreadable, fall back to all ingesters, which retain their blocks for a
-        while after uploading them.
+        If the bucket or one of the blocks is unreadable, fall back to all ingesters, because ingesters retain their
+        blocks for a while after uploading them.
         """
         readable = reading.want_from_bucket(blocks)
         replies: dict[str, ReadReply] = {}

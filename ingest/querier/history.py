@@ -119,8 +119,9 @@ class Span:
 
 @dataclass(frozen=True, slots=True)
 class FunctionHistory:
-    """The time series that contain the function, sorted by labels. If the query names no function, all series are
-    included.
+    """The time series that contain the function, sorted by labels.
+
+    If the query names no function, all series are included.
     """
 
     lines: tuple[HistoryLine, ...]
@@ -172,7 +173,7 @@ class History:
         deadline_seconds: float,
         monotonic: Callable[[], float],
     ) -> None:
-        """``labels`` are the labels that roll-ups store in addition to the service name.
+        """Create the reader. ``labels`` names the labels that roll-ups store in addition to the service name.
 
         ``upload_ms`` is how long it can take for a profile to reach a block.
         """
@@ -231,8 +232,8 @@ class History:
 
         Hours without a readable roll-up are appended to ``missing``. Raises UnavailableError.
         """
-        # List the gaps first. A roll-up that is written in between is then read but reported as missing, which is safer
-        # than the reverse.
+        # List the gaps before the roll-ups. If a roll-up is written between the two calls, it is read but also reported
+        # as missing. In the opposite order, it would be silently omitted.
         missing += [span for tenant in tenants for span in self._missing(tenant, requested)]
         stored = [
             (tenant, one)
@@ -355,8 +356,8 @@ def _step_of(sums: HourSums, query: HistoryQuery) -> int:
 def _with_weights(found: Sequence[HourSums]) -> list[HourSums]:
     """Return one roll-up's hourly sums of a gauge, filling in the time weight and coverage where they are missing.
 
-    Roll-ups written by early versions store neither. Each of their hours is treated as fully covered by the profiles of
-    a single process.
+    Roll-ups written by early versions have neither value. Each hour of such a roll-up is treated as fully covered by
+    the profiles of a single process.
     """
     profiles = {(one.service, one.labels, one.time_ns): one.profiles for one in found if one.is_whole}
     return [

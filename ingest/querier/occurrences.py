@@ -21,7 +21,7 @@ from ingest.storage.parts.deletions import Deletion
 from ingest.storage.rollups.occurrences import LABEL, FunctionSearch, added, read_occurrences
 from ingest.time_units import MS_PER_HOUR
 
-#: Maximum number of result rows, counting each profile type separately. More means that the name is too vague.
+#: Maximum number of result rows, counting each profile type separately. A search with more rows is too broad.
 MOST: Final = 10_000
 
 

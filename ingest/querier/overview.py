@@ -15,12 +15,15 @@ from ingest.querier.tenants import together
 from ingest.querier.types import QueryResult, Selection, TimeSeries
 from ingest.time_units import NS_PER_MS
 
-#: A service is compared only if profiles cover at least this fraction as much time before the range as in it.
+#: A service is compared with the preceding period only if that period has enough profiles. They must cover at least
+#: this fraction of the time that profiles cover in the range.
 _ENOUGH: Final = 0.9
-#: Minimum increase that flags a service: relative to its earlier usage, and relative to the cores of all services.
+#: The minimum increases at which a service is flagged. The first is relative to the service's earlier usage, and the
+#: second to the cores of all services.
 _RISE: Final = 0.2
 _PART_OF_ALL: Final = 0.02
-#: Steps per range, used to find how much of it has CPU profiles. For a one-day range, each step is one hour.
+#: Number of steps per range, used to find how much of the range has CPU profiles. For a one-day range, each step is one
+#: hour.
 _STEPS: Final = 24
 #: A release still counts as running if it is absent from at most this many of the latest steps.
 _MISSED_STEPS: Final = 2
@@ -103,14 +106,14 @@ def overview(
         if not one.is_cpu_time:
             continue
         for until_ms in (start_ms, end_ms):
-            # A point covers the step that ends at it, so the first point is one step after the start.
+            # A point covers the step that ends at its timestamp, so the first point is one step after the start.
             selection = Selection(tenants, (), one, until_ms - (_STEPS - 1) * step_ms, until_ms)
             group_by = (LABEL_SERVICE_NAME, release_label) if release_label else (LABEL_SERVICE_NAME,)
             results.append(querier.select_series(selection, step_ms, group_by, None, average=False))
         for name, lines in _by_service([*results[-2].value, *results[-1].value], release_label).items():
             usage = services.get(name, ServiceUsage(name))
             cores = lines.cores(start_ms, _STEPS * step_ms * NS_PER_MS)
-            if (cores.now or 0) >= (usage.cores.now or 0):  # of two profilers, use the higher value
+            if (cores.now or 0) >= (usage.cores.now or 0):  # if two profilers cover the service, use the higher value
                 release, previous = lines.releases(start_ms)
                 by_step = lines.by_step(end_ms, step_ms, step_ms * NS_PER_MS)
                 services[name] = replace(

@@ -4,8 +4,9 @@ Replicas store the same series, and an ingester's data is spread over several *p
 its blocks in the bucket. For each series, every part returns a digest of the row identities that it has in the range.
 The plan applies these rules per series:
 
-* A part id that two sources report (an ingester that still has a block it uploaded) is one part.
-* A compacted block contains the rows of all replicas. It is read in full if no other part overlaps it in time.
+* If two sources report the same part id, it counts as one part. This happens when an ingester still has a block that it
+  uploaded.
+* A compacted block contains the rows of all replicas. The block is read in full if no other part overlaps it in time.
 * Parts of one owner are disjoint if their time ranges do not overlap, because an identity includes the timestamp.
 * Owners with equal digests have the same rows, so only one of them is read.
 * Any other series is *disputed*: its identities are fetched, and each identity is assigned to exactly one part.
@@ -171,9 +172,7 @@ def _first_holder(held: NDArray[np.bool_], order: Sequence[int]) -> I64:
 
 
 def _cells_with_overlap(parts: Sequence[PartDigest], cell: I64, cells: int) -> NDArray[np.bool_]:
-    """Mark each (series, owner) pair for which two of the owner's parts overlap in time, and so may contain the same
-    rows.
-    """
+    """Mark each (series, owner) pair in which two of the owner's parts overlap in time, and so may share rows."""
     low = np.concatenate([part.min_time_ns for part in parts])
     high = np.concatenate([part.max_time_ns for part in parts])
     order = np.lexsort((low, cell))
@@ -181,8 +180,8 @@ def _cells_with_overlap(parts: Sequence[PartDigest], cell: I64, cells: int) -> N
     marked = np.zeros(cells, np.bool_)
     if len(cell) < 2:
         return marked
-    # Within a cell the parts are sorted by their first time, so two overlap exactly when some part starts no later
-    # than the latest end before it. Comparing neighbours finds the first such pair of every cell that has one.
+    # Within a (series, owner) cell, the parts are sorted by start time. If any two parts of a cell overlap, then two
+    # adjacent parts overlap too, so it is enough to compare neighbours.
     clash = (cell[1:] == cell[:-1]) & (low[1:] <= high[:-1])
     marked[cell[1:][clash]] = True
     return marked

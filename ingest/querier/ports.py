@@ -12,7 +12,8 @@ from ingest.reading.messages import BlockRef, ReadReply, ReadRequest
 from ingest.storage.parts.deletions import Deletion
 from ring.core.replication import nothing_is_lost
 
-#: Given the sources that have not responded, returns whether the others have every acknowledged write.
+#: A predicate that takes the sources that have not responded, and returns whether the remaining sources have every
+#: acknowledged write.
 CanDoWithout = Callable[[Collection[str]], bool]
 
 #: Returns a tenant's deletions in ``start_ns <= time < end_ns``. Raises UnavailableError if they cannot be loaded.
@@ -24,7 +25,7 @@ BUCKET = "bucket"
 
 @dataclass(frozen=True, slots=True)
 class ReadSet:
-    """The ingesters involved in a read: which are available, which are unavailable and why, and the zone of each."""
+    """The available and the unavailable ingesters of a read, with their zones and the reasons for unavailability."""
 
     instances: tuple[str, ...]
     missing: tuple[MissingSource, ...]
@@ -53,7 +54,7 @@ class ReadSet:
     def groups(self, lost: Collection[str], own_zone: str, rotation: int) -> list[QuorumGroup]:
         """Return the groups (zones or single instances) in the order in which to query them.
 
-        ``own_zone`` comes first, and ``rotation`` rotates the others. Instances in ``lost`` are left out.
+        ``own_zone`` comes first, and ``rotation`` rotates the other groups. Instances in ``lost`` are left out.
         """
         unavailable = {*lost, *(one.name for one in self.missing)}
         members: dict[str, list[str]] = {}

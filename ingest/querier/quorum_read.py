@@ -7,8 +7,8 @@ With zone awareness a group is a zone; otherwise it is a single instance. A grou
 responded. A group with an unavailable member is incomplete from the start. Any ``needed`` complete groups have every
 acknowledged write.
 
-The read starts with ``needed`` complete groups. One more is added for each group that fails, and each time the hedging
-delay passes. Members of incomplete groups are queried last, to improve a result that can no longer be complete.
+The read starts with ``needed`` complete groups. Another group is added whenever a group fails or the hedging delay
+passes. Members of incomplete groups are queried last, to improve a result that can no longer be complete.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class QuorumReadTracker:
     """Tracks one quorum read. Not thread-safe."""
 
     def __init__(self, groups: Sequence[QuorumGroup], needed: int, hedge_seconds: float) -> None:
-        """``groups`` are in order of preference. ``needed`` is the number of groups whose members must all respond.
+        """Create the tracker. ``groups`` are in order of preference, and ``needed`` of them must respond in full.
 
         Raises ValueError if the hedging delay is negative or ``needed`` is below 1.
         """

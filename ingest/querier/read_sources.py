@@ -53,7 +53,7 @@ class ReadSources:
         return len(self._damaged)
 
     def can_do_without(self, pending: Collection[str]) -> bool:
-        """Return whether the result is complete without these sources and those that have already failed."""
+        """Return whether the result is complete without these sources and without the sources that already failed."""
         return BUCKET not in pending and self._read_set.nothing_is_lost({*self._lost, *pending})
 
     def has_lost(self, source: str) -> bool:
@@ -92,14 +92,16 @@ class ReadSources:
             self._damaged[(source, part_id)] = reason
 
     def forget_damage(self) -> None:
-        """Clear the damaged parts before a new attempt, which records them again if they are still damaged."""
+        """Clear the list of damaged parts before a new attempt. Parts that are still damaged are then
+        recorded again.
+        """
         self._damaged.clear()
 
     def give_up_damaged_sources(self) -> None:
         """Exclude the parts that returned digests but then could not be read.
 
-        If such a part is on an ingester, the whole ingester is excluded from this read. If it is in the bucket, only
-        that part is excluded.
+        If such a part is on an ingester, the whole ingester is excluded from this read. If the part is in the bucket,
+        only that part is excluded.
         """
         for (source, part_id), reason in self._damaged.items():
             if source == BUCKET:
@@ -108,7 +110,7 @@ class ReadSources:
                 self.lose(source, f"block {part_id}: {reason}")
 
     def report(self) -> SourceReport:
-        """Return the queried sources, the missing ones, and whether the result has all acknowledged data."""
+        """Return the queried sources, the missing sources, and whether the result has all acknowledged data."""
         missing = [MissingSource(name, reason) for name, reason in sorted(self._lost.items())]
         missing += [
             MissingSource(f"{source}/{part_id}", reason) for (source, part_id), reason in sorted(self._damaged.items())

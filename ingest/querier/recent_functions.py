@@ -1,6 +1,6 @@
 """Computes a function's values for the most recent hours.
 
-These are read from raw profiles, because the roll-ups for an hour are written only some hours later.
+The values are read from raw profiles, because the roll-ups for an hour are written only some hours later.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ from ingest.querier.history import HistoryLine, HistoryPoint, HistoryQuery, Span
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
 
-#: About twenty profiles per process. Fewer give unreliable values for a function.
+#: The step length, which gives about twenty profiles per process. Fewer profiles give unreliable values for a function.
 STEP_MS: Final = 5 * 60_000
-#: Each step of each series costs one query.
+#: Maximum number of queries. Each step of each series costs one query.
 _MOST_QUERIES: Final = 300
 
 
@@ -38,8 +38,8 @@ def recent_lines(querier: Querier, query: HistoryQuery, spans: Iterable[Span]) -
     ]
     if not ends_ms:
         return []
-    # The timeline divides a gauge by the time that any line covers, so lines add up where releases replace each other.
-    # Merges only determine the function's share of each point.
+    # The timeline averages a gauge over the time that any series covers, so the series add up correctly when one
+    # release replaces another. The merged profiles only determine the function's share of each point.
     every = Selection(query.tenants, query.matchers, query.profile_type, ends_ms[0], ends_ms[-1], over_duration=True)
     timelines = whole(querier.select_series(every, STEP_MS, query.group_by, None, average=False))
     _check(len(timelines))

@@ -54,8 +54,8 @@ def releases_in(seen: Seen, quiet_ms: int) -> tuple[Release, ...]:
     """Return the releases in time order.
 
     A label value counts as a release when it appears after being absent for more than ``quiet_ms``, provided that
-    another value was present during that absence. So these are not releases: a value that is present from the start of
-    the range, a service that resumes after a pause, and versions that run side by side.
+    another value was present during that absence. The following therefore do not count as releases: a value that is
+    present from the start of the range, a service that resumes after a pause, and versions that run side by side.
     """
     runs: dict[str, list[_Run]] = defaultdict(list)
     for (service, value), times in seen.items():
@@ -148,7 +148,7 @@ class Releases:
         )
         for line in result.value:
             if value := label_value(line.labels, label):
-                # A point covers the step that ends at it, so the first point is before the range.
+                # A point covers the step that ends at its timestamp, so the first point is before the range.
                 times = (time - step_ms for time in line.timestamps_ms if time > sel.start_ms)
                 seen[label_value(line.labels, LABEL_SERVICE_NAME), value].update(times)
         return QueryResult((), result.sources, result.profiles)

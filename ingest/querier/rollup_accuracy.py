@@ -2,7 +2,7 @@
 
 While a block exists, queries can deduplicate and filter its rows. After the block is deleted, only the sums in its
 roll-up remain, which has two consequences. Replicas that were uploaded too late for compaction can no longer be
-deduplicated. And a deleted profile can be removed only by omitting its whole hour.
+deduplicated. Also, a deleted profile can be removed only by omitting its whole hour.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ HourKey = tuple[Labels, int]
 
 @dataclass(frozen=True, slots=True)
 class RollupExtent:
-    """A roll-up in the range of a query. Times are those of its oldest and newest profile, in Unix nanoseconds."""
+    """A roll-up in the range of a query, with the timestamps of its oldest and newest profile in Unix nanoseconds."""
 
     block: str
     first_ns: int
@@ -33,12 +33,11 @@ class RollupExtent:
 def is_approximate(
     rollups: Sequence[RollupExtent], uploads: Sequence[tuple[int, int]], hours_of: Callable[[str], Collection[HourKey]]
 ) -> bool:
-    """Return whether the result may count profiles twice, or may omit whole hours because they contain deleted
-    profiles.
+    """Return whether the result may count profiles twice, or may omit hours that contain deleted profiles.
 
     ``uploads`` are the inclusive time ranges of the query's rows that are not compacted yet. ``hours_of`` returns the
-    labels and hours that match the query in a block's roll-up. It is called only for roll-ups that overlap an upload, a
-    deletion or another roll-up.
+    labels and hours that match the query in a block's roll-up. ``hours_of`` is called only for roll-ups that overlap an
+    upload, a deletion or another roll-up.
     """
     hours = cache(hours_of)
     for one in (one for one in rollups if one.is_expired):

@@ -45,7 +45,8 @@ log = structlog.get_logger(__name__)
 
 #: Name of the roll-ups in a source report.
 ROLLUPS: Final = "rollups"
-#: Ranges up to this length are read from raw profiles while those exist, so that even the smallest frames appear.
+#: Ranges up to this length are read from raw profiles as long as the profiles exist, so that even the smallest frames
+#: appear.
 SHORT_NS: Final = 3 * NS_PER_DAY
 _SERVICE_LABELS: Final = (LABEL_PRIVATE_SERVICE_NAME, LABEL_SERVICE_NAME)
 #: Number of files read concurrently. Round trips to the bucket dominate the latency.
@@ -72,7 +73,7 @@ class FlameGraphCatalogue(Protocol):
     """Lists the stored flame graph roll-ups. Raises UnavailableError."""
 
     def flamegraphs(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[StoredFlameGraphs]:
-        """Return the roll-ups with profiles in ``start_ns <= time < end_ns``, except those of superseded blocks."""
+        """Return the roll-ups with profiles in ``start_ns <= time < end_ns``, except roll-ups of superseded blocks."""
 
 
 @dataclass(slots=True)
@@ -120,7 +121,7 @@ class RollupQuerier:
     """Serves as much of a query as possible from roll-ups. Thread-safe."""
 
     def __init__(self, catalogue: FlameGraphCatalogue, bucket: Bucket, labels: Collection[str]) -> None:
-        """``labels`` are the labels that roll-ups store in addition to the service name."""
+        """Create the querier. ``labels`` names the labels that roll-ups store in addition to the service name."""
         self._catalogue = catalogue
         self._bucket = bucket
         self._labels = {*_SERVICE_LABELS, LABEL_PROFILE_TYPE, *labels}
@@ -174,8 +175,8 @@ class RollupQuerier:
         blocks: Collection[str],
         digests: Sequence[PartDigest],
     ) -> RollupResult:
-        """Run a cost request. Cost files are also used for short ranges, because they are not truncated like flame
-        graphs.
+        """Run a cost request. Unlike flame graph roll-ups, cost files are not truncated, so they serve short ranges
+        too.
         """
         found = RollupResult()
         matchers = matchers_from_json(request.matchers)
@@ -327,7 +328,7 @@ def _merged(trees: Iterable[tuple[StackProfile, float]], is_gauge: bool) -> tupl
 def _with_times(cell: RollupCell, interval_ns: int) -> RollupCell:
     """Return a gauge's roll-up cell, filling in its time weight and coverage if they are missing.
 
-    Roll-ups written by early versions store neither. Such a cell is treated as fully covered by profiles that are
+    Roll-ups written by early versions have neither value. Such a cell is treated as fully covered by profiles that are
     ``interval_ns`` apart. If ``interval_ns`` is 0, all profiles are assumed to come from a single process.
     """
     if cell.present is not None:

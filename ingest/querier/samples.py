@@ -35,9 +35,11 @@ from ingest.storage.metrics.samples import METADATA, Samples, labels_of, merged_
 TENANT_LABEL: Final = "__tenant_id__"
 #: Internal metric names that are hidden from queries.
 _HIDDEN: Final = frozenset({METADATA, EXEMPLAR})
-#: Samples per page, including replicas. Below a source's reply limit, because series sizes are estimates.
+#: Target number of samples per page, including replicas. This is below a source's reply limit, because series sizes are
+#: only estimates.
 PAGE_SAMPLES: Final = 2_000_000
-#: Pages prefetched while one is evaluated, so that a source reads one page while another is in transit.
+#: Number of pages that are prefetched while the current page is evaluated. A source can then read one page while
+#: another page is in transit.
 _PAGES_AHEAD: Final = 2
 
 #: Size of the label cache (about 15 MiB). Dashboards and rules query the same series repeatedly. Series with longer
@@ -65,8 +67,8 @@ class StoredSamples(PagedSource):
     """A per-request :class:`ingest.promql.series.SeriesSource` for stored metrics."""
 
     def __init__(self, querier: Callable[[], Querier], tenants: tuple[str, ...]) -> None:
-        """``querier`` is a function that returns the querier for metric blocks. It is called only when a query needs
-        that querier.
+        """Create the source. ``querier`` is a factory for the querier of metric blocks, and is called only
+        when needed.
         """
         self._querier = querier
         self._tenants = tenants

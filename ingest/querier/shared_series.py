@@ -1,4 +1,4 @@
-"""Uses timestamps to detect that several processes send gauge profiles with identical labels, and so share a series.
+"""Detects from timestamps that several processes send gauge profiles to the same series.
 
 The profiles of a single process arrive at regular intervals. If n processes share a series, the intervals are
 irregular, but every n-th timestamp forms a regular sequence.
@@ -20,13 +20,15 @@ from ingest.querier.types import Selection, whole
 from ingest.reading.messages import i64_column
 
 _RESOLUTION_MS: Final = 10
-#: Maximum number of processes detected by periodicity. More than that send faster than any single agent does.
+#: Maximum number of processes that are detected by their periodicity. More processes are detected by their combined
+#: rate, which is higher than that of any single agent.
 _MAX_PROCESSES: Final = 32
 _MIN_INTERVAL_MS: Final = 500
 #: A pattern must repeat at least this often, and last at least this long.
 _MIN_ROUNDS: Final = 6
 _MIN_SPAN_MS: Final = 60_000
-#: Gaps are irregular if they deviate by this share of their mean. A pattern must be ``_MORE_REGULAR`` times steadier.
+#: Gaps count as irregular if they deviate from their mean by this fraction. A periodic pattern must be
+#: ``_MORE_REGULAR`` times more regular than the gaps.
 _IRREGULAR: Final = 0.1
 _MORE_REGULAR: Final = 5
 
@@ -53,9 +55,7 @@ def shared_series(querier: Querier, tenant: str, start_ms: int, end_ms: int) -> 
 
 
 def has_several_senders(time_ms: I64) -> bool:
-    """Return whether these ascending timestamps appear to come from several processes that each send at regular
-    intervals.
-    """
+    """Return whether these ascending timestamps appear to come from several processes that each send periodically."""
     if len(time_ms) < 2 * _MIN_ROUNDS or time_ms[-1] - time_ms[0] < _MIN_SPAN_MS:
         return False
     gaps = np.diff(time_ms)

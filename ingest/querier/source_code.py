@@ -12,7 +12,7 @@ from ingest.querier.types import TimeSeries
 
 
 def labels_to_query(rules: Sequence[RepositoryRule]) -> tuple[str, ...]:
-    """Return the labels needed to locate source code, including those that the repository rules match on."""
+    """Return the labels needed to locate source code, including the labels that the repository rules match on."""
     of_rules = {matcher.name for rule in rules for matcher in rule.matchers}
     return tuple(sorted({LABEL_SERVICE_NAME, *REPOSITORY_LABELS, *of_rules}))
 

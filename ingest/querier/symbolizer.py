@@ -34,7 +34,8 @@ class Symbolizer:
     names: SymbolLookup
     tenants: tuple[str, ...]
     choice: SampleFilter
-    stacks: SampleFilter  #: applied after symbolization, because it may name functions that sources know as addresses
+    #: applied after symbolization, because the filter may name functions that the sources know only as addresses
+    stacks: SampleFilter
 
     @classmethod
     def of(cls, sel: Selection, names: SymbolLookup) -> Symbolizer:

@@ -114,7 +114,8 @@ class ProcessLayout:
         """
         is_read = np.isin(self._part, [self._numbers[part_id] for part_id in read])
         is_wanted = self._is_interleaved.copy()
-        # An entry may have a single timestamp, and an interleaved one need not be adjacent to its neighbours.
+        # A (process, part) entry may have only one timestamp, and the neighbours of an interleaved entry need not be in
+        # the adjacent entries.
         is_wanted |= np.isin(self._process, self._process[self._is_interleaved])
         for distance in range(1, NEIGHBOURS + 1):
             same = self._process[distance:] == self._process[:-distance]

@@ -35,8 +35,9 @@ class Selection:
     choice: SampleFilter = EVERY_SAMPLE
     adds_up: bool = False  #: sum all profiles, even those of a gauge
     frames: FrameOptions = EVERY_FRAME  #: applied after merging; the result is then by function name
-    #: Profiles count for the part of their duration (of a gauge: their hold) that is in the range or step, even if
-    #: none has its timestamp there. Otherwise a sum counts at its timestamp, and a range without timestamps is empty.
+    #: If true, a profile counts for the part of its duration that lies in the range or step, even if its timestamp is
+    #: outside. For a gauge, the validity interval takes the place of the duration. If false, a cumulative profile
+    #: counts entirely at its timestamp, and a range that contains no timestamps is empty.
     over_duration: bool = False
 
     @property
@@ -62,7 +63,7 @@ class MissingSource:
 
 @dataclass(frozen=True, slots=True)
 class SourceReport:
-    """The sources that were queried, and those that are missing from the result."""
+    """The sources that were queried, and the sources that are missing from the result."""
 
     asked: tuple[str, ...] = ()
     missing: tuple[MissingSource, ...] = ()

@@ -25,7 +25,8 @@ from ingest.storage.block.reader import Block
 from ingest.storage.metrics.block import SampleBlock
 from ingest.storage.parts.cancellation import check_wanted
 
-#: Operations with small results that are expensive to compute. Per-step function sums are excluded: steps shift.
+#: Operations whose results are small but expensive to compute. Per-step function sums are not cached, because the step
+#: boundaries shift with the current time.
 _CACHEABLE_OPS: Final = frozenset(
     {ReadOp.DIGESTS, ReadOp.MERGE, ReadOp.PROJECT, ReadOp.LABEL_NAMES, ReadOp.LABEL_VALUES}
 )

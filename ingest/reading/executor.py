@@ -56,7 +56,8 @@ from ingest.storage.parts.series_table import Series
 from ingest.storage.parts.weighting import WeightedRows, processes, unit_of
 
 Result = TypeVar("Result")
-#: Row limit for read-ahead. The work is wasted if the replicas differ, so it must be cheap.
+#: Maximum number of rows for read-ahead. The read-ahead result is discarded if the replicas differ, so it must be cheap
+#: to compute.
 AHEAD_ROWS = 20_000
 _IDENTITY = np.dtype([("fingerprint", np.uint64), ("hi", np.uint64), ("lo", np.uint64)])
 
@@ -198,8 +199,8 @@ class _Reader:
         )
 
     def _series_digests(self, part: Part) -> SeriesDigest:
-        """Compute a digest per series. If all rows of a series match, a block returns its stored digest without reading
-        the rows.
+        """Compute a digest per series. If all rows of a series match, a block uses its stored digest instead of the
+        rows.
         """
         request = self._request
         is_inside = self._start_ns <= part.min_time_ns and part.max_time_ns < self._end_ns

@@ -65,10 +65,12 @@ class PartSelection(msgspec.Struct, array_like=True, frozen=True):
     row_fingerprint: bytes = b""  #: uint64[m]
     row_hi: bytes = b""  #: uint64[m]
     row_lo: bytes = b""  #: uint64[m]
-    #: int64[n] and int64[m], the mean interval of each series. Only sources of earlier versions read them.
+    #: int64[n] and int64[m], the mean interval of each series. Only sources that run an earlier version read these
+    #: fields.
     legacy_interval: bytes = b""
     legacy_row_interval: bytes = b""
-    #: With a time weighting: uint64[k] and int64[k], the timestamps around and between those of these rows.
+    #: Only with a time weighting: uint64[k] process ids and int64[k] timestamps of the profiles that come before, after
+    #: and between the selected rows.
     neighbour_process: bytes = b""
     neighbour_time_ns: bytes = b""
     interleaved: bytes = b""  #: uint64, the processes for which all timestamps are requested
@@ -77,12 +79,12 @@ class PartSelection(msgspec.Struct, array_like=True, frozen=True):
 class TimeWeighting(msgspec.Struct, array_like=True, frozen=True):
     """Weights each row by the time that it covers in the range, see :mod:`ingest.profiles.gauges`.
 
-    Weights also depend on rows that the request does not select. These are the rows just outside the request's range,
-    and the rows from the same processes that have different sample labels. So digests, identities and selections use
-    the wider matchers and range given here.
+    Weights also depend on rows that the request does not select. Such rows are either just outside the request's range,
+    or from the same processes but with different sample labels. Digests, identities and selections therefore use the
+    wider matchers and range given here.
     """
 
-    is_gauge: bool  #: weight by hold time; otherwise values are spread over their durations
+    is_gauge: bool  #: weight by validity interval; otherwise values are spread over their durations
     matchers: str
     start_ns: int
     end_ns: int
@@ -127,7 +129,8 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
     functions: bool = False
     ahead: ReadOp | None = None  #: DIGESTS: also run this operation on all digested rows; older versions ignore it
     takes_packed: bool = False  #: SAMPLES: the caller can read compressed timestamps; older versions cannot
-    #: MERGE, POINTS of a gauge: the range as a coverage. Earlier versions send and read it in place of ``weighting``.
+    #: For MERGE and POINTS on a gauge: the range, encoded as a coverage. Earlier versions use this field instead of
+    #: ``weighting``.
     legacy_coverage: bytes | None = None
     takes_histograms: bool = False  #: SAMPLES: the caller supports native histograms; older versions do not
     costs: CostFilter | None = None  #: MERGE: return costs instead of stacks; older versions return stacks

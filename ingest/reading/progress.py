@@ -13,9 +13,9 @@ class Progress:
     def __init__(
         self, report: Callable[[int, int], None], pause_seconds: float, now_seconds: Callable[[], float]
     ) -> None:
-        """``report`` is called with the number of blocks read so far and the total number of blocks.
+        """Create a counter that calls ``report`` with the number of blocks read so far and the total number of blocks.
 
-        It is called at most once every ``pause_seconds``, and not at all during the first ``pause_seconds``.
+        ``report`` is called at most once every ``pause_seconds``, and not at all during the first ``pause_seconds``.
         """
         self._report = report
         self._pause_seconds = pause_seconds

@@ -32,8 +32,8 @@ from ingest.storage.parts.cancellation import check_wanted
 from ingest.time_units import NS_PER_MS
 
 OF_SAMPLES: Final = frozenset({ReadOp.SAMPLES, ReadOp.SAMPLE_SERIES})
-#: Maximum floats per reply, or the equivalent weight in histograms (about 50 MiB). Above that, a source returns only
-#: the sample count.
+#: Maximum number of float samples per reply (about 50 MiB); histograms count by their size in floats. Above this limit,
+#: a source returns only the sample count.
 MAX_SAMPLES: Final = 3_000_000
 #: Buffered samples are deduplicated across blocks once there are more than this.
 _MOST_HELD: Final = 4 * MAX_SAMPLES

@@ -22,7 +22,7 @@ from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest
 T = TypeVar("T")
 
 #: Maximum blocks and stored bytes per slice. A larger block gets its own slice. Larger slices make short queries wait
-#: longer behind long ones; ``make bench ARGS=shared_reads`` measures this.
+#: longer behind long queries; ``make bench ARGS=shared_reads`` measures this.
 SLICE_BLOCKS = 4
 SLICE_BYTES = 2 << 20
 #: Operations that read no samples. Their slices have more blocks, because each slice costs a message. The byte limit
@@ -50,7 +50,7 @@ def sliced(request: ReadRequest) -> list[ReadRequest]:
 
 
 def joined(replies: Sequence[ReadReply]) -> ReadReply:
-    """Merge the replies to all slices. Apart from ordering, the result equals that of the unsliced request."""
+    """Merge the replies to all slices. Apart from ordering, the result is the same as for the unsliced request."""
     if len(replies) == 1:
         return replies[0]
     profile, weight = merged_profiles(replies)

@@ -34,7 +34,7 @@ from ingest.storage.parts.part import Part, Rows
 from ingest.storage.parts.weighting import processes
 from ingest.time_units import NS_PER_MS
 
-#: Pairs of row and step that are computed at once, about 64 bytes each.
+#: Maximum number of (row, step) pairs that are computed at once. Each pair takes about 64 bytes.
 _MAX_CELLS: Final = 1 << 20
 
 
@@ -77,7 +77,8 @@ def timed_rows(
     )[: len(rows)]
     start_ns, unit_ns = rows.time_ns, np.ones(len(rows), np.int64)
     if not weighting.is_gauge:
-        # A step includes its last millisecond, but a profile that starts in it has not accumulated anything yet.
+        # A step includes its last millisecond, but a profile that starts in that millisecond has not accumulated any
+        # value yet.
         delay_ns = np.where(duration_ns > 0, np.minimum(NS_PER_MS, 2**63 - 1 - np.maximum(end_ns, 0)), 0)
         start_ns, end_ns, unit_ns = start_ns + delay_ns, end_ns + delay_ns, np.maximum(duration_ns, 1)
     start_ns, end_ns = np.maximum(start_ns, request.start_ns), np.minimum(end_ns, request.end_ns)

@@ -42,7 +42,7 @@ class Timeline:
     """Accumulates observations by label group and cell. Not thread-safe."""
 
     def __init__(self, group_by: tuple[str, ...], with_exemplars: bool) -> None:
-        """The first argument names the group-by labels. Exemplars carry the remaining labels."""
+        """Create an empty timeline. The first argument names the group-by labels; exemplars carry the other labels."""
         self._group_by = group_by
         self._groups: dict[Labels, int] = {}
         self._others: dict[Labels, int] = {}

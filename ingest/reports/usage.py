@@ -21,10 +21,11 @@ from ingest.time_units import MS_PER_MINUTE, NS_PER_MS
 
 #: Maximum number of steps in a period: the hours of a week.
 _STEPS: Final = 168
-#: A new label value counts as a release if it appears at least ``_NEW_STEPS`` after another. A known value counts again
-#: after being absent for ``_QUIET_STEPS``.
+#: A new label value counts as a release if it first appears at least ``_NEW_STEPS`` steps after another value. A known
+#: value counts as a release again after being absent for ``_QUIET_STEPS`` steps.
 _NEW_STEPS, _QUIET_STEPS = 2, 6
-#: The previous period is compared only if it has data in at least this fraction as many steps as the current one.
+#: The previous period is compared only if it has enough steps with data: at least this fraction of the number in the
+#: current period.
 _ENOUGH: Final = 0.9
 
 #: One value per step; NaN for steps without profiles.
@@ -35,8 +36,9 @@ _Cores = dict[tuple[str, ProfileType], dict[str, Steps]]
 
 @dataclass(frozen=True, slots=True)
 class Period:
-    """A time range in equal steps of whole minutes. Times are Unix milliseconds; a step includes its end, not its
-    start.
+    """A time range that is divided into equal steps of whole minutes.
+
+    Times are Unix milliseconds. A step includes its end but not its start.
     """
 
     from_ms: int
@@ -62,7 +64,7 @@ class Period:
 
     @property
     def before(self) -> Period:
-        """The period that ends where this one begins."""
+        """The preceding period, which ends where this period begins."""
         return Period(self.from_ms - self.length_ms, self.step_ms, self.steps)
 
     def time_of(self, step: int) -> int:
@@ -136,9 +138,7 @@ def added(lines: list[Steps]) -> Steps:
 
 
 def _to_compare(lines_before: list[Steps], now: Steps) -> Steps | None:
-    """Return the sum of the previous period's series, or None if the sum has data in too few steps to compare with
-    ``now``.
-    """
+    """Return the sum of the previous period's series, or None if too few steps have data for a comparison."""
     before = added(lines_before) if lines_before else None
     return before if before is not None and np.isfinite(before).sum() >= _ENOUGH * np.isfinite(now).sum() else None
 

@@ -15,7 +15,8 @@ from ingest.time_units import MS_PER_HOUR, MS_PER_WEEK
 
 #: 1970-01-05 00:00 UTC.
 _A_MONDAY_MS: Final = 4 * 24 * MS_PER_HOUR
-#: Delay after the end of a week, so that late profiles have arrived and it is morning in Europe.
+#: Delay between the end of a week and its report. It gives late profiles time to arrive, and the report is sent in the
+#: European morning.
 DELAY_MS: Final = 6 * MS_PER_HOUR
 #: Duration of a worker's lease on a report. After it expires, any worker retries a report that was not delivered.
 CLAIM_MS: Final = MS_PER_HOUR

@@ -77,8 +77,9 @@ ALLOWED: Mapping[tuple[BlockState, RetentionAction], BlockState | None] = {
     (BlockState.PENDING, RetentionAction.DELETE): BlockState.DELETING,
 }
 
-#: Longer than the upload of a compaction job takes. Shorter than the default deletion delay, so that workers of earlier
-#: versions, which select rows older than that delay, never see the unknown PENDING state.
+#: Time allowed for uploading a compaction job's output. It is longer than any real upload. It is also shorter than the
+#: default deletion delay: workers of earlier versions select rows older than that delay, and must never see the PENDING
+#: state, which they do not know.
 UPLOAD_NS = 6 * 3600 * 10**9
 
 
@@ -105,7 +106,7 @@ class StateDelays:
 
     delay_ns: int  #: from marking to deletion; a wrong retention period can be corrected during this time
     grace_ns: int  #: from replacement to deletion; longer than any query that may still read the block
-    held_ns: int  #: how long an ingester may have a local copy, which the GONE row stops from reappearing
+    held_ns: int  #: how long an ingester may have a local copy; the GONE row stops that copy from reappearing
 
     def of(self, state: BlockState) -> int:
         """Return the time that a block stays in ``state``."""
@@ -138,8 +139,9 @@ def step(state: BlockState, action: RetentionAction) -> BlockState | None:
 
 
 def cutoff_ns(period_ns: int, now_ns: int) -> int | None:
-    """Return the cutoff time, or None for unlimited retention. A block expires if its newest profile is older than the
-    cutoff.
+    """Return the cutoff time, or None for unlimited retention.
+
+    A block expires if its newest profile is older than the cutoff.
     """
     return now_ns - period_ns if period_ns > 0 else None
 

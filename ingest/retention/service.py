@@ -122,7 +122,7 @@ class Retention:
         grace_ns: int,
         folder_of: Callable[[str], str] = escape_component,
     ) -> None:
-        """``held_ns`` is the maximum time for which an ingester may retain a profile.
+        """Create the service. ``held_ns`` is the maximum time for which an ingester may retain a profile.
 
         For the delays, see :class:`StateDelays`. ``folder_of`` returns the bucket folder that contains a tenant's
         blocks.

@@ -18,8 +18,8 @@ from ingest.rules.alerts import Alert, AlertState, ended, step
 from ingest.rules.groups import Group, Rule, Texts
 from ingest.rules.templates import Subject, expand, expand_pieces
 
-#: How far back missed evaluations are caught up. Ingesters accept samples up to 30 minutes old, and the query offset
-#: uses part of that.
+#: How far back missed evaluations are repeated. Ingesters accept samples up to 30 minutes old, and the query offset
+#: uses up part of those 30 minutes.
 CATCH_UP_MS: Final = 25 * 60_000
 #: Metric with the value 1 for each pending or firing alert.
 ALERTS: Final = "ALERTS"
@@ -263,7 +263,8 @@ def _alerts(
         for labels, alert in known.items():
             if alert.state is not AlertState.RESOLVED:
                 active[tuple(sorted((*labels, ("alertstate", alert.state.value))))].append(number)
-    # Expand annotations only once: those of catch-up steps are never shown, and they may run queries.
+    # Expand annotations only for the last step. The annotations of catch-up steps are never shown, and expanding them
+    # may run queries.
     return tuple(_annotated(one, rule, latest[one.labels]) if one.labels in latest else one for one in known.values())
 
 

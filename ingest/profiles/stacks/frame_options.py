@@ -21,7 +21,8 @@ from ingest.profiles.stacks.line_kernels import at_or_below
 from ingest.profiles.stacks.projection import below_call_site_nodes, project_by_name, prune, string_contents
 from ingest.profiles.stacks.symbols import writable
 
-#: Temporary name of hidden functions until they are removed. It is invalid UTF-8, so no real function has it.
+#: The temporary name of hidden functions until they are removed. The name is invalid UTF-8, so it cannot clash with a
+#: real function.
 _HIDDEN: Final = b"\xff"
 
 
@@ -39,8 +40,9 @@ Origin = tuple[OriginKind, str]
 class FrameOptions:
     """Which frames to hide, focus on or group. An empty field has no effect."""
 
-    hidden: frozenset[Origin] = frozenset()  #: their frames are merged into their callers
-    focused: frozenset[Origin] = frozenset()  #: only stacks with a frame from one of these origins, even a hidden one
+    hidden: frozenset[Origin] = frozenset()  #: frames from these origins are merged into their callers
+    #: select only stacks with a frame from one of these origins, even if that frame is hidden
+    focused: frozenset[Origin] = frozenset()
     #: name frames after their origin, and merge consecutive frames with the same origin
     grouped_by: OriginKind | None = None
 

@@ -13,10 +13,10 @@ _UNKNOWN: Final = 2**63 - 1
 
 
 def function_places(symbols: Symbols) -> list[tuple[str, str, int]]:
-    """Return (name, file, line) for each function with a known file. If several functions share a name, the first
-    function is used.
+    """Return (name, file, line) for each function with a known file.
 
-    The line is the function's start line, else its lowest sampled line, else 0.
+    The line is the function's start line if known, otherwise its lowest sampled line, otherwise 0. If several functions
+    share a name, the first function is used.
     """
     first_seen = np.full(len(symbols.function_name), _UNKNOWN, np.int64)
     np.minimum.at(first_seen, symbols.line_function, np.where(symbols.line_number > 0, symbols.line_number, _UNKNOWN))

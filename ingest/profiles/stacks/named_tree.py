@@ -11,11 +11,11 @@ from ingest.profiles.stacks.projection import project_by_name
 
 
 def profile_of_names(name_offsets: I64, name_bytes: U8, node_names: U32, parents: U32, values: I64) -> StackProfile:
-    """Convert a tree of function names to a profile. Duplicate names are allowed, and siblings with the same name are
-    merged.
+    """Convert a tree of function names to a profile, merging siblings that have the same name.
 
-    ``name_offsets`` (int64[F+1]) indexes ``name_bytes``, which is valid UTF-8. The other arrays have one entry per
-    node, with the root first and parents before their children. The name of the root is ignored.
+    Duplicate names are allowed. ``name_offsets`` (int64[F+1]) indexes ``name_bytes``, which is valid UTF-8. The other
+    arrays have one entry per node, with the root first and parents before their children. The name of the root is
+    ignored.
     """
     tree = tree_of_names(name_offsets, name_bytes, node_names, parents, values)
     return project_by_name(tree.symbols, tree.node_self)

@@ -79,7 +79,7 @@ def _with_frames(symbols: Symbols, frames: Mapping[int, Sequence[NativeFrame]]) 
     functions: dict[tuple[int, int, int], int] = {}
 
     def string(text: str) -> int:
-        # The empty string is string 0; all others are appended to the table.
+        # The empty string is string 0; all other strings are appended to the table.
         return texts.setdefault(text, symbols.string_count + len(texts) - 1)
 
     first = len(symbols.function_name)

@@ -1,4 +1,4 @@
-"""Symbols in the packed layout of a record body. An ingester can merge these without creating an array per column."""
+"""Symbols in the packed layout of a record body, which an ingester can merge without an array per column."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """A growable store of deduplicated symbols, used by heads, query merges and compaction.
 
 One writer merges profiles into a store while any number of readers use snapshots from :meth:`SymbolStore.columns`. No
-lock is needed: a published row never changes, growing copies into new arrays without touching the old arrays, and the
-counts that readers see are replaced as one tuple when a merge is complete.
+lock is needed, for three reasons. A published row never changes. A table grows by copying its rows into new arrays,
+which leaves the old arrays intact. The counts that readers see are replaced as one tuple when a merge is complete.
 """
 
 from __future__ import annotations

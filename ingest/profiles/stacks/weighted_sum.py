@@ -13,7 +13,8 @@ from ingest.profiles.stacks.columns import I64, StackProfile, empty_stack_profil
 from ingest.profiles.stacks.level_kernels import rounded
 from ingest.profiles.stacks.symbols import SymbolStore
 
-#: The unit of a sum as a fraction of the smallest weight. A value of 1 then has six significant digits.
+#: The fixed-point unit of a weighted sum, as a fraction of the smallest weight. With this unit, a value of 1 has six
+#: significant digits.
 _FINE: Final = 2.0**-20
 #: Upper bound on the total of a sum. The unit is increased to stay within it.
 _LARGEST: Final = 2.0**60

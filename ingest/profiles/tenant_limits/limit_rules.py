@@ -13,8 +13,9 @@ from ingest.time_units import NS_PER_MINUTE
 
 
 def largest_profile_bytes(limits: Limits) -> int:
-    """Return the most bytes that a single profile can count against the rate limit: the maximum profile size plus the
-    maximum size of its labels.
+    """Return the maximum number of bytes that a single profile can count against the rate limit.
+
+    This is the maximum profile size plus the maximum size of its labels.
     """
     label_bytes = limits.max_label_name_length + limits.max_label_value_length
     return limits.max_profile_size_bytes + limits.max_label_names_per_series * label_bytes
@@ -47,12 +48,12 @@ def contradictions(limits: Limits) -> list[str]:
 
 
 def retention_contradiction(limits: Limits, held_ns: int) -> str | None:
-    """Return an error message if the tenant's retention period or the period of a retention rule is too short, else
-    None.
+    """Return an error message if any retention period of the tenant is too short, otherwise None.
 
-    A profile is accepted up to the age ``reject_older_than`` and may then stay on ingesters for ``held_ns``. Retention
-    must not delete the profile from the bucket before then. If profiles of any age are accepted, profiles older than
-    the retention period are simply deleted soon after they are stored.
+    The periods of retention rules are checked too. A profile is accepted up to the age ``reject_older_than`` and may
+    then stay on ingesters for ``held_ns``. Retention must not delete the profile from the bucket before then. If
+    profiles of any age are accepted, profiles older than the retention period are simply deleted soon after they are
+    stored.
     """
     rules = parse_retention_rules(limits.compactor_retention_rules)
     if isinstance(rules, Rejection):
