@@ -184,7 +184,7 @@ def test_every_action_leaves_a_line_in_the_audit_log(store: RedisRingStore) -> N
         ('{"why_not_ready": ""}', 0, "i-0 is ready."),
         ('{"why_not_ready": "It is starting."}', 1, "i-0 is not ready: It is starting."),
         (None, 1, "has not reported its status"),
-        ('{"read_only_reason": "/srv has 9 MiB free."}', 1, "i-0 is not ready: /srv has 9 MiB free. Free space"),
+        ('{"read_only_reason": "/srv has 9 MiB free."}', 1, "i-0 is not ready: /srv has 9 MiB free. Free up space"),
     ],
 )
 def test_the_probe_exits_with_0_or_1(store: RedisRingStore, said: str | None, code: int, words: str) -> None:

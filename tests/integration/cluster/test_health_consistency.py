@@ -48,7 +48,7 @@ FAULTS: dict[str, tuple[Fault, str, str, str, set[int]]] = {
     ),
     "disks are nearly full": (
         disks_nearly_full, "none", "all",
-        "has 400 MiB free, less than the 512 MiB that must stay free. Free space", {0, 1, 2},
+        "has 400 MiB free, less than the 512 MiB that must stay free. Free up space", {0, 1, 2},
     ),
     "the bucket is away": (
         lambda cluster: displaced(cluster, "bucket", Path.touch), "all", "some",

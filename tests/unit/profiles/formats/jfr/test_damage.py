@@ -248,7 +248,7 @@ BOUNDS: dict[str, tuple[Callable[[], bytes], Reason, str]] = {
     "bytes of metadata": (large_metadata, Reason.MALFORMED_PROFILE, f"at most {MAX_METADATA_BYTES} are allowed"),
     "fields": (classes_in_classes, Reason.MALFORMED_PROFILE, "does not describe the class of a constant pool"),
     "sums": (values_without_a_sum, Reason.MALFORMED_PROFILE, "too large to be summed"),
-    "settings": (many_settings, Reason.MALFORMED_PROFILE, "more than 10000 settings"),
+    "settings": (many_settings, Reason.MALFORMED_PROFILE, "more than 10000 sampling settings"),
 }
 
 
