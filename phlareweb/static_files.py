@@ -38,9 +38,10 @@ _HASHED = re.compile(r"[\w./@-]{1,200}\.[0-9a-f]{12}(?:\.\w{1,10})?", re.ASCII)
 _LAYOUT = "bundles"
 #: The scripts that templates refer to, with their bundle format. Each is bundled with all its imports.
 BUNDLES: Final[dict[str, Form]] = {"phlare/main.js": "esm", "phlare/theme.js": "iife", "phlare/admin.js": "iife"}
-#: Bundles for rarely used views. Pages load them when the view is first opened.
+#: Bundles for views and pages that most visits do not need. Each is loaded when it is first opened.
 ON_DEMAND: Final[dict[str, Form]] = {
-    f"phlare/{name}.js": "esm" for name in ("heatmap", "function_view", "origins_menu", "side_by_side", "time_order")
+    f"phlare/{name}.js": "esm"
+    for name in ("alerts", "graph", "heatmap", "function_view", "origins_menu", "side_by_side", "time_order")
 }
 
 

@@ -42,6 +42,7 @@ _GROUPS: tuple[tuple[str, tuple[tuple[str, str, str], ...]], ...] = (
 _SYMBOLS = {
     "home": "today",
     "explore": "local_fire_department",
+    "graph": "show_chart",
     "overview": "lists",
     "libraries": "library_books",
     "report": "summarize",

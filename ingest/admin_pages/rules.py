@@ -14,7 +14,7 @@ from ingest.adapters.alerting.rule_records import decoded, delete_groups, save_g
 from ingest.admin_pages.base import EditableAdmin, actor_of
 from ingest.admin_pages.filters import TenantNameFilter
 from ingest.models import RuleGroup
-from ingest.rules.groups import InvalidRulesError, group_document, parse_group, yaml_text
+from ingest.rules.groups import InvalidRulesError, group_document, parse_group, parse_groups, yaml_text
 
 _EXAMPLE = """name: checkout
 interval: 1m
@@ -31,7 +31,7 @@ class RuleGroupForm(forms.ModelForm):
     text = forms.CharField(
         label="Rules",
         widget=UnfoldAdminTextareaWidget(attrs={"rows": 30, "spellcheck": "false"}),
-        help_text="One rule group, in the format of a Prometheus rule file.",
+        help_text="A Prometheus rule file, or one group of such a file.",
     )
 
     class Meta:
@@ -44,16 +44,17 @@ class RuleGroupForm(forms.ModelForm):
         self.initial.setdefault("text", _EXAMPLE if is_new else yaml_text(group_document(decoded(self.instance))))
 
     def clean_text(self) -> Any:
-        """Parse the YAML into a rule group. An existing group cannot be renamed."""
+        """Parse the YAML into rule groups. The form of an existing group accepts only that group."""
+        text = self.cleaned_data["text"]
         try:
-            group = parse_group(self.cleaned_data["text"])
+            groups = (parse_group(text),) if self.instance.pk else parse_groups(text)
         except InvalidRulesError as error:
             raise ValidationError(str(error)) from error
-        if self.instance.pk and group.name != self.instance.name:
+        if self.instance.pk and groups[0].name != self.instance.name:
             raise ValidationError(
                 f"The group's name must stay {self.instance.name}. To use another name, add a new group."
             )
-        return group
+        return groups
 
 
 class RuleGroupAdmin(EditableAdmin):
@@ -81,10 +82,10 @@ class RuleGroupAdmin(EditableAdmin):
         return () if obj is None else ("tenant", "namespace")
 
     def save_model(self, request: HttpRequest, obj: RuleGroup, form: Any, change: bool) -> None:
-        """Save the group."""
-        group = form.cleaned_data["text"]
-        save_groups(obj.tenant, obj.namespace, [group], actor_of(request))
-        saved = RuleGroup.objects.get(tenant=obj.tenant, namespace=obj.namespace, name=group.name)
+        """Save the groups. The admin continues with the first one."""
+        groups = form.cleaned_data["text"]
+        save_groups(obj.tenant, obj.namespace, groups, actor_of(request))
+        saved = RuleGroup.objects.get(tenant=obj.tenant, namespace=obj.namespace, name=groups[0].name)
         obj.pk, obj.name, obj.definition = saved.pk, saved.name, saved.definition
 
     def delete_model(self, request: HttpRequest, obj: RuleGroup) -> None:

@@ -11,6 +11,7 @@ import structlog
 
 from ingest.api.metrics import observe_discarded, observe_push, observe_rejected, observe_samples
 from ingest.distributor.types import Outcome, PushResult, RawSeries
+from ingest.inbox.types import METRICS_PUSH
 from ingest.metrics.sent_samples import SentSamples
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.wiring import processes
@@ -34,7 +35,7 @@ class Endpoint(StrEnum):
 
 
 #: Placeholder series under which the push inbox lists a push of metrics.
-_METRICS = (RawSeries((("__name__", "metrics"),), ()),)
+_METRICS = (RawSeries((("__name__", METRICS_PUSH),), ()),)
 
 
 class PushOrigin(NamedTuple):

@@ -24,6 +24,7 @@ from ingest.api.rest import (
     ring_placement,
     status,
 )
+from ingest.api.rest.alert_groups import AlertGroupsView
 from ingest.api.rest.attention import AttentionView
 from ingest.api.rest.binaries import BinariesView
 from ingest.api.rest.compare import CompareView
@@ -155,6 +156,7 @@ urlpatterns = [
     path("pyroscope/render", render.RenderView.as_view(), name="render"),
     path("pyroscope/render-diff", render.RenderDiffView.as_view(), name="render-diff"),
     path("pyroscope/label-values", render.PyroscopeLabelValuesView.as_view(), name="render-label-values"),
+    path("api/v1/alerts/groups", AlertGroupsView.as_view(), name="alert-groups"),
     path("api/v1/receivers", ReceiversView.as_view(), name="receivers"),
     path("api/v1/receivers/<str:name>/test", ReceiverTestView.as_view(), name="receiver-test"),
     path("api/v1/limits", limits.LimitsView.as_view(), name="limits"),

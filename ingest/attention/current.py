@@ -1,20 +1,18 @@
-"""Findings that need no profile queries: server health, firing alerts and rejected pushes."""
+"""Findings that need no profile queries: server health and rejected pushes."""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 from urllib.parse import urlencode
 
 from ingest.administration.health_status import HealthState, HealthStatus
-from ingest.attention.findings import Finding, FindingKind, Link, Sparkline
+from ingest.attention.findings import Finding, FindingKind, Sparkline
 from ingest.attention.thresholds import RECOVERED_MINUTES, REJECTED_MINUTES, REJECTED_SHARE
 from ingest.inbox.documents import words_of
 from ingest.inbox.types import HourCount, PushStatus, Row
 from ingest.profiles.labels.labels import SERIES_IS
-from ingest.rules.alerts import Alert, AlertState
-from ingest.rules.payloads import explore_path
 from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
 _CHART_HOURS: Final = 24
@@ -33,30 +31,6 @@ def of_server(verdict: HealthStatus) -> Iterator[Finding]:
             since_ms=verdict.since_ms or 0,
             size=2.0 if verdict.state is HealthState.DOWN else 1.0,
         )
-
-
-def of_alerts(alerts: Iterable[Alert], tenant: str, charts: Mapping[str, Sparkline]) -> Iterator[Finding]:
-    """Yield a finding for each firing alert. ``charts`` is keyed by :func:`alert_subject`."""
-    for alert in alerts:
-        if alert.state is not AlertState.FIRING:
-            continue
-        labels = dict(alert.labels)
-        name = labels.pop("alertname", "")
-        about = "".join(piece.text for piece in alert.summary) or ", ".join(f"{one}={labels[one]}" for one in labels)
-        yield Finding(
-            kind=FindingKind.ALERT,
-            subject=alert_subject(alert),
-            text=f"{name} fires: {about}" if about else f"{name} fires",
-            path=explore_path(alert, tenant) or "/alerts",
-            since_ms=alert.fired_ms,
-            chart=charts.get(alert_subject(alert)),
-            more=(Link("All alerts", "/alerts"),),
-        )
-
-
-def alert_subject(alert: Alert) -> str:
-    """Return a key that identifies an alert by its labels."""
-    return "\0".join(text for pair in alert.labels for text in pair)
 
 
 def of_inbox(rows: Iterable[Row], hours: Sequence[HourCount], now_ms: int) -> Iterator[Finding]:

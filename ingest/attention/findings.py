@@ -43,7 +43,7 @@ class Sparkline(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Link(msgspec.Struct, frozen=True):
-    """A link to a page of this site."""
+    """A link to a page of this site, or to an HTTP or HTTPS URL."""
 
     text: str
     path: str
@@ -61,6 +61,9 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     size: float = 1.0  #: severity, comparable within one kind and over time
     chart: Sparkline | None = None
     more: tuple[Link, ...] = ()
+    severity: str = ""  #: an alert's ``severity`` label
+    level: str = ""  #: of an alert: the name of its severity level in lower case, or ``silenced``
+    details: tuple[str, ...] = ()  #: labels that identify the alerts
 
     @property
     def id(self) -> str:

@@ -9,11 +9,14 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from ingest.distributor.types import ItemResult
 from ingest.profiles.reasons import Reason
 from ingest.profiles.suspects import Suspect
+
+#: The profile name under which the inbox lists a push of metrics.
+METRICS_PUSH: Final = "metrics"
 
 
 class PushStatus(StrEnum):

@@ -42,7 +42,16 @@ from ingest.promql.series import (
     stacked,
     with_label,
 )
-from ingest.promql.syntax import bare, conditions, fixed_labels, fixed_time_ms, matching, metric_name, milliseconds
+from ingest.promql.syntax import (
+    AGGREGATIONS,
+    bare,
+    conditions,
+    fixed_labels,
+    fixed_time_ms,
+    matching,
+    metric_name,
+    milliseconds,
+)
 from ingest.time_units import MS_PER_SECOND
 
 Value = Vector | Scalar | str
@@ -536,6 +545,18 @@ class Evaluator:
     def _call_histogram_fraction(self, arguments: Sequence[Any], steps: I64) -> Value:
         low, high = (self._scalar(one, steps) for one in arguments[:2])
         return histogram_functions.histogram_fraction(low, high, self._vector(arguments[2], steps), self.notes)
+
+
+def function_names() -> list[str]:
+    """Return the sorted names of the supported functions and aggregation operators."""
+    methods = (name.removeprefix("_call_") for name in vars(Evaluator) if name.startswith("_call_"))
+    tables = (
+        range_functions.OF_ONE_RANGE,
+        value_functions.OF_VALUES,
+        value_functions.OF_TIMES,
+        histogram_functions.OF_HISTOGRAMS,
+    )
+    return sorted(AGGREGATIONS.union(methods, *tables))
 
 
 def _extremes_outside(values: Scalar, low: float, high: float) -> list[float]:

@@ -29,6 +29,24 @@ _EQUAL: Final = ast.MatchOp.Equal
 #: Functions whose value at a step depends on the query range. ``histogram_quantiles`` puts the quantile of the first
 #: step in a label.
 _OF_THE_RANGE: Final = frozenset({"start", "end", "range", "histogram_quantiles"})
+AGGREGATIONS: Final = frozenset(
+    {
+        "sum",
+        "min",
+        "max",
+        "avg",
+        "count",
+        "count_values",
+        "group",
+        "stddev",
+        "stdvar",
+        "quantile",
+        "topk",
+        "bottomk",
+        "limitk",
+        "limit_ratio",
+    }
+)
 #: Pairs rather than a dict, because the parser's enums are not hashable.
 OPERATORS: Final = (
     (ast.MatchOp.Equal, "="),

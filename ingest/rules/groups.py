@@ -114,8 +114,20 @@ def _reads_profiles(expr: str) -> bool:
 def parse_file(text: str) -> tuple[Group, ...]:
     """Return the groups of a rule file. Raises InvalidRulesError."""
     node = _composed(text, max_nodes=MAX_CHARS)  # only the operator loads files, and not in a web process
-    if node is None:
-        return ()
+    return () if node is None else _file(node)
+
+
+def parse_groups(text: str) -> tuple[Group, ...]:
+    """Parse a single group, or a rule file with at least one group. Raises InvalidRulesError."""
+    node = _composed(text)
+    is_file = isinstance(node, yaml.MappingNode) and any(key.value == "groups" for key, _ in node.value)
+    groups = () if node is None else _file(node) if is_file else (_group(node),)
+    if not groups:
+        raise InvalidRulesError("There is no group of rules.")
+    return groups
+
+
+def _file(node: yaml.Node) -> tuple[Group, ...]:
     fields = _fields(node, _FILE, "a file of rules")
     groups = [_group(one) for one in _items(fields.get("groups"), "groups")]
     for name, count in Counter(group.name for group in groups).items():
@@ -125,11 +137,11 @@ def parse_file(text: str) -> tuple[Group, ...]:
 
 
 def parse_group(text: str) -> Group:
-    """Parse a single rule group. Raises InvalidRulesError."""
-    node = _composed(text)
-    if node is None:
-        raise InvalidRulesError("No rule group was found.")
-    return _group(node)
+    """Parse a single group, or a rule file with exactly one group. Raises InvalidRulesError."""
+    group, *others = parse_groups(text)
+    if others:
+        raise InvalidRulesError(f"Expected one group, but the file has {1 + len(others)}.")
+    return group
 
 
 def _composed(text: str, max_nodes: int = MAX_NODES) -> yaml.Node | None:

@@ -10,8 +10,9 @@ from urllib.parse import urlencode
 import xxhash
 
 from ingest.profiles.labels.selector import Matcher, selector_text
+from ingest.rules.alert_groups import common_pairs
 from ingest.rules.alerts import Alert, AlertState
-from ingest.rules.groups import Texts, duration_text
+from ingest.rules.groups import duration_text
 from ingest.rules.notifier import AlertOrigin
 from ingest.rules.templates import Piece
 from ingest.text.chat_text import Escape
@@ -68,8 +69,8 @@ def for_webhook(origin: AlertOrigin, alerts: Sequence[Alert], escape: Escape) ->
         "status": "firing" if firing else "resolved",
         "receiver": "phlareweb",
         "groupLabels": {"alertname": name},
-        "commonLabels": _common([alert.labels for alert in alerts]),
-        "commonAnnotations": _common([alert.annotations for alert in alerts]),
+        "commonLabels": common_pairs([alert.labels for alert in alerts]),
+        "commonAnnotations": common_pairs([alert.annotations for alert in alerts]),
         "externalURL": f"{origin.site}/alerts" if origin.site else "",
         "alerts": shown,
         "text": "\n".join(_sentence(alert, name, escape) for alert in alerts[:MAX_LISTED]),
@@ -102,11 +103,6 @@ def _sentence(alert: Alert, name: str, escape: Escape) -> str:
         lasted = duration_text((alert.resolved_ms - alert.fired_ms) // 1000 * 1000)
         return f"Resolved after {lasted}: {escape(name)}: {summary}"
     return f"Firing: {escape(name)}: {summary}"
-
-
-def _common(texts: Sequence[Texts]) -> dict[str, str]:
-    """Return the name-value pairs that all label or annotation sets share."""
-    return dict(sorted(set(texts[0]).intersection(*texts[1:]))) if texts else {}
 
 
 def _generator_url(origin: AlertOrigin, alert: Alert) -> str:

@@ -48,16 +48,18 @@ def home(request: HttpRequest) -> HttpResponse:
     if isinstance(tenant, Rejection):
         return render(request, "ingest/attention.html", {**context, "refusal": tenant.message})
     person = caller_of(request)
-    found, now_ms = get_attention(tenant, person.name), _now_ms()
+    is_admin = person.may(tenant, Scope.ADMIN)
+    found, now_ms = get_attention(tenant, person.name, may_silence=is_admin), _now_ms()
     context |= {
         "findings": [_shown(one, tenant, now_ms) for one in found.findings],
         "aside": [_shown(one, tenant, now_ms) for one in found.aside],
         "now": datetime.fromtimestamp(now_ms / 1000, UTC),
         "unknown": found.unknown,
         "has_profiles": found.has_profiles,
+        "metrics_address": with_tenant(reverse("graph"), tenant) if found.has_only_metrics else "",
         "judged": _age(now_ms - found.judged_ms) if found.judged_ms else "",
         "person": person.name,
-        "may_for_all": person.may(tenant, Scope.ADMIN),
+        "may_for_all": is_admin,
         "own_address": with_tenant(reverse("put-aside"), tenant),
     }
     return render(request, "ingest/attention.html", context)
@@ -88,6 +90,8 @@ def _tenant(request: HttpRequest, scope: Scope) -> str | Rejection:
 
 def _shown(one: Finding, tenant: str, now_ms: int) -> dict[str, Any]:
     def address(path: str) -> str:
+        if not path.startswith("/"):  # a runbook
+            return path
         return settings.BASE_PATH + (path if "tenant=" in path else with_tenant(path, tenant))
 
     since = datetime.fromtimestamp(one.since_ms / 1000, UTC)
@@ -95,6 +99,9 @@ def _shown(one: Finding, tenant: str, now_ms: int) -> dict[str, Any]:
         "id": one.id,
         "kind": _NAMES[one.kind],
         "text": one.text,
+        "badge": "silenced" if one.level == "silenced" else one.severity or _NAMES[one.kind],
+        "level": one.level,
+        "details": one.details,
         "advice": one.advice,
         "address": address(one.path),
         "more": [(link.text, address(link.path)) for link in one.more],

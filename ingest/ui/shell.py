@@ -12,6 +12,7 @@ from django.http import HttpRequest
 NAVIGATION = (
     ("home", "Today", "home"),
     ("explore", "Explore", "explore"),
+    ("graph", "Metrics", "graph"),
     ("overview", "Services", "overview"),
     ("libraries", "Libraries", "libraries"),
     ("alerts", "Alerts", "alerts"),
@@ -27,7 +28,7 @@ NAVIGATION = (
     ("admin", "Admin", "admin:index"),
 )
 #: Pages shown directly in the navigation bar. The others are in the menu, in the groups below.
-MAIN_PAGES = ("home", "explore", "diff", "upload")
+MAIN_PAGES = ("home", "explore", "graph", "diff", "upload")
 MENU_GROUPS = (
     ("Fleet", ("overview", "libraries", "alerts", "report")),
     ("Sending profiles", ("start", "inbox", "limits", "docs")),

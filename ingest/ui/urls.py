@@ -12,6 +12,7 @@ urlpatterns = [
     path("", attention.home, name="home"),
     path("aside", attention.aside, name="put-aside"),
     path("explore", views.explore, name="explore"),
+    path("graph", views.graph, name="graph"),
     path("overview", services.services, name="overview"),
     path("libraries", libraries.libraries, name="libraries"),
     path("report", reports.report, name="report-page"),

@@ -7,6 +7,7 @@ from typing import Any
 from django.conf import settings
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 from django.shortcuts import render
+from django.urls import reverse
 from django.views.decorators.csrf import csrf_exempt
 from django.views.decorators.http import require_http_methods, require_safe
 
@@ -19,6 +20,7 @@ from ingest.api.rest.ring import rejection_of
 from ingest.api.ring_document import ring_document, with_shards
 from ingest.api.status_document import status_document, status_text
 from ingest.profiles.reasons import Reason, Rejection
+from ingest.promql.evaluate import function_names
 from ingest.ui.files import file_context
 from ingest.ui.snippets import AGENT_COMMAND, SNIPPETS, filled
 from ingest.wiring.administration import get_ring_actions
@@ -31,6 +33,19 @@ _SIDES = (("left", "A", "baseline"), ("right", "B", "comparison"))
 def explore(request: HttpRequest) -> HttpResponse:
     """Show services, their profile types, a timeline and a flame graph."""
     return render(request, "ingest/explore.html", {"nav": "explore", "origin": origin(request)})
+
+
+@require_safe
+def graph(request: HttpRequest) -> HttpResponse:
+    """Show a PromQL expression as a chart and a table.
+
+    Prometheus' parameter ``g0.expr``, which the template function ``graphLink`` writes, redirects to ``query``.
+    """
+    if "g0.expr" in request.GET:
+        renamed = {"query": request.GET["g0.expr"], "tenant": request.GET.get("tenant")}
+        return HttpResponseRedirect(reverse("graph", query={name: text for name, text in renamed.items() if text}))
+    context = {"nav": "graph", "origin": origin(request), "functions": function_names()}
+    return render(request, "ingest/graph.html", context)
 
 
 @require_safe

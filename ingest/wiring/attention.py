@@ -13,18 +13,23 @@ import structlog
 from django.conf import settings
 
 from ingest.adapters.alerting import attention_records
-from ingest.attention.current import alert_subject, of_alerts, of_inbox, of_server
+from ingest.attention.alerts import alert_subject, of_alerts
+from ingest.attention.current import of_inbox, of_server
 from ingest.attention.findings import Dismissal, Finding, Sparkline, Values, worst_first
 from ingest.attention.watch import AttentionState, AttentionWatch
-from ingest.inbox.types import HourCount, Row
+from ingest.inbox.types import METRICS_PUSH, HourCount, Row
+from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.promql.evaluate import Range
 from ingest.promql.series import QueryError, Vector
 from ingest.querier.types import QueryRejectedError, UnavailableError, whole
-from ingest.rules.alerts import Alert, AlertState
+from ingest.rules.alert_groups import AlertGroup, group_alerts
+from ingest.rules.alerts import AlertState
 from ingest.rules.evaluation import RetryLaterError
 from ingest.wiring import processes
+from ingest.wiring.alert_groups import get_alert_groups
 from ingest.wiring.health_status import get_health_watch
 from ingest.wiring.inbox import get_inbox
+from ingest.wiring.metrics import get_metrics
 from ingest.wiring.rules import evaluated, groups_of, shown_tenant
 
 log = structlog.get_logger(__name__)
@@ -93,14 +98,17 @@ def _judged(tenant: str, state: AttentionState, now_ms: int) -> AttentionState:
 
 
 def _charts_of_alerts(tenant: str) -> Iterator[tuple[str, Sparkline]]:
-    """For each firing alert, yield the subject of its finding and a sparkline of its rule's expression."""
-    for expr, alerts in list(_firing(tenant))[:_MOST_DRAWN]:
-        vector = _series(tenant, expr)
-        rows = {} if vector is None else {frozenset(labels): row for row, labels in enumerate(vector.labels)}
-        for alert in alerts:
-            for labels, row in rows.items():
-                if vector is not None and {pair for pair in labels if pair[0] != "__name__"} <= set(alert.labels):
-                    yield alert_subject(alert), Sparkline(f"value of its rule, {_CHART_TEXT}", _values(vector, row))
+    """For each rule with a single firing alert, yield the alert's subject and a sparkline of the rule's expression."""
+    single = []
+    for group in group_alerts(groups_of((tenant,))):
+        firing = [one.alert for one in group.alerts if one.alert.state is AlertState.FIRING]
+        single += [(group.rule.expr, firing[0])] if len(firing) == 1 else []
+    for expr, alert in single[:_MOST_DRAWN]:
+        if (vector := _series(tenant, expr)) is None:
+            continue
+        for row, labels in enumerate(vector.labels):
+            if {pair for pair in labels if pair[0] != METRIC_NAME_LABEL} <= set(alert.labels):
+                yield alert_subject(alert), Sparkline(f"value of its rule, {_CHART_TEXT}", _values(vector, row))
 
 
 def _drawn(tenant: str, expr: str, label: str) -> Sparkline | None:
@@ -138,11 +146,12 @@ class Attention:
     aside: list[Finding]  #: dismissed, and unchanged since
     judged_ms: int  #: time of the last analysis; 0 if there was none
     has_profiles: bool  #: whether the tenant is known to have profiles
+    has_only_metrics: bool  #: whether it has metrics, and no recent profiles
     unknown: tuple[str, ...]  #: errors that made the result incomplete
 
 
-def get_attention(tenant: str, person: str) -> Attention:
-    """Return the current findings for a user.
+def get_attention(tenant: str, person: str, may_silence: bool = False) -> Attention:
+    """Return the current findings for a user. With `may_silence`, alerts have a link that silences them.
 
     If one source of findings fails, the failure is reported in `unknown`, and the other findings are still returned.
     """
@@ -156,7 +165,7 @@ def get_attention(tenant: str, person: str) -> Attention:
             return otherwise
 
     state = known(lambda: attention_records.read_state(tenant), AttentionState())
-    alerts: list[Alert] = known(lambda: [alert for _, firing in _firing(tenant) for alert in firing], [])
+    alerts: list[AlertGroup] = known(lambda: get_alert_groups((tenant,)).groups, [])
     rows: list[Row] = known(lambda: get_inbox().rows(tenant), [])
     hours: list[HourCount] = known(lambda: get_inbox().hours(tenant, now_ms), [])
     if state.problem:
@@ -165,20 +174,25 @@ def get_attention(tenant: str, person: str) -> Attention:
     found = worst_first(
         [
             *of_server(get_health_watch().verdict),
-            *of_alerts(alerts, shown_tenant(tenant), state.charts),
+            *of_alerts(alerts, shown_tenant(tenant), state.charts, may_silence),
             *of_inbox(rows, hours, now_ms),
             *state.findings,
         ]
     )
     dismissed = {one.id for one in found if any(other.hides(one) for other in seen)}
-    has_profiles = bool(rows or state.judged_ms)
-    if not has_profiles and not settings.INGEST.inbox_rows:
+    pushed = {row.document["profile"] for row in rows}
+    has_profiles, has_metrics = bool(rows or state.judged_ms), METRICS_PUSH in pushed
+    if has_metrics:  # metrics, too, are in the inbox and cause an analysis
+        has_profiles = bool(pushed - {METRICS_PUSH, ""}) or known(lambda: _has_profiles(tenant), True)
+    elif not has_profiles and not settings.INGEST.inbox_rows:
         has_profiles = known(lambda: _has_profiles(tenant), True)
+        has_metrics = not has_profiles and known(lambda: _has_metrics(tenant), False)
     return Attention(
         [one for one in found if one.id not in dismissed],
         [one for one in found if one.id in dismissed],
         state.judged_ms,
         has_profiles,
+        has_metrics and not has_profiles,
         tuple(dict.fromkeys(unknown)),
     )
 
@@ -202,14 +216,10 @@ def _has_profiles(tenant: str) -> bool:
     return bool(whole(processes.get_querier().profile_types((tenant,), now_ms - _FIRST_MS, now_ms)))
 
 
-def _firing(tenant: str) -> Iterator[tuple[str, list[Alert]]]:
-    """Yield the expression and the firing alerts of each rule that is firing. Raises UnavailableError."""
-    for stored in groups_of((tenant,)):
-        states = stored.states()
-        for key, rule in zip(stored.group.rule_keys(), stored.group.rules, strict=True):
-            alerts = states[key].alerts if key in states else ()
-            if firing := [alert for alert in alerts if alert.state is AlertState.FIRING]:
-                yield rule.expr, firing
+def _has_metrics(tenant: str) -> bool:
+    """Return whether the tenant has recent metrics. Raises QueryRejectedError and UnavailableError."""
+    now_ms = _now_ms()
+    return bool(get_metrics((tenant,)).stored.label_sets([[]], now_ms - _FIRST_MS, now_ms, (METRIC_NAME_LABEL,)))
 
 
 def _now_ms() -> int:

@@ -1,16 +1,15 @@
-// Completion of label names and values in a selector field.
+// A list of suggestions below a query field.
 import { element } from './page.js';
-import { complete, completionAt } from './selector.js';
 
 const MOST = 50;
 
 export class Completion {
   /**
-   * `input` is a combobox and `list` its listbox. `read(label)` resolves with the values of a label, or with the label
-   * names if `label` is ''. Results are cached until the field loses focus.
+   * `input` is a combobox and `list` its listbox. `language` has `completionAt` and `complete`, as in selector.js, and
+   * `suggestions(at, cached)`, which resolves with the candidates. `cached(key, read)` caches until the field loses focus.
    */
-  constructor(input, list, read) {
-    Object.assign(this, { input, list, read, offered: [], active: -1, at: null, lists: new Map() });
+  constructor(input, list, language) {
+    Object.assign(this, { input, list, language, offered: [], active: -1, at: null, lists: new Map() });
     input.addEventListener('input', () => this.offer());
     input.addEventListener('click', () => this.offer());
     input.addEventListener('blur', () => { this.lists.clear(); this.close(); });
@@ -19,13 +18,12 @@ export class Completion {
 
   async offer() {
     const { input } = this;
-    const at = completionAt(input.value, input.selectionStart ?? 0);
+    const at = this.language.completionAt(input.value, input.selectionStart ?? 0);
     const context = { text: input.value, at };
     this.asked = context;
     let all = [];
     try {
-      if (at.kind === 'name') all = (await this.known('')).filter((name) => !name.startsWith('__'));
-      if (at.kind === 'value') all = await this.known(at.name);
+      all = await this.language.suggestions(at, (key, read) => this.cached(key, read));
     } catch { /* completion is optional; running the query reports the error */ }
     if (this.asked !== context || document.activeElement !== input) return;
     const place = (text) => text.toLowerCase().indexOf(at.typed.toLowerCase());
@@ -33,10 +31,10 @@ export class Completion {
     this.show(found.sort((a, b) => (place(a) > 0) - (place(b) > 0)).slice(0, MOST), at); // prefix matches first
   }
 
-  known(label) {
-    const pending = this.lists.get(label) ?? this.read(label);
-    this.lists.set(label, pending);
-    pending.catch(() => this.lists.delete(label));
+  cached(key, read) {
+    const pending = this.lists.get(key) ?? read();
+    this.lists.set(key, pending);
+    pending.catch(() => this.lists.delete(key));
     return pending;
   }
 
@@ -54,7 +52,7 @@ export class Completion {
   close() { this.asked = null; this.show([], null); }
 
   take(index) {
-    const { text, caret } = complete(this.input.value, this.at, this.offered[index]);
+    const { text, caret } = this.language.complete(this.input.value, this.at, this.offered[index]);
     this.input.value = text;
     this.input.setSelectionRange(caret, caret);
     if (this.at.kind === 'name') this.offer(); else this.close();

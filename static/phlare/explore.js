@@ -12,15 +12,16 @@ import { LabelBar, countValues } from './labels.js';
 import { Legend } from './legend.js';
 import { queryBounds } from './longest_range.js';
 import { keepInMenu } from './menu_links.js';
-import { MetricStrip, keepMetric, metricOf, metricParameters } from './metric_strip.js';
+import { MetricStrip, metricParameters } from './metric_strip.js';
 import { onDemand } from './on_demand.js';
 import { offerOrigins, originsNotices, originsText } from './origins.js';
-import { $, element, failure, getJson, getPartial, setText, showNotices, showStatus, tenant, withParameters } from './page.js';
+import { $, address, element, failure, getJson, getPartial, setText, showNotices, showStatus, tenant, withParameters } from './page.js';
 import { poll } from './poller.js';
 import { listTypes } from './profile_types.js';
 import { RangePicker } from './range_picker.js';
 import { firstWithData } from './recent_data.js';
 import { divided, releaseComparison, releasesParameters, showReleases } from './release_list.js';
+import { complete, completionAt } from './selector.js';
 import { serverNow } from './server_clock.js';
 import { ServiceList } from './services.js';
 import { shares } from './share.js';
@@ -104,11 +105,17 @@ offerOrigins($('origins'), { state, change, question: () => ['/api/v1/top', topP
 explainWidth($('flame'));
 shares($('share'), () => linkTo(null));
 exportMenu($('export'), { parameters: () => graphParameters(state.values, nowMs), canvas: () => panel.flame.canvas, onfail: (error) => setNotices('export', [failure('Export failed', error)]) });
-new Completion($('query-text'), $('suggestions'), async (label) => (
-  await getJson(label ? `/api/v1/labels/${encodeURIComponent(label)}/values` : '/api/v1/labels', { parameters: range() })).names);
+new Completion($('query-text'), $('suggestions'), { complete, completionAt, suggestions });
 
 const range = () => rangeOf(state.values, nowMs);
 const diffAddress = (values) => withParameters($('page').dataset.diff, { ...values, tenant: tenant() });
+
+/** Label names or values for the selector field. */
+async function suggestions({ kind, name }, cached) {
+  const read = (path) => cached(path, async () => (await getJson(path, { parameters: range() })).names);
+  if (kind === 'name') return (await read('/api/v1/labels')).filter((one) => !one.startsWith('__'));
+  return kind === 'value' && name ? read(`/api/v1/labels/${encodeURIComponent(name)}/values`) : [];
+}
 
 function change(changes) {
   notices.delete('export');
@@ -122,7 +129,7 @@ function change(changes) {
 const choosePart = (part) => change({ ...(part && fixedTimes(state.values, nowMs)), sel: '', band: '', profile: '', span: '', ...part });
 
 /** Show another query, with the current profile type if the query's service has it. */
-const lookAt = (query, more = {}) => change({ query, type: typeOf(services.types, query, state.values.type), metric: '', ...more });
+const lookAt = (query, more = {}) => change({ query, type: typeOf(services.types, query, state.values.type), ...more });
 
 function setNotices(part, list) {
   notices.set(part, list.filter(Boolean));
@@ -242,6 +249,7 @@ function showServices(response) {
   const isEmpty = !services.names.length;
   $('empty').hidden = !isEmpty || !response.sources.complete; // the missing sources may have data
   $('shown').hidden = isEmpty;
+  if (isEmpty) offerMetrics();
   controls();
 }
 
@@ -263,15 +271,11 @@ function showChart(response, heat) {
   legend.show(timeline, state.values.group);
 }
 
-/** Load the metric in the URL, or the one last used with this service. */
+/** Draw the metric in the URL above the timeline. */
 function showMetric() {
-  const { values } = state;
-  if (!values.metric) state.set({ metric: metricOf(serviceOf(values.query)) }, { replace: true });
   const { metric } = state.values;
-  $('metric-text').value = metric;
-  $('metric-chart').hidden = !metric;
+  $('metric-chart').hidden = $('metric-remove').hidden = !metric;
   if (!metric) { failures.delete('metric'); loaders.metric.cancel(); return; }
-  $('metric').open = true;
   const parameters = metricParameters(metric, range());
   loadPart('metric', '/prometheus/api/v1/query_range', parameters, (answer) => {
     strip.show({ answer, ...range(), step: 1000 * parameters.step });
@@ -279,10 +283,11 @@ function showMetric() {
   });
 }
 
-/** Suggest metric names. On failure the field works without suggestions. */
+/** Without profiles, link to the metrics page if the range has metrics. Failures are ignored. */
 async function offerMetrics() {
-  const { data } = await getJson('/prometheus/api/v1/label/__name__/values').catch(() => ({ data: [] }));
-  $('metric-names').replaceChildren(...data.map((name) => new Option(name)));
+  const { from, until } = range(), parameters = { start: from / 1000, end: until / 1000 };
+  const { data } = await getJson('/prometheus/api/v1/label/__name__/values', { parameters }).catch(() => ({ data: [] }));
+  $('only-metrics').hidden = data.every((name) => name.startsWith('profile_'));
 }
 
 function showGraph(response) {
@@ -434,6 +439,8 @@ function controls() {
   $('refresh-every').value = values.refresh;
   $('refresh-every').disabled = !isRelative(values);
   picker.show(values);
+  $('metric-link').textContent = values.metric || 'Plot a metric';
+  $('metric-link').href = $('to-graph').href = withParameters(address('/graph'), { query: values.metric, from: values.from, until: values.until, sel: values.sel, tenant: tenant() });
   labels.show(values.query);
   services.pick(serviceOf(values.query));
   const inner = innerRange(values.sel, range()), selected = selectedRange(values.sel);
@@ -468,17 +475,11 @@ const CHANGES = {
 const CLICKS = {
   refresh, earlier: () => move(-1), later: () => move(1), wider: () => move(0),
   'inner-zoom': () => timeline.onzoom(selectedRange(state.values.sel)), 'inner-clear': () => change({ sel: '', band: '' }),
+  'metric-remove': () => change({ metric: '' }),
 };
 for (const [id, changes] of Object.entries(CHANGES)) $(id).addEventListener('change', () => change(changes()));
 for (const [id, act] of Object.entries(CLICKS)) $(id).addEventListener('click', act);
 $('query-form').addEventListener('submit', (event) => { event.preventDefault(); lookAt($('query-text').value.trim() || '{}'); });
-$('metric-form').addEventListener('submit', (event) => {
-  event.preventDefault();
-  const metric = $('metric-text').value.trim();
-  keepMetric(serviceOf(state.values.query), metric);
-  change({ metric });
-});
-$('metric-text').addEventListener('focus', offerMetrics, { once: true });
 $('graph-views').addEventListener('pointermove', showPlaces);
 $('refresh-every').addEventListener('change', () => { state.set({ refresh: $('refresh-every').value }); repeatRefresh(); });
 addEventListener('popstate', repeatRefresh);

@@ -5,10 +5,10 @@ const BYTES = [[2 ** 40, 'TiB'], [2 ** 30, 'GiB'], [2 ** 20, 'MiB'], [2 ** 10, '
 const COUNTS = [[1e12, 'T'], [1e9, 'G'], [1e6, 'M'], [1e3, 'k'], [1, '']];
 const SCALES = { nanoseconds: DURATIONS, bytes: BYTES, '%': [[1, '%']] };
 
-/** Format a value with three significant digits and a suitable unit. */
-export function quantity(value, unit) {
+/** Format a value with three significant digits, in the unit that suits `magnitude`. */
+export function quantity(value, unit, magnitude = value) {
   const scale = SCALES[unit] || COUNTS;
-  const [size, name] = scale.find(([limit]) => Math.abs(value) >= limit) || scale[scale.length - 1];
+  const [size, name] = scale.find(([limit]) => Math.abs(magnitude) >= limit) || scale[scale.length - 1];
   return `${+(value / size).toPrecision(3)} ${name}`.trim();
 }
 

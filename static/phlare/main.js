@@ -1,5 +1,6 @@
 // The entry point of all pages, bundled with its imports into one file (phlareweb/bundling.py). A page's own modules
 // run only on that page.
+import { onDemand } from './on_demand.js';
 import './shell.js';
 
 const PAGES = {
@@ -13,7 +14,8 @@ const PAGES = {
   start: () => import('./start.js'),
   ring: () => import('./ring.js'),
   limits: () => import('./limits.js'),
-  alerts: () => import('./alerts.js'),
+  alerts: onDemand('alerts'),
+  graph: onDemand('graph'),
   status: () => import('./status.js'),
 };
 

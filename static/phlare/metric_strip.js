@@ -1,13 +1,10 @@
-// A chart of any PromQL expression above the timeline. It shares the timeline's selection, so selecting a spike shows
-// the profiles of that time.
-import { barAt, valueAxis } from './chart_scale.js';
+// A line chart of a PromQL expression, with the selection of a timeline.
+import { valueAxis } from './chart_scale.js';
 import { quantity } from './format.js';
-import { keep, kept } from './page.js';
 import { seriesText } from './series_text.js';
 import { dateTime } from './time_range.js';
 import { Timeline } from './timeline.js';
 
-const STORE = 'phlare-metrics';
 const POINTS = 240;
 const LEAST_STEP_S = 15; // the usual scrape interval
 const LEAST_SELECTION_MS = 60_000; // agents send a profile every 10 to 60 seconds
@@ -20,9 +17,9 @@ export function metricParameters(expression, { from, until }) {
   return { query: expression, start: Math.ceil(from / 1000 / step) * step, end: until / 1000, step }; // the same points after a refresh
 }
 
-/** Convert a Prometheus API response to chart lines, largest first. Non-numeric values become gaps. */
+/** Convert a Prometheus API response to chart lines, largest first. Non-numeric values and histograms become gaps. */
 export function linesOf({ data: { result } }) {
-  const lines = result.map(({ metric, values }) => {
+  const lines = result.map(({ metric, values = [] }) => {
     const points = values.map(([time, text]) => [Math.round(time * 1000), Number(text)]).filter(([, value]) => Number.isFinite(value));
     return { labels: metric, timestamps_ms: points.map(([time]) => time), values: points.map(([, value]) => value) };
   });
@@ -32,20 +29,10 @@ export function linesOf({ data: { result } }) {
 const largest = ({ values }) => values.reduce((a, b) => Math.max(a, b), -Infinity);
 const smallest = ({ values }) => values.reduce((a, b) => Math.min(a, b), Infinity);
 
-/** The expressions by service, stored in the browser. */
-const stored = () => kept(STORE) ?? {};
-
-export const metricOf = (service) => stored()[service ?? ''] ?? '';
-
-export function keepMetric(service, expression) {
-  const { [service ?? '']: _, ...others } = stored();
-  keep(STORE, expression ? { ...others, [service ?? '']: expression } : others);
-}
-
 export class MetricStrip extends Timeline {
   constructor(...parts) {
     super(...parts);
-    this.stacked = false;
+    Object.assign(this, { stacked: false, ticks: 2 });
   }
 
   /** Show a response of /prometheus/api/v1/query_range; `step` is in milliseconds. */
@@ -53,7 +40,7 @@ export class MetricStrip extends Timeline {
     super.show({ series: linesOf(answer), unit: '', ...range });
     const { series } = this;
     this.largest = Math.max(0, ...series.map(largest));
-    this.axis = valueAxis(this.largest, this.unit, 2, Math.min(0, ...series.map(smallest)));
+    this.axis = valueAxis(this.largest, this.unit, this.ticks, Math.min(0, ...series.map(smallest)));
     this.update();
   }
 
@@ -65,19 +52,30 @@ export class MetricStrip extends Timeline {
     return `${dateTime(time)}, ${text}${there.length > MOST_NAMED ? ` · ${there.length - MOST_NAMED} more` : ''}`;
   }
 
+  /** The nearest point within one step. */
+  pointAt(x) {
+    const distances = this.times.map((time) => Math.abs(time - this.time(x))), nearest = Math.min(...distances);
+    return nearest <= this.step ? distances.indexOf(nearest) : -1;
+  }
+
+  centreOf(index) { return this.times[index]; }
+
   /** A click selects the interval that a point covers, which ends at the point. */
   clicked(x) {
-    const until = this.times[barAt(this.times, this.step, this.time(x))] ?? this.time(x);
+    const until = this.times[this.pointAt(x)] ?? this.time(x);
     this.choose({ from: Math.max(this.from, until - Math.max(this.step, LEAST_SELECTION_MS)), until });
   }
 
   lines() {
+    this.context.lineWidth = 1.5;
     this.series.forEach(({ timestamps_ms: times, values }, line) => {
       const path = new Path2D();
       values.forEach((value, index) => {
         const x = this.px(times[index]), y = this.py(value);
-        if (times[index] - times[index - 1] > this.step || !index) path.moveTo(x - 1, y); // a gap in the data
-        path.lineTo(x, y);
+        const isJoined = (other) => Math.abs(times[other] - times[index]) <= this.step;
+        if (isJoined(index - 1)) path.lineTo(x, y);
+        else if (isJoined(index + 1)) path.moveTo(x, y);
+        else path.roundRect(x - 2, y - 2, 4, 4, 2); // an isolated point
       });
       this.trace(path, line, 'stroke');
     });

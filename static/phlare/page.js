@@ -83,12 +83,12 @@ export const keep = (name, value) => { try { localStorage.setItem(name, JSON.str
 
 /**
  * A failed request, with the message of the server if it sent one. `status` is 0 without a response. `reason` is that of the
- * server, or 'timeout', 'unreachable', 'incomplete', 'not_json' or 'proxy'.
+ * server, or 'timeout', 'unreachable', 'incomplete', 'not_json' or 'proxy'. `body` is the JSON of the response.
  */
 export class RequestError extends Error {
-  constructor(message, { status = 0, reason = '', requestId = '', retryAfterSeconds = 0 } = {}) {
+  constructor(message, { status = 0, reason = '', requestId = '', retryAfterSeconds = 0, body = {} } = {}) {
     super(message);
-    Object.assign(this, { name: 'RequestError', status, reason, requestId, retryAfterSeconds });
+    Object.assign(this, { name: 'RequestError', status, reason, requestId, retryAfterSeconds, body });
   }
 
   /** Whether a retry may succeed. */
@@ -182,8 +182,9 @@ async function refusalOf(response) {
   let body = {};
   try { body = JSON.parse(await response.text()); } catch { /* a proxy responded */ }
   const cause = PROXY_ERRORS[response.status];
-  const message = body.message || body.error; // the latter below /prometheus
+  const message = typeof body === 'string' ? body : body.message || body.error; // Alertmanager sends a string, /prometheus `error`
   return new RequestError(message || (cause ? `A proxy in front of the server returned ${response.status}: ${cause}.` : `The server returned ${response.status}.`), {
+    body,
     status: response.status,
     reason: body.reason ?? (!message && cause ? 'proxy' : ''),
     requestId: response.headers.get('X-Request-ID') ?? '',

@@ -3,7 +3,7 @@ import { counted } from './format.js';
 import { Loader } from './loader.js';
 import { $, getJson, showNotices, tenant, terms } from './page.js';
 import { seriesText } from './series_text.js';
-import { whoAmI } from './shell.js';
+import { whoAmI } from './identity.js';
 
 const MAX_SUGGESTED = 200;
 const names = (list) => (list.length ? list.join(', ') : 'none');

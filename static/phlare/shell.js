@@ -1,20 +1,8 @@
-// The header of every page: theme, tenant and navigation, and the current user.
+// The header of every page: theme, tenant and navigation.
 import { watchHealth } from './health.js';
+import { whoAmI } from './identity.js';
 import { linkMenu } from './menu_links.js';
-import { $, getJson, sendJson, tenant } from './page.js';
-
-let asked = null;
-
-/** The current user: the response of /api/v1/whoami, requested once per page. */
-export const whoAmI = () => (asked ??= getJson('/api/v1/whoami'));
-
-/** Scopes of the user in the tenant of this page: a set of push, query, admin. All scopes if access control is disabled. */
-export async function allowedScopes() {
-  const who = await whoAmI();
-  if (!who.access_enabled || who.is_operator) return new Set(['push', 'query', 'admin']);
-  const one = tenant() || who.tenant || (who.grants.length === 1 ? who.grants[0].tenant : 'anonymous');
-  return new Set(who.grants.find((grant) => grant.tenant === one)?.scopes ?? []);
-}
+import { $, sendJson, tenant } from './page.js';
 
 function themeButton() {
   const button = $('theme');

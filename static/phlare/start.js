@@ -2,10 +2,10 @@
 import { copyText } from './clipboard.js';
 import { queryOf } from './explore_data.js';
 import { counted, quantity } from './format.js';
+import { allowedScopes } from './identity.js';
 import { step } from './menu.js';
 import { $, address, badge, element, failure, getJson, sendJson, setText, showNotices, tenant, withParameters } from './page.js';
 import { since } from './server_clock.js';
-import { allowedScopes } from './shell.js';
 import { PageState } from './state.js';
 import { Poller } from './poller.js';
 
@@ -91,13 +91,18 @@ function show({ rows }) {
     : rejected.length ? 'No data stored yet; some pushes were rejected. Waiting for data:' : 'Waiting for data:';
   $('check').classList.toggle('green', stored.length > 0);
   $('received').replaceChildren(...stored.slice(0, MAX_ROWS).map(storedRow), ...rejected.slice(0, MAX_ROWS).map(rejectedRow));
-  $('to-flame').hidden = !stored.length;
-  if (stored.length) $('to-flame').href = withParameters(address('/explore'), { query: queryOf(stored[0].service_name || null), tenant: tenant() });
+  const profile = stored.find((row) => !isMetrics(row));
+  $('to-flame').hidden = !profile;
+  if (profile) $('to-flame').href = withParameters(address('/explore'), { query: queryOf(profile.service_name || null), tenant: tenant() });
+  $('to-graph').hidden = !stored.some(isMetrics);
+  $('to-graph').href = withParameters(address('/graph'), { tenant: tenant() });
 }
+
+const isMetrics = (row) => row.profile === 'metrics' && !row.service_name;
 
 const line = (style, word, of, sender, ...more) => element('li', { class: style }, badge(word), element('span', {}, of, element('b', {}, sender), more));
 
-const storedRow = (row) => line('ok', 'stored', `${row.profile || 'profile'} of `, row.service_name || '(no service name)',
+const storedRow = (row) => line('ok', 'stored', ...(isMetrics(row) ? ['', 'metrics'] : [`${row.profile || 'profile'} of `, row.service_name || '(no service name)']),
   `${row.raw_bytes ? `, ${quantity(row.raw_bytes, 'bytes')}` : ''}, ${counted(row.samples, 'sample')}, ${since(row.last_ms)}`);
 
 const rejectedRow = (row) => line('bad', row.verdict, `${counted(row.count, 'push', 'pushes')} from `, row.service_name || row.client || 'unknown client',

@@ -57,8 +57,14 @@ export class Timeline extends TimeChart {
 
   moved(x) {
     this.canvas.style.cursor = CURSORS[this.grip(this.start ?? x)];
-    this.point(x === null ? -1 : barAt(this.times, this.step, this.time(x)));
+    this.point(x === null ? -1 : this.pointAt(x));
   }
+
+  /** The index of the point at an x coordinate, or -1. */
+  pointAt(x) { return barAt(this.times, this.step, this.time(x)); }
+
+  /** The time at which a point is drawn. */
+  centreOf(index) { return this.times[index] - this.step / 2; }
 
   dragged() { this.choose(this.drawn()); }
 
@@ -116,7 +122,7 @@ export class Timeline extends TimeChart {
     if (this.stacked) this.bars(); else this.lines();
     this.selection();
     this.flags();
-    if (this.cursor >= 0) this.box('--dim', Math.round(this.px(Math.min(this.until, this.times[this.cursor] - this.step / 2))), TOP - 4, 1, this.tall + 4);
+    if (this.cursor >= 0) this.box('--dim', Math.round(this.px(Math.min(this.until, this.centreOf(this.cursor)))), TOP - 4, 1, this.tall + 4);
   }
 
   bars() {

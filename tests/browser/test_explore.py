@@ -442,15 +442,9 @@ def test_a_link_to_a_frame_leads_to_it_in_the_same_profiles(page: Page) -> None:
     expect(page.locator("#facts")).to_have_text(facts)
 
 
-def test_a_spike_of_any_metric_leads_to_the_profiles_of_its_time(open_page: OpenPage) -> None:
-    page = open_page(expected=("400",))
-    explore(page, query=CHECKOUT, type=CPU, view="flame")
-    page.get_by_text("Metric", exact=True).click()
-    page.locator("#metric-text").fill("sum by (region) (profile_value")
-    page.get_by_role("button", name="Show", exact=True).click()
-    expect(page.locator("#notices")).to_contain_text("Could not load the metric: ")
-    page.locator("#metric-text").fill(f'sum by (region) (profile_value{{profile_type="{CPU}"}})')
-    page.get_by_role("button", name="Show", exact=True).click()
+def test_a_spike_of_any_metric_leads_to_the_profiles_of_its_time(page: Page) -> None:
+    metric = f'sum by (region) (profile_value{{profile_type="{CPU}"}})'
+    explore(page, query=CHECKOUT, type=CPU, view="flame", metric=metric)
     strip = page.locator("#metric-chart canvas")
     expect(strip).to_have_attribute("aria-valuetext", "no point selected")
     expect(page.locator("#notices")).not_to_contain_text("metric")
@@ -459,7 +453,6 @@ def test_a_spike_of_any_metric_leads_to_the_profiles_of_its_time(open_page: Open
     expect(page).to_have_url(re.compile(r"sel=\d+-\d+"))
     loaded(page)
 
-    page.get_by_role("button", name="billing", exact=False).first.click()
-    expect(page.locator("#metric-text")).to_have_value("")
-    page.get_by_role("button", name="checkout", exact=False).first.click()
-    expect(page.locator("#metric-text")).to_have_value(re.compile("sum by"))
+    expect(page.get_by_role("link", name=metric)).to_have_attribute("href", re.compile(r"^/graph\?query=sum.*&sel="))
+    page.get_by_role("button", name="Remove the metric").click()
+    expect(strip).to_be_hidden()

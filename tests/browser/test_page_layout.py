@@ -16,6 +16,7 @@ from tests.support.cluster.cluster import Cluster
 PAGES = [
     "",
     "explore",
+    "graph",
     "overview",
     "libraries",
     "alerts",

@@ -29,7 +29,7 @@ def test_every_page_is_reached_from_the_bar_by_keyboard_alone(page: Page) -> Non
         return found
 
     expect(page.locator("#health")).to_have_text("Healthy")
-    assert names(7) == ["phlareweb", "Healthy", "Today", "Explore", "Diff", "Upload", "More"]
+    assert names(8) == ["phlareweb", "Healthy", "Today", "Explore", "Metrics", "Diff", "Upload", "More"]
     page.keyboard.press("Enter")
     assert names(11) == [
         "Services",

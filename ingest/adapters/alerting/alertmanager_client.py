@@ -23,7 +23,7 @@ _CHECK_SECONDS: Final = 30
 _CHECK_CPU_SECONDS: Final = 2
 _CHECK_BYTES: Final = 192 << 20
 _OUT_OF_MEMORY: Final = re.compile(rb"^(?:fatal error|runtime\S*): .*(?:memory|pthread_create)", re.MULTILINE)
-_TIMEOUT: Final = urllib3.Timeout(connect=2, read=20)
+_CONNECT_SECONDS: Final = 2
 #: The only environment variables that the program inherits. Other variables may contain credentials, which the
 #: program's libraries would find and use.
 _PASSED_ON: Final = ("PATH", "SSL_CERT_FILE", "SSL_CERT_DIR", "ZONEINFO")
@@ -105,13 +105,16 @@ def _run_check(tool: str, config: AlertmanagerConfig) -> subprocess.CompletedPro
         )
 
 
-def request(address: str, method: str, path: str, body: bytes | None = None) -> AlertmanagerResponse:
+def request(
+    address: str, method: str, path: str, body: bytes | None = None, timeout_seconds: float = 20
+) -> AlertmanagerResponse:
     """Send a request to an Alertmanager and return the response.
 
     Raises UnavailableError. The error message omits the URL, because the URL is secret.
     """
+    timeout = urllib3.Timeout(connect=_CONNECT_SECONDS, read=timeout_seconds)
     try:
-        with urllib3.PoolManager(timeout=_TIMEOUT, retries=False) as pool:
+        with urllib3.PoolManager(timeout=timeout, retries=False) as pool:
             headers = {"Content-Type": "application/json"} if body else {}
             response = pool.request(method, f"{address}{path}", body=body, headers=headers, redirect=False)
     except urllib3.exceptions.HTTPError as error:

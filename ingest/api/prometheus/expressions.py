@@ -16,7 +16,9 @@ from rest_framework.request import Request
 from ingest.api.prometheus import responses, serializers
 from ingest.api.prometheus.view import LIMIT, RANGE, TIME, BadParameterError, PrometheusView, both
 from ingest.api.sources import check_complete, gap_sentence
+from ingest.promql.error_location import locate_error
 from ingest.promql.evaluate import Evaluator, Range
+from ingest.promql.series import QuerySyntaxError
 from ingest.promql.syntax import conditions, is_ordered, is_range, parse, selectors
 from ingest.promql.tree import tree
 from ingest.querier.types import accepting_gaps
@@ -47,6 +49,12 @@ class _ExpressionView(PrometheusView):
         """Serve a request."""
         with ExitStack() as self._request_scope:
             return super().dispatch(request, *args, **kwargs)
+
+    def handle_exception(self, exc: Exception) -> HttpResponse:
+        """Add the location of a syntax error to the error response."""
+        if isinstance(exc, QuerySyntaxError) and (found := locate_error(self.given(self.request).get("query", ""))):
+            return responses.failure(400, "bad_data", str(exc), location=found._asdict())
+        return super().handle_exception(exc)
 
     def result(self, request: Request, found: dict[str, Any], evaluator: Evaluator) -> HttpResponse:
         """Build the response: the result, truncated to ``limit`` series, with the evaluation's warnings and infos."""

@@ -44,10 +44,10 @@ def truncation(found: Sequence[Any], limit: int) -> Sequence[str]:
     return ("results truncated due to limit",) if 0 < limit < len(found) else ()
 
 
-def failure(status: int, kind: str, message: str) -> HttpResponse:
-    """Return an error response with ``kind`` as its ``errorType``."""
+def failure(status: int, kind: str, message: str, **fields: Any) -> HttpResponse:
+    """Return an error response with ``kind`` as its ``errorType``, and any additional ``fields``."""
     clean = message.encode("utf-8", "replace").decode()
-    return json_response({"status": "error", "errorType": kind, "error": clean}, status=status)
+    return json_response({"status": "error", "errorType": kind, "error": clean, **fields}, status=status)
 
 
 def instant(value: Value | Series, time_ms: int, *, are_ordered: bool = False) -> dict[str, Any]:

@@ -25,7 +25,7 @@ from ingest.profiles.formats.text import settings_text
 from ingest.profiles.reasons import Rejection
 from ingest.rules.alerts import Alert, AlertState
 from ingest.rules.evaluation import RuleState, lag_ms
-from ingest.rules.groups import MAX_CHARS, Group, InvalidRulesError, Rule, group_document, parse_group, yaml_text
+from ingest.rules.groups import MAX_CHARS, Group, InvalidRulesError, Rule, group_document, parse_groups, yaml_text
 from ingest.rules.payloads import explore_path, timestamp
 from ingest.rules.template_functions import shown
 from ingest.wiring.rules import (
@@ -131,16 +131,21 @@ class _ConfigView(PrometheusView):
             return responses.failure(404, "not_found", "group does not exist")
         return _accepted()
 
-    def set_group(self, request: Request, namespace: str) -> HttpResponse:
-        """Create or replace a rule group from the request body."""
+    def set_groups(self, request: Request, namespace: str) -> HttpResponse:
+        """Create or replace the rule groups in the request body."""
         body = read_body(request.META, MAX_CHARS)
         if isinstance(body, Rejection):
             raise RequestRejectedError(body)
         text = settings_text(body)
         if isinstance(text, Rejection):
             raise InvalidRulesError(text.message)
-        group = parse_group(text)
-        save_groups(self.tenant(), namespace, [group], actor_in(request))
+        groups = parse_groups(text)
+        if request.META.get("HTTP_IF_NONE_MATCH") == "*":
+            existing = {stored.group.name for stored in groups_of((self.tenant(),), namespace)}
+            if taken := [group.name for group in groups if group.name in existing]:
+                message = f"The namespace {namespace} already has a group named {', '.join(taken)}."
+                return responses.failure(412, "bad_data", message)
+        save_groups(self.tenant(), namespace, groups, actor_in(request))
         return _accepted()
 
 
@@ -167,8 +172,11 @@ class NamespaceView(_ConfigView):
         responses={202: PrometheusResponse},
     )
     def post(self, request: Request, namespace: str) -> HttpResponse:
-        """Create a rule group from YAML, or replace the group with the same name."""
-        return self.set_group(request, namespace)
+        """Save a rule group, or all groups of a rule file, given as YAML.
+
+        Groups with the same names are replaced. With the header `If-None-Match: *`, the request fails with 412 instead.
+        """
+        return self.set_groups(request, namespace)
 
     @extend_schema(operation_id="deleteRuleNamespace", responses={202: PrometheusResponse})
     def delete(self, request: Request, namespace: str) -> HttpResponse:
@@ -195,7 +203,7 @@ class GroupView(_ConfigView):
         """Add a group to a namespace that contains slashes, such as ``alloy/default/rules``. A POST never names a
         group.
         """
-        return self.set_group(request, f"{namespace}/{name}")
+        return self.set_groups(request, f"{namespace}/{name}")
 
     @extend_schema(operation_id="deleteRuleGroup", responses={202: PrometheusResponse})
     def delete(self, request: Request, namespace: str, name: str) -> HttpResponse:

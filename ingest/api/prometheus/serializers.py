@@ -45,12 +45,21 @@ class CardinalityResponse(serializers.Serializer):
     data = serializers.ListField(child=serializers.DictField(), required=False)
 
 
+class ErrorLocationResponse(serializers.Serializer):
+    """The first error in a query. Offsets count Unicode code points from 0."""
+
+    start = serializers.IntegerField()
+    end = serializers.IntegerField(help_text="Exclusive.")
+    message = serializers.CharField()
+
+
 class FailureResponse(serializers.Serializer):
     """An error in the format of the Prometheus API."""
 
     status = serializers.CharField(help_text="`error`.")
     errorType = serializers.CharField(help_text="Kind of error, such as `bad_data`.")
     error = serializers.CharField()
+    location = ErrorLocationResponse(required=False, help_text="Only from `query` and `query_range`.")
 
 
 #: Authentication and permission errors use the same format as on all other routes.

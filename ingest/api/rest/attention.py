@@ -23,6 +23,11 @@ class FindingShownResponse(serializers.Serializer):
     kind = serializers.ChoiceField(choices=[kind.value for kind in FindingKind])
     text = serializers.CharField()
     advice = serializers.CharField(help_text="Recommended action, if one is known.")
+    severity = serializers.CharField(help_text="The `severity` label of an alert; otherwise empty.")
+    details = serializers.ListField(
+        child=serializers.CharField(), help_text="Labels that identify the alerts of a rule."
+    )
+    is_silenced = serializers.BooleanField(help_text="Whether all firing alerts of the rule are silenced.")
     path = serializers.CharField(help_text="Path of the page of this site that explains the finding.")
     since_ms = serializers.IntegerField(allow_null=True)
     is_aside = serializers.BooleanField(help_text="Whether the finding was dismissed and has not changed since.")
@@ -64,6 +69,9 @@ def _finding(one: Finding, is_aside: bool) -> dict[str, Any]:
         "kind": one.kind,
         "text": one.text,
         "advice": one.advice,
+        "severity": one.severity,
+        "details": one.details,
+        "is_silenced": one.level == "silenced",
         "path": one.path,
         "since_ms": one.since_ms or None,
         "is_aside": is_aside,

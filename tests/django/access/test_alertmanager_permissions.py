@@ -7,7 +7,7 @@ from dataclasses import replace
 from ingest.models import AlertmanagerRecord
 from tests.django.access.conftest import Site
 from tests.support.clients.scripted_server import ScriptedResponse, serving
-from tests.support.site.routes import Persona
+from tests.support.site.routes import RULES, Persona
 
 STATUS = "/alertmanager/api/v2/status"
 
@@ -26,3 +26,19 @@ def test_members_get_the_status_without_the_configuration(site: Site, settings) 
 def test_without_the_setting_the_answer_names_it(site: Site) -> None:
     answer = site.call(Persona.ADMIN, "POST", "/api/v1/alerts", "alertmanager_config: x")
     assert (answer.status_code, "PHLARE_ALERTMANAGER_PROGRAM" in answer.json()["error"]) == (412, True)
+
+
+def test_alert_groups_say_what_silences_need(site: Site, settings) -> None:
+    def problem(**changes: object) -> str:
+        settings.INGEST = replace(settings.INGEST, **changes)
+        return str(site.call(Persona.MEMBER, "GET", "/api/v1/alerts/groups").json()["silences_problem"])
+
+    assert site.call(Persona.ADMIN, "POST", f"/{RULES}/n", "name: g").status_code == 202
+    assert "set PHLARE_ALERTMANAGER_PROGRAM" in problem()
+    assert "create the silence there" in problem(alertmanager_urls=("http://127.0.0.1:9093",))
+    record = AlertmanagerRecord.objects.create(tenant="ours")
+    assert "manage.py alertmanagers" in problem(alertmanager_program="alertmanager")
+    with serving(ScriptedResponse(500)) as alertmanager:
+        record.address = alertmanager.url
+        record.save()
+        assert "Could not read Alertmanager's silences (HTTP 500)" in problem()

@@ -157,6 +157,20 @@ def test_the_command_replaces_a_namespace_by_a_file(site: Site, tmp_path: Path) 
     assert run("delete", "shop") == "1 group deleted\n"
 
 
+def test_the_admin_and_the_api_accept_a_rule_file(site: Site) -> None:
+    file = "groups: [{name: a, rules: [{record: x, expr: up}]}, {name: b}]"
+    client, pages = Client(), "/admin/ingest/rulegroup"
+    client.force_login(User.objects.create_superuser("root", password="right"))
+    assert client.post(f"{pages}/add/", {"tenant": "ours", "namespace": "one", "text": file}).status_code == 302
+    assert site.call(Persona.ADMIN, "POST", f"/{RULES}/two", file).status_code == 202
+    assert site.call(Persona.ADMIN, "POST", f"/{RULES}/two", "groups: []").status_code == 400
+    saved = [f"{row.namespace}/{row.name}" for row in RuleGroup.objects.all()]
+    assert saved == ["one/a", "one/b", "two/a", "two/b"]
+    change = f"{pages}/{RuleGroup.objects.get(namespace='one', name='a').pk}/change/"
+    assert "Expected one group, but the file has 2." in client.post(change, {"text": file}).content.decode()
+    assert client.post(change, {"text": "groups: [{name: a}]"}).status_code == 302
+
+
 def test_a_group_is_edited_as_text_in_the_admin(site: Site) -> None:
     client = Client()
     client.force_login(User.objects.create_superuser("root", password="right"))

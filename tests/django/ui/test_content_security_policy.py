@@ -19,6 +19,7 @@ MAIN = Path(__file__).resolve().parents[3] / "static" / "phlare" / "main.js"
 PAGES = [
     "/",
     "/explore",
+    "/graph",
     "/overview",
     "/libraries",
     "/alerts",
@@ -66,7 +67,7 @@ def test_no_two_places_of_a_page_have_one_id(client: Client, path: str) -> None:
 
 @pytest.mark.django_db
 def test_a_page_tells_the_script_of_all_pages_which_one_it_is(client: Client) -> None:
-    listed = set(re.findall(r"^  (\w+): \(\) => import\(", MAIN.read_text("utf-8"), re.MULTILINE))
+    listed = set(re.findall(r"^  (\w+): (?:\(\) => import|onDemand)\(", MAIN.read_text("utf-8"), re.MULTILINE))
     named = {re.findall(r'<body data-page="(\w+)">', client.get(path).content.decode())[0] for path in PAGES}
     assert listed == named - {"docs"}
 

@@ -14,6 +14,8 @@ SCRIPTS = Path(__file__).resolve().parents[3] / "static" / "phlare"
 MOST_BYTES = 70_000
 #: Of each view that is loaded when it is first opened.
 MOST_BYTES_ON_DEMAND = {
+    "phlare/alerts.js": 9_500,
+    "phlare/graph.js": 17_500,
     "phlare/heatmap.js": 4_700,
     "phlare/function_view.js": 6_600,
     "phlare/origins_menu.js": 3_600,

@@ -238,6 +238,7 @@ ROWS = [
         )
         for method in methods
     ),
+    Row("api/v1/alerts/groups", "GET", Kind.QUERY),
     Row("api/v1/receivers", "GET", Kind.QUERY),
     Row("api/v1/receivers/<str:name>/test", "POST", Kind.ADMIN),
     Row("api/v1/top", "GET", Kind.QUERY),
@@ -301,6 +302,7 @@ ROWS = [
     Row("report", "GET", Kind.QUERY_PAGE),
     Row("report/diff", "GET", Kind.QUERY_PAGE),
     Row("alerts", "GET", Kind.KNOWN_PAGE),
+    Row("graph", "GET", Kind.KNOWN_PAGE),
     Row("status", "GET", Kind.STAFF_PAGE),
     Row("ring", "GET", Kind.STAFF_PAGE),
     Row("ring", "POST", Kind.STAFF, "forget=a", "application/x-www-form-urlencoded"),

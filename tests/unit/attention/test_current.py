@@ -1,4 +1,4 @@
-"""The state of the server, alerts and refused pushes become sentences in the words that others have for them."""
+"""Findings about the health of the server and about rejected pushes."""
 
 from __future__ import annotations
 
@@ -6,10 +6,8 @@ from typing import Any
 
 from ingest.administration.facts import HealthFacts, IngesterReport
 from ingest.administration.health_status import judge
-from ingest.attention.current import of_alerts, of_inbox, of_server
+from ingest.attention.current import of_inbox, of_server
 from ingest.inbox.types import HourCount, PushStatus, Row
-from ingest.rules.alerts import Alert, AlertState
-from ingest.rules.templates import Piece
 from tests.support.ring.rings import NOW_MS, snapshot, spaced
 
 MINUTE_MS = 60_000
@@ -22,15 +20,6 @@ def test_a_full_disk_comes_with_what_to_do() -> None:
     assert "i1 stores no pushes. /srv has 400 MiB free." in found.text
     assert "Free up space on the disk" in found.advice
     assert found.since_ms == verdict.since_ms
-
-
-def test_alerts_that_fire_lead_to_the_profiles_of_their_service() -> None:
-    labels = (("alertname", "Slow"), ("service_name", "shop"))
-    firing = Alert(labels, (), 0.4, 1000, AlertState.FIRING, 2000, summary=(Piece("tax takes 40 %", True),))
-    pending = Alert((("alertname", "Other"),), (), 1.0, 1000)
-    (found,) = of_alerts([pending, firing], "", {})
-    assert (found.text, found.since_ms) == ("Slow fires: tax takes 40 %", 2000)
-    assert found.path.startswith("/explore?query=%7Bservice_name%3D%22shop")
 
 
 def row(verdict: PushStatus, count: int, at_ms: int = NOW_MS, **more: Any) -> Row:

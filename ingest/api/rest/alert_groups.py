@@ -1,0 +1,126 @@
+"""REST endpoint for the active alerts, grouped by rule."""
+
+from __future__ import annotations
+
+import math
+from typing import Any
+
+from django.http import HttpResponse
+from drf_spectacular.utils import extend_schema
+from rest_framework import serializers
+from rest_framework.request import Request
+
+from ingest.api.access.credentials import caller_of
+from ingest.api.access.tenancy import Scope
+from ingest.api.rest.serializers import ErrorResponse, ShownResponse
+from ingest.api.rest.view import ApiView
+from ingest.rules.alert_groups import ActiveAlert, AlertGroup, common_pairs
+from ingest.rules.payloads import explore_path
+from ingest.rules.silences import Silence
+from ingest.wiring.alert_groups import get_alert_groups
+from ingest.wiring.rules import shown_tenant
+
+
+def _pairs(help_text: str) -> serializers.DictField:
+    return serializers.DictField(child=serializers.CharField(), help_text=help_text)
+
+
+class SilenceResponse(serializers.Serializer):
+    """An active silence in the tenant's Alertmanager."""
+
+    id = serializers.CharField()
+    until_ms = serializers.IntegerField()
+    created_by = serializers.CharField()
+    comment = serializers.CharField()
+
+
+class ActiveAlertResponse(serializers.Serializer):
+    """A pending or firing alert."""
+
+    status = serializers.CharField(help_text="`firing`, `pending` or `silenced`.")
+    severity = serializers.CharField(help_text="The label `severity`; empty if the alert has none.")
+    level = serializers.CharField(
+        help_text="Rank of the severity: `critical`, `error`, `warning`, `unspecified`, `info`."
+    )
+    labels = _pairs("Labels that differ between the alerts of the group.")
+    annotations = _pairs("Annotations that differ between the alerts of the group.")
+    value = serializers.FloatField(allow_null=True, help_text="Value of the expression; null if it is not finite.")
+    active_ms = serializers.IntegerField(help_text="When the expression began to return this series.")
+    runbook_url = serializers.CharField(help_text="An HTTP or HTTPS URL, or empty.")
+    explore = serializers.CharField(help_text="Path of the page with the service's profiles, or empty.")
+    silence = SilenceResponse(allow_null=True)
+
+
+class AlertGroupResponse(serializers.Serializer):
+    """The active alerts of one rule."""
+
+    id = serializers.CharField(help_text="Stable identifier of the rule.")
+    name = serializers.CharField()
+    query = serializers.CharField()
+    labels = _pairs("Labels that all alerts of the group share.")
+    annotations = _pairs("Annotations that all alerts of the group share.")
+    alerts = ActiveAlertResponse(many=True)
+
+
+class AlertGroupsResponse(ShownResponse):
+    """Active alerts by rule."""
+
+    groups = AlertGroupResponse(many=True)
+    may_silence = serializers.BooleanField(help_text="Whether the caller has the admin scope, which silences require.")
+    silences_problem = serializers.CharField(
+        help_text="Why silences can be neither read nor created, and what to do; empty if they can."
+    )
+
+
+class AlertGroupsView(ApiView):
+    """Active alerts by rule."""
+
+    @extend_schema(
+        operation_id="alertGroups", responses={200: AlertGroupsResponse, 400: ErrorResponse, 503: ErrorResponse}
+    )
+    def get(self, request: Request) -> HttpResponse:
+        """List the active alerts by rule. Groups and alerts are ordered by status (firing, pending, silenced), then by
+        severity.
+        """
+        found, caller = get_alert_groups(self.tenants()), caller_of(request._request)
+        return self.shown(
+            {
+                "groups": [_group(group) for group in found.groups],
+                "may_silence": all(caller.may(tenant, Scope.ADMIN) for tenant in self.tenants()),
+                "silences_problem": found.silences_problem,
+            }
+        )
+
+
+def _group(group: AlertGroup) -> dict[str, Any]:
+    labels = common_pairs([one.alert.labels for one in group.alerts])
+    annotations = common_pairs([one.alert.annotations for one in group.alerts])
+    return {
+        "id": group.id,
+        "name": group.rule.name,
+        "query": group.rule.expr,
+        "labels": labels,
+        "annotations": annotations,
+        "alerts": [_alert(one, labels, annotations, shown_tenant(group.tenant)) for one in group.alerts],
+    }
+
+
+def _alert(one: ActiveAlert, labels: dict[str, str], annotations: dict[str, str], tenant: str) -> dict[str, Any]:
+    """Encode an alert without the ``labels`` and ``annotations`` of its group."""
+    alert = one.alert
+    return {
+        "status": one.status.name.lower(),
+        "severity": one.severity,
+        "level": one.level.name.lower(),
+        "labels": {name: text for name, text in alert.labels if name not in labels},
+        "annotations": {name: text for name, text in alert.annotations if name not in annotations},
+        "value": alert.value if math.isfinite(alert.value) else None,
+        "active_ms": alert.active_ms,
+        "runbook_url": one.runbook_url,
+        "explore": explore_path(alert, tenant),
+        "silence": one.silence and _silence(one.silence),
+    }
+
+
+def _silence(one: Silence) -> dict[str, Any]:
+    return {"id": one.id, "until_ms": one.until_ms, "created_by": one.created_by, "comment": one.comment}

@@ -1,0 +1,68 @@
+"""Reads the silences of an Alertmanager, and finds the one that applies to an alert."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from datetime import datetime
+
+import msgspec
+
+from ingest.profiles.labels.selector import Matcher, select_labels
+from ingest.rules.groups import Texts
+
+
+@dataclass(frozen=True, slots=True)
+class Silence:
+    """An active silence."""
+
+    id: str
+    matchers: tuple[Matcher, ...]
+    until_ms: int
+    created_by: str
+    comment: str
+
+
+class _ApiMatcher(msgspec.Struct, rename="camel"):
+    name: str
+    value: str
+    is_regex: bool
+    is_equal: bool = True
+
+    def converted(self) -> Matcher:
+        positive, negative = ("=~", "!~") if self.is_regex else ("=", "!=")
+        return Matcher(self.name, positive if self.is_equal else negative, self.value)
+
+
+class _ApiStatus(msgspec.Struct):
+    state: str
+
+
+class _ApiSilence(msgspec.Struct, rename="camel"):
+    id: str
+    status: _ApiStatus
+    matchers: list[_ApiMatcher]
+    ends_at: datetime
+    created_by: str
+    comment: str
+
+
+def active_silences(body: bytes) -> list[Silence]:
+    """Return the active silences in a response to ``GET /api/v2/silences``. Raises ValueError if it is malformed."""
+    return [
+        Silence(
+            one.id,
+            tuple(matcher.converted() for matcher in one.matchers),
+            round(one.ends_at.timestamp() * 1000),
+            one.created_by,
+            one.comment,
+        )
+        for one in msgspec.json.decode(body, type=list[_ApiSilence])
+        if one.status.state == "active"
+    ]
+
+
+def silence_of(labels: Texts, silences: Iterable[Silence]) -> Silence | None:
+    """Return the matching silence that ends last, or None if no silence matches an alert's labels."""
+    matching = (one for one in silences if select_labels(one.matchers, labels))
+    return max(matching, key=lambda one: one.until_ms, default=None)
