@@ -1,6 +1,6 @@
 """Detects slower releases by comparing each new release with its predecessor.
 
-Functions are compared by their share of the total, so that a change in load has no effect.
+A change of load is no finding, see :mod:`ingest.profiles.comparison`. Nor is a release that no longer runs.
 """
 
 from __future__ import annotations
@@ -18,6 +18,8 @@ from ingest.profiles.comparison.summary import sentence
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, selector_text
+from ingest.querier.comparer import Comparer
+from ingest.querier.release_status import release_status
 from ingest.querier.releases import Release, Releases
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
@@ -39,18 +41,21 @@ class ReleaseAssessment(msgspec.Struct, frozen=True):
     first_seen_ms: int
     profiles: int  #: its number of profiles at the last comparison
     finding: Finding | None = None
+    is_withdrawn: bool = False  #: it no longer runs, so its finding is not shown
 
 
 def slower(found: Comparison) -> Comparison | None:
-    """Reduce a comparison to the functions that caused growth, largest first. Return None if there are none."""
-    grown = [one for one in found.findings if one.is_cause and one.points >= LEAST_POINTS]
-    if found.verdict is ComparisonVerdict.UNSURE or not grown:
+    """Reduce a comparison to the handlers and causes that grew, largest first. Return None if there are none."""
+    grown = [one for one in found.findings if one.is_cause and one.code_points >= LEAST_POINTS]
+    handlers = tuple(one for one in found.handlers or () if one.points > 0)
+    if found.verdict is ComparisonVerdict.UNSURE or not (grown or handlers):
         return None
-    return replace(found, findings=tuple(sorted(grown, key=lambda one: -one.points)), moved=())
+    return replace(found, findings=tuple(sorted(grown, key=lambda one: -one.code_points)), moved=(), handlers=handlers)
 
 
 def judge_releases(
     querier: Querier,
+    comparer: Comparer,
     releases: Releases,
     draw: Draw,
     tenant: str,
@@ -65,10 +70,10 @@ def judge_releases(
     """
     start_ms = now_ms - LAST_RELEASE_MINUTES * MS_PER_MINUTE
     found = dict(known)
-    for one in whole(querier.profile_types((tenant,), start_ms, now_ms)):
-        if not one.is_cpu_time:
-            continue
-        begun = whole(releases.of(Selection((tenant,), (), one, start_ms, now_ms), label))
+    types = [one for one in whole(querier.profile_types((tenant,), start_ms, now_ms)) if one.is_cpu_time]
+    recent = [Selection((tenant,), (), one, start_ms, now_ms) for one in types]
+    for one, every in zip(types, recent, strict=True):
+        begun = whole(releases.of(every, label))
         # A release may restart after a rollback: use its latest start.
         for key, release in {f"{release.service_name}\0{release.value}": release for release in begun}.items():
             if now_ms - release.first_seen_ms < RELEASE_MINUTES * MS_PER_MINUTE:
@@ -76,11 +81,21 @@ def judge_releases(
             before, after = _sides(one, release, label, tenant, now_ms)
             profiles, last = whole(querier.count(after)), found.get(key)
             if last is None or last.first_seen_ms < start_ms or profiles >= 2 * last.profiles:
-                last = ReleaseAssessment(
-                    release.service_name, 0, profiles, _compared(querier, draw, release, before, after)
-                )
+                grown, finding = slower(whole(comparer.compare(before, after, LEAST_POINTS / 100))), None
+                if grown is not None:
+                    is_rollback = release_status(querier, every, label, release).is_rollback
+                    finding = _finding(grown, draw, release, is_rollback, before, after)
+                last = ReleaseAssessment(release.service_name, 0, profiles, finding)
             found[key] = msgspec.structs.replace(last, first_seen_ms=release.first_seen_ms)
-    return dict(_current(found, now_ms))
+
+    def has_stopped(key: str, one: ReleaseAssessment) -> bool:
+        release = Release(one.service, key.removeprefix(f"{one.service}\0"), one.first_seen_ms, "")
+        return any(release_status(querier, every, label, release).is_withdrawn for every in recent)
+
+    return {
+        key: msgspec.structs.replace(one, is_withdrawn=has_stopped(key, one)) if one.finding else one
+        for key, one in _current(found, now_ms)
+    }
 
 
 def _current(found: Mapping[str, ReleaseAssessment], now_ms: int) -> Iterator[tuple[str, ReleaseAssessment]]:
@@ -101,19 +116,29 @@ def _sides(one: ProfileType, release: Release, label: str, tenant: str, now_ms: 
         yield Selection((tenant,), matchers, one, start_ms, now_ms)
 
 
-def _compared(querier: Querier, draw: Draw, release: Release, before: Selection, after: Selection) -> Finding | None:
-    found = slower(whole(querier.compare(before, after, LEAST_POINTS / 100)))
-    if found is None or after.profile_type is None:
-        return None
-    one, worst = after.profile_type, found.findings[0]
-    about = (*after.matchers, Matcher("function", "=", worst.function), Matcher("profile_type", "=", one.id))
+def _finding(
+    found: Comparison, draw: Draw, release: Release, is_rollback: bool, before: Selection, after: Selection
+) -> Finding:
+    one, service = after.profile_type, release.service_name
+    assert one is not None
+    if is_rollback:
+        title = f"{service} was rolled back from {release.before} to {release.value} and got slower"
+    else:
+        title = f"{service} got slower" if found.handlers else f"{service} {release.value} got slower"
+    function, chart = found.findings[0].function if found.findings else "", None
+    if function:
+        about = (*after.matchers, Matcher("function", "=", function), Matcher("profile_type", "=", one.id))
+        chart = draw(f"max(profile_function_share{selector_text(about)})", f"share of {function}")
+    # The function may belong to another handler, so its page is not restricted to this one.
+    of_handler = found.handlers[0].handler.matchers if found.handlers else ()
+    left, right = (replace(sel, matchers=(*sel.matchers, *of_handler)) for sel in (before, after))
     return Finding(
         kind=FindingKind.RELEASE,
-        subject=f"{release.service_name}\0{release.value}",
-        text=f"{release.service_name} {release.value} got slower: {sentence(found, one, LEAST_POINTS / 100)}",
-        path=explore(after, release.first_seen_ms, function=worst.function),
+        subject=f"{service}\0{release.value}",
+        text=f"{title}: {sentence(found, one, LEAST_POINTS / 100, release.value)}",
+        path=explore(after if function else right, release.first_seen_ms, function=function),
         since_ms=release.first_seen_ms,
-        size=worst.points,
-        chart=draw(f"max(profile_function_share{selector_text(about)})", f"share of {worst.function}"),
-        more=(Link(f"Compare with {release.before}", difference(before, after)),),
+        size=max([*(one.code_points for one in found.findings), *(one.points for one in found.handlers or ())]),
+        chart=chart,
+        more=(Link(f"Compare with {release.before}", difference(left, right)),),
     )

@@ -17,6 +17,7 @@ from ingest.attention.releases import Draw, ReleaseAssessment, judge_releases
 from ingest.attention.senders import judge_senders
 from ingest.attention.thresholds import SENT_HOURS, STOPPED_HOURS
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
+from ingest.querier.comparer import Comparer
 from ingest.querier.history import History
 from ingest.querier.releases import Releases
 from ingest.querier.service import Querier
@@ -52,7 +53,7 @@ class AttentionState(msgspec.Struct, frozen=True, omit_defaults=True):
     @property
     def findings(self) -> list[Finding]:
         """All hourly and release findings."""
-        return [*self.hourly, *(one.finding for one in self.releases.values() if one.finding is not None)]
+        return [*self.hourly, *(one.finding for one in self.releases.values() if one.finding and not one.is_withdrawn)]
 
 
 def _last_hour(now_ms: int) -> int:
@@ -65,6 +66,7 @@ class AttentionWatch:
     """Runs the profile queries that produce findings."""
 
     querier: Querier
+    comparer: Comparer
     history: History
     releases: Releases
     draw: Draw
@@ -75,7 +77,9 @@ class AttentionWatch:
         """Run one check and return the new state. Raises QueryRejectedError and UnavailableError."""
         judged = state.releases
         if release_label:
-            judged = judge_releases(self.querier, self.releases, self.draw, tenant, release_label, now_ms, judged)
+            judged = judge_releases(
+                self.querier, self.comparer, self.releases, self.draw, tenant, release_label, now_ms, judged
+            )
         found = self._hourly(HourlyProfiles(self.querier, self.history, tenant, _last_hour(now_ms)), last_push_ms)
         # An ongoing finding retains its original start time.
         since_ms = {one.id: one.since_ms for one in state.hourly}

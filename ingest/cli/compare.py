@@ -78,13 +78,13 @@ def compare(
     start: str,
     until: str,
 ) -> None:
-    """Show which functions changed significantly between two releases, and why.
+    """Show which routes and functions changed significantly between two releases, and why.
 
     phlare compare --base 'version="1.4.0"' --head 'version="1.5.0"' --service checkout
 
     Instead of labels you can give a time. The range begins there and is as long as the one from --from to --until.
 
-    Exit codes: 0 passed, 1 a significant change beyond --fail-if, 2 usage error or failed request.
+    Exit codes: 0 passed, 1 a significant change beyond --fail-if at equal load, 2 usage error or failed request.
     """
     fails = _limit(limit)
     left, right = (_side(text, service, start, until) for text in (base, head))

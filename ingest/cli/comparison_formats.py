@@ -12,8 +12,11 @@ from typing import Any, Final
 from xml.etree import ElementTree
 
 from ingest.cli.output import printable, table
+from ingest.text.units import quantity
 
 _MAX_ROWS: Final = 20
+_PER_CALL: Final = ("base CPU", "head CPU", "base queries", "head queries", "points")
+_ALL: Final = "(all)"
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,22 +27,25 @@ class Limit:
     points: float  #: percentage points
 
     def exceeded(self, result: Mapping[str, Any]) -> list[dict[str, Any]]:
-        """Return the significant changes that reach the threshold."""
-        sides = {"+": (1,), "-": (-1,), "": (1, -1)}[self.sign]
-        return [
-            one for one in result["findings"]
-            if one["is_certain"] and any(side * one["points"] >= self.points for side in sides)
-        ]  # fmt: skip
+        """Return the significant changes of routes, tasks and functions that reach the threshold at equal load."""
+        if result["verdict"] in ("equal", "load"):
+            return []
+        sides = {"+": {1}, "-": {-1}, "": {1, -1}}[self.sign]
+        if result["verdict"] == "faster":  # the shares of all other functions have grown
+            sides.discard(1)
+        changes = [*result.get("handlers", ()), *(one for one in result["findings"] if one["is_certain"])]
+        return [one for one in changes if any(side * _code_points(one) >= self.points for side in sides)]
 
     def __str__(self) -> str:
         return f"{self.sign}{self.points:g}pp"
 
 
 def as_text(result: Mapping[str, Any], _limit: Limit) -> str:
-    """Return the summary, followed by a table of the functions that changed."""
-    lines = [printable(result["sentence"])]
-    if result["why_unsure"]:
-        lines.append(printable(result["why_unsure"]))
+    """Return the summary, followed by tables of the routes, tasks and functions that changed."""
+    lines = [printable(text) for text in (result["sentence"], _remark(result)) if text]
+    if handlers := result.get("handlers", [])[:_MAX_ROWS]:
+        per_call = [[*_costs(one), one["name"] or _ALL] for one in handlers]
+        lines += ["", table([*_PER_CALL, "route or task"], per_call, right=(0, 1, 2, 3, 4))]
     rows = [[*_numbers(one), _why(one), one["function"]] for one in result["findings"][:_MAX_ROWS]]
     if rows:
         lines += ["", table(["base", "head", "points", "", "function"], rows, right=(0, 1, 2))]
@@ -50,8 +56,11 @@ def as_markdown(result: Mapping[str, Any], limit: Limit) -> str:
     """Return the result as a Markdown comment for a pull request."""
     mark = "❌" if limit.exceeded(result) else "❔" if result["verdict"] == "unsure" else "✅"
     lines = [f"{mark} {_marked_sentence(result)}"]
-    if result["why_unsure"]:
-        lines += ["", printable(result["why_unsure"])]
+    if _remark(result):
+        lines += ["", printable(_remark(result))]
+    if handlers := result.get("handlers", [])[:_MAX_ROWS]:
+        lines += ["", f"| route or task | {' | '.join(_PER_CALL)} |", f"| --- |{' ---: |' * len(_PER_CALL)}"]
+        lines += [f"| {' | '.join([_code(one['name']) if one['name'] else _ALL, *_costs(one)])} |" for one in handlers]
     certain = [one for one in result["findings"] if one["is_certain"]][:_MAX_ROWS]
     if certain:
         lines += ["", "| function | base | head | points | |", "| --- | ---: | ---: | ---: | --- |"]
@@ -68,7 +77,7 @@ def as_junit(result: Mapping[str, Any], limit: Limit) -> str:
     case = ElementTree.SubElement(suite, "testcase", {"classname": "phlare", "name": f"no change of {limit}"})
     if exceeded:
         failure = ElementTree.SubElement(case, "failure", {"message": printable(result["sentence"])})
-        failure.text = as_text({**result, "findings": exceeded}, limit)
+        failure.text = as_text({**result, "findings": [one for one in exceeded if "function" in one]}, limit)
     elif is_unsure:
         ElementTree.SubElement(case, "skipped", {"message": printable(result["why_unsure"])})
     return ElementTree.tostring(suite, "unicode", xml_declaration=False)
@@ -85,20 +94,39 @@ def _numbers(one: Mapping[str, Any]) -> list[str]:
     return [f"{100 * one['left_share']:.1f} %", f"{100 * one['right_share']:.1f} %", f"{one['points']:+.1f}"]
 
 
+def _costs(one: Mapping[str, Any]) -> list[str]:
+    sides = one["left"], one["right"]
+    cpu = [quantity(round(side["cpu_ns"]), "nanoseconds") for side in sides]
+    return [*cpu, *(f"{side['queries']:.1f}" for side in sides), f"{one['points']:+.1f}"]
+
+
+def _code_points(one: Mapping[str, Any]) -> float:
+    """Return the change that is not due to load. Older servers do not report that part."""
+    return float(one["points"] - one.get("load_points", 0.0))
+
+
+def _remark(result: Mapping[str, Any]) -> str:
+    return str(result["why_unsure"] or result.get("caveat", ""))
+
+
 def _why(one: Mapping[str, Any]) -> str:
-    return "cause" if one["is_cause"] else "" if one["is_certain"] else "may be chance"
+    if not one["is_certain"]:
+        return "may be chance"
+    return "cause" if one["is_cause"] else "" if _code_points(one) else "load"
 
 
 def _marked_sentence(result: Mapping[str, Any]) -> str:
     """Return the summary with the function name and its caller formatted as Markdown code."""
     text, findings = result["sentence"], result["findings"]
     first = next((one for one in findings if text.startswith(f"{one['function']} ")), None)
-    if first is None:
+    if first is None or result.get("handlers") or result["verdict"] == "load":
         return printable(text) if result["verdict"] in ("equal", "unsure") else _code(text)
     rest = text[len(first["function"]) :]
-    before, called, after = rest.partition("called from ")
-    caller = next((one for one in first["callers"] if after.startswith(one)), "")
-    if called and caller:
+    within = first.get("within")
+    before, called, after = rest.partition(f" in {within['caller']}" if within else "called from ")
+    if within and called:
+        rest = f"{before} in {_code(within['caller'])}{after}"
+    elif called and (caller := next((one for one in first["callers"] if after.startswith(one)), "")):
         rest = f"{before}{called}{_code(caller)}{after[len(caller) :]}"
     return _code(first["function"]) + rest
 

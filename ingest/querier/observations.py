@@ -2,30 +2,60 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import Final
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple
 
 import msgspec
 import numpy as np
 
 from ingest.profiles.comparison.observations import FunctionSums
 from ingest.profiles.stacks.columns import I64
-from ingest.reading.messages import FunctionSumsReply, ReadReply, ReadRequest, i64_column
+from ingest.reading.messages import FunctionSumsReply, PointsReply, ReadReply, ReadRequest, i64_column
+from ingest.time_units import MS_PER_MINUTE, NS_PER_MS
 
-#: Number of steps per range. Some may be empty if a release ran for only part of the range.
+#: Number of steps per side.
 STEPS: Final = 48
+#: Steps are not refined below this length, because profiles that are close in time say little more than one does.
+_LEAST_REFINED_MS: Final = MS_PER_MINUTE
 #: Labels that agents and collectors use to identify an instance of a service.
 INSTANCE_LABELS: Final = (
     "container_id", "host", "host_name", "hostname", "instance", "k8s_pod_name", "kubernetes_pod_name", "pid", "pod",
     "process_pid", "service_instance_id",
 )  # fmt: skip
+PROCESS_LABELS: Final = (*INSTANCE_LABELS, "process")
 
 
-def observing(merge: ReadRequest) -> ReadRequest:
+class Activity(NamedTuple):
+    """How much of its range a selection has profiles for."""
+
+    step_ms: int  #: the step for observations
+    process_ms: int  #: the time for which each process has profiles, summed over the processes
+
+
+def first_step_ms(start_ms: int, end_ms: int) -> int:
+    """Return the step that divides a range, with both ends inclusive, into ``STEPS`` steps."""
+    return -(-(end_ms + 1 - start_ms) // STEPS)
+
+
+def refined_step_ms(step_ms: int, filled: int) -> int:
+    """Return a shorter step if only ``filled`` steps have data, as for a young release or an hourly job."""
+    return min(step_ms, max(_LEAST_REFINED_MS, step_ms * filled // STEPS)) if filled else step_ms
+
+
+def activity_of(points: Sequence[PointsReply], step_ms: int) -> Activity:
+    """Return the activity of a selection, given its profiles by ``PROCESS_LABELS`` in steps of ``step_ms``."""
+    steps: dict[tuple[tuple[str, str], ...], set[int]] = defaultdict(set)
+    for one in points:
+        steps[tuple(one.labels)].update(i64_column(one.step).tolist())
+    filled = len(set[int]().union(*steps.values()))
+    return Activity(refined_step_ms(step_ms, filled), step_ms * sum(map(len, steps.values())))
+
+
+def observing(merge: ReadRequest, step_ms: int) -> ReadRequest:
     """Extend a merge-by-name request so that it also returns observations."""
-    step_ns = -(-(merge.end_ns - merge.start_ns) // STEPS)
     return msgspec.structs.replace(
-        merge, step_ns=step_ns, origin_ns=merge.start_ns, labels=list(INSTANCE_LABELS), functions=True
+        merge, step_ns=step_ms * NS_PER_MS, origin_ns=merge.start_ns, labels=list(INSTANCE_LABELS), functions=True
     )
 
 

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import asdict, replace
+from dataclasses import replace
 from typing import Any, Final, Protocol
 
-from ingest.profiles.comparison.comparison import Comparison, ComparisonVerdict
+from ingest.profiles.comparison.comparison import Comparison, ComparisonVerdict, FunctionChange
+from ingest.profiles.comparison.documents import function_document, handler_document
+from ingest.profiles.comparison.per_call import HandlerChange
 from ingest.profiles.comparison.summary import sentence
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
+from ingest.querier.comparer import Comparer
+from ingest.querier.release_status import ReleaseStatus, release_status
 from ingest.querier.releases import Release, Releases
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
@@ -45,6 +49,7 @@ class ReleaseWatch:
     def __init__(
         self,
         querier: Querier,
+        comparer: Comparer,
         releases: Releases,
         notified: NotifiedReleases,
         send: Callable[[Message], bool],
@@ -56,6 +61,7 @@ class ReleaseWatch:
         ``escape`` escapes names for the receiver's markup language.
         """
         self._querier = querier
+        self._comparer = comparer
         self._releases = releases
         self._notified = notified
         self._send = send
@@ -89,32 +95,50 @@ class ReleaseWatch:
             )
             for value in (release.before, release.value)
         )
-        found = self._querier.compare(before, after, SMALLEST_CHANGE).value
+        found = self._comparer.compare(before, after, SMALLEST_CHANGE).value
         if found.verdict is ComparisonVerdict.UNSURE:
             return
-        if self._send(message_of(every.tenants[0], release, found, every.profile_type, self._escape)):
+        status = release_status(self._querier, every, label, release)
+        if self._send(message_of(every.tenants[0], release, status, found, every.profile_type, self._escape)):
             self._notified.add(every.tenants[0], release)
 
 
-def message_of(tenant: str, release: Release, found: Comparison, profile_type: ProfileType, escape: Escape) -> Message:
+def message_of(
+    tenant: str, release: Release, status: ReleaseStatus, found: Comparison, profile_type: ProfileType, escape: Escape
+) -> Message:
     """Build the notification. Chat services display its ``text`` field, so names in that field are escaped."""
     service, version, before = map(escape, (release.service_name, release.value, release.before))
     summary = sentence(escaped(found, escape), profile_type, SMALLEST_CHANGE)
+    note = " (no longer running)" if status.is_withdrawn else " (a rollback)" if status.is_rollback else ""
     return {
-        "text": f"{service} {version}, compared with {before}: {summary}",
+        "text": f"{service} {version}{note}, compared with {before}: {summary}",
         "tenant": tenant,
         "service_name": release.service_name,
         "release": release.value,
         "before": release.before,
         "first_seen_ms": release.first_seen_ms,
         "verdict": found.verdict.value,
-        "findings": [{**asdict(one), "points": one.points} for one in found.findings[:_MOST_FINDINGS]],
+        "findings": [function_document(one) for one in found.findings[:_MOST_FINDINGS]],
+        "handlers": [handler_document(one) for one in (found.handlers or ())[:_MOST_FINDINGS]],
+        "is_withdrawn": status.is_withdrawn,
+        "is_rollback": status.is_rollback,
     }
 
 
 def escaped(found: Comparison, escape: Escape) -> Comparison:
-    """Return a copy of the comparison with all function names escaped."""
-    findings = (
-        replace(one, function=escape(one.function), callers=tuple(map(escape, one.callers))) for one in found.findings
+    """Return a copy of the comparison with all names escaped."""
+
+    def function(one: FunctionChange) -> FunctionChange:
+        within = one.within and replace(one.within, caller=escape(one.within.caller))
+        return replace(one, function=escape(one.function), callers=tuple(map(escape, one.callers)), within=within)
+
+    def handler(one: HandlerChange) -> HandlerChange:
+        name, source = (text and escape(text) for text in (one.handler.name, one.query_source))
+        return replace(one, handler=one.handler._replace(name=name), query_source=source)
+
+    return replace(
+        found,
+        findings=tuple(map(function, found.findings)),
+        moved=tuple((escape(old), escape(new)) for old, new in found.moved),
+        handlers=found.handlers and tuple(map(handler, found.handlers)),
     )
-    return replace(found, findings=tuple(findings), moved=tuple((escape(old), escape(new)) for old, new in found.moved))

@@ -28,7 +28,7 @@ from ingest.profiles.stacks.truncation import truncate_nodes
 from ingest.profiles.stacks.weighted_sum import scaled
 from ingest.profiles.step_series import StepSeries
 from ingest.querier.fanout import FanoutResult, QueryFanout
-from ingest.querier.observations import observing, sums_of
+from ingest.querier.observations import PROCESS_LABELS, Activity, activity_of, first_step_ms, observing, sums_of
 from ingest.querier.over_time import MAX_MS, check_step, over_time
 from ingest.querier.points import (
     gauge_averages,
@@ -216,11 +216,9 @@ class Querier:
         ``smallest_change`` is the smallest share worth reporting. Whole profiles are compared, regardless of sample
         filters.
         """
-        merged = [self._merged(sel, by_name=True, observe=True) for sel in (left, right)]
-        sides = [Side(one.profile, sums_of(one.found.replies, one.weight), one.found.rows, one.unit) for one in merged]
-        found = [one.found for one in merged]
-        compared = compare(sides[0], sides[1], smallest_change)
-        return QueryResult(compared, together([one.sources for one in found]), sum(one.rows for one in found))
+        before, after = self._side(left), self._side(right)
+        compared = compare(before.value, after.value, smallest_change)
+        return QueryResult(compared, together([before.sources, after.sources]), before.profiles + after.profiles)
 
     def merge_by_name(self, sel: Selection, max_nodes: int | None) -> QueryResult[StackProfile]:
         """Return the matching rows merged by function name, truncated to ``max_nodes`` if given."""
@@ -364,6 +362,22 @@ class Querier:
         heatmap = merge_heatmap(points, floors, bounds[0], step_ms, limit)
         return QueryResult(heatmap, together([spread.sources, found.sources]), found.rows)
 
+    def _side(self, sel: Selection) -> QueryResult[Side]:
+        """Return one side of a comparison, in steps that suit the time for which it has profiles."""
+        start_ms, end_ms = self._bounds(sel, required=True)
+        step_ms = first_step_ms(start_ms, end_ms)
+        activity, reports = Activity(step_ms, 0), []
+        if not sel.is_gauge:
+            # A point covers the step that ends at it.
+            steps = replace(sel, start_ms=start_ms + step_ms - 1, end_ms=end_ms)
+            points = self.profile_counts(steps, step_ms, PROCESS_LABELS)
+            activity, reports = activity_of(points.value, step_ms), [points.sources]
+        merged = self._merged(sel, by_name=True, observe_ms=activity.step_ms)
+        found = merged.found
+        sums = sums_of(found.replies, merged.weight)
+        side = Side(merged.profile, sums, found.rows, merged.unit, activity.process_ms, sel.is_gauge)
+        return QueryResult(side, together([*reports, found.sources]), found.rows)
+
     def _merge(self, sel: Selection, by_name: bool, nodes: int = 0) -> tuple[StackProfile, FanoutResult]:
         """Return the merged rows and the fan-out result. ``nodes``, if set, is the maximum number of nodes to be
         displayed.
@@ -375,7 +389,7 @@ class Querier:
         merged = self._merged(sel, by_name, nodes=nodes)
         return scaled(merged.profile, merged.unit) if merged.weight else merged.profile, merged.found
 
-    def _merged(self, sel: Selection, by_name: bool, observe: bool = False, nodes: int = 0) -> _MergedProfile:
+    def _merged(self, sel: Selection, by_name: bool, observe_ms: int = 0, nodes: int = 0) -> _MergedProfile:
         bounds = self._bounds(sel, required=True)
         symbolizer = Symbolizer.of(sel, self._names) if self._names is not None else None
         request = ReadRequest(
@@ -390,7 +404,7 @@ class Querier:
         request = self._weighted(sel, request)
         # Native frames in roll-ups are not symbolized.
         are_sums_enough = 0 < nodes <= BLOCK_NODES and sel.choice == EVERY_SAMPLE and symbolizer is not None
-        found = self._rows(sel, observing(request) if observe else request, are_sums_enough)
+        found = self._rows(sel, observing(request, observe_ms) if observe_ms else request, are_sums_enough)
         if sel.choice.band is not None and any(reply.rows and not reply.in_band for reply in found.replies):
             raise UnavailableError("A process of an older version cannot select by value. Try again after the upgrade.")
         profile, weight = merged_profiles(found.replies)

@@ -7,7 +7,7 @@ from typing import Final
 
 from ingest.attention.findings import difference, explore
 from ingest.profiles.comparison.comparison import ChangeKind, FunctionChange
-from ingest.profiles.comparison.summary import sentence
+from ingest.profiles.comparison.summary import caveat, describe_handler, sentence
 from ingest.profiles.labels.selector import selector_text
 from ingest.querier.release_watch import escaped
 from ingest.reports.document import Column, Content, Document, Section, Table, Text, table
@@ -69,11 +69,12 @@ def comparison_section(
 
     ``cores`` is the CPU usage of the comparison's right side.
     """
+    others = map(describe_handler, (escaped(one.found, style.escape).handlers or ())[1:])
     return Section(
         title,
         verdict=one.found.verdict.value,
         lead=comparison_summary(one, style),
-        sentences=[one.found.why_unsure] if one.found.why_unsure else [],
+        sentences=list(filter(None, (one.found.why_unsure, caveat(one.found), *others))),
         table=_functions(one, style, cores),
         flames=_pictures(one, captions, style),
         link=Text("Open the comparison", url) if (url := style.url(difference(one.left, one.right))) else None,
@@ -81,7 +82,7 @@ def comparison_section(
 
 
 def comparison_summary(one: Explanation, style: Style) -> str:
-    """Summarize a comparison in one sentence."""
+    """Summarize a comparison in words."""
     kind = one.right.profile_type
     assert kind is not None
     shown = replace(kind, sample_type=style.escape(kind.sample_type))
@@ -108,7 +109,7 @@ def _functions(one: Explanation, style: Style, cores: float | None) -> Table | N
                 Text(source_location(line, style) + (f" ({100 * line.part:.0f} %)" if lines[1:] else ""), line.url)
                 for line in lines
             ],
-            "" if found.is_certain else "may be chance",
+            ("" if found.code_points else "load") if found.is_certain else "may be chance",
         ]
 
     return table(_COLUMNS, [row(found) for found in one.functions])

@@ -7,10 +7,12 @@ from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
 from ingest.profiles.comparison.comparison import ChangeKind, Comparison, FunctionChange
+from ingest.profiles.comparison.shared_tree import ABSENT
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.repositories import RepositoryRule
 from ingest.profiles.source_links import Repository, source_address
 from ingest.profiles.stacks.function_lines import lines_of_function
+from ingest.querier.comparer import Comparer
 from ingest.querier.service import Querier
 from ingest.querier.source_code import labels_to_query, repository_of_series
 from ingest.querier.types import Selection, whole
@@ -57,6 +59,8 @@ class Explanation:
         The plain difference in shares would be too low: a function that grows from 10 to 55 % has added 50 % of the new
         total, not 45 %. The load is estimated from the code that did not change.
         """
+        if one.within is not None:
+            return one.right_share * (1 - _odds(one.within.left_share) / _odds(one.within.right_share))
         causes = [cause for cause in self.found.findings if cause.is_cause]
         before = 1 - sum(cause.left_share for cause in causes)
         after = 1 - sum(cause.right_share for cause in causes)
@@ -64,17 +68,33 @@ class Explanation:
         added = one.right_share - one.left_share * scale
         return added if added * one.points > 0 else one.points / 100
 
+    @property
+    def added_by_change(self) -> float | None:
+        """The cost that the largest change added at equal load, as a share of the total on the right side.
+
+        None if no cause was identified, and no CPU time per call changed.
+        """
+        if handler := next((one for one in self.found.handlers or () if one.cpu_sign), None):
+            return (handler.right.cpu_ns - handler.left.cpu_ns) * handler.right.calls / self.found.right.total
+        return next((self.added_share(one) for one in self.functions if one.is_cause), None)
+
+
+def _odds(share: float) -> float:
+    """Return the ratio of a share to the rest of its whole."""
+    return max(share, ABSENT) / max(1 - share, ABSENT)
+
 
 @dataclass(frozen=True, slots=True)
 class Explainer:
     """Runs the queries for an explanation. Methods raise QueryRejectedError and UnavailableError."""
 
     querier: Querier
+    comparer: Comparer
     repositories: Sequence[RepositoryRule]
 
     def compared(self, left: Selection, right: Selection) -> Explanation:
         """Compare two selections. The result has no source lines or flame graphs yet."""
-        return Explanation(left, right, whole(self.querier.compare(left, right, SMALLEST_CHANGE)))
+        return Explanation(left, right, whole(self.comparer.compare(left, right, SMALLEST_CHANGE)))
 
     def with_lines(self, one: Explanation) -> Explanation:
         """Add the source lines of the changed functions. For a removed function, the lines come from the baseline."""

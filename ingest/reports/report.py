@@ -15,6 +15,7 @@ from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.repositories import RepositoryRule
+from ingest.querier.comparer import Comparer
 from ingest.querier.releases import Release
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
@@ -51,11 +52,9 @@ class Event:
 
     @property
     def added_cores(self) -> float | None:
-        """The CPU cores added at equal load by the function that contributed most, or None if no cause was
-        identified.
-        """
-        causes = [one for one in self.explanation.functions if one.is_cause]
-        return self.of.cores * self.explanation.added_share(causes[0]) if causes else None
+        """The CPU cores that the largest change added at equal load, or None if no cause was identified."""
+        share = self.explanation.added_by_change
+        return None if share is None else self.of.cores * share
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,6 +96,7 @@ class Reporter:
     """Builds the reports of a tenant."""
 
     querier: Querier
+    comparer: Comparer
     tenant: str
     release_label: str
     repositories: Sequence[RepositoryRule]
@@ -111,7 +111,7 @@ class Reporter:
         period, services, before = reader.read(requested)
         without_cpu = sorted(set(reader.names(requested)) - {one.name for one in services})
         report = Report(self.tenant, service, requested, period, services, before, reader.memory(period), without_cpu)
-        explainer, failures = Explainer(self.querier, self.repositories), list[str]()
+        explainer, failures = Explainer(self.querier, self.comparer, self.repositories), list[str]()
         least = min(LEAST_CORES, _PART_OF_ALL * report.cores)
         candidates = [one for usage in services for one in self._candidates(usage, period, least)]
         candidates.sort(key=lambda one: -abs(one.rise))

@@ -80,20 +80,18 @@ def report_document(report: Report, style: Style) -> Document:
 
 def _summary(report: Report, caused: Sequence[Event], style: Style) -> Iterator[str]:
     for one in caused[:_MAX_LISTED]:
-        cause = one.explanation.functions[0]
-        lines = one.explanation.lines.get(cause.function)
-        where = (
-            f" {'It was at' if cause.change is ChangeKind.GONE else 'See'} {source_location(lines[0], style)}."
-            if lines
-            else ""
-        )
+        where = ""
+        cause = next((found for found in one.explanation.functions if found.is_cause), None)
+        if cause is not None and (lines := one.explanation.lines.get(cause.function)):
+            where = f" {'It was at' if cause.change is ChangeKind.GONE else 'See'} {source_location(lines[0], style)}."
         yield f"{_title(one, style)}: {comparison_summary(one.explanation, style)} {_cost(one, style)}{where}"
     if len(caused) > _MAX_LISTED:
         yield f"Not listed: {counted(len(caused) - _MAX_LISTED, 'more change')} with a known cause."
-    rose = [one for one in report.events if one.added_cores is None and one.of.release is None]
-    for one in rose[: max(0, _MAX_LISTED - len(caused))]:
+    unpriced = [one for one in report.events if one.added_cores is None]
+    listed = [one for one in unpriced if one.of.release is None or one.explanation.found.handlers]
+    for one in listed[: max(0, _MAX_LISTED - len(caused))]:
         yield f"{_title(one, style)}. {comparison_summary(one.explanation, style)}"
-    releases = [one for one in report.events if one.added_cores is None and one.of.release is not None]
+    releases = [one for one in unpriced if one.of.release is not None and not one.explanation.found.handlers]
     if unsure := sum(one.explanation.found.verdict is ComparisonVerdict.UNSURE for one in releases):
         yield f"{counted(unsure, 'release')} had too few profiles to compare."
     if same := len(releases) - unsure:

@@ -29,7 +29,7 @@ from ingest.wiring import processes
 from ingest.wiring.alert_groups import get_alert_groups
 from ingest.wiring.health_status import get_health_watch
 from ingest.wiring.inbox import get_inbox
-from ingest.wiring.metrics import get_metrics
+from ingest.wiring.metrics import get_comparer
 from ingest.wiring.rules import evaluated, groups_of, shown_tenant
 
 log = structlog.get_logger(__name__)
@@ -91,7 +91,7 @@ def _judged(tenant: str, state: AttentionState, now_ms: int) -> AttentionState:
         service = row.document["service_name"]
         last_push_ms[service] = max(last_push_ms.get(service, 0), row.document["at_ms"])
     querier, draw = processes.get_querier(), partial(_drawn, tenant)
-    watch = AttentionWatch(querier, processes.get_history(), processes.get_releases(), draw)
+    watch = AttentionWatch(querier, get_comparer(), processes.get_history(), processes.get_releases(), draw)
     found = watch.look(tenant, processes.get_limits(tenant).release_label, state, last_push_ms, now_ms)
     charts = dict(_charts_of_alerts(tenant))
     return msgspec.structs.replace(found, charts=charts, judged_ms=now_ms, problem="")

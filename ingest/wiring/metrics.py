@@ -12,6 +12,7 @@ from ingest.metrics.sent_samples import SentHistograms, SentSamples
 from ingest.profiles.labels.selector import names_metrics
 from ingest.promql.series import Series
 from ingest.querier.call_counts import CallCounts
+from ingest.querier.comparer import PerCallComparer
 from ingest.querier.profile_metrics import ProfileMetrics
 from ingest.querier.results_cache import DataVersion, ResultsCache, Stored
 from ingest.querier.samples import AllMetrics, StoredSamples
@@ -36,6 +37,11 @@ def get_metrics(tenants: tuple[str, ...]) -> AllMetrics:
 def get_call_counts() -> CallCounts:
     """Return the reader of call counts."""
     return CallCounts(processes.get_querier(), get_metrics, processes.get_limits)
+
+
+def get_comparer() -> PerCallComparer:
+    """Return the comparer of selections, which uses call counts where they exist."""
+    return PerCallComparer(processes.get_querier(), get_call_counts())
 
 
 def get_results_cache() -> ResultsCache:

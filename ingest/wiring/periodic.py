@@ -21,6 +21,7 @@ from ingest.wiring import (
     retention,
     rules,
 )
+from ingest.wiring.metrics import get_comparer
 from ingest.wiring.once import once
 
 #: Interval between a worker's full scans of the bucket.
@@ -69,7 +70,7 @@ def watch_releases() -> None:
     """Send notifications of new releases and the weekly report to the operator's webhook."""
     once("report_rounds", lambda: BackgroundRunner("reports", _send_reports)).start_round()
     once("release_watches", lambda: PeriodicRunner(settings.INGEST.compaction_interval_seconds, time.monotonic)).run(
-        release_watch.notify_releases
+        lambda: release_watch.notify_releases(get_comparer())
     )
 
 

@@ -12,6 +12,7 @@ from ingest.adapters.alerting.receiver_records import NotificationSubject, Recei
 from ingest.adapters.alerting.receivers import ReceiverEndpoint
 from ingest.adapters.alerting.webhook import RedisNotifiedReleases
 from ingest.adapters.catalogue.retention_preview import tenants_with_blocks
+from ingest.querier.comparer import Comparer
 from ingest.querier.release_watch import Message, ReleaseWatch
 from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.wiring import processes, receivers
@@ -19,17 +20,17 @@ from ingest.wiring import processes, receivers
 log = structlog.get_logger(__name__)
 
 
-def notify_releases() -> None:
+def notify_releases(comparer: Comparer) -> None:
     """Send notifications of all tenants' new releases. Errors are logged, and the next run retries."""
     for endpoint in receivers.endpoints(ReceiverKind.RELEASE_WEBHOOK):
-        _notify(endpoint)
+        _notify(endpoint, comparer)
 
 
 class _WebhookUnavailableError(Exception):
     """The webhook is down. Aborts the run, because every further message would block the worker."""
 
 
-def _notify(endpoint: ReceiverEndpoint) -> None:
+def _notify(endpoint: ReceiverEndpoint, comparer: Comparer) -> None:
     def send(message: Message) -> bool:
         tenant = message["tenant"] if settings.INGEST.multitenancy_enabled else ""
         result = receivers.get_sender().deliver(endpoint, NotificationSubject(tenant, message["service_name"]), message)
@@ -39,6 +40,7 @@ def _notify(endpoint: ReceiverEndpoint) -> None:
 
     watch = ReleaseWatch(
         processes.get_querier(),
+        comparer,
         processes.get_releases(),
         RedisNotifiedReleases(processes.get_redis()),
         send,

@@ -23,6 +23,7 @@ from ingest.reports.wording import Style
 from ingest.text.chat_text import Escape
 from ingest.time_units import MS_PER_WEEK
 from ingest.wiring import processes, receivers
+from ingest.wiring.metrics import get_comparer
 
 log = structlog.get_logger(__name__)
 
@@ -38,13 +39,17 @@ def get_report(tenant: str, service: str, period: Period, seconds: float = _WAIT
     """
     until = time.monotonic() + seconds
     label = processes.get_limits(tenant).release_label
-    reporter = Reporter(processes.get_querier(), tenant, label, _repositories(tenant), lambda: time.monotonic() < until)
+    reporter = Reporter(
+        processes.get_querier(), get_comparer(), tenant, label, _repositories(tenant), lambda: time.monotonic() < until
+    )
     return reporter.report(service, period)
 
 
 def get_explanation(left: Selection, right: Selection) -> Explanation:
     """Return a comparison with source lines and graphs. Raises QueryRejectedError and UnavailableError."""
-    explainer = Explainer(processes.get_querier(), [one for tenant in left.tenants for one in _repositories(tenant)])
+    explainer = Explainer(
+        processes.get_querier(), get_comparer(), [one for tenant in left.tenants for one in _repositories(tenant)]
+    )
     return explainer.with_graphs(explainer.with_lines(explainer.compared(left, right)))
 
 

@@ -19,8 +19,10 @@ export function aroundNames(sentence, names) {
   const parts = [];
   let rest = sentence;
   for (const name of names.filter(Boolean)) {
-    const at = parts.length ? rest.search(/(?<=, called from | took the place of )/) : 0; // a short name may also occur inside other words
-    if (!rest.startsWith(name, at)) continue;
+    // A short name may also occur inside other words.
+    const places = rest.matchAll(parts.length ? /(?<=, called from | took the place of | in )/g : /^|(?<=[.:] )/g);
+    const at = [...places].find(({ index }) => rest.startsWith(name, index) && /^[ .,;]/.test(rest.slice(index + name.length)))?.index;
+    if (at === undefined) continue;
     parts.push(rest.slice(0, at), name);
     rest = rest.slice(at + name.length);
   }
@@ -46,7 +48,7 @@ export class Cause {
     if (signal.aborted) return;
     this.host.hidden = !response;
     if (!response) return;
-    this.say(response.verdict, response.sentence, response.why_unsure, response.named);
+    this.say(response.verdict, response.sentence, response.why_unsure || response.caveat, response.named);
     this.onjudged(judgement(response));
   }
 

@@ -25,5 +25,7 @@ test('functions of run times are told by their names, those of the JVM beside Ja
 test('the functions of a sentence are found where it names them, also short ones', () => {
   assert.deepEqual(aroundNames('e is new: 4 % of CPU, called from f; 2 more functions changed.', ['e', 'f']), ['', 'e', ' is new: 4 % of CPU, called from ', 'f', '; 2 more functions changed.']);
   assert.deepEqual(aroundNames('a took the place of t and costs as much.', ['a', 't']), ['', 'a', ' took the place of ', 't', ' and costs as much.']);
+  assert.deepEqual(aroundNames('/a takes 2 ms, was 1. t grew from 1 % to 9 % of CPU in c.', ['t', 'c']), ['/a takes 2 ms, was 1. ', 't', ' grew from 1 % to 9 % of CPU in ', 'c', '.']);
+  assert.deepEqual(aroundNames('The load changed: T went up.', ['T']), ['The load changed: ', 'T', ' went up.']);
   assert.deepEqual(aroundNames('There is too little to compare.', []), ['There is too little to compare.']);
 });

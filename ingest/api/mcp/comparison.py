@@ -20,11 +20,11 @@ from ingest.api.mcp.arguments import (
 )
 from ingest.api.mcp.text import TextBuilder, shown
 from ingest.profiles.comparison.comparison import FunctionChange
-from ingest.profiles.comparison.summary import sentence
+from ingest.profiles.comparison.summary import caveat, describe_handler, sentence
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import selector_text
 from ingest.querier.types import Selection
-from ingest.wiring import processes
+from ingest.wiring.metrics import get_comparer
 
 #: Smallest change in share that is reported.
 _SMALLEST_CHANGE: Final = 0.01
@@ -56,18 +56,19 @@ class Compare(ProfileArguments):
 
 
 def compare(caller: Caller, args: Compare) -> TextBuilder:
-    """Return the functions that changed, each marked as a cause, significant or not significant."""
+    """Return the changes per call, and the functions that changed with the reason or significance of each."""
     after = selection_of(caller, args)
     assert after.profile_type is not None
     before = typed(_base_of(caller, args, after), after.profile_type.id)
-    found = complete(processes.get_querier().compare(before, after, _SMALLEST_CHANGE))
+    found = complete(get_comparer().compare(before, after, _SMALLEST_CHANGE))
     report = TextBuilder(_link(caller, before, after))
     report.add(
         shown(sentence(found, after.profile_type, _SMALLEST_CHANGE), _SENTENCE_CHARS),
-        f"Verdict: {found.verdict}. {found.why_unsure}".rstrip(),
+        f"Verdict: {found.verdict}. {found.why_unsure or caveat(found)}".rstrip(),
         f"Before: {about(before)}: {amount(before, found.left.total, found.left.profiles)}",
         f"After: {about(after)}: {amount(after, found.right.total, found.right.profiles)}",
     )
+    report.add(*(shown(describe_handler(one), _SENTENCE_CHARS) for one in (found.handlers or ())[1:]))
     if found.findings:
         report.add("Columns: total share before, total share after, significance, function, callers:")
     report.add(*map(_row, found.findings))
@@ -90,7 +91,9 @@ def _base_of(caller: Caller, args: Compare, after: Selection) -> Selection:
 
 
 def _row(one: FunctionChange) -> str:
-    sure = "cause" if one.is_cause else "certain" if one.is_certain else "may be chance"
+    sure = "cause" if one.is_cause else "certain" if one.code_points else "load"
+    if not one.is_certain:
+        sure = "may be chance"
     callers = f", called by {', '.join(map(shown, one.callers))}" if one.callers else ""
     return (
         f"{100 * one.left_share:5.1f}% {100 * one.right_share:5.1f}%  {sure}: "

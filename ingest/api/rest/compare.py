@@ -15,10 +15,11 @@ from ingest.api.rest.export_serializers import DiffQuery
 from ingest.api.rest.fields import PercentageField
 from ingest.api.rest.serializers import ErrorResponse, ValuesResponse
 from ingest.api.rest.view import ApiView
-from ingest.profiles.comparison.comparison import ChangeKind, ComparisonVerdict, FunctionChange
-from ingest.profiles.comparison.summary import functions_named, sentence
+from ingest.profiles.comparison.comparison import MAX_FINDINGS, ChangeKind, ComparisonVerdict
+from ingest.profiles.comparison.documents import function_document, handler_document
+from ingest.profiles.comparison.summary import caveat, functions_named, sentence
 from ingest.querier.types import Selection
-from ingest.wiring import processes
+from ingest.wiring.metrics import get_comparer
 
 
 class CompareQuery(DiffQuery):
@@ -40,6 +41,14 @@ class SizeResponse(serializers.Serializer):
     total = serializers.IntegerField()
 
 
+class CallerSharesResponse(serializers.Serializer):
+    """The shares of a function in the total of one of its callers."""
+
+    caller = serializers.CharField()
+    left_share = serializers.FloatField()
+    right_share = serializers.FloatField()
+
+
 class FindingResponse(serializers.Serializer):
     """A function whose share changed. A share is the function's total value divided by the total of its side."""
 
@@ -53,7 +62,32 @@ class FindingResponse(serializers.Serializer):
     )
     is_certain = serializers.BooleanField(help_text="Whether the change is statistically significant.")
     is_cause = serializers.BooleanField(
-        help_text="Whether this function itself caused the change, rather than a caller or a callee."
+        help_text="Whether this function itself caused the change, rather than load, a caller or a callee."
+    )
+    load_points = serializers.FloatField(help_text="The part of `points` that is due to a change of load.")
+    within = CallerSharesResponse(allow_null=True, help_text="Set for a cause whose shares are distorted by load.")
+
+
+class MeanCallResponse(serializers.Serializer):
+    """The number of calls on one side, and their mean cost."""
+
+    calls = serializers.IntegerField()
+    cpu_ns = serializers.FloatField()
+    queries = serializers.FloatField(help_text="SQL queries; 0 if the profiler does not count them.")
+
+
+class HandlerChangeResponse(serializers.Serializer):
+    """A route or task whose cost per call changed significantly."""
+
+    label = serializers.CharField(help_text="`route`, `endpoint` or `task`. Empty for all handlers together.")
+    name = serializers.CharField(help_text="The value of that label.")
+    left = MeanCallResponse()
+    right = MeanCallResponse()
+    cpu_change = serializers.CharField(allow_null=True, help_text="`grew` or `shrank`; null if not significant.")
+    query_change = serializers.CharField(allow_null=True, help_text="`grew` or `shrank`; null if not significant.")
+    query_source = serializers.CharField(help_text="The `file:line` that issues the additional queries, if known.")
+    points = serializers.FloatField(
+        help_text="What the change adds at equal traffic, in percent of all CPU time or, if more, of all queries."
     )
 
 
@@ -68,6 +102,10 @@ class CompareResponse(ValuesResponse):
     why_unsure = serializers.CharField(
         help_text="Why the result is inconclusive. Empty unless the verdict is `unsure`."
     )
+    caveat = serializers.CharField(help_text="What the verdict cannot rule out. Empty unless the verdict is `load`.")
+    per_call = serializers.BooleanField(help_text="Whether routes and tasks were compared by their cost per call.")
+    why_not_per_call = serializers.CharField(help_text="Why a comparison of CPU time is not per call.")
+    handlers = HandlerChangeResponse(many=True, help_text="Up to 50 changed routes and tasks, largest change first.")
     left = SizeResponse()
     right = SizeResponse()
     findings = FindingResponse(
@@ -89,14 +127,14 @@ class CompareView(ApiView):
         responses={200: CompareResponse, 400: ErrorResponse, 503: ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """List the functions that changed between two selections.
+        """List the routes, tasks and functions that changed between two selections.
 
         Each entry says whether the change is significant, and whether the function is a cause of the difference.
         """
         query = self.read_query(CompareQuery)
         left, right = (_selection(self.tenants(), query[side]) for side in ("left", "right"))
         smallest_change = query["smallest_change"] / 100
-        result = processes.get_querier().compare(left, right, smallest_change)
+        result = get_comparer().compare(left, right, smallest_change)
         found = result.value
         return self.answer(
             result,
@@ -104,17 +142,17 @@ class CompareView(ApiView):
             named=functions_named(found),
             verdict=found.verdict,
             why_unsure=found.why_unsure,
+            caveat=caveat(found),
+            per_call=found.handlers is not None,
+            why_not_per_call=found.why_not_per_call,
+            handlers=[handler_document(one) for one in (found.handlers or ())[:MAX_FINDINGS]],
             **about_values(query["left"]["profile_type"]),
             left=asdict(found.left),
             right=asdict(found.right),
-            findings=[_finding(one) for one in found.findings],
+            findings=[function_document(one) for one in found.findings],
             smallest_change_points=query["smallest_change"],
         )
 
 
 def _selection(tenants: tuple[str, ...], query: dict[str, Any]) -> Selection:
     return Selection(tenants, query["matchers"], query["profile_type"], query["from"], query["until"])
-
-
-def _finding(one: FunctionChange) -> dict[str, Any]:
-    return {**asdict(one), "points": one.points}

@@ -5,34 +5,30 @@ Finds the functions that changed significantly, and determines which of these fu
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final
 
 import numpy as np
 
-from ingest.profiles.comparison.causes import ABSENT, Calls, calls_of, causes, contexts
-from ingest.profiles.comparison.observations import FunctionSums, by_instance, by_step, in_intervals
-from ingest.profiles.comparison.permutation_test import Shares, SideObservations, min_p_value, p_values
+from ingest.profiles.comparison.causes import causes
+from ingest.profiles.comparison.equal_load import EqualLoad, equal_load, plain_shares
+from ingest.profiles.comparison.function_signs import FunctionSigns, FunctionTotals, function_signs
+from ingest.profiles.comparison.observations import FunctionSums, by_instance, by_step
+from ingest.profiles.comparison.per_call import HandlerChange
+from ingest.profiles.comparison.shared_tree import ABSENT, SharedTree, shared_tree
+from ingest.profiles.comparison.significance import LEAST_STEPS
 from ingest.profiles.stacks.columns import StackProfile
 
-#: The significance level. It is split evenly between the test of overall shares and the test of shares within a caller.
-SIGNIFICANCE_LEVEL: Final = 0.05
-#: An overall share must differ by at least this many standard errors. Workloads drift slowly, so adjacent intervals are
-#: correlated, and differ from later ones more often than a permutation test assumes.
-LOAD_CLARITY: Final = 6.0
-#: The number of intervals that each side is divided into. Adjacent profiles are correlated, and long intervals less so.
-#: Shares within a caller barely depend on the workload, so they can use more intervals.
-INTERVALS: Final = 6
-CALLER_INTERVALS: Final = 12
-#: The minimum number of non-empty steps per side.
-LEAST_STEPS: Final = 5
 MAX_FINDINGS: Final = 50
 _MAX_CALLERS: Final = 3
 #: A new function counts as replacing a removed one if their shares differ by less than this fraction.
 _SAME_COST: Final = 0.2
-_SEED: Final = 1
+#: A change in share counts as the code's if this fraction of it remains at equal load.
+_REMAINS: Final = 0.5
+#: Overall shares misrepresent a cause if load adds or removes this fraction of its change.
+_DISTORTED: Final = 0.25
 
 
 class ComparisonVerdict(StrEnum):
@@ -41,6 +37,7 @@ class ComparisonVerdict(StrEnum):
     SLOWER = "slower"
     FASTER = "faster"
     CHANGED = "changed"  #: both slower and faster, or the same cost has moved elsewhere
+    LOAD = "load"  #: shares changed only because the load did
     EQUAL = "equal"
     UNSURE = "unsure"
 
@@ -60,6 +57,8 @@ class Side:
     sums: Sequence[FunctionSums]
     profiles: int
     unit: float = 1.0  #: scale factor for the values
+    process_ms: int = 0  #: the time for which each process has profiles, summed over the processes; 0 if unknown
+    is_gauge: bool = False
 
     @property
     def whole(self) -> int:
@@ -81,10 +80,17 @@ class SideSize:
 
 
 @dataclass(frozen=True, slots=True)
+class CallerShares:
+    """The shares of a function in the total of one of its callers."""
+
+    caller: str
+    left_share: float
+    right_share: float
+
+
+@dataclass(frozen=True, slots=True)
 class FunctionChange:
-    """A function that changed. Its share is the function's total divided by the total of all profiles on
-    the same side.
-    """
+    """A function that changed. Its share is its total divided by the total of all profiles on the same side."""
 
     function: str
     change: ChangeKind
@@ -92,12 +98,20 @@ class FunctionChange:
     right_share: float
     callers: tuple[str, ...]  #: its main callers, by descending contribution
     is_certain: bool  #: the change is statistically significant
-    is_cause: bool  #: the change is significant, and no other function explains it
+    is_cause: bool  #: the change is significant, and neither load nor another function explains it
+    load_points: float = 0.0  #: the part of ``points`` that is due to a change of load
+    within: CallerShares | None = None  #: set for a cause whose overall shares are distorted by load
+    is_inside: bool = False  #: it changed relative to callers inside handlers, which load does not affect
 
     @property
     def points(self) -> float:
         """The difference in percentage points."""
         return 100 * (self.right_share - self.left_share)
+
+    @property
+    def code_points(self) -> float:
+        """The difference in percentage points that remains at equal load."""
+        return self.points - self.load_points
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,6 +124,9 @@ class Comparison:
     findings: tuple[FunctionChange, ...] = ()
     why_unsure: str = ""
     moved: tuple[tuple[str, str], ...] = ()  #: (old, new) pairs in which one function replaced another
+    #: The routes and tasks whose cost per call changed, largest first. None if the sides were not compared per call.
+    handlers: tuple[HandlerChange, ...] | None = None
+    why_not_per_call: str = ""
 
 
 def compare(left: Side, right: Side, smallest_change: float) -> Comparison:
@@ -118,93 +135,102 @@ def compare(left: Side, right: Side, smallest_change: float) -> Comparison:
     for size, name in zip(sizes, ("first", "second"), strict=True):
         if not size.total:
             return Comparison(*sizes, ComparisonVerdict.UNSURE, why_unsure=f"The {name} selection has no profiles.")
-    calls = calls_of(left.merged, right.merged)
+    tree = shared_tree(left.merged, right.merged)
+    load = plain_shares(tree) if right.is_gauge else equal_load(tree, _process_ratio(left, right))
     columns = {name: at for at, name in enumerate(dict.fromkeys(
         name for side in (left, right) for one in side.sums for name in one.names
     ))}  # fmt: skip
-    steps = [by_step(side.sums, columns) for side in (left, right)]
-    why_unsure = _why_unsure((left, right), steps)
-    certain = {} if why_unsure else _certain((left, right), steps, columns, calls, smallest_change)
-    findings = _findings(calls, certain, smallest_change)
-    if why_unsure:
-        return Comparison(*sizes, ComparisonVerdict.UNSURE, findings[:MAX_FINDINGS], why_unsure)
-    sure = {one.function: one.points for one in findings if one.is_certain}
-    grew, shrank = causes(calls, sure, smallest_change)
-    # A function may have grown relative to the unchanged code although its share did not.
-    grew, shrank = {one for one in grew if sure[one] > 0}, {one for one in shrank if sure[one] < 0}
+    totals = [FunctionTotals(by_step(side.sums, columns), by_instance(side.sums, columns)) for side in (left, right)]
+    if why_unsure := _why_unsure((left, right), totals):
+        findings = _findings(tree, plain_shares(tree), FunctionSigns({}, {}), smallest_change)
+        return Comparison(*sizes, ComparisonVerdict.UNSURE, tuple(findings[:MAX_FINDINGS]), why_unsure)
+    signs = function_signs(tree, load.is_trunk, totals, columns, smallest_change)
+    findings = _findings(tree, load, signs, smallest_change)
+    in_code = {one.function: one.code_points for one in findings if one.is_certain and one.code_points}
+    grown, shrunk = ({name for name, points in in_code.items() if sign * points > 0} for sign in (1, -1))
+    grew, shrank = causes(tree, load, grown, shrunk, smallest_change)
     moved = _moved([one for one in findings if one.function in grew | shrank])
     itself = (grew | shrank) - {name for pair in moved for name in pair}
-    marked = [replace(one, is_cause=one.function in itself) for one in findings]
-    marked.sort(key=lambda one: (not one.is_cause, not one.is_certain))
-    verdict = _verdict(sure, grew & itself, shrank & itself)
-    return Comparison(*sizes, verdict, tuple(marked[:MAX_FINDINGS]), moved=moved)
+    findings = [_as_cause(tree, one) if one.function in itself else one for one in findings]
+    findings.sort(key=lambda one: (-abs(one.code_points) if one.is_cause else 0.0, not one.is_certain))
+    if in_code:
+        verdict = verdict_of(bool(grew & itself), bool(shrank & itself))
+    else:
+        verdict = ComparisonVerdict.LOAD if any(one.is_certain for one in findings) else ComparisonVerdict.EQUAL
+    return Comparison(*sizes, verdict, tuple(findings[:MAX_FINDINGS]), moved=moved)
 
 
-def _why_unsure(sides: Sequence[Side], steps: Sequence[SideObservations]) -> str:
+def verdict_of(has_grown: bool, has_shrunk: bool) -> ComparisonVerdict:
+    """Return the verdict of a comparison that found a change in the code."""
+    if has_grown == has_shrunk:
+        return ComparisonVerdict.CHANGED
+    return ComparisonVerdict.SLOWER if has_grown else ComparisonVerdict.FASTER
+
+
+def _process_ratio(left: Side, right: Side) -> float | None:
+    if not (left.process_ms and right.process_ms):
+        return None
+    return (right.size.total / right.process_ms) / (left.size.total / left.process_ms)
+
+
+def _why_unsure(sides: Sequence[Side], totals: Sequence[FunctionTotals]) -> str:
     """Return why the observations cannot be tested for significance, or "" if they can."""
-    for side, one in zip(sides, steps, strict=True):
-        if not np.isclose(one.wholes.sum(), side.whole):
+    for side, one in zip(sides, totals, strict=True):
+        if not np.isclose(one.steps[:, -1].sum(), side.whole):
             return "Some servers run an older version that cannot test for significance. Try again after the upgrade."
-    if min(map(len, steps)) < LEAST_STEPS:
+    left, right = (len(one.steps) for one in totals)
+    if min(left, right) < LEAST_STEPS:
         return (
-            f"The two sides have profiles in {len(steps[0])} and {len(steps[1])} time intervals; a "
-            f"significance test needs {LEAST_STEPS} on each side."
+            f"The two sides have profiles in {left} and {right} time intervals; a significance test needs "
+            f"{LEAST_STEPS} on each side."
         )
     return ""
 
 
-def _certain(
-    sides: Sequence[Side],
-    steps: Sequence[SideObservations],
-    columns: dict[str, int],
-    calls: Calls,
-    smallest_change: float,
-) -> dict[str, int]:
-    """Return the sign of the change for each function that changed significantly.
-
-    A change must be significant across time intervals. If there are enough instances, it must also be significant
-    across instances.
-    """
-    named = [
-        (columns[name], columns[above]) for name, above in contexts(calls).items() if {name, above} <= columns.keys()
-    ]
-    functions, callers = np.array(named, np.int64).reshape(-1, 2).T
-    instances = [by_instance(side.sums, columns) for side in sides]
-    has_instances = min_p_value(*map(len, instances)) <= SIGNIFICANCE_LEVEL / 2
-    names = list(columns)
-    certain: dict[str, int] = {}
-    for shares, most in (
-        (Shares(np.arange(len(names)), np.full(len(names), -1), LOAD_CLARITY), INTERVALS),
-        (Shares(functions, callers, 0.0), CALLER_INTERVALS),
-    ):
-        left, right = (in_intervals(one, most) for one in steps)
-        chance, difference = p_values(left, right, shares, smallest_change, np.random.default_rng(_SEED))
-        is_certain = chance <= SIGNIFICANCE_LEVEL / 2
-        if has_instances and is_certain.any():
-            chance, _ = p_values(instances[0], instances[1], shares, smallest_change, np.random.default_rng(_SEED))
-            is_certain &= chance <= SIGNIFICANCE_LEVEL
-        for at in np.flatnonzero(is_certain).tolist():
-            certain[names[shares.functions[at]]] = 1 if difference[at] > 0 else -1
-    return certain
-
-
-def _findings(calls: Calls, certain: Mapping[str, int], smallest_change: float) -> tuple[FunctionChange, ...]:
-    """Return the functions whose share changed by at least ``smallest_change``, largest first."""
-    before, after = (calls.of_functions(totals) for totals in calls.totals)
-    change = after - before
+def _findings(tree: SharedTree, load: EqualLoad, signs: FunctionSigns, smallest_change: float) -> list[FunctionChange]:
+    """Return the functions that changed by at least ``smallest_change``, in share or at equal load, largest first."""
+    before, after = (tree.of_functions(totals) for totals in tree.totals)
+    equal_before, equal_after = (tree.of_functions(totals) / (totals[0] or 1.0) for totals in load.totals)
+    changes, remainders = after - before, equal_after - equal_before
+    sizes = np.maximum(np.abs(changes), np.abs(remainders))
     found = []
-    for at in np.argsort(-np.abs(change), kind="stable").tolist():
-        if abs(change[at]) < smallest_change:
+    for at in np.argsort(-sizes, kind="stable").tolist():
+        if sizes[at] < smallest_change:
             break
-        name, was, now = calls.names[at], float(before[at]), float(after[at])
-        kind = (ChangeKind.NEW if was < ABSENT else ChangeKind.GREW) if now > was else (
-            ChangeKind.GONE if now < ABSENT else ChangeKind.SHRANK
-        )  # fmt: skip
-        callers = tuple(calls.callers(at, int(kind is not ChangeKind.GONE))[:_MAX_CALLERS])
-        # Not significant if the signs disagree, e.g. if it shrank within its caller but grew with the load.
-        is_certain = certain.get(name) == np.sign(change[at])
-        found.append(FunctionChange(name, kind, was, now, callers, bool(is_certain), False))
-    return tuple(found)
+        name, was, now = tree.names[at], float(before[at]), float(after[at])
+        change, remainder = float(changes[at]), float(remainders[at])
+        inside, overall = signs.inside.get(name, 0), signs.overall.get(name, 0)
+        in_code = abs(remainder) >= smallest_change and (
+            inside * remainder > 0 or (overall * remainder > 0 and abs(remainder) >= _REMAINS * abs(change))
+        )
+        if not in_code and abs(change) < smallest_change:
+            continue
+        if (remainder if in_code else change) > 0:
+            kind = ChangeKind.NEW if was < ABSENT else ChangeKind.GREW
+        else:
+            kind = ChangeKind.GONE if now < ABSENT else ChangeKind.SHRANK
+        callers = tuple(tree.callers(at, int(kind is not ChangeKind.GONE))[:_MAX_CALLERS])
+        is_load = not in_code and overall * change > 0
+        load_points = 100 * (change if is_load else round(change - remainder, 6))
+        is_certain, is_inside = in_code or is_load, inside * remainder > 0
+        found.append(FunctionChange(name, kind, was, now, callers, is_certain, False, load_points, None, is_inside))
+    return found
+
+
+def _as_cause(tree: SharedTree, one: FunctionChange) -> FunctionChange:
+    """Mark a function as a cause. If load distorts its overall shares, add its shares in its main caller."""
+    is_distorted = abs(one.load_points) > _DISTORTED * abs(one.code_points)
+    if not is_distorted or one.change in (ChangeKind.NEW, ChangeKind.GONE):
+        return replace(one, is_cause=True)
+    nodes = np.flatnonzero(tree.is_outermost & (tree.functions == tree.names.index(one.function)))
+    callers = tree.functions[tree.contexts()[nodes]]
+    caller = int(np.bincount(callers, tree.totals[:, nodes].sum(axis=0)).argmax())
+    wholes = tree.totals[:, tree.is_outermost & (tree.functions == caller)].sum(axis=1)
+    if not wholes.all():
+        return replace(one, is_cause=True)
+    left, right = (tree.totals[:, nodes[callers == caller]].sum(axis=1) / wholes).tolist()
+    is_clear = (right - left) * one.code_points > 0
+    return replace(one, is_cause=True, within=CallerShares(tree.names[caller], left, right) if is_clear else None)
 
 
 def _moved(changed: Sequence[FunctionChange]) -> tuple[tuple[str, str], ...]:
@@ -222,11 +248,3 @@ def _moved(changed: Sequence[FunctionChange]) -> tuple[tuple[str, str], ...]:
                 gone.remove(old)
                 break
     return tuple(pairs)
-
-
-def _verdict(certain: Collection[str], grew: set[str], shrank: set[str]) -> ComparisonVerdict:
-    if not certain:
-        return ComparisonVerdict.EQUAL
-    if bool(grew) == bool(shrank):
-        return ComparisonVerdict.CHANGED
-    return ComparisonVerdict.SLOWER if grew else ComparisonVerdict.FASTER

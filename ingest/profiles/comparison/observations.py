@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from ingest.profiles.comparison.permutation_test import SideObservations
+from ingest.profiles.comparison.permutation_test import F64
 from ingest.profiles.stacks.columns import I64
 
 
@@ -25,30 +25,24 @@ class FunctionSums:
     total: I64  #: including callees; recursion counts once
 
 
-def by_step(sums: Sequence[FunctionSums], columns: Mapping[str, int]) -> SideObservations:
-    """Return one observation per non-empty step, in time order. ``columns`` maps function names to column indexes."""
+def by_step(sums: Sequence[FunctionSums], columns: Mapping[str, int]) -> F64:
+    """Return one row per non-empty step, in time order.
+
+    ``columns`` maps function names to column indexes. One more column, the last, has the profile total.
+    """
     return _observed(sums, columns, of_instances=False)
 
 
-def by_instance(sums: Sequence[FunctionSums], columns: Mapping[str, int]) -> SideObservations:
-    """Return an observation for each instance that has profiles."""
+def by_instance(sums: Sequence[FunctionSums], columns: Mapping[str, int]) -> F64:
+    """Return one row per instance that has profiles, with the columns of :func:`by_step`."""
     return _observed(sums, columns, of_instances=True)
 
 
-def in_intervals(steps: SideObservations, most: int) -> SideObservations:
-    """Merge adjacent steps into at most ``most`` intervals of nearly equal length."""
-    if len(steps) <= most:
-        return steps
-    starts = np.linspace(0, len(steps), most, endpoint=False).astype(np.int64)
-    return SideObservations(np.add.reduceat(steps.totals, starts), np.add.reduceat(steps.wholes, starts))
-
-
-def _observed(sums: Sequence[FunctionSums], columns: Mapping[str, int], of_instances: bool) -> SideObservations:
+def _observed(sums: Sequence[FunctionSums], columns: Mapping[str, int], of_instances: bool) -> F64:
     chosen = [(one, (one.cell < 0) == of_instances) for one in sums]
     cells = np.unique(np.concatenate([np.zeros(0, np.int64), *(one.cell[mine] for one, mine in chosen)]))
-    # The last column is the profile total.
     values = np.zeros((len(cells), len(columns) + 1))
     for one, mine in chosen:
         column = np.array([*(columns[name] for name in one.names), len(columns)], np.int64)
         np.add.at(values, (np.searchsorted(cells, one.cell[mine]), column[one.function[mine]]), one.total[mine])
-    return SideObservations(values[:, :-1], values[:, -1])
+    return values

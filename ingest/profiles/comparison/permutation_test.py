@@ -1,12 +1,10 @@
-"""A permutation test for functions that differ significantly between two sets of observations.
+"""A permutation test for ratios that differ significantly between two sets of observations.
 
 An observation is the data of one time interval or one instance. Observations are reassigned at random to the two sides
-many times. A difference is significant if few permutations produce an equally large difference for any function. Using
-the maximum over all functions corrects for multiple comparisons.
+many times. A difference is significant if few permutations produce an equally large difference for any ratio. Using
+the maximum over all ratios corrects for multiple comparisons.
 
-Shares are ratios of sums, so an observation with little data has little weight. A function's share of the overall total
-depends on the workload, but its share of its caller's total does not: a change in the request mix does not change how
-each request spends its time.
+A side's ratio is a ratio of sums, so an observation with little data has little weight.
 """
 
 from __future__ import annotations
@@ -19,8 +17,6 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.profiles.stacks.columns import I64
-
 F64 = NDArray[np.float64]
 
 #: Up to this many permutations are enumerated exhaustively. Beyond that, this many are drawn at random.
@@ -32,14 +28,32 @@ _NOTHING: Final = 1e-9
 
 
 @dataclass(frozen=True, slots=True)
-class SideObservations:
-    """Observations of one side: n observations of F functions."""
+class Ratios:
+    """The numerators and denominators of m ratios in the n observations of one side, as float64[n, m]."""
 
-    totals: F64  #: float64[n, F], each function's total, including callees
-    wholes: F64  #: float64[n], the total of each observation
+    numerators: F64
+    denominators: F64
 
     def __len__(self) -> int:
-        return len(self.wholes)
+        return len(self.numerators)
+
+    @property
+    def overall(self) -> F64:
+        """Each ratio over all observations, as float64[m]; 0 without a denominator."""
+        return np.nan_to_num(self.merged(1).each[0])
+
+    @property
+    def each(self) -> F64:
+        """Each ratio in each observation; NaN without a denominator."""
+        ratios: F64 = self.numerators / np.where(self.denominators > 0, self.denominators, np.nan)
+        return ratios
+
+    def merged(self, most: int) -> Ratios:
+        """Merge adjacent observations into at most ``most`` groups of nearly equal size."""
+        if len(self) <= most:
+            return self
+        starts = np.linspace(0, len(self), most, endpoint=False).astype(np.int64)
+        return Ratios(np.add.reduceat(self.numerators, starts), np.add.reduceat(self.denominators, starts))
 
 
 def min_p_value(left: int, right: int) -> float:
@@ -47,41 +61,22 @@ def min_p_value(left: int, right: int) -> float:
     return (2 if left == right else 1) / comb(left + right, left)
 
 
-@dataclass(frozen=True, slots=True)
-class Shares:
-    """The m functions to compare.
+def p_values(left: Ratios, right: Ratios, least: F64, least_errors: F64 | float, rng: np.random.Generator) -> F64:
+    """Return the p-value of each ratio's difference between the sides, adjusted for multiple comparisons.
 
-    Each function is measured relative to either the overall total, or its caller's total without the function.
+    A difference below ``least``, or of fewer than ``least_errors`` standard errors, gets a p-value of 1 and does not
+    affect the other p-values.
     """
-
-    functions: I64  #: int64[m], column indexes
-    callers: I64  #: int64[m], column indexes; -1 for the overall total
-    least_clarity: float  #: minimum difference, in standard errors
-
-
-def p_values(
-    left: SideObservations, right: SideObservations, shares: Shares, smallest_change: float, rng: np.random.Generator
-) -> tuple[F64, F64]:
-    """Return two float64[m] arrays: the p-value of each share, and the share's difference between the sides.
-
-    The p-values are adjusted for multiple comparisons.
-
-    Differences that amount to less than ``smallest_change`` of the overall total get a p-value of 1, and do not affect
-    the other p-values.
-    """
-    totals = np.concatenate((left.totals, right.totals))
-    everything = np.concatenate((left.wholes, right.wholes))
-    scale = everything.mean()
-    wholes = np.column_stack((totals, everything))[:, shares.callers] / scale
-    totals = totals[:, shares.functions] / scale
-    wholes = np.where(shares.callers < 0, wholes, np.maximum(wholes - totals, 0.0))
-    least = smallest_change * everything.sum() / scale / np.maximum(wholes.sum(axis=0), _NOTHING)
-    difference, spread = _differences(totals, wholes, _permutations(len(left), len(right), rng))
-    clarity = np.abs(difference) / (spread + _LEAST_SPREAD * least)
-    clarity[(np.abs(difference) < least) | (clarity < shares.least_clarity)] = 0.0
-    clearest = clarity.max(axis=1, initial=0.0)
-    as_clear: F64 = (clearest[:, None] >= clarity[0] * (1 - 1e-9)).mean(axis=0)
-    return np.where(clarity[0] > 0, as_clear, 1.0), difference[0]
+    numerators = np.concatenate((left.numerators, right.numerators))
+    denominators = np.concatenate((left.denominators, right.denominators))
+    scale = np.maximum(denominators.mean(axis=0), _NOTHING)
+    assignments = _permutations(len(left), len(right), rng)
+    difference, error = _differences(numerators / scale, denominators / scale, assignments)
+    score = np.abs(difference) / (error + _LEAST_SPREAD * least)
+    score[(np.abs(difference) < least) | (score < least_errors)] = 0.0
+    highest = score.max(axis=1, initial=0.0)
+    as_high: F64 = (highest[:, None] >= score[0] * (1 - 1e-9)).mean(axis=0)
+    return np.where(score[0] > 0, as_high, 1.0)
 
 
 def _permutations(left: int, right: int, rng: np.random.Generator) -> F64:
@@ -100,16 +95,16 @@ def _permutations(left: int, right: int, rng: np.random.Generator) -> F64:
     return assignments
 
 
-def _differences(totals: F64, wholes: F64, assignments: F64) -> tuple[F64, F64]:
-    """Return the difference of each share between the sides, and its standard error, float64[permutations, m]."""
-    left, right = (_share_and_variance(totals, wholes, side) for side in (1 - assignments, assignments))
+def _differences(numerators: F64, denominators: F64, assignments: F64) -> tuple[F64, F64]:
+    """Return the difference of each ratio between the sides, and its standard error, float64[permutations, m]."""
+    left, right = (_ratio_and_variance(numerators, denominators, side) for side in (1 - assignments, assignments))
     return right[0] - left[0], np.sqrt(left[1] + right[1])
 
 
-def _share_and_variance(totals: F64, wholes: F64, side: F64) -> tuple[F64, F64]:
-    """Return each function's share in the observations of one side, and the variance of that estimate."""
+def _ratio_and_variance(top: F64, bottom: F64, side: F64) -> tuple[F64, F64]:
+    """Return each ratio in the observations of one side, and the variance of that estimate."""
     count = side.sum(axis=1)[:, None]
-    whole = np.maximum(side @ wholes, _NOTHING)
-    share = (side @ totals) / whole
-    deviations = side @ totals**2 - 2 * share * (side @ (totals * wholes)) + share**2 * (side @ wholes**2)
-    return share, np.maximum(deviations, 0.0) / whole**2 * count / (count - 1)
+    whole = np.maximum(side @ bottom, _NOTHING)
+    ratio = (side @ top) / whole
+    deviations = side @ top**2 - 2 * ratio * (side @ (top * bottom)) + ratio**2 * (side @ bottom**2)
+    return ratio, np.maximum(deviations, 0.0) / whole**2 * count / (count - 1)

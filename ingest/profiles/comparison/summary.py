@@ -1,11 +1,16 @@
-"""Summarizes a comparison in one sentence."""
+"""Summarizes a comparison in words."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
+from ingest.profiles.calls import LABEL_TASK
 from ingest.profiles.comparison.comparison import ChangeKind, Comparison, ComparisonVerdict, FunctionChange
+from ingest.profiles.comparison.per_call import HandlerChange
 from ingest.profiles.labels.profile_type import ProfileType
+from ingest.text.units import counted
+from ingest.time_units import MS_PER_SECOND, NS_PER_MS
 
 #: Display names of sample types, as used after "44 % of".
 _RESOURCES: Final = {
@@ -19,37 +24,86 @@ _RESOURCES: Final = {
 }
 
 
-def sentence(comparison: Comparison, profile_type: ProfileType, smallest_change: float) -> str:
-    """Return a sentence that describes the largest cause, or says that nothing changed."""
+def sentence(comparison: Comparison, profile_type: ProfileType, smallest_change: float, release: str = "") -> str:
+    """Describe the largest change per call and the largest cause, or say that nothing changed.
+
+    ``release`` names the right side, if that is a release.
+    """
     resource = _RESOURCES.get(profile_type.sample_type, profile_type.sample_type)
     if comparison.verdict is ComparisonVerdict.UNSURE:
         return "There is too little data to compare."
     if comparison.verdict is ComparisonVerdict.EQUAL:
-        return f"No function certainly changed by {_percent(smallest_change)} of {resource} or more."
+        subject = "No function" if comparison.handlers is None else "No cost per call changed, and no function"
+        return f"{subject} certainly changed by {_percent(smallest_change)} of {resource} or more."
+    if comparison.verdict is ComparisonVerdict.LOAD:
+        one = _most_shifted(comparison)
+        shares = f"from {_percent(one.left_share)} to {_percent(one.right_share)} of {resource}"
+        return f"The load changed: {one.function} went {shares}, but no part of it changed by itself."
     causes = [one for one in comparison.findings if one.is_cause]
+    if comparison.handlers:
+        parts = [describe_handler(comparison.handlers[0], release)]
+        if more := len(comparison.handlers) - 1:
+            parts.append(f"The cost per call also changed for {counted(more, 'other handler')}.")
+        return " ".join([*parts, *([_describe_causes(causes, resource)] if causes else [])])
     if not causes and comparison.moved:
         old, new = comparison.moved[0]
         return f"{new} took the place of {old} and costs as much."
-    description = _describe((causes or list(comparison.findings))[0], resource)
-    more = len(causes) - 1
-    if more < 1:
-        return f"{description}."
-    return f"{description}; {more} more {'function' if more == 1 else 'functions'} changed."
+    return _describe_causes(causes or comparison.findings[:1], resource)
+
+
+def caveat(comparison: Comparison) -> str:
+    """Return what the comparison cannot show for lack of call counts, or "" if that does not affect its verdict."""
+    if comparison.verdict is not ComparisonVerdict.LOAD:
+        return ""
+    return "Without call counts per route, a handler that got slower as a whole looks the same."
 
 
 def functions_named(comparison: Comparison) -> list[str]:
     """Return the functions that :func:`sentence` mentions, in the same order."""
     if comparison.verdict in (ComparisonVerdict.UNSURE, ComparisonVerdict.EQUAL):
         return []
+    if comparison.verdict is ComparisonVerdict.LOAD:
+        return [_most_shifted(comparison).function]
     causes = [one for one in comparison.findings if one.is_cause]
+    if not causes and comparison.handlers:
+        return []
     if not causes and comparison.moved:
         old, new = comparison.moved[0]
         return [new, old]
     first = (causes or list(comparison.findings))[0]
-    return [first.function, *first.callers[:1]]
+    return [first.function, *(first.callers[:1] if first.within is None else [first.within.caller])]
+
+
+def describe_handler(one: HandlerChange, release: str = "") -> str:
+    """Describe a change in the cost per call of a route or task."""
+    name, since = one.handler.name, f" since {release}" if release else ""
+    per_call = "per run" if one.handler.label == LABEL_TASK else "per request" if name else "per call"
+    name = name or "The service"
+    queries = f"{_number(one.right.queries)} {'query' if _number(one.right.queries) == '1' else 'queries'}"
+    were = f"was {_number(one.left.queries)}" + (f", from {one.query_source}" if one.query_source else "")
+    if not one.cpu_sign:
+        return f"{name} runs {queries} {per_call}{since}, {were}."
+    before, after = one.left.cpu_ns / NS_PER_MS, one.right.cpu_ns / NS_PER_MS
+    scale, unit = (MS_PER_SECOND, "s") if min(before, after) >= MS_PER_SECOND else (1, "ms")
+    cpu = f"{name} takes {_number(after / scale)} {unit} of CPU {per_call}{since}, was {_number(before / scale)}."
+    return f"{cpu} It runs {queries}, {were}." if one.query_sign else cpu
+
+
+def _most_shifted(comparison: Comparison) -> FunctionChange:
+    """Return the function whose share load has raised most, or else lowered most. In a tie, a caller comes first."""
+    certain = (one for one in comparison.findings if one.is_certain)
+    return max(certain, key=lambda one: (one.points > 0, abs(one.points)))
+
+
+def _describe_causes(causes: Sequence[FunctionChange], resource: str) -> str:
+    more = f"; {counted(len(causes) - 1, 'more function')} changed" if causes[1:] else ""
+    return f"{_describe(causes[0], resource)}{more}."
 
 
 def _describe(one: FunctionChange, resource: str) -> str:
+    if one.within is not None:
+        shares = f"from {_percent(one.within.left_share)} to {_percent(one.within.right_share)}"
+        return f"{one.function} {one.change} {shares} of {resource} in {one.within.caller}"
     before, after = _percent(one.left_share), _percent(one.right_share)
     called = f", called from {one.callers[0]}" if one.callers else ""
     match one.change:
@@ -65,3 +119,8 @@ def _percent(share: float) -> str:
     """Format a share as a percentage. Values below 10 % get one decimal place, unless that decimal is 0."""
     percent = 100 * share
     return f"{percent:.0f} %" if percent >= 10 or percent == round(percent) else f"{percent:.1f} %"
+
+
+def _number(value: float) -> str:
+    """Format a number with two significant digits, or with all of its integer digits."""
+    return f"{value:.0f}" if value >= 9.95 else f"{value:.2g}"

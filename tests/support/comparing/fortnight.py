@@ -51,4 +51,4 @@ class Fortnight:
         """Return the report of the last week."""
         asked = querier or MemoryQuerier(self.rows, self.end_ms)
         week = Period.of(self.end_ms - MS_PER_WEEK, self.end_ms)
-        return Reporter(asked, self.tenant, "version", (), lambda: has_time).report(service, week)
+        return Reporter(asked, asked, self.tenant, "version", (), lambda: has_time).report(service, week)

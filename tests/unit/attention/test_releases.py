@@ -8,7 +8,7 @@ from ingest.attention.releases import ReleaseAssessment, judge_releases
 from ingest.profiles.comparison.comparison import ChangeKind, Comparison, ComparisonVerdict, FunctionChange, SideSize
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.releases import Release
-from ingest.querier.types import QueryResult, SourceReport
+from ingest.querier.types import QueryResult, SourceReport, TimeSeries
 
 MINUTE_MS = 60_000
 NOW_MS = 1_800_000_000_000
@@ -28,12 +28,19 @@ class Scene:
     verdict: Comparison = SLOWER
     known: dict[str, ReleaseAssessment] = field(default_factory=dict)
     compared: int = 0
+    #: The minutes with profiles of each version, counted from ``NOW_MS``.
+    running: dict[str, range] = field(default_factory=dict)
 
     def profile_types(self, tenants, start_ms, end_ms):
         return QueryResult((CPU,), SourceReport(), 0)
 
     def of(self, sel, label):
         return QueryResult(tuple(self.releases), SourceReport(), 0)
+
+    def select_series(self, sel, step_ms, group_by, limit, average):
+        times = {value: [NOW_MS + at * MINUTE_MS for at in minutes] for value, minutes in self.running.items()}
+        lines = [TimeSeries((("version", value),), at, [1.0] * len(at)) for value, at in times.items()]
+        return QueryResult(tuple(lines), SourceReport(), 0)
 
     def count(self, sel):
         return QueryResult(self.profiles, SourceReport(), 0)
@@ -45,8 +52,8 @@ class Scene:
     def look(self, after_minutes: int = 0) -> list[str]:
         """Return what is said."""
         now_ms = NOW_MS + after_minutes * MINUTE_MS
-        self.known = judge_releases(self, self, lambda *_: None, "team-a", "version", now_ms, self.known)  # type: ignore[arg-type]
-        return [one.finding.text for one in self.known.values() if one.finding is not None]
+        self.known = judge_releases(self, self, self, lambda *_: None, "team-a", "version", now_ms, self.known)  # type: ignore[arg-type]
+        return [one.finding.text for one in self.known.values() if one.finding and not one.is_withdrawn]
 
 
 def release(value: str, age_minutes: int, before: str = "1.4") -> Release:
@@ -87,3 +94,20 @@ def test_one_that_is_hours_old_is_still_told_until_the_next_begins() -> None:
         replace(SLOWER, verdict=ComparisonVerdict.UNSURE),
     )
     assert scene.look(600) == []
+
+
+def test_a_withdrawn_canary_leaves_the_page() -> None:
+    scene = Scene([release("1.5", 20)], running={"1.4": range(-90, 3), "1.5": range(-20, 1)})
+    assert len(scene.look(2)) == 1
+    scene.running["1.4"] = range(-90, 7)
+    assert scene.look(6) == []
+
+
+def test_a_job_that_pauses_is_not_withdrawn() -> None:
+    scene = Scene([release("1.5", 130)], running={"1.4": range(-170, 1), "1.5": range(-129, 0, 50)})
+    assert len(scene.look()) == 1
+
+
+def test_a_slower_rollback_says_that_it_is_one() -> None:
+    scene = Scene([release("1.4", 20, before="1.5")], running={"1.4": range(-90, 1), "1.5": range(-60, -20)})
+    assert scene.look()[0].startswith("shop was rolled back from 1.5 to 1.4 and got slower: tax is new")

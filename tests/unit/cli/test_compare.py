@@ -90,3 +90,21 @@ def test_what_nobody_can_tell_is_skipped_and_does_not_pass() -> None:
     suite = ElementTree.fromstring(as_junit(unsure, Limit("+", 1)))
     assert (suite.get("failures"), suite.get("skipped")) == ("0", "1")
     assert as_markdown(unsure, Limit("+", 1)).startswith("❔")
+
+
+def test_load_never_fails_and_never_hides_a_regression() -> None:
+    limit = Limit("+", 2)
+    assert not limit.exceeded(answer(finding("search", 11, load_points=11), verdict="load"))
+    assert not limit.exceeded(answer(finding("render", -16), finding("search", 7, is_cause=False), verdict="faster"))
+    mixed = answer(finding("search", 9, load_points=9), finding("tax", -1, load_points=-6))
+    assert [one["function"] for one in limit.exceeded(mixed)] == ["tax"]
+
+
+def test_a_slower_route_fails_and_its_name_stays_text() -> None:
+    left, right = {"cpu_ns": 21e6, "queries": 3}, {"cpu_ns": 38e6, "queries": 41}
+    result = answer(
+        sentence=f"{EVIL} takes more.", handlers=[{"name": EVIL, "left": left, "right": right, "points": 5}]
+    )
+    assert [bool(Limit("+", points).exceeded(result)) for points in (2, 6)] == [True, False]
+    assert r"| ``a`b\|c<script>\x1b[31m`` | 21 ms | 38 ms | 3.0 | 41.0 | +5.0 |" in as_markdown(result, Limit("+", 2))
+    assert "\x1b" not in as_text(result, Limit("+", 2)) + as_junit(result, Limit("+", 2))

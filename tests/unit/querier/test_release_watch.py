@@ -10,7 +10,7 @@ from ingest.profiles.comparison.comparison import ChangeKind, Comparison, Compar
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.release_watch import LOOK_BACK_MS, WARM_UP_MS, Message, ReleaseWatch
 from ingest.querier.releases import Release
-from ingest.querier.types import QueryResult, Selection, SourceReport
+from ingest.querier.types import QueryResult, Selection, SourceReport, TimeSeries
 from ingest.text.chat_text import escape_for
 
 NOW_MS = 1_800_000_000_000
@@ -32,6 +32,7 @@ class Scene:
     verdict: Comparison = SLOWER
     release: Release = RELEASE
     is_reachable: bool = True
+    last_seen_ms: dict[str, int] = field(default_factory=dict)
     compared: list[tuple[Selection, Selection]] = field(default_factory=list)
     messages: list[Message] = field(default_factory=list)
     told: set[tuple[str, Release]] = field(default_factory=set)
@@ -47,6 +48,10 @@ class Scene:
         self.compared.append((left, right))
         return QueryResult(self.verdict, SourceReport(), 0)
 
+    def select_series(self, sel, step_ms, group_by, limit, average):
+        lines = [TimeSeries((("version", value),), [at], [1.0]) for value, at in self.last_seen_ms.items()]
+        return QueryResult(tuple(lines), SourceReport(), 0)
+
     def has(self, tenant, release):
         return (tenant, release) in self.told
 
@@ -58,7 +63,7 @@ class Scene:
         return self.is_reachable
 
     def look(self) -> None:
-        ReleaseWatch(self, self, self, self.send, escape_for(""), lambda: NOW_MS).look("team-a", "version")
+        ReleaseWatch(self, self, self, self, self.send, escape_for(""), lambda: NOW_MS).look("team-a", "version")
 
 
 def test_a_release_is_compared_with_the_one_before_and_told_of_once() -> None:
@@ -107,3 +112,9 @@ def test_what_did_not_arrive_is_sent_again() -> None:
     scene.look()
     scene.look()
     assert len(scene.messages) == 2
+
+
+def test_a_message_about_a_release_that_was_rolled_back_says_so() -> None:
+    scene = Scene(last_seen_ms={"1.5": RELEASE.first_seen_ms + 60_000, "1.4": NOW_MS})
+    scene.look()
+    assert scene.messages[0]["text"].startswith("shop 1.5 (no longer running), compared with 1.4")

@@ -28,7 +28,8 @@ def hour_until(end_ms: int) -> MemorySources:
 @pytest.mark.parametrize("minute", range(0, DAY_SECONDS // 60, 4))
 def test_the_cause_is_named_and_drawn(minute: int) -> None:
     pushed_ms = NOW_MS - HOUR_MS + minute * 60_000 + 30_000
-    reporter = Reporter(hour_until(pushed_ms).querier(), TENANT, "version", (), lambda: True)
+    querier = hour_until(pushed_ms).querier()
+    reporter = Reporter(querier, querier, TENANT, "version", (), lambda: True)
     for asked_ms in (pushed_ms + 10_000, pushed_ms + 540_000):
         first, *_ = reporter.report("checkout", Period.of(asked_ms - 7 * 24 * HOUR_MS, asked_ms)).events
         assert first.added_cores is not None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ingest.profiles.comparison import causes as tree
+from ingest.profiles.comparison import shared_tree
 from ingest.profiles.comparison.comparison import Comparison, ComparisonVerdict, compare
 from ingest.profiles.comparison.summary import sentence
 from ingest.profiles.labels.profile_type import ProfileType
@@ -88,7 +88,7 @@ def test_too_little_to_tell_is_said_and_not_taken_for_equal() -> None:
 
 def test_what_a_tree_is_cut_by_is_no_function(monkeypatch: pytest.MonkeyPatch) -> None:
     """Frames that are too small to be looked at one by one are no function ``other`` that grew."""
-    monkeypatch.setattr(tree, "_MAX_NODES", 14)
+    monkeypatch.setattr(shared_tree, "_MAX_NODES", 14)
     found, _ = compared(BASE, BASE | {f"main;serve;small;small_{number}": 300 for number in range(20)})
     assert "other" not in {one.function for one in found.findings}
     assert found.findings[0].function == "small"

@@ -1,0 +1,54 @@
+"""Combines a comparison of functions with that of calls. Counted calls overrule the load estimated from stacks."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+import numpy as np
+
+from ingest.profiles.comparison.comparison import ChangeKind, Comparison, ComparisonVerdict, FunctionChange, verdict_of
+from ingest.profiles.comparison.per_call import HandlerChange
+from ingest.profiles.comparison.permutation_test import F64
+
+
+class HandlerShares(NamedTuple):
+    """The share of each handler in the CPU time of the two sides."""
+
+    left: F64
+    right: F64
+
+    def possible(self, left_share: float) -> tuple[float, float]:
+        """Return the lowest and highest share on the right side of an unchanged function of these handlers."""
+        order = np.argsort(np.arctan2(self.right, self.left))
+        lowest, highest = (
+            float(np.interp(left_share, *([0.0, *np.cumsum(side[by_ratio]), 1.0] for side in self)))
+            for by_ratio in (order, order[::-1])
+        )
+        return lowest, highest
+
+
+def with_handlers(
+    found: Comparison, handlers: Sequence[HandlerChange], shares: HandlerShares | None, smallest_change: float
+) -> Comparison:
+    """Add the changes per call to a comparison. ``shares`` is None if only the whole service has a count."""
+    if shares is None and found.verdict is ComparisonVerdict.LOAD:
+        return replace(found, why_not_per_call="Calls are not counted per route, and their mix has changed.")
+    signs = {sign for one in handlers for sign in (one.cpu_sign, one.query_sign) if sign}
+
+    def checked(one: FunctionChange) -> FunctionChange:
+        if not one.is_certain or np.sign(one.code_points) in signs:
+            return one
+        if shares is not None and not one.is_inside:
+            lowest, highest = shares.possible(one.left_share)
+            if lowest - smallest_change < one.right_share < highest + smallest_change:
+                return replace(one, is_cause=False, within=None, load_points=one.points)
+        # If most of a handler gets slower, its stacks look like more load and a faster remainder, and vice versa.
+        is_contradicted = signs and one.change in (ChangeKind.GREW, ChangeKind.SHRANK)
+        return replace(one, is_cause=False, within=None) if is_contradicted else one
+
+    findings = sorted(map(checked, found.findings), key=lambda one: not one.is_cause)
+    signs |= {int(np.sign(one.code_points)) for one in findings if one.is_cause}
+    verdict = verdict_of(1 in signs, -1 in signs) if signs or found.moved else ComparisonVerdict.EQUAL
+    return replace(found, verdict=verdict, findings=tuple(findings), handlers=tuple(handlers))
