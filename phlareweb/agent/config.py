@@ -82,6 +82,9 @@ def agent_config(env: Variables, application: str, folder: str = "") -> AgentCon
         ),
         upload_seconds=env.env_int("PHLARE_AGENT_UPLOAD_SECONDS", 10, unit="seconds", minimum=1, maximum=300),
         start=Start(env.env_choice("PHLARE_AGENT_START", Start.FIRST_USE, list(Start))),
+        stall_ms=env.env_int(
+            "PHLARE_AGENT_STALL_MS", DEFAULT_STALL_MS, unit="milliseconds", minimum=10, maximum=60_000
+        ),
     )
 
 
