@@ -29,7 +29,7 @@ from ingest.wiring import processes
 from ingest.wiring.alert_groups import get_alert_groups
 from ingest.wiring.health_status import get_health_watch
 from ingest.wiring.inbox import get_inbox
-from ingest.wiring.metrics import get_comparer
+from ingest.wiring.metrics import get_comparer, get_metrics
 from ingest.wiring.rules import evaluated, groups_of, shown_tenant
 
 log = structlog.get_logger(__name__)
