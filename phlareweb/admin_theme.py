@@ -43,7 +43,8 @@ UNFOLD: dict[str, Any] = {
     "SITE_FAVICONS": [{"rel": "icon", "type": "image/svg+xml", "href": _icon}],
     "ENVIRONMENT": "ingest.admin_pages.health.label",
     "BORDER_RADIUS": "6px",
-    # Django's object history misses changes by commands and the API. The audit log and settings history have them.
+    # Django's object history omits changes made by commands and the API. The audit log and the settings history include
+    # these changes.
     "SHOW_HISTORY": False,
     "COLORS": {"base": _BASE, "primary": _PRIMARY, "font": _FONT},
     "STYLES": [_style],

@@ -20,7 +20,8 @@ from ingest.adapters.redis.redis_connections import reject_old_server
 from phlareweb.checks import reject_bad_environment
 
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "phlareweb.settings")
-# Celery would run all system checks in each worker, which imports the whole web application. Ours run below.
+# Celery would run all system checks in each worker, which imports the whole web application. Our own checks are run
+# below instead.
 os.environ.setdefault("CELERY_SKIP_CHECKS", "1")
 
 # Celery warns about running as root because of pickled messages, which are not accepted here.

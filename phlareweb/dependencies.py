@@ -28,9 +28,10 @@ from phlareweb.user_folders import user_cache_folder
 
 #: The dependencies of ``phlare`` and their minimum versions. The ``client`` extra installs these.
 CLIENT_MINIMUMS = {"click": "8.2", "protobuf": "7.35.1", "py-spy": "0.4.4", "tqdm": "4.66", "urllib3": "2.0"}
-#: An environment that has only these and the server's packages is considered dedicated to the server.
+#: An environment counts as dedicated to the server if it has only these tools and the server's packages.
 _TOOLS = frozenset({"packaging", "phlareweb", "pip", "setuptools", "uv", "wheel"})
-#: The file that makes the original environment's packages importable in the private one, after its own.
+#: This file makes the original environment's packages importable in the private environment. The private environment's
+#: own packages take precedence.
 _LINK = "phlareweb-origin.pth"
 _PIN = re.compile(r"(?P<name>[\w.-]+)(?:\[[\w,-]+\])?==(?P<version>[^\s;]+)")
 _PROGRESS_STEP = 10  #: packages between two progress lines

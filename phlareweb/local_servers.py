@@ -35,7 +35,7 @@ class LocalServer:
 
     url: str
     data_dir: str
-    home: str  #: the checkout or installation that it runs
+    home: str  #: the checkout or installation that the server runs from
     variables: dict[str, str] = field(default_factory=dict)  #: settings chosen by ``up`` that commands also need
 
 

@@ -242,11 +242,12 @@ STORAGES: dict[str, dict[str, Any]] = {
 CELERY_BROKER_URL = REDIS_URL
 CELERY_BROKER_TRANSPORT = "ingest.adapters.redis.redis_broker:Transport"
 CELERY_BROKER_CONNECTION_RETRY_ON_STARTUP = True
-#: Retry forever: a worker that exited during a Redis restart would only be restarted.
+#: Retry forever. If a worker gave up and exited during a Redis restart, it would just be started again.
 CELERY_BROKER_CONNECTION_MAX_RETRIES = None
 CELERY_BROKER_TRANSPORT_OPTIONS = {
-    # With ack emulation, Kombu stores each delivered message in Redis for redelivery. No guarantee depends on that, and
-    # it needs memory: workers could not drain a full Redis, and would crash on every attempt.
+    # With ack emulation, Kombu stores each delivered message in Redis for redelivery. None of our guarantees depends on
+    # redelivery. Storing the messages also needs memory, so workers could not drain a full Redis and would crash on
+    # every attempt.
     "ack_emulation": False,
     "global_keyprefix": RING.key_prefix,
     "socket_connect_timeout": 5,
@@ -369,12 +370,12 @@ MIDDLEWARE = [
     "phlareweb.static_files.StaticFilesMiddleware",  # early, so that static files skip the rest
     "phlareweb.request_ids.RequestIdMiddleware",  # before everything that logs
     "ingest.ui.page_headers.PageHeadersMiddleware",
-    "django.contrib.sessions.middleware.SessionMiddleware",  # lazy: free until a view uses the session
+    "django.contrib.sessions.middleware.SessionMiddleware",  # lazy: costs nothing until a view uses the session
     "django.middleware.common.CommonMiddleware",
     "django.middleware.csrf.CsrfViewMiddleware",
     "django.contrib.auth.middleware.AuthenticationMiddleware",  # after sessions; lazy as well
     "ingest.api.access.sso_middleware.SsoMiddleware",  # after auth; disables itself if single sign-on is off
-    "ingest.api.access.middleware.AccessMiddleware",  # after auth; free if access control is off
+    "ingest.api.access.middleware.AccessMiddleware",  # after auth; costs nothing if access control is off
     "django.contrib.messages.middleware.MessageMiddleware",  # after sessions; the admin needs it
     "django.middleware.clickjacking.XFrameOptionsMiddleware",
 ]

@@ -28,7 +28,8 @@ _NEEDS_NO_KERNEL = re.compile(
     r"|api/v1/(?:health|whoami|whoami/tenant|tokens|inbox|openapi\.json))"
 )
 _RELOAD_SECONDS = 2
-#: The request body is drained up to the maximum push size, because a client only reads the response after sending it.
+#: The request body is drained up to the maximum push size, because a client reads the response only after it has sent
+#: the whole body.
 _PIECE_BYTES, _MOST_PIECES = 1 << 20, 128
 
 

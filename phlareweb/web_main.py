@@ -81,7 +81,8 @@ def _reset_worker_signals(parent: int) -> None:
     """
     if os.getppid() == parent:
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
-        signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C reaches the whole group; the parent stops us
+        # Ctrl-C reaches the whole process group, and the parent process then stops the workers.
+        signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, ENDING)
 
 

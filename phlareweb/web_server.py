@@ -6,7 +6,8 @@ from dataclasses import dataclass
 
 from phlareweb.env import Environment
 
-#: Maximum connections per process, including idle ones. Agents hold theirs open, so this also limits their number.
+#: Maximum connections per process, including idle connections. Agents hold their connections open, so this also limits
+#: the number of agents.
 MAX_CONNECTIONS = 16_384
 #: File descriptors reserved for uses other than connections: storage, gRPC and libraries.
 OTHER_FILES = 1_024

@@ -57,7 +57,9 @@ class StateStore(Protocol):
 
 
 class PendingNotifications:
-    """The rule states from one evaluation of a group, with the notifications already delivered to each receiver."""
+    """The rule states from one evaluation of a group. They also record which notifications each receiver
+    has accepted.
+    """
 
     def __init__(self, origin: AlertOrigin, states: States, now_ms: int, keeper: StateStore) -> None:
         self.keeper = keeper

@@ -20,7 +20,8 @@ log = structlog.get_logger(__name__)
 
 #: Interval between checks for firing alerts.
 RESEND_CHECK_SECONDS: Final = 30.0
-#: Shorter intervals for the first checks: an Alertmanager that starts with the server may not be listening yet.
+#: Shorter intervals for the first checks, because an Alertmanager that starts at the same time as the server may not be
+#: listening yet.
 START_PAUSES: Final = (2.0, 3.0, 5.0, 10.0)
 
 

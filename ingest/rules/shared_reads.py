@@ -27,7 +27,8 @@ from ingest.storage.metrics.samples import in_order
 #: Cache size per cycle, at 16 bytes per sample. Each series adds the equivalent of ``_SERIES_SAMPLES`` samples.
 MAX_CACHED_SAMPLES: Final = 4_000_000
 _SERIES_SAMPLES: Final = 20
-#: The overhead of one read, in samples. A family with more samples than this per selector is not shared.
+#: The overhead of one read, expressed in samples. A family's read is not shared if it returns more samples than this
+#: per selector.
 _READ_SAMPLES: Final = 20_000
 #: Longer ranges are read in pages instead of being shared, because they may span any number of blocks.
 _LONGEST_MS: Final = 6 * 3_600_000
@@ -48,7 +49,7 @@ class _Key(NamedTuple):
 
 @dataclass(slots=True)
 class Family:
-    """The selectors with which a tenant's rules read one metric over ranges of the same length."""
+    """The selectors that a tenant's rules use for one metric and one range length."""
 
     common: frozenset[Matcher]
     selectors: set[frozenset[Matcher]] = field(default_factory=set)
@@ -148,7 +149,7 @@ class SharedReads:
         return pages_of(self._source(tenant), alternatives, start_ms, end_ms, step_ms, length_ms)
 
     def _read_for(self, key: _Key, wanted: frozenset[Matcher]) -> _Read:
-        """Return a read that covers the wanted series. The read may not have been executed yet."""
+        """Return a read that covers the ``wanted`` series. The returned read is not necessarily executed yet."""
         with self._lock:
             family = self._beside(key).setdefault(key.metric, Family(wanted, is_large=key.metric in self._computed))
             family.selectors.add(wanted)
@@ -201,8 +202,8 @@ class SharedReads:
     def _companions(self, key: _Key) -> Iterator[tuple[_Key, Family]]:
         """Yield the other metrics to fetch in the same read as ``key``.
 
-        Each of these metrics is small, has not been read yet, and is read in full by rules over the same range. Nothing
-        is yielded unless the metric of ``key`` is also small and read in full.
+        A metric qualifies if it is small, if it has not been read yet, and if rules read all of its series over the
+        same range. Yields nothing unless the metric of ``key`` is also small and rules read all of its series.
         """
 
         def is_small(metric: str, family: Family) -> bool:

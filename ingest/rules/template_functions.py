@@ -20,7 +20,7 @@ from ingest.text.units import parse_duration
 
 #: Maximum length of any string that a template produces. Otherwise a short template could exhaust memory.
 MAX_CHARS: Final = 1 << 16
-#: Width and precision are limited to two digits, for the same reason.
+#: Width and precision are limited to two digits, so that a format cannot exhaust memory.
 _VERB: Final = re.compile(r"%([-+ 0#]{0,5}\d{0,2}(?:\.\d{0,2})?)([a-zA-Z%])")
 _GROUP: Final = re.compile(r"\$(?:\$|\{(\w+)\}|(\w+))", re.ASCII)
 _HOST_AND_PORT: Final = re.compile(r"\[([^\[\]]*)\]:([^:]*)|([^:\[\]]*):([^:]*)")
@@ -97,7 +97,7 @@ def humanize_1024(value: Any) -> str:
 
 
 def humanize_duration(value: Any) -> str:
-    """Return seconds as days, hours, minutes and seconds."""
+    """Format a number of seconds as days, hours, minutes and seconds."""
     number = float(value)
     if not math.isfinite(number):
         return _digits(number)
@@ -120,7 +120,7 @@ def humanize_percentage(value: Any) -> str:
 
 
 def humanize_timestamp(value: Any) -> str:
-    """Return Unix seconds as date and time."""
+    """Format Unix seconds as a date and time."""
     number = float(value)
     if not math.isfinite(number):
         return _digits(number)
@@ -133,7 +133,7 @@ def to_time(value: Any) -> datetime:
 
 
 def seconds_of(text: Any) -> float:
-    """Return the seconds of a duration such as ``1h30m``."""
+    """Convert a duration such as ``1h30m`` to seconds."""
     seconds = parse_duration(str(text).removeprefix("-"))
     if seconds is None:
         raise ValueError(f"not a valid duration string: {text!r}")

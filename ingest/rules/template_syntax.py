@@ -141,7 +141,7 @@ class _Parser:
     """A recursive-descent parser."""
 
     def __init__(self, tokens: list[_Token], variables: list[str], check_call: Callable[[str, int], None]) -> None:
-        self._tokens = [_Token("", ""), *reversed(tokens)]  # reversed, so that pop() gives the next
+        self._tokens = [_Token("", ""), *reversed(tokens)]  # reversed, so that pop() returns the next token
         self._variables = variables
         self._check_call = check_call
         self._depth = self._loops = 0
@@ -208,7 +208,7 @@ class _Parser:
         self._loops -= word == "range"
         otherwise: Sequence[Node] = ()
         has_else = self._takes("word", "else")
-        if has_else and (chained := self._takes("word", "if", "with")):  # the chain shares one ``end``
+        if has_else and (chained := self._takes("word", "if", "with")):  # all branches share one ``end``
             otherwise = [self._control(chained)]
         else:
             if has_else:

@@ -1,8 +1,7 @@
 """Expands Prometheus alert templates such as ``{{ $value | humanizePercentage }}``.
 
-This is more lenient than Go: integers can be compared with floats, and ``printf`` accepts numeric strings as numbers.
-
-The interpreter is our own, because no Python library implements Go's template language.
+This interpreter is more lenient than Go's: integers can be compared with floats, and ``printf`` accepts numeric strings
+as numbers. We wrote our own interpreter because no Python library implements Go's template language.
 """
 
 from __future__ import annotations
@@ -80,12 +79,14 @@ _ARGUMENTS: Final = {**dict.fromkeys(_OF_SUBJECT, (0, 0)), "query": (1, 1), "and
 
 
 def expand(text: str, subject: Subject) -> str:
-    """Expand a template. If that fails, return an error message in its place."""
+    """Expand a template. If the expansion fails, return an error message instead of the output."""
     return "".join(piece.text for piece in expand_pieces(text, subject)) if "{{" in text else text
 
 
 def expand_pieces(text: str, subject: Subject) -> tuple[Piece, ...]:
-    """Like :func:`expand`, but return pieces, so that the caller can escape values and not literal text."""
+    """Like :func:`expand`, but return the output in pieces. The caller can then escape the substituted values and leave
+    the literal text unchanged.
+    """
     try:
         return _Expansion(compiled(text), subject).pieces()
     except _FAULTS as error:

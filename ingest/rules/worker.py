@@ -27,13 +27,15 @@ log = structlog.get_logger(__name__)
 LANES: Final = 4
 #: Minimum delay before a group is evaluated again, or retried after a service was unavailable.
 _PAUSE_MS: Final = 10_000
-#: Minimum delay between cycles. Without it, a process that is shutting down would spin on groups it no longer claims.
+#: Minimum delay between cycles. Without this delay, a process that is shutting down would busy-loop, because groups are
+#: due but the process no longer claims them.
 _SOONEST_MS: Final = 100
 #: Delay before a group runs again after a failed notification.
 _AGAIN_MS: Final = 60_000
 #: A worker renews its lease on a group once the evaluation has taken this long.
 _LONG_MS: Final = 60_000
-#: Time that senders get after a server start to deliver their buffered samples, unless a group's offset is shorter.
+#: How long after a server start the groups wait for clients to send their buffered samples. A group with a shorter
+#: query offset may wait less.
 _BACKLOG_MS: Final = 30_000
 
 _states = msgspec.msgpack.Decoder(dict[str, RuleState])
@@ -63,7 +65,9 @@ class RuleGroupStore(Protocol):
     """
 
     def take(self, busy: Collection[str]) -> StoredRuleGroup | None:
-        """Claim the next due group exclusively, or return None if none is due. Groups of ``busy`` tenants come last."""
+        """Claim the next due group exclusively, or return None if no group is due. Groups of the tenants in ``busy``
+        have the lowest priority.
+        """
 
     def until_due_ms(self) -> int | None:
         """Return the time until the next group is due, or None if there are no groups."""
@@ -113,7 +117,7 @@ class Claims:
             return stored
 
     def done(self, stored: StoredRuleGroup) -> None:
-        """Note that the evaluation of a group has ended."""
+        """Record that the evaluation of a group has ended."""
         with self._lock:
             self._taken.remove(stored)
 
@@ -215,10 +219,11 @@ class RuleWorker:
 
 
 def _backlog_ms(group: Group, states: States, now_ms: int) -> int:
-    """Return how long a group waits after a server start, so that clients can send the samples they buffered meanwhile.
+    """Return how long a group waits after a server start, so that clients can send the samples that they have buffered.
 
-    A group with the short default query offset for metrics always waits, because any of its evaluations could miss
-    those samples. A group with another offset waits only if it has firing alerts and has missed an evaluation.
+    Groups that query metrics have a short query offset by default. Such a group always waits, because any of its
+    evaluations could miss the buffered samples. A group with any other offset waits only if it has firing alerts and
+    has missed an evaluation.
     """
     late_ms = lag_ms(group, states, now_ms)
     if late_ms is None:

@@ -20,7 +20,7 @@ from yaml.resolver import BaseResolver
 MAX_NODES: Final = 50_000
 #: Limit for the total length of all scalars, with aliases expanded.
 MAX_CHARS: Final = 4 << 20
-#: libyaml compares each of these directives with all earlier ones.
+#: Limit for ``%TAG`` directives. libyaml compares each directive with all earlier ones, which takes quadratic time.
 _MAX_TAG_DIRECTIVES: Final = 100
 
 

@@ -1,10 +1,9 @@
 """Escapes names and values for chat messages, so that they cannot trigger mentions or become links.
 
-The values come from clients that send profiles, and are untrusted. Chat services differ in their markup, but all show
-code spans literally. So anything other than plain words is formatted as code, and patterns that some services detect
-even in code are broken up with an invisible character.
-
-Escaping the whole message instead would break the links that a rule's author wrote.
+The values come from clients that send profiles, and are untrusted. Chat services differ in their markup, but all of
+them show code spans literally. Anything other than plain words is therefore formatted as code. Some services detect
+certain patterns even in code, so an invisible character is inserted into these patterns. Escaping the whole message
+instead would break the links that a rule's author wrote.
 """
 
 from __future__ import annotations

@@ -22,7 +22,8 @@ class _RuleComposer(BoundedComposer):
     Values such as ``1.10``, ``0123``, ``no`` and ``12:30:15`` remain strings, as in Prometheus rule files.
     """
 
-    #: Enough for file, groups, rules and labels, plus spare levels so that the caller can report a misplaced value.
+    #: Deep enough for the nesting of file, groups, rules and labels. The spare levels let the caller report a misplaced
+    #: value.
     max_depth = 10
     allows_aliases = False
     allows_tags = True

@@ -46,9 +46,11 @@ _AGO = re.compile(r"(.+?)(?:\s*ago)?", re.IGNORECASE)
 _MONTHS = re.compile(r"([0-9] ?)M(?![A-Za-z])")
 #: Unix time, with or without separators between groups of three digits.
 _EPOCH = re.compile(r"([0-9]+(?:[ _,][0-9]{3})*)(?:\.([0-9]+))?")
-#: Infers the unit of a Unix time: (maximum digits, power of ten to nanoseconds). Valid from 1973 to 5138.
+#: (maximum digits, exponent) pairs that infer the unit of a Unix time. Multiplying by 10 ** exponent gives nanoseconds.
+#: The inference is valid for the years 1973 to 5138.
 _EPOCH_DIGITS = ((11, 9), (14, 6), (17, 3), (19, 0))
-#: Shorter numbers would be before 1973. A user who writes 30 does not mean a time in 1970.
+#: Minimum digits of a Unix time. A shorter number would be a time before 1973, which a user who writes 30 does not
+#: mean.
 _LEAST_DIGITS = 9
 _DATE = re.compile(r"([0-9]{4})([0-9]{2})([0-9]{2})")
 #: The + of a time zone arrives as a space if it was not escaped in the URL.

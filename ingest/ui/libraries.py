@@ -24,7 +24,8 @@ from ingest.wiring import processes
 _RANGES: Final = {"now-1h": "Last hour", "now-24h": "Last 24 hours", "now-7d": "Last 7 days", "now-30d": "Last 30 days"}
 #: Default row limits of the main list and of the drill-down lists, and the limit that the "more" link requests.
 _ROWS, _ROWS_OF_ONE, _ALL_ROWS = 200, 15, 1000
-#: (minimum range length, alignment of its start). Blocks are aligned likewise, and only whole blocks have roll-ups.
+#: (minimum range length, alignment of the range's start) pairs. Blocks have the same alignment, and only whole blocks
+#: have roll-ups.
 _WHOLE: Final = ((3 * MS_PER_DAY, MS_PER_DAY), (12 * MS_PER_HOUR, MS_PER_HOUR))
 #: Query parameters that links between the lists preserve.
 _PRESERVED_PARAMETERS: Final = ("from", "until", "service", "order")

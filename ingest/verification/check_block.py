@@ -29,7 +29,7 @@ def check_block(block: Block) -> None:
                 raise ValueError("the footer does not match meta.json")
             file = pq.ParquetFile(path, page_checksum_verification=True)
             if entry.path == schema.PROFILES:
-                continue  # its pages are read and checksummed below
+                continue  # the pages of this file are read and checksummed below
             for group in range(file.metadata.num_row_groups):
                 table = file.read_row_group(group)
                 if entry.path == schema.SERIES:

@@ -48,7 +48,7 @@ def _new_token_table() -> TokenTable:
 
 
 def _renew_copy() -> None:
-    """Update the tokens' Redis copy as soon as the transaction commits.
+    """Update the copy of the tokens in Redis as soon as the transaction commits.
 
     Otherwise, if the database failed before the next poll, a revoked token would work for the rest of the outage.
     """
@@ -105,7 +105,10 @@ def unsaved_token(tenant: str, name: str, scopes: Collection[Scope], expires_at:
 
 
 def list_tokens(tenant: str | None = None) -> list[ApiToken]:
-    """Return a tenant's tokens (all if None), including revoked and expired ones. Raises django.db.DatabaseError."""
+    """Return a tenant's tokens, or all tokens if the tenant is None.
+
+    Revoked and expired tokens are included. Raises django.db.DatabaseError.
+    """
     return list(ApiToken.objects.all() if tenant is None else ApiToken.objects.filter(tenant=tenant))
 
 

@@ -76,7 +76,8 @@ def flush_all(actor: Actor, wait: bool) -> FlushResult:
     """
     ring = get_ring()
     ring.wait_until_ready(COMMAND_TIMEOUT_SECONDS)
-    snapshot, now_ms = ring.snapshot, ring.now_ms()  # read now: after a long flush its heartbeats are stale
+    # Read the ring and its time before flushing. After a long flush, the snapshot's heartbeats would look stale.
+    snapshot, now_ms = ring.snapshot, ring.now_ms()
     actions = _ring_actions(FLUSH_SECONDS)
     instances = [one.id for one in snapshot.instances]
     with ThreadPoolExecutor(max(1, len(instances))) as threads:

@@ -136,7 +136,8 @@ def _flush_stopped() -> None:
 def _checked_identity() -> DatabaseIdentity:
     if identity_records.is_migrated():
         return installation.require_consistency().database
-    installation.require_own_bucket(blocks_bucket())  # a backup just before an upgrade
+    # The database is not migrated yet, as in a backup that is taken just before an upgrade.
+    installation.require_own_bucket(blocks_bucket())
     return DatabaseIdentity()
 
 

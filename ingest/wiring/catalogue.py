@@ -24,7 +24,7 @@ from ingest.wiring.once import once
 
 log = structlog.get_logger(__name__)
 
-#: Age after which no upload can still be writing a partial file.
+#: A partial file of this age cannot belong to a running upload.
 _STALE_NS: Final = 24 * 3600 * 10**9
 _UNAVAILABLE: Final = (StorageError, DatabaseError, redis.RedisError)
 
@@ -63,7 +63,9 @@ class StorageMaintenance:
     def prepare_retention(self) -> bool:
         """Return whether retention may run now. If so, first mark existing copies of the database as outdated."""
         problem = "The database and the bucket are not known to belong together: see `manage.py installation status`."
-        if self.is_consistent:  # otherwise the bucket may hang, and this thread is needed for other tasks
+        # Access the bucket only if the last check passed. Otherwise a request could hang and block this thread's other
+        # tasks.
+        if self.is_consistent:
             bucket = blocks_bucket()
             try:
                 renew()
@@ -85,7 +87,7 @@ class StorageMaintenance:
         bucket = blocks_bucket()
         try:
             pairing = read_pairing(bucket)
-            if pairing.is_behind or not pairing.is_own_bucket:  # `check` recovers a database that is behind
+            if pairing.is_behind or not pairing.is_own_bucket:  # `check` recovers an outdated database
                 return
             if isinstance(bucket, LocalBucket) and (stale := bucket.remove_stale_uploads(time.time_ns(), _STALE_NS)):
                 log.info("stale_uploads_removed", files=stale)

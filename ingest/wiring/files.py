@@ -52,7 +52,10 @@ def read_file(function: Callable[..., T | Rejection], data: bytes, *arguments: A
 
 @contextmanager
 def reserve_upload(body_bytes: int) -> Iterator[Rejection | None]:
-    """Reserve memory for a request body until the block ends. Yields a Rejection if none is available in time."""
+    """Reserve memory for a request body for the duration of the ``with`` block.
+
+    Yields a Rejection if no memory becomes available in time.
+    """
     if body_bytes < _WITHOUT_ROOM_BYTES:
         yield None
         return

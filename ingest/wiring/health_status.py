@@ -40,7 +40,8 @@ from ring.redis_store import RedisRingStore
 
 #: For this long after a process starts, missing components are assumed to be starting too.
 START_SECONDS = 60.0
-#: Periodic runs that may be missed before the scheduler or worker counts as down, and the time that one run may take.
+#: The number of periodic runs that may be missed before the scheduler or worker counts as down, and the maximum
+#: duration of one run.
 _ROUNDS, _ROUND_SECONDS = 3, 15.0
 _LOADING = "The numeric kernels are being loaded."
 _COMPILING = "The numeric kernels are being compiled. This takes a minute or two and happens once per version."
@@ -89,7 +90,7 @@ def has_started() -> bool:
 
 def forecast(ingester: str, leaves: bool) -> HealthStatus:
     """Predict the health status if an ingester left the ring (`leaves`) or became read-only."""
-    ring = processes.get_ring()  # newer than the facts, so it reflects recent actions
+    ring = processes.get_ring()  # the ring is newer than the monitor's facts and reflects recent operator actions
     facts = replace(get_health_watch().facts, ring=ring.snapshot, now_ms=ring.now_ms())
     return judge_without(facts, stopped=[ingester]) if leaves else judge_without(facts, read_only=[ingester])
 

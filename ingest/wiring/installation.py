@@ -137,8 +137,9 @@ def accept(actor: Actor) -> RebuildResult:
     rebuilt = recover_database()
     if before.bucket is not None and before.bucket.database_id != before.database.database_id:
         update_database_identity(is_replacement=True)
-    # A bucket that lost its identity and blocks gets a new id, so that its backups cannot overwrite the old bucket's.
-    # ``removed`` lacks blocks of metrics, and is empty if a failed attempt has already rebuilt the catalogue.
+    # A bucket that lost its identity and its blocks gets a new id, so that its backups cannot overwrite the old
+    # bucket's backups. ``removed`` alone does not show such a loss: it omits metrics blocks, and is empty if a failed
+    # attempt has already rebuilt the catalogue.
     _pair(new_id() if before.bucket is None and (rebuilt.removed or not rebuilt.blocks) else "")
     record_access(actor, AccessAction.CHANGE_SETTING, "", f"accepted the incident {before.incident}")
     return rebuilt

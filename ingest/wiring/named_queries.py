@@ -25,7 +25,7 @@ def get_query_progress() -> QueryProgress:
 
 @contextmanager
 def running_query(query: UUID) -> Iterator[None]:
-    """Run the reads in the block under this query id, so that they can be cancelled and report progress."""
+    """Assign this query id to the reads in the ``with`` block, so that they can be cancelled and report progress."""
     is_wanted = get_cancelled_queries().watch(query)
     with processes.reading_while(is_wanted), reporting_progress(get_query_progress().count(query)):
         yield

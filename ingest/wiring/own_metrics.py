@@ -36,7 +36,8 @@ def store_own_metrics() -> None:
     config = settings.INGEST
     if not config.own_metrics_tenant:
         return
-    tenant = config.own_metrics_tenant if config.multitenancy_enabled else DEFAULT_TENANT  # the only readable tenant
+    # Without multi-tenancy, only the default tenant can be queried.
+    tenant = config.own_metrics_tenant if config.multitenancy_enabled else DEFAULT_TENANT
     host = socket.gethostname()
     found = [
         (sample.value, {**sample.labels, METRIC_NAME_LABEL: sample.name, "instance": host})

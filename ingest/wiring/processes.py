@@ -73,11 +73,11 @@ from ring.core.desc import MAIN_REDIS
 
 log = structlog.get_logger(__name__)
 
-#: Socket timeout for Redis. Longer than any command except long blocking reads.
+#: Socket timeout for Redis. It is longer than any command takes, except for long blocking reads.
 REDIS_TIMEOUT_SECONDS = 5.0
-#: Timeout for the distributors' shared limits. Short, because pushes wait for them.
+#: Timeout for checking the distributors' shared limits. It is short, because pushes wait for the check.
 LIMITS_TIMEOUT_SECONDS = 0.25
-#: Timeout for polling a Redis that has only queues. Pages wait for it, and it is tried twice.
+#: Timeout for polling a Redis server that has only queues. Pages wait for the poll, which is attempted twice.
 MONITOR_TIMEOUT_SECONDS = 2.0
 #: Idle time after which the connection that subscribes to ring changes is health-checked.
 RING_CHECK_SECONDS = 5
@@ -359,8 +359,8 @@ def freeze_loaded_objects() -> None:
     """
     gc.collect()
     gc.freeze()
-    # CPython defers a full collection until new objects exceed a quarter of those that survived the last one. Collect
-    # again so that this baseline excludes the frozen objects.
+    # CPython defers a full collection until the new objects exceed a quarter of the survivors of the previous full
+    # collection. Collect again, so that the count of survivors excludes the frozen objects.
     gc.collect()
     gc.set_threshold(10_000, 10, 5)
 
@@ -446,10 +446,10 @@ def block_worker() -> BlockWorker:
 
 
 def request_maintenance(flush: bool) -> tuple[str, ...]:
-    """Make every ingester write the in-memory heads that are due to blocks, and upload its blocks.
+    """Make every ingester write its due heads to blocks, and upload its blocks.
 
-    With ``flush``, all heads are written. Returns the ids of the ingesters. Raises redis.RedisError if the messages
-    cannot be sent.
+    With ``flush``, all heads are written, whether or not they are due. Returns the ids of the ingesters. Raises
+    redis.RedisError if the messages cannot be sent.
     """
     instances = tuple(instance.id for instance in get_ring().snapshot.instances)
     pipeline = get_redis().pipeline(transaction=False)

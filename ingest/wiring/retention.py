@@ -35,8 +35,8 @@ log = structlog.get_logger(__name__)
 ROUND_SECONDS = 20.0
 #: Time limit for roll-ups and for metric blocks, of which there are only a few per day.
 ROLLUP_SECONDS = 5.0
-#: TTL of the lock, in case its process is killed. A run that takes longer, for example on a hung bucket, may overlap
-#: with another one, which is harmless.
+#: TTL of the lock, in case the lock's process is killed. A run that takes longer, for example because the bucket hangs,
+#: may overlap with another run. Such an overlap is harmless.
 LOCK_SECONDS = 30.0
 
 
@@ -84,7 +84,7 @@ def retain() -> RetentionResult | None:
     finally:
         try:
             lock.release()
-        except redis.RedisError:  # the lock has expired, or will if Redis is down
+        except redis.RedisError:  # the lock has already expired, or Redis is down and the lock will expire
             log.warning("retention_lock_not_released")
 
 

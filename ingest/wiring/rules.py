@@ -36,7 +36,7 @@ from ring.errors import NotReadyError
 
 #: How long an expression may wait for the ring.
 _RING_SECONDS = 10
-#: How long to cache which metrics the rules read. It expires because rules and metrics change.
+#: How long to cache the list of metrics that the rules read. The list expires because rules and metrics change.
 _LEARNT_SECONDS = 3600
 #: Cached, because every evaluation parses the same expressions.
 _parsed = lru_cache(10_000)(parse)
@@ -142,7 +142,7 @@ def _receiver(endpoint: ReceiverEndpoint) -> Receiver:
         if own is None:
             return True
         result = receivers.get_sender().notify_of_alerts(own, about, alerts, now_ms)
-        # if one tenant's Alertmanager fails, others may work
+        # A failure of one tenant's Alertmanager does not make the receiver unavailable for the other tenants.
         if result.problem and not result.is_rejection and own is endpoint:
             raise ReceiverUnavailableError
         return not result.problem

@@ -16,7 +16,7 @@ from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
 from ingest.wiring import processes
 from ingest.wiring.inbox import get_inbox
 
-#: Maximum number of services without CPU time whose wall time is analysed. Each costs one query.
+#: Maximum number of services without CPU time for which wall time is analysed. Each service costs one query.
 MAX_WITHOUT_CPU = 10
 
 
@@ -30,7 +30,7 @@ def noted_senders(tenant: str, now_ms: int) -> list[Sender]:
         work = _work(tenant, {sender.service_name for sender in senders}, now_ms)
         shared = shared_series(processes.get_querier(), tenant, now_ms - RECENT_MS, now_ms)
     except (QueryRejectedError, UnavailableError):
-        work, shared = {}, {}  # the other notes need no profiles
+        work, shared = {}, {}  # the remaining notes do not depend on these queries
     seen: set[str] = set()
     for sender in senders:
         service = sender.service_name

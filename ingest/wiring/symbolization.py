@@ -17,7 +17,7 @@ from ingest.wiring.once import once
 
 log = structlog.get_logger(__name__)
 
-#: Parsing a browser's debug information takes a minute, and twice its size in memory.
+#: Parsing the debug information of a web browser takes a minute, and needs twice the file's size in memory.
 _LIMITS = ReaderLimits(
     processes=1,
     file_seconds=300,

@@ -35,7 +35,8 @@ def _build_tenant_settings() -> TenantSettings:
     copy = None
     if settings.ROLE in ("web", "ingester"):  # other roles cannot work without the database anyway
         copy = RedisCopy(get_redis_of_copies(), "tenant_settings", tenant_records.TenantRecords)
-    # Web processes route writes, so they record the default shard size. Others may still run with an older one.
+    # Only web processes record the default shard size, because they route the writes. Other processes may still be
+    # running with an older default.
     made = TenantSettings(settings.LIMITS, tenant_records, notes_default=settings.ROLE == "web", copy=copy)
     made.start()
     return made

@@ -80,7 +80,7 @@ class Gateway:
     async def __call__(self, scope: Scope, protocol: HTTPProtocol) -> None:
         started = time.perf_counter()
         environ = build_environ(scope)
-        # With HTTP/2 or trailers, an empty chunk also occurs in a body that is whole.
+        # With HTTP/2 or trailers, an empty chunk can also occur in a complete body.
         empty_chunk_is_error = scope.http_version == "1.1" and "HTTP_TRAILER" not in environ
         length = _announced_length(environ)
         body = RequestBody(self._receiver, protocol, length, empty_chunk_is_error)

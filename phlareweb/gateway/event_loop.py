@@ -21,7 +21,8 @@ from typing import Any
 from granian import loops
 from granian.constants import Loops
 
-#: Callbacks of requests are scheduled with a context; Granian's shutdown callback, which needs the loop, has none.
+#: Request callbacks are scheduled with a context. Granian's shutdown callback, which must run on the loop's thread, has
+#: no context.
 _REQUEST_CONTEXT = Context()
 
 

@@ -13,9 +13,9 @@ from typing import IO, Any, Final
 
 #: Bodies up to this size are received before the application sees the request.
 SMALL_BODY_BYTES: Final = 256 << 10
-#: Each received byte extends the deadline by the time it takes at this rate, up to the full timeout.
+#: Minimum upload rate. Each received byte extends the deadline by 1 / rate seconds, up to the full timeout.
 MIN_BYTES_PER_SECOND: Final = 8 << 10
-#: Capacity for the bodies of a process that are arriving or waiting for a thread.
+#: Memory budget per process for the bodies that are arriving or waiting for a thread.
 MEMORY_BYTES: Final = 64 << 20
 DISK_BYTES: Final = 2 << 30
 #: Larger bodies go to a temporary file. A file counts as at least this size, which bounds the number of open files.
@@ -41,7 +41,7 @@ class BodyBuffer:
         self.capacity_bytes = capacity_bytes
         self.used_bytes = 0
         self._lock = threading.Lock()
-        self._sizes: dict[RequestBody, int] = {}  #: least recent progress first
+        self._sizes: dict[RequestBody, int] = {}  #: ordered by last progress, oldest first
 
     def reserve(self, body: RequestBody, size_bytes: int) -> None:
         """Reserve space for ``body``. Raises BodyError if evicting other bodies does not free enough space."""
@@ -139,7 +139,7 @@ class RequestBody:
             try:
                 chunk = await self._wait(anext(self._chunks))
             except StopAsyncIteration:
-                # Granian ends every body with an empty chunk, and reports a broken connection as one more.
+                # Granian ends every body with an empty chunk, and reports a broken connection as a second empty chunk.
                 if self._length is not None or (empty_chunks > 1 and self._empty_chunk_is_error):
                     raise _truncated() from None
                 self.is_complete = True
@@ -168,7 +168,7 @@ class RequestBody:
         # The error's traceback refers back to this object. That cycle would keep Granian's request alive, and so the
         # connection open, until the next garbage collection.
         self._error = None
-        with suppress(OSError):  # a full disk, which has been reported
+        with suppress(OSError):  # the disk is full, which has already been reported
             self.file.close()
 
     async def _wait(self, future: Any) -> bytes:

@@ -43,7 +43,7 @@ class ThreadPool:
             self._threads += 1
         try:
             threading.Thread(target=self._work, name="request", daemon=True).start()
-        except RuntimeError:  # the system's limit of threads or memory: the task waits for one of the other threads
+        except RuntimeError:  # the system is out of threads or memory, so the task waits for an existing thread
             with self._lock:
                 self._threads -= 1
 
@@ -51,7 +51,7 @@ class ThreadPool:
         inbox: SimpleQueue[Task] = SimpleQueue()
         while (task := self._next_task(inbox)) is not None:
             task()
-            del task  # it refers to the request, which an idle thread must not keep alive
+            del task  # the task refers to the request, which an idle thread must not keep alive
 
     def _next_task(self, inbox: SimpleQueue[Task]) -> Task | None:
         """Wait for a task; returns None when the thread is to exit."""

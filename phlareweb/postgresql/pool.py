@@ -17,7 +17,8 @@ from typing import Protocol
 
 #: Connections that are idle for longer than this are closed.
 TTL_SECONDS = 60.0
-#: How often a waiting thread checks for slots freed by threads that exited without returning their connection.
+#: How often a waiting thread checks for abandoned slots. A slot is abandoned if its thread exited without returning the
+#: connection.
 _POLL_SECONDS = 0.25
 
 
@@ -85,7 +86,7 @@ class ConnectionPool:
             turn = threading.Condition(self._lock)
             self._waiting.append(turn)
             try:
-                # New arrivals queue too, so that no thread starves in a busy process.
+                # Newly arriving threads also queue, so that no thread starves in a busy process.
                 while self._waiting[0] is not turn or not self._has_free_slot():
                     left_seconds = deadline - self._clock_seconds()
                     if left_seconds <= 0:

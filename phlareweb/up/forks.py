@@ -38,8 +38,8 @@ WHILE_LOADING = {**READ_AT_EXEC, **SINGLE_THREADED, "PROMETHEUS_MULTIPROC_DIR": 
 _KERNELS = "NUMBA_CACHE_DIR"
 #: The message that the fork server sends when it is ready.
 LOADED = b"loaded"
-#: The timeout for a fork request, after which the process is started with exec instead. A fork normally takes
-#: milliseconds, but seconds after kernels were compiled.
+#: The timeout for a fork request. After a timeout, the process is started with exec instead. A fork normally takes
+#: milliseconds, but can take seconds if kernels have just been compiled.
 PATIENCE_SECONDS = 60.0
 #: The maximum sizes of a request (mostly the role's environment variables) and of a response (a pid).
 MAX_REQUEST_BYTES = 64 * 1024
@@ -137,7 +137,7 @@ def end_ahead() -> None:
     """Kill the prestarted fork server if it is unused."""
     while _ahead:
         process, requests, _ = _ahead.pop()
-        with requests, process:  # leaving the block waits for the process
+        with requests, process:  # leaving the ``with`` block waits for the process to exit
             process.kill()
 
 
@@ -211,7 +211,7 @@ class Forks:
         """Send a new fork server the shared environment variables that it does not have yet."""
         self._environment, self._is_loaded = environment, False
         if self._requests is not None:
-            with contextlib.suppress(ConnectionError):  # it has exited and will be restarted
+            with contextlib.suppress(ConnectionError):  # the fork server has exited and will be restarted
                 self._requests.sendall(json.dumps(more).encode())
 
     def _receive(self) -> bytes:

@@ -75,7 +75,8 @@ class Rules:
     name: str
     start_stage: int
     stop_stage: int
-    #: A task runs once, and its failure before it is ready stops everything. Other processes are restarted.
+    #: A task runs once. If a task fails before it is ready, all processes are stopped. Other processes are restarted
+    #: when they fail.
     is_task: bool = False
     #: Whether the process runs project code, and so is restarted when that code changes.
     is_reloaded: bool = False

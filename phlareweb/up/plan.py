@@ -150,7 +150,8 @@ def shared_environment(options: Options) -> dict[str, str]:
         "PHLARE_BIND": options.bind,
         **ring_environment(options),
         "PROMETHEUS_MULTIPROC_DIR": str(options.metrics_dir),
-        # The web server exports the metrics of all processes, and only one version of it runs.
+        # The web server exports the metrics of all processes. Static files are not shared, because ``up`` runs only one
+        # version of the web server.
         "PHLARE_METRICS_PORT": "0",
         "PHLARE_STATIC_SHARING_ENABLED": "0",
         **READ_AT_EXEC,
@@ -189,7 +190,7 @@ def _web(options: Options) -> Process:
         "PHLARE_GRPC_BIND": options.bind,
         "PHLARE_GRPC_PORT": str(options.grpc_port),
     }
-    # It is ready once the ingesters have joined.
+    # The web server is ready only after the ingesters have joined the ring, so their stage must not wait for it.
     rules = Rules(
         "web", _STAGE_PAGES, _STOP_WEB, is_reloaded=True, stop_timeout_seconds=WEB_STOP_SECONDS, overlaps_stages=1
     )

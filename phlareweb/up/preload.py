@@ -20,7 +20,7 @@ from phlareweb.home import HOME
 #: The garbage collector's allocation threshold. Imports create hundreds of thousands of long-lived objects, and with
 #: the default of 700, collections take a sixth of the import time. The higher threshold costs a few megabytes.
 LOADING_THRESHOLD = 50_000
-#: A sample of libraries whose bytecode is checked on behalf of all installed packages.
+#: A sample of libraries. The state of their bytecode is taken as representative of all installed packages.
 _LIBRARIES = ("django", "celery", "numba", "pyarrow")
 
 
@@ -35,7 +35,7 @@ def prepare(arguments: Sequence[str]) -> None:
         return
     rarely_collect()
     if data_dir := _option(arguments, "--data-dir"):
-        # Settings are read once, before the command parses its options.
+        # The settings are read before the command parses its options, so pass the directory in the environment.
         os.environ["PHLARE_DATA_DIR"] = str(Path(data_dir).expanduser().absolute())
     sources = [*_project_files(), *_library_files()]
     if not sys.dont_write_bytecode and all(os.access(path.parent, os.W_OK) for path in sources):

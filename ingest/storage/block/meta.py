@@ -77,11 +77,11 @@ class BlockMeta(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_de
     ulid: str
     tenant: str
     owner: str  #: id of the instance that wrote the block, or COMPACTED
-    created_at_ns: int  #: creation time of the head; for a compacted block, of the earliest head
+    created_at_ns: int  #: creation time of the head, or of the earliest source head in a compacted block
     min_time_ns: int  #: 0 in a block without rows
     max_time_ns: int  #: inclusive; -1 in a block without rows
-    level: _Count  #: 1 = written from a head; 2 and 3 = compacted, covering at most an hour and a day
-    sources: tuple[str, ...]  #: ULIDs of the level-1 blocks that it was built from; its own at level 1
+    level: _Count  #: 1 = written from a head; 2 = compacted, at most an hour; 3 = compacted, at most a day
+    sources: tuple[str, ...]  #: ULIDs of the level-1 source blocks; a level-1 block lists its own ULID
     stats: BlockStats
     files: tuple[BlockFile, ...]
     formats: dict[str, int]
@@ -147,7 +147,7 @@ class BlockMeta(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_de
 
 
 # msgspec initializes a type on first use, and crashes the process if another thread uses the type meanwhile. Creating a
-# decoder initializes it now, under the import lock.
+# decoder here initializes the type under the import lock.
 msgspec.json.Decoder(BlockMeta)
 
 

@@ -7,7 +7,8 @@ from dataclasses import dataclass, field
 
 from ingest.storage.block.reader import Block
 
-#: Approximate memory use of a block that has loaded only its metadata, and of each source listed in it.
+#: Approximate memory use of a block that has loaded only its metadata, and the extra memory per source block that the
+#: metadata lists.
 META_BYTES = 4096
 SOURCE_BYTES = 80
 

@@ -1,7 +1,7 @@
 """A block's row metadata (every column except the samples), loaded per row group as queries need it.
 
 The footer of ``profiles.parquet`` has the series and time bounds of each row group. In a compacted block, a service's
-rows are in a few of the many groups, and a query for that service reads only those.
+rows occupy only a few row groups, and a query for that service reads only those row groups.
 """
 
 from __future__ import annotations

@@ -17,12 +17,13 @@ from ingest.storage.files.bucket import Bucket, check_key
 from ingest.storage.files.errors import AccessDeniedError, BlockIncompleteError, InvalidKeyError, ObjectNotFoundError
 
 META_NAME: Final = "meta.json"
-#: Files of at least this size are checked for in the bucket first. For smaller ones, the check costs as much as the
-#: put.
+#: Before a file of at least this size is uploaded, the shipper checks whether the bucket already has it. For a smaller
+#: file, the check costs as much as the upload.
 SIZE_CHECK_BYTES: Final = 64 * 1024
 
-#: Errors that can mean that an object does not exist. Without list permission, S3 reports a missing object as access
-#: denied. The object is then uploaded: that is harmless if it exists, and fails if access really is denied.
+#: Errors that may mean that an object does not exist. Without list permission, S3 reports a missing object as "access
+#: denied". The shipper then uploads the object. The upload is harmless if the object exists, and fails if access really
+#: is denied.
 _ABSENT: Final = (ObjectNotFoundError, AccessDeniedError)
 
 #: The parsed meta.json.

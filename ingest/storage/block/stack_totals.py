@@ -17,7 +17,8 @@ from ingest.storage.block import schema
 from ingest.storage.block.symbol_tables import owned
 from ingest.storage.parts.sample_kernels import add_rows
 
-#: Minimum average number of samples per total. With this, totals add only a few percent to a block.
+#: Totals are stored only if each total replaces at least this many samples on average. The totals then add only a few
+#: percent to the size of a block.
 LEAST_SAMPLES: Final = 32
 
 

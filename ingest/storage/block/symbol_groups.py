@@ -17,7 +17,8 @@ from ingest.storage.block import schema
 from ingest.storage.block.errors import reading
 from ingest.storage.block.symbol_tables import column, owned, symbols_of
 
-#: Minimum and maximum rows per row group of stacks. Small services share a group, and large ones are split.
+#: Minimum and maximum rows per row group of stacks. Small services share a row group, and a large service spans several
+#: row groups.
 LEAST_ROWS: Final = 4096
 MOST_ROWS: Final = 64 * 1024
 #: Minimum rows per row group of functions. Services have many names in common, and a group stores each name once.
@@ -84,7 +85,9 @@ class SymbolFiles:
         return self._of_groups(0, len(self._starts[schema.STACKS]) - 1)
 
     def of(self, first_stack: int, last_stack: int) -> PartialSymbols:
-        """Return the symbols of at least this range of stacks, including their ancestors."""
+        """Return symbols that cover the stacks from ``first_stack`` to ``last_stack`` and their ancestors. The result
+        may cover more stacks.
+        """
         starts = self._starts[schema.STACKS]
         first, end = _covering(starts, first_stack - 1, last_stack - 1)
         while first:  # a service that spans row groups may have ancestors in earlier groups

@@ -44,11 +44,11 @@ from ingest.storage.parts.part import ordered_rows, series_digests
 ROW_GROUP_SAMPLES: Final = 256 * 1024
 #: Maximum rows per row group, so that rows with few samples do not all end up in one group.
 ROW_GROUP_ROWS: Final = 64 * 1024
-#: In a compacted block, a (service, profile type) starts a new row group if either it or the current group has this
-#: many samples or rows. A query for one service then reads little unrelated data.
+#: In a compacted block, each (service, profile type) pair starts a new row group if the pair or the current row group
+#: has at least this many samples or rows. A query for one service then reads little unrelated data.
 APART_SAMPLES: Final = 32 * 1024
 APART_ROWS: Final = 4096
-#: Size of the write buffer. Without one, the Parquet writer writes each header and page separately.
+#: Size of the write buffer. Without a buffer, the Parquet writer writes each header and page separately.
 _WRITE_BYTES: Final = 256 * 1024
 _FOOTER_TAIL_BYTES: Final = 8  # length of the footer (4) and the magic "PAR1" (4)
 

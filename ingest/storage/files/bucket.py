@@ -27,7 +27,7 @@ _PERMANENT: Final = frozenset(
 #: A path that leads through a file, or that names a directory, also counts as a missing object.
 _MISSING: Final = (FileNotFoundError, NotADirectoryError, IsADirectoryError)
 
-#: How often a put recreates a directory that concurrent deletes remove. The race window is microseconds long.
+#: How many times a put recreates its directory if concurrent deletes remove it. The race window lasts microseconds.
 _FOLDER_ATTEMPTS: Final = 32
 
 _COPY_BYTES: Final = 1 << 20

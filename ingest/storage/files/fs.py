@@ -21,7 +21,7 @@ Buffer = bytes | bytearray | memoryview
 #: Suffix of a file or directory that is being written. Leftovers from a crash are removed at startup.
 TMP_SUFFIX: Final = ".tmp"
 
-#: Maximum length of an escaped component. NAME_MAX is 255 on common file systems, and suffixes need some of that.
+#: Maximum length of an escaped component. NAME_MAX is 255 on common file systems; the rest is reserved for suffixes.
 MAX_COMPONENT_BYTES: Final = 200
 
 #: Linux rejects a writev with more buffers than this (UIO_MAXIOV in linux/uio.h).
@@ -36,7 +36,7 @@ _HASHED: Final = re.compile(r"(?:[a-z0-9_-]|%[0-9a-f]{2})*%~[0-9a-f]{32}")
 
 
 class Files(Protocol):
-    """The ``os`` calls that the engine uses for durable files. All methods raise OSError."""
+    """The ``os`` calls that the engine uses for durable files. Any method may raise OSError."""
 
     def open(self, path: Path, flags: int) -> int:
         """Open with O_CLOEXEC and mode 0o644."""

@@ -33,8 +33,8 @@ class Chunk:
 
     node: U32  #: uint32[capacity]
     value: I64  #: int64[capacity]
-    span: U64  #: uint64[capacity], 0 = none; or uint64[0] while no sample of the chunk has one
-    trace: U64  #: uint64[capacity, 2], zeros = none; or uint64[0, 2] while no sample of the chunk has one
+    span: U64  #: uint64[capacity], 0 = no span; empty until a sample in the chunk has a span
+    trace: U64  #: uint64[capacity, 2], zeros = no trace; shape (0, 2) until a sample in the chunk has a trace
     used: int = 0
 
     @property

@@ -1,4 +1,4 @@
-"""The head: one tenant's profiles that are not in a block yet. They can be queried as soon as they are appended."""
+"""The head: one tenant's profiles that are not in a block yet. A profile can be queried as soon as it is appended."""
 
 from __future__ import annotations
 

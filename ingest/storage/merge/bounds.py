@@ -19,7 +19,7 @@ _TRACE_BYTES: Final = 16
 class Bounds:
     """Limits for one output block. An output that would exceed them is split by service, then by time."""
 
-    output_bytes: int = 512 * MIB  #: approximate size of its files
+    output_bytes: int = 512 * MIB  #: approximate size of the output block's files
     rows: int = 384 * 1024  #: after deduplication
     rows_read: int = 576 * 1024  #: from all replicas, before deduplication
     series: int = 100_000  #: in all sources together

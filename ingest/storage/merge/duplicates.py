@@ -1,11 +1,12 @@
 """Finds the rows in a compaction job's ingester blocks that are already stored in another compacted block.
 
 A job deduplicates its own source blocks. But replicas of a profile can end up in different jobs, when an ingester
-uploads late or a job is full. Queries on raw profiles deduplicate such replicas. Roll-ups cannot, because they contain
-only sums. So compaction drops these rows, and each profile is in only one compacted block. Rows of compacted blocks are
-never dropped, so two jobs cannot each drop their copy of the same profile.
+uploads late or a job is full. Queries on raw profiles deduplicate such replicas, but roll-ups cannot, because they
+contain only sums. Compaction therefore drops the duplicate rows, so that each profile is in only one compacted block.
+Rows of compacted blocks are never dropped, so two jobs cannot each drop their copy of the same profile.
 
-Only the row ids of the other block are read. Rewriting all overlapping blocks instead might not fit into one job.
+The job reads only the row ids of the other compacted block. The alternative, rewriting all overlapping blocks, might be
+too much work for one job.
 """
 
 from __future__ import annotations

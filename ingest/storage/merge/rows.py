@@ -135,7 +135,7 @@ def _without_duplicates(rows: Rows, source: Source, series: AllSeries) -> Rows:
 def _distinct(held: list[Rows]) -> Rows:
     """Deduplicate rows by series and profile id; the first occurrence wins.
 
-    The arrays in ``held`` are released one by one, so that few rows are in memory twice.
+    The arrays in ``held`` are released one by one, so that only a few rows are in memory twice at any time.
     """
     columns = [np.concatenate([rows[name] for rows in held]) for name in ("id_lo", "id_hi", "series")]
     order = np.lexsort(columns)  # stable, so the first occurrence stays first
@@ -165,7 +165,9 @@ def _check_rows(count: int, source: Source, bounds: Bounds) -> None:
 
 
 def _output_bytes(rows: Rows, sources: Sequence[Source]) -> int:
-    """Estimate the size of a file with these rows, from the fraction of each source row group that they make up."""
+    """Estimate the size of a file with these rows. Each source row group contributes in proportion to the number of its
+    rows that are selected.
+    """
     size = 0.0
     for number, group, part in runs(rows):
         extent = sources[number].groups.extents[group]

@@ -24,8 +24,8 @@ from ingest.storage.metrics.samples import Samples, labels_of, merged_by_kind, u
 from ingest.storage.parts.deletions import Deletion
 from ingest.time_units import NS_PER_MS
 
-#: Float samples (or the equivalent weight in histograms) merged at a time across all sources, at about 80 bytes each. A
-#: single series may exceed this.
+#: Number of float samples that are merged at a time across all sources, at about 80 bytes each. Histograms count by
+#: their weight. A single series may exceed this limit.
 AT_ONCE: Final = 1 << 20
 
 
@@ -129,10 +129,9 @@ class _Reader:
         return True
 
     def reach(self, samples: int) -> Place:
-        """Return the sort key of the last series that can be taken from the buffer without exceeding ``samples``
-        samples.
+        """Return the sort key of the last buffered series that fits within a budget of ``samples`` samples.
 
-        If even the first buffered series exceeds that limit, its sort key is returned.
+        If even the first buffered series exceeds the budget, return the sort key of that series.
         """
         whole = int(np.searchsorted(self._next.weights, samples, side="right")) - 1
         return self._places[max(0, whole - 1)]

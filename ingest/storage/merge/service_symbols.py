@@ -17,7 +17,7 @@ class ServiceSymbols:
     """Per-service symbols, with the mapping from the shared symbols that they were built from."""
 
     symbols: Symbols
-    starts: I64  #: int64[services+1], first member of each service
+    starts: I64  #: int64[services+1], index of each service's first entry in ``members``
     members: U32  #: the shared node for each new node except the root; ascending within a service
     old_nodes: int
 

@@ -96,7 +96,7 @@ def _needed_symbols(source: Source, nodes: U32) -> tuple[Symbols, U32]:
     arrow.release_unused()  # the pool still holds memory from the rows and the previous output
     symbols = source.block.symbols()
     source.block.forget()
-    arrow.release_unused()  # decoding took several times the size of the symbols
+    arrow.release_unused()  # decoding allocated several times the size of the symbols
     used = np.zeros(symbols.node_count, np.bool_)
     used[nodes] = True
     return subset(symbols, used)

@@ -192,10 +192,10 @@ class SampleBlock:
             yield from self._read(name, matchers, (start_ms, end_ms), stretch)
 
     def weights(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[tuple[bytes, float]]:
-        """Estimate the memory size (weight) of the samples that :meth:`read` would yield.
+        """Estimate the memory size (weight) of the samples that :meth:`read` would yield, without reading any samples.
 
-        For each run of consecutive series, yields the identity of the last series and the weight of the run. No samples
-        are read: a row group's samples are assumed to be spread evenly over its series and over the block's time range.
+        For each run of consecutive series, yields the identity of the last series and the weight of the run. The
+        estimate assumes that a row group's samples are spread evenly over its series and over the block's time range.
         """
         first_ms, last_ms = self.min_time_ns // NS_PER_MS, self.max_time_ns // NS_PER_MS
         share = (min(end_ms, last_ms) - max(start_ms, first_ms) + 1) / (last_ms - first_ms + 1)

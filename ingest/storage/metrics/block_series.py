@@ -18,7 +18,7 @@ from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
 from ingest.profiles.stacks.columns import I32, I64
 from ingest.storage.metrics.order import Place, SeriesRange, place_of
 
-#: Limit for the cached series of one file. Row groups beyond it are read again for each query.
+#: Memory limit for the cached series of one file. Row groups that do not fit are read again for each query.
 MAX_CACHED_BYTES: Final = 32 << 20
 #: Approximate overhead of a dict entry, excluding the string itself.
 _ENTRY_BYTES: Final = 100

@@ -1,5 +1,6 @@
-"""The metrics head: one tenant's samples that are not in a block yet. They can be queried as soon as they
-are appended.
+"""The metrics head: one tenant's samples that are not in a block yet.
+
+A sample can be queried as soon as it is appended.
 """
 
 from __future__ import annotations
@@ -92,7 +93,7 @@ class SampleHead:
         self._story = [HeadTransition(created_at_ns, HeadState.OPEN, "created")]
         self._index = SeriesIndex()
         self._identities = Numbering(hash_seed)
-        self._series = array("q")  # number of an identity -> number of the series
+        self._series = array("q")  # maps identity numbers to series numbers
         self._chunks: list[_Chunk] = []
         self._recent: list[_Columns] = []
         self._recent_count = 0
@@ -187,7 +188,8 @@ class SampleHead:
             return recent
         joined = [*recent[:stays], _joined(recent[stays:])]
         with self._lock:
-            if len(self._recent) >= len(recent) and all(map(is_, self._recent, recent)):  # not replaced meanwhile
+            # Store the result only if no other thread has replaced these batches in the meantime.
+            if len(self._recent) >= len(recent) and all(map(is_, self._recent, recent)):
                 self._recent[: len(recent)] = joined
         return joined
 

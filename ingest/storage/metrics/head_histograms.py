@@ -1,4 +1,6 @@
-"""The native histograms of a head. They are simply stored in arrival order, because they are much rarer than floats."""
+"""The native histograms of a head. Histograms are much rarer than floats, so they are simply stored in
+arrival order.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +12,7 @@ import numpy as np
 from ingest.metrics.histograms import Histograms
 from ingest.profiles.stacks.columns import I64
 
-#: This many appended batches are concatenated into one, so that a query has few to scan.
+#: Appended batches are concatenated once there are this many, so that a query scans only a few batches.
 _LOOSE_PARTS: Final = 32
 
 

@@ -31,7 +31,7 @@ from ingest.storage.metrics.samples import Samples
 
 _VERSION: Final = 1
 _ZSTD_FLAG: Final = 1
-#: Magic, version, flags, stored bytes, CRC, (received), counts.
+#: Header fields: magic, version, flags, stored bytes, CRC, receive time (unused) and counts.
 _HEADER: Final = struct.Struct("<4sHHII8x5I36x")
 _BEFORE_CRC: Final = 12
 _AFTER_CRC: Final = 16

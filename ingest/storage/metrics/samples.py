@@ -50,7 +50,7 @@ def labels_of(identity: bytes) -> Labels:
 class Samples(Generic[V]):
     """Samples of several series. The samples of series i are at ``offsets[i]`` to ``offsets[i + 1]``."""
 
-    series: Sequence[bytes]  #: their identities
+    series: Sequence[bytes]  #: the identity of each series
     offsets: I64  #: int64[series + 1], the first is 0
     times_ms: I64  #: int64[n]
     values: V  #: floats are preserved bit for bit
@@ -70,9 +70,7 @@ class Samples(Generic[V]):
 
     @property
     def weights(self) -> I64:
-        """int64[series + 1]: entry i is the total memory size (:attr:`weight`) of the samples of all series before
-        series i.
-        """
+        """int64[series + 1], the cumulative :attr:`weight`. Entry i is the weight of all series before series i."""
         if isinstance(self.values, Histograms):
             return HEAD_WEIGHT * self.offsets + self.values.offsets[self.offsets]
         return self.offsets
@@ -133,7 +131,7 @@ def in_order(series: int, rows: I64, times_ms: I64, values: F64) -> tuple[I64, I
     """Sort samples by series and time, and deduplicate them. Return offsets, timestamps and values.
 
     ``rows`` has the series number of each sample, and ``series`` is the number of series. If two samples of a series
-    have the same timestamp, the same value is retained whichever sample comes first.
+    have the same timestamp, the choice between their values does not depend on their order.
     """
     if not len(rows):
         return np.zeros(series + 1, np.int64), times_ms, values

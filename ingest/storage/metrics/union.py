@@ -69,7 +69,8 @@ def in_windows(offsets: I64, times_ms: I64, end_ms: int, step_ms: int, length_ms
 def union(series: int, runs: Sequence[Run]) -> tuple[I64, I64, F64]:
     """Merge ``runs``, and return offsets, timestamps and values. ``series`` is the number of series in the result.
 
-    If two samples of a series have the same timestamp, the same value is retained whichever run comes first.
+    If two samples of a series have the same timestamp, the choice between their values does not depend on the order of
+    the runs.
     """
     most = np.zeros(series + 1, np.int64)
     for run in runs:

@@ -1,7 +1,7 @@
-"""Cooperative cancellation of reads whose client has gone.
+"""Cooperative cancellation of reads whose client is no longer waiting.
 
-The caller installs a callback that returns whether the result is still needed, and long operations check it between
-steps. Reads without a callback, such as compaction, are never cancelled.
+The caller installs a callback that returns whether the result is still needed. Long operations call the callback
+between steps. Reads without a callback, such as those of compaction, are never cancelled.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The whole content of a part as columns. Blocks are written from it, and compaction produces it."""
+"""The whole content of a part as columns. Compaction produces this form, and the block writer consumes it."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ class PickedSamples:
     offsets: I64  #: int64, long enough to include the end of every row in ``rows``
     node: U32  #: uint32[n], in any order within a row
     value: I64  #: int64[n], never 0
-    span: U64  #: uint64[n], 0 = none; or uint64[0] when no sample of the part has one
-    trace: U64  #: uint64[n, 2], zeros = none; or uint64[0, 2] when no sample of the part has one
+    span: U64  #: uint64[n], 0 = no span; empty if no sample of the part has a span
+    trace: U64  #: uint64[n, 2], zeros = no trace; shape (0, 2) if no sample of the part has a trace
 
 
 class Content(Protocol):
@@ -106,8 +106,8 @@ class PartContent:
     sample_offsets: I64  #: int64[R+1], offsets into the sample columns; first is 0
     sample_node: U32  #: uint32[n], node of ``symbols``; in any order within a row
     sample_value: I64  #: int64[n], never 0
-    sample_span: U64  #: uint64[n], 0 = none; or uint64[0] when no sample has one
-    sample_trace: U64  #: uint64[n, 2], zeros = none; or uint64[0, 2] when no sample has one
+    sample_span: U64  #: uint64[n], 0 = no span; empty if no sample has a span
+    sample_trace: U64  #: uint64[n, 2], zeros = no trace; shape (0, 2) if no sample has a trace
 
     @property
     def sample_counts(self) -> I64:

@@ -28,7 +28,7 @@ from ingest.profiles.stacks.projection_kernels import project_nodes
 from ingest.storage.parts.function_kernels import function_sums, outermost
 from ingest.storage.parts.part import Part, Rows
 
-#: An Arrow table with :data:`SCHEMA`. Key columns that it is not grouped by contain empty strings.
+#: An Arrow table with :data:`SCHEMA`. If the table is not grouped by a key column, that column has empty strings.
 Costs = Any
 
 KEYS: Final = ("service", "library", "function", "caller")

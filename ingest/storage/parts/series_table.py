@@ -145,7 +145,7 @@ class SeriesTable:
     def select(self, matchers: Sequence[Matcher]) -> I64:
         """Return the indexes of the series that satisfy every matcher, ascending."""
         mask = np.ones(self._count, np.bool_)
-        # Apply the equality matchers first, so that the others may have fewer series to check.
+        # Apply the equality matchers first, so that the other matchers have fewer series to check.
         for matcher in sorted(matchers, key=_needs_trying):
             if not _needs_trying(matcher):
                 mask &= self._having(matcher.name, [matcher.value])

@@ -17,7 +17,8 @@ from ingest.profiles.stacks.columns import I64, U64, Symbols
 from ingest.storage.parts.part import Part
 from ingest.storage.parts.sample_sums import SampleRun
 
-#: Resolution of a weight relative to the largest one. A value of 1 retains six significant digits.
+#: Resolution of a weight, relative to the largest weight. At this resolution, a sample value of 1 retains six
+#: significant digits.
 _RESOLUTION: Final = 2.0**-20
 #: Upper bound for the sum of weighted values. It leaves headroom for adding the sums of other parts.
 _MAX_SUM: Final = 2.0**56

@@ -30,7 +30,8 @@ SCHEMA: Final = pa.schema([("profile_type", pa.string()), ("view", pa.string()),
 ROW_GROUP_ROWS: Final = 1 << 14
 #: Footer key for the number of profiles per profile type and service, as JSON.
 _PROFILES: Final = "profiles"
-#: Footer key for the time of the oldest profile (Unix nanoseconds), in the same shape. Version 0.7 did not write it.
+#: Footer key for the time of the oldest profile (Unix nanoseconds) per profile type and service, as JSON. Version 0.7
+#: did not write this key.
 _FIRST_NS: Final = "first_ns"
 _BOUNDED: Final = ("profile_type", "view", "library")
 _ORDER: Final = [(name, "ascending") for name in ("library", "function", "caller")]
@@ -101,7 +102,7 @@ def read_costs(source: Any, type_id: str, is_wanted: Callable[[str], bool], choi
     first_ns = json.loads(footer.get(_FIRST_NS.encode(), b"{}")).get(type_id, {})
     services = [name for name in profiles if is_wanted(name)]
     is_of_all = len(services) == len(profiles)
-    # The precomputed function list is not grouped by service, so a subset must be computed from the calls.
+    # The precomputed function list covers all services. For a subset of services, compute the list from the calls.
     view = choice.view if is_of_all or choice.view is CostView.LIBRARIES else CostView.CALLS
     bounds = {"profile_type": type_id, "view": str(view)}
     if choice.view is CostView.CALLS:

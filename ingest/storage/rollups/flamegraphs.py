@@ -31,12 +31,13 @@ from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 
 #: Maximum nodes in the tree of a whole block, excluding ``other`` nodes. A flame graph shows no more than this.
 BLOCK_NODES: Final = 8192
-#: Maximum nodes in the tree of one hour of a longer block.
+#: Maximum nodes in each hourly tree of a block that spans more than one hour.
 HOUR_NODES: Final = 512
-#: (Stack, hour) sums to buffer before writing. Each takes 16 bytes, and as much again for sorting.
+#: Number of (stack, hour) sums to buffer before writing. Each sum takes 16 bytes, plus 16 bytes during sorting.
 MAX_ENTRIES: Final = 1 << 20
-#: Nodes per row group, by the step of its trees. Smaller groups enlarge the footer, and larger ones make queries read
-#: more of other services. Hourly trees are read only when no other data is left, so their groups can be larger.
+#: Nodes per row group, keyed by the step of the trees. Smaller row groups enlarge the footer, and larger row groups
+#: make a query read more data of other services. Hourly trees are read only when no other data is left, so their row
+#: groups can be larger.
 ROW_GROUP_NODES: Final = {NS_PER_DAY: 1 << 13, NS_PER_HOUR: 1 << 17}
 
 
@@ -90,7 +91,7 @@ class _Sums:
         tree, node_map = project_nodes_by_name(symbols, every, keep_places=True)
         self._node_map = node_map.astype(np.int64)
         names = function_names(tree.symbols)
-        self._other = len(names)  # readers cannot distinguish a real function with this name
+        self._other = len(names)  # readers cannot distinguish this entry from a real function named "other"
         self._texts = pa.array([*names, OTHER, ""], pa.string())
         self._parents, self._names = tree.symbols.node_parent, tree.symbols.node_location.copy()
         self._names[0] = len(names) + 1

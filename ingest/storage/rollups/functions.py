@@ -1,11 +1,11 @@
-"""Writes the per-function, per-hour roll-up of a compacted block, a file that outlives the block.
+"""Writes the per-function, per-hour roll-up of a compacted block. The roll-up file outlives the block.
 
-All stored figures are additive: a function's values, and the number of profiles that contain it. So samples are read
-one row group at a time, and partial sums are written early if they do not fit in memory. Readers add up rows with the
-same key, as they do across blocks.
+The file stores each function's values and the number of profiles that contain the function. Both are additive. Samples
+can therefore be read one row group at a time, and partial sums can be written early if they do not fit in memory.
+Readers add up rows with the same key, as they do across blocks.
 
-Rows are sorted by function name, so a search over a year reads only a small part of each file. A Bloom filter per block
-would be one more object to fetch.
+Rows are sorted by function name, so a search over a year reads only a small part of each file. There is no Bloom filter
+per block, because it would be one more object to fetch.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from ingest.storage.rollups.groups import RollupGroup, groups_of, key_columns
 from ingest.storage.rollups.write_options import rollup_file
 from ingest.time_units import NS_PER_HOUR
 
-#: Sums to buffer before writing. Each takes 40 bytes, and as much again for sorting.
+#: Number of sums to buffer before writing. Each sum takes 40 bytes, plus 40 bytes during sorting.
 MAX_ENTRIES: Final = 1 << 20
 ROW_GROUP_ROWS: Final = 1 << 14
 

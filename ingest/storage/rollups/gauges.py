@@ -109,10 +109,10 @@ class GaugeCells:
 
 
 def _holds_by_hour(process: U64, time_ns: I64, duration_ns: I64, first_hour_ns: int) -> tuple[I64, I64]:
-    """Return the start and end of the interval for which each row is valid (its hold), clipped to the row's hour.
+    """Return the start and end of each row's hold, clipped to the row's hour.
 
-    The previous block is not available here. So if a process's first profile comes at most one hold after
-    ``first_hour_ns``, the process is assumed to have been running already.
+    The previous block is not available here. A process is therefore assumed to have been running before the block began
+    if its first profile is at most one hold after ``first_hour_ns``.
     """
     end_ns = hold_ends(process, time_ns, duration_ns)
     distinct_process, distinct_ns, index = distinct_timestamps(process, time_ns)

@@ -43,7 +43,8 @@ QUARANTINE: Final = "quarantine"
 #: A failed read is retried one page at a time, to lose as little data as possible.
 _PIECE_BYTES: Final = 4096
 
-#: Bytes scanned at a time for the next record. Smaller than a window, so that the scan stays inside it.
+#: Number of bytes scanned at a time in the search for the next record. This is less than ``WINDOW_BYTES``, so that a
+#: scan stays inside the read window.
 _SCAN_BYTES: Final = 256 << 10
 
 

@@ -88,15 +88,17 @@ class WalWriter:
 
     @property
     def first_segment(self) -> int:
-        """The number of the oldest segment. If there are no segments, the number of the segment that the next append
-        creates.
+        """The number of the oldest segment.
+
+        If there are no segments, this is the number of the segment that the next append will create.
         """
         return self._segments[0] if self._segments else self._next
 
     @property
     def last_segment(self) -> int:
-        """The number of the open segment. If no segment is open, the number of the segment that the next append
-        creates.
+        """The number of the open segment.
+
+        If no segment is open, this is the number of the segment that the next append will create.
         """
         return self._open.number if self._open else self._next
 
@@ -197,7 +199,8 @@ class WalWriter:
             raise self._error(f"cannot create segment {number}", error) from error
         try:
             write_all(self._files, fd, [encode_segment_header(salt)])
-            # The directory entry must be durable before any record is. The header is synced with the first record.
+            # The directory entry must be durable before any record is durable. The header is synced with the first
+            # record.
             fsync_dir(self._directory, self._files)
         except OSError as error:
             self._abandon(number, fd)

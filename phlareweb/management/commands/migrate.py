@@ -44,15 +44,16 @@ class Command(migrate.Command):
     def _compare(self, is_new: bool, is_upgrade: bool) -> None:
         bucket = blocks_bucket()
         pairing = identity_records.read_pairing(bucket)
-        if is_upgrade and pairing.bucket is not None:  # a database copy that predates the upgrade
+        # If the database is a copy from before the upgrade, it adopts the id that the bucket has recorded.
+        if is_upgrade and pairing.bucket is not None:
             identity_records.update_database_identity(database_id=pairing.bucket.database_id)
-        # A bucket from a version without identities can only be recognized as used by its blocks.
+        # Older versions wrote no identity to the bucket, so only its blocks show that such a bucket has been used.
         is_replacement = (
             is_new and pairing.bucket is None and any(key.endswith("/meta.json") for key in bucket.list(""))
         )
         if not (is_replacement or pairing.is_behind):
             return
-        # By name, because it loads the storage engine, which a usual start does not need.
+        # Imported lazily, because this module loads the storage engine, which a normal start does not need.
         installation = import_module("ingest.wiring.installation")
         if is_replacement:
             identity_records.update_database_identity(is_replacement=True)

@@ -103,7 +103,8 @@ class Command(BaseCommand):
             raise CommandError(why)
         options = _options(arguments)
         exposed = open_to_others(options.bind, settings.ACCESS_ENABLED)
-        if exposed is not None and options.bind != settings.BIND:  # otherwise the system check has warned
+        # The system check has already warned about ``settings.BIND``.
+        if exposed is not None and options.bind != settings.BIND:
             self.stdout.write(f"Warning: {exposed.message} {exposed.hint}")
         for sentence in _placement_warnings(options):
             self.stdout.write(f"Note: {sentence}")
