@@ -1,4 +1,4 @@
-"""Guesses and lines of the audit log are bounded for each source, over all sources, and in memory."""
+"""M Failed logins and audit log lines are rate-limited per source and overall, in bounded memory."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from ingest.access.attempts import AttemptLimiter, LogThrottle, source_of
 
 
-def test_after_so_many_failures_a_source_has_to_wait_and_then_begins_anew() -> None:
+def test_source_is_locked_out_after_max_failures_until_the_window_ends() -> None:
     attempts = AttemptLimiter(allowed=3, period_seconds=60)
     assert [attempts.begin("a", now) for now in (0, 10, 20)] == [0, 0, 0]
     assert attempts.begin("a", 30) == 30
@@ -18,14 +18,14 @@ def test_after_so_many_failures_a_source_has_to_wait_and_then_begins_anew() -> N
     assert attempts.begin("a", 61) == 0
 
 
-def test_waiting_is_not_made_longer_by_trying() -> None:
+def test_attempts_during_a_lockout_do_not_extend_the_lockout() -> None:
     attempts = AttemptLimiter(allowed=1, period_seconds=60)
     attempts.begin("a", 0)
     assert [attempts.begin("a", now) for now in (1, 30, 59)] == [59, 30, 1]
     assert attempts.begin("a", 60) == 0
 
 
-def test_a_right_password_takes_back_its_own_attempt_and_no_other() -> None:
+def test_correct_password_refunds_only_its_own_attempt() -> None:
     attempts = AttemptLimiter(allowed=2, period_seconds=60)
     for now in range(20):
         assert attempts.begin("a", now) == 0
@@ -37,7 +37,7 @@ def test_a_right_password_takes_back_its_own_attempt_and_no_other() -> None:
     assert attempts.begin("a", 23) > 0
 
 
-def test_attempts_that_are_under_way_at_once_count() -> None:
+def test_concurrent_attempts_count_towards_the_limit() -> None:
     attempts = AttemptLimiter(allowed=2, period_seconds=60)
     assert [attempts.begin("a", 0) > 0 for _ in range(4)] == [False, False, True, True]
 
@@ -66,7 +66,7 @@ def test_no_window_from_a_first_failure_holds_more_than_are_allowed(steps: list[
             assert times[index + 2 * allowed] - times[index] >= 20
 
 
-def test_a_source_gets_one_line_a_period_and_the_next_says_how_many_were_left_out() -> None:
+def test_log_is_throttled_per_source_and_reports_the_number_of_suppressed_lines() -> None:
     sparing = LogThrottle(period_seconds=60, most=10)
     assert [sparing.admit("a", now) for now in (0, 1, 2)] == [0, None, None]
     assert sparing.admit("b", 3) == 0

@@ -1,4 +1,4 @@
-"""A tenant that does not exist is told from one that does, and from one that somebody meant."""
+"""M An unknown tenant name is distinguished from an existing tenant and from a typo."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ KNOWN = {"anonymous", "team-a", "Payments", "shop-eu", "web2", "series"}
         pytest.param("queries", "", id="another word with the same end"),
     ],
 )
-def test_what_is_a_slip_and_what_is_another_name(name: str, similar: str) -> None:
+def test_typos_are_distinguished_from_different_names(name: str, similar: str) -> None:
     found = find_new(name, KNOWN)
     assert found is not None
     assert found.similar == similar
 
 
-def test_what_exists_is_not_new() -> None:
+def test_existing_tenant_is_not_new() -> None:
     assert [find_new(name, KNOWN) for name in KNOWN] == [None] * len(KNOWN)
 
 

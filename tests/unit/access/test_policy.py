@@ -1,4 +1,4 @@
-"""The tenants of a request follow from who asks and what is named, never from what is wanted; all cases in a table."""
+"""M A request's tenants depend on the caller and the named tenants, never on the requested scope."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ OUTSIDE = Principal("out", {"a": ALL}, chosen_tenant="b")
 
 
 def allowed_tenants(principal: Principal, named: tuple[str, ...], scope: Scope) -> tuple[str, ...] | Rejection:
-    """Return the tenants where a request may do what it wants, or why it may not."""
+    """Return the tenants in which the request is allowed, or the reason for rejecting it."""
     tenants = resolve_tenants(principal, named)
     return tenants if isinstance(tenants, Rejection) else rejection_for(principal, tenants, scope) or tenants
 
@@ -49,7 +49,7 @@ def allowed_tenants(principal: Principal, named: tuple[str, ...], scope: Scope) 
         pytest.param(NOBODY, (), Scope.QUERY, Reason.FORBIDDEN, id="and nothing to choose from"),
     ],
 )
-def test_a_case_of_the_table(
+def test_policy_decision_table(
     principal: Principal, named: tuple[str, ...], scope: Scope, outcome: tuple[str, ...] | Reason
 ) -> None:
     found = allowed_tenants(principal, named, scope)
@@ -80,7 +80,7 @@ principals = st.builds(
 
 
 @given(principals, st.lists(tenants, max_size=3, unique=True), st.sampled_from(list(Scope)))
-def test_whatever_is_allowed_is_granted_tenant_by_tenant(principal: Principal, named: list[str], scope: Scope) -> None:
+def test_access_is_granted_per_tenant(principal: Principal, named: list[str], scope: Scope) -> None:
     found = allowed_tenants(principal, tuple(named), scope)
     if isinstance(found, Rejection):
         return
@@ -91,14 +91,14 @@ def test_whatever_is_allowed_is_granted_tenant_by_tenant(principal: Principal, n
 
 
 @given(principals, st.lists(tenants, max_size=3, unique=True))
-def test_every_scope_is_asked_of_the_same_tenants(principal: Principal, named: list[str]) -> None:
-    """What is refused in one tenant is done in no other."""
+def test_every_scope_is_checked_against_the_same_tenants(principal: Principal, named: list[str]) -> None:
+    """An action that is rejected in one tenant is not performed in any other tenant."""
     allowed = {allowed_tenants(principal, tuple(named), scope) for scope in Scope}
     assert len({found for found in allowed if not isinstance(found, Rejection)}) <= 1
 
 
 @given(st.sampled_from(list(Scope)), st.sampled_from(["b", "there-is-no-such-tenant"]))
-def test_a_refusal_does_not_tell_whether_a_tenant_exists(scope: Scope, tenant: str) -> None:
+def test_rejection_does_not_reveal_whether_a_tenant_exists(scope: Scope, tenant: str) -> None:
     found = allowed_tenants(READER, (tenant,), scope)
     assert isinstance(found, Rejection)
     assert found.message.replace(tenant, "X") == f"reader may not {_verb(scope)} tenant X."

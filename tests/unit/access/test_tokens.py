@@ -1,4 +1,4 @@
-"""A token is 256 random bits; what is kept of it neither shows it nor lets another text pass for it."""
+"""M A token is 256 random bits. Its stored form does not reveal the token and matches no other string."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def known(expires_at_ms: int | None = None) -> dict[str, KnownToken]:
     return {NEW.digest: KnownToken(1, NEW.prefix, "ours", READ, expires_at_ms)}
 
 
-def test_it_has_a_name_that_may_be_shown_and_a_secret_of_32_bytes() -> None:
+def test_token_has_a_public_name_and_a_32_byte_secret() -> None:
     match = re.fullmatch(r"(phl_[a-z2-7]{8})_([A-Za-z0-9_-]{43})", NEW.text)
     assert match is not None
     assert match[1] == NEW.prefix
@@ -44,12 +44,12 @@ def test_every_random_bit_counts(random_bytes: bytes, bit: int) -> None:
 
 
 @pytest.mark.parametrize("count", [0, RANDOM_BYTES - 1, RANDOM_BYTES + 1])
-def test_fewer_random_bytes_make_none(count: int) -> None:
+def test_too_few_random_bytes_make_no_token(count: int) -> None:
     with pytest.raises(ValueError, match="random bytes"):
         new_token(bytes(count))
 
 
-def test_it_is_found_by_its_text_and_until_it_ends() -> None:
+def test_token_is_found_by_its_text_until_it_expires() -> None:
     assert find_token(known(), NEW.text, now_ms=10) == known()[NEW.digest]
     assert find_token(known(11), NEW.text, now_ms=10) is not None
     assert find_token(known(10), NEW.text, now_ms=10) is None
@@ -68,7 +68,7 @@ def test_it_is_found_by_its_text_and_until_it_ends() -> None:
         pytest.param("x" * (MAX_TOKEN_CHARS + 1), id="more than is hashed"),
     ],
 )
-def test_another_text_is_not_taken_for_it(text: str) -> None:
+def test_different_string_does_not_match_the_token(text: str) -> None:
     assert find_token(known(), text, now_ms=10) is None
 
 
@@ -78,5 +78,5 @@ def test_a_long_text_is_not_even_hashed() -> None:
 
 
 @pytest.mark.parametrize(("password", "is_token"), [(NEW.text, True), ("phl_", True), ("secret", False), ("", False)])
-def test_a_password_that_is_meant_as_a_token_is_known_by_its_beginning(password: str, is_token: bool) -> None:
+def test_token_used_as_a_password_is_recognised_by_its_prefix(password: str, is_token: bool) -> None:
     assert looks_like_token(password) is is_token

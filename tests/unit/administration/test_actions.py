@@ -1,4 +1,4 @@
-"""What each action does, says and leaves in the audit log, the first time and the second."""
+"""M The effect, message and audit log entry of each action, on the first call and when repeated."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def test_an_action_leaves_one_line_with_its_outcome(action: RingAction) -> None:
 
 
 @pytest.mark.parametrize("action", list(RingAction))
-def test_an_action_on_nobody_is_not_found_and_audited(action: RingAction) -> None:
+def test_action_on_an_unknown_ingester_is_not_found_and_audited(action: RingAction) -> None:
     scene = office()
     result = ACTIONS[action](scene.actions, "nobody")
     assert result.outcome is ActionOutcome.NOT_FOUND
@@ -49,7 +49,7 @@ def test_an_action_on_nobody_is_not_found_and_audited(action: RingAction) -> Non
 
 
 @pytest.mark.parametrize("action", list(RingAction))
-def test_nothing_is_done_that_cannot_be_audited(action: RingAction) -> None:
+def test_action_is_not_performed_if_auditing_fails(action: RingAction) -> None:
     scene = office()
     scene.audit.is_away = True
     assert ACTIONS[action](scene.actions, "a").outcome is ActionOutcome.UNAVAILABLE
@@ -59,14 +59,14 @@ def test_nothing_is_done_that_cannot_be_audited(action: RingAction) -> None:
 
 
 @pytest.mark.parametrize("action", list(RingAction))
-def test_without_redis_the_audit_log_says_that_nothing_came_of_it(action: RingAction) -> None:
+def test_without_redis_the_audit_log_records_the_failure(action: RingAction) -> None:
     scene = office()
     scene.ring.is_away = True
     assert ACTIONS[action](scene.actions, "a").outcome is ActionOutcome.UNAVAILABLE
     assert scene.audit.lines[0][3:] == ("unavailable", "Redis is away")
 
 
-def test_read_only_twice_keeps_the_first_moment() -> None:
+def test_setting_read_only_twice_keeps_the_first_timestamp() -> None:
     scene = office()
     first = scene.actions.set_read_only(WHO, "a", True)
     scene.ring.now_ms += 60_000
@@ -88,7 +88,7 @@ def test_read_only_twice_keeps_the_first_moment() -> None:
         pytest.param("silent", True, ActionOutcome.DONE, id="silent and forced"),
     ],
 )
-def test_one_that_is_alive_is_forgotten_by_force_only(entry: str, force: bool, outcome: ActionOutcome) -> None:
+def test_live_ingester_is_forgotten_only_with_force(entry: str, force: bool, outcome: ActionOutcome) -> None:
     scene = office(silent=SILENT)
     assert scene.actions.forget(WHO, entry, force, QueueAction.REROUTE).outcome is outcome
     assert (entry in scene.ring.entries) is (outcome is ActionOutcome.CONFLICT)
@@ -96,12 +96,12 @@ def test_one_that_is_alive_is_forgotten_by_force_only(entry: str, force: bool, o
 
 
 @pytest.mark.parametrize("fate", list(QueueAction))
-def test_what_becomes_of_its_queue_is_said(fate: QueueAction) -> None:
+def test_result_reports_the_fate_of_the_ingesters_queue(fate: QueueAction) -> None:
     result = office(silent=SILENT).actions.forget(WHO, "silent", False, fate)
     assert result.message == f"silent is forgotten. Its queue: {fate}."
 
 
-def test_uploads_get_more_time_than_questions() -> None:
+def test_uploads_get_a_longer_timeout_than_queries() -> None:
     scene = office()
     scene.actions.flush(WHO, "a", wait=True)
     scene.actions.flush(WHO, "a", wait=False)
@@ -129,7 +129,7 @@ def test_unregistering_is_switched_on_off_and_back(unregister: bool | None, orde
     assert scene.ingesters.told[0][1] is order
 
 
-def test_one_that_left_the_ring_still_takes_orders_while_its_process_speaks() -> None:
+def test_ingester_that_left_the_ring_takes_commands_while_its_process_is_alive() -> None:
     scene = office()
     scene.ingesters.heard.add("left")
     assert scene.actions.shutdown(WHO, "left").is_good
@@ -142,7 +142,7 @@ def test_an_ingester_that_does_not_answer_is_in_the_audit_log() -> None:
     assert scene.audit.lines[0][3:] == ("no answer", "a did not respond within 1 s")
 
 
-def test_asking_is_not_acting() -> None:
+def test_status_request_is_not_an_action() -> None:
     scene = office()
     scene.actions.read_only("a")
     scene.actions.prepared("a")

@@ -1,4 +1,4 @@
-"""The parts of the database are asked at once; one that hangs is down after the bound and costs one thread."""
+"""M Components are probed concurrently. A hanging component is down after the timeout and occupies one thread."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ def fine() -> str:
     return "all well"
 
 
-def test_answers_come_in_the_order_of_the_questions() -> None:
+def test_results_are_in_the_order_of_the_probes() -> None:
     checks = HealthChecks(
         [ComponentCheck("a", "service", fine), ComponentCheck("b", "process", fine, is_timed=False)], time.monotonic
     )
@@ -40,7 +40,7 @@ def test_a_part_that_fails_is_down_with_its_reason_in_one_line(error: Exception,
     assert (found.health, found.latency_ms, found.detail) == (Health.DOWN, None, detail)
 
 
-def test_what_never_answered_may_be_starting_while_the_process_is_young() -> None:
+def test_component_that_never_responded_is_starting_while_the_process_is_young() -> None:
     answers = iter([False, True, False, False])
     ages = iter([True, True, False])
 
@@ -59,7 +59,7 @@ def test_what_never_answered_may_be_starting_while_the_process_is_young() -> Non
     ("seconds", "is_timed", "health"),
     [(SLOW_SECONDS - 0.01, True, Health.OK), (SLOW_SECONDS, True, Health.SLOW), (SLOW_SECONDS, False, Health.OK)],
 )
-def test_an_answer_that_took_long_is_slow(seconds: float, is_timed: bool, health: Health) -> None:
+def test_late_response_is_reported_as_slow(seconds: float, is_timed: bool, health: Health) -> None:
     now = [0.0]
 
     def take_a_while() -> str:
@@ -91,7 +91,7 @@ def test_a_part_that_hangs_is_down_and_keeps_one_thread() -> None:
     assert checks.components()[0].detail == "back"
 
 
-def test_parts_that_come_and_go_are_asked_beside_the_others_even_with_the_same_name() -> None:
+def test_dynamic_components_are_probed_with_the_others_even_with_the_same_name() -> None:
     checks = HealthChecks([ComponentCheck("a", "service", fine)], time.monotonic)
     found = checks.components([ComponentCheck("a", "ingester", lambda: "another")])
     assert [(one.kind, one.detail) for one in found] == [("service", "all well"), ("ingester", "another")]
@@ -107,5 +107,5 @@ def test_parts_that_come_and_go_are_asked_beside_the_others_even_with_the_same_n
         ([Health.DOWN, Health.SLOW, Health.OK], Health.DOWN),
     ],
 )
-def test_the_whole_does_as_its_worst_part(healths: list[Health], whole: Health) -> None:
+def test_overall_status_is_that_of_the_worst_component(healths: list[Health], whole: Health) -> None:
     assert worst(healths) is whole

@@ -1,4 +1,4 @@
-"""The verdict of health, for each fault: what can be done, since when, why, and what to do."""
+"""M The health status for each fault: what still works, since when, the cause and the remedy."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ DISK = IngesterReport(
 
 
 def facts(ring: Snapshot | None = None, **more: object) -> HealthFacts:
-    """Return the facts of a ring, three ingesters in three zones unless told otherwise."""
+    """Return the facts of a ring; by default three ingesters in three zones."""
     return HealthFacts(three() if ring is None else ring, NOW_MS, SILENCE_MS, **more)  # type: ignore[arg-type]
 
 
@@ -45,7 +45,7 @@ def three(states: str = "AAA", read_only: Sequence[int] = ()) -> Snapshot:
 
 
 def on(*redises: str, zones: bool = True, copies: int = 3) -> Snapshot:
-    """Return a ring of ingesters in the zones a, b, c in turn, whose queues lie on these Redis."""
+    """Return a ring of ingesters in zones a, b, c in turn, with their queues on the given Redis servers."""
     members = spaced("A" * len(redises), ("abc" * len(redises))[: len(redises)])
     placed = [replace(one, queue_redis=name) for one, name in zip(members, redises, strict=True)]
     return snapshot(placed, copies, zones=zones)
@@ -157,7 +157,7 @@ FAULTS = {
 
 
 @pytest.mark.parametrize(("given", "state", "pushes", "queries", "words"), FAULTS.values(), ids=FAULTS)
-def test_each_fault_is_told_with_what_to_do(
+def test_each_fault_is_reported_with_a_remedy(
     given: HealthFacts, state: HealthState, pushes: Coverage, queries: Coverage, words: list[str]
 ) -> None:
     found = judge(given)
@@ -185,7 +185,7 @@ def takers(ring: Snapshot, tenant: str, size: int, refusing: frozenset[str]) -> 
 
 @pytest.mark.parametrize("zones", ["abc", ""])
 @pytest.mark.parametrize("seed", range(12))
-def test_it_never_promises_more_than_a_push_finds(seed: int, zones: str) -> None:
+def test_status_never_promises_more_write_availability_than_a_push_gets(seed: int, zones: str) -> None:
     rng = np.random.default_rng(seed)
     members = random_ring(9, zones or ("",), tokens=16, seed=seed, states="AAAAAAAALJS")
     members = [replace(one, read_only=bool(rng.random() < 0.15)) for one in members]
@@ -198,7 +198,7 @@ def test_it_never_promises_more_than_a_push_finds(seed: int, zones: str) -> None
     assert found.pushes is not NONE or not any(pushes)
 
 
-def test_the_part_that_is_rejected_is_told() -> None:
+def test_rejected_share_of_pushes_is_reported() -> None:
     ring = snapshot(random_ring(9, "abc", tokens=64, states="A"), zones=True)
     found = judge(facts(ring, words={"i000": DISK, "i001": DISK}))
     rejected = 1 - np.mean(takers(ring, "any", 0, frozenset({"i000", "i001"})))
@@ -221,11 +221,11 @@ def test_the_part_that_is_rejected_is_told() -> None:
         pytest.param(facts(three("SAA")), NOW_MS - 120_000 + SILENCE_MS + 1, id="since its silence was noticed"),
     ],
 )
-def test_since_when_is_known_without_having_watched(given: HealthFacts, since_ms: int | None) -> None:
+def test_fault_start_time_is_known_without_earlier_observations(given: HealthFacts, since_ms: int | None) -> None:
     assert judge(given).since_ms == since_ms
 
 
-def test_what_an_action_would_refuse_is_known_before() -> None:
+def test_rejection_of_an_action_is_known_in_advance() -> None:
     now = facts(three(read_only=(0,)))
     assert judge(now).pushes is ALL
     for then in (judge_without(now, read_only=("i1",)), judge_without(now, stopped=("i1",))):
@@ -233,7 +233,7 @@ def test_what_an_action_would_refuse_is_known_before() -> None:
     assert judge_without(facts(), read_only=("i1",)).pushes is ALL
 
 
-def test_sizes_and_ages_are_no_news_and_ingesters_are() -> None:
+def test_ingester_changes_count_as_changes_but_sizes_and_ages_do_not() -> None:
     def key(name: str, free: str) -> object:
         return judge(facts(words={name: IngesterReport(refusal=f"{free} free.")})).news
 
@@ -241,7 +241,7 @@ def test_sizes_and_ages_are_no_news_and_ingesters_are() -> None:
     assert key("i1", "400 MiB") != key("i2", "400 MiB")
 
 
-def test_a_large_ring_is_told_in_few_words() -> None:
+def test_large_ring_is_summarised_briefly() -> None:
     members = [instance(f"i{number:02d}", (number * 1000,), "S", "abc"[number % 3]) for number in range(30)]
     silent = judge(facts(snapshot(members, zones=True)))
     assert "i00, i01, i02, i03, i04 and 25 more have sent no heartbeat" in silent.lines[1]

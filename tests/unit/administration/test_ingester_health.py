@@ -1,4 +1,4 @@
-"""An ingester is as well as the worst of its heartbeat, its own report and its answer to a read."""
+"""M An ingester's health is the worst of its heartbeat, its own report and its response to a read."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def answer(health: Health, detail: str = "") -> Component:
         ),
     ],
 )
-def test_the_worst_of_what_is_known_counts(
+def test_worst_known_signal_decides_ingester_health(
     seen: IngesterObservation, read: Component | None, health: Health, detail: str
 ) -> None:
     found = judge_ingester(seen, read)

@@ -1,4 +1,4 @@
-"""A service is away when it does not answer twice; one that answers is left in peace."""
+"""M A service is unavailable after two failed checks. A healthy service is checked rarely."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Scene:
         return self.outages.away()
 
 
-def test_a_second_miss_is_an_outage_since_the_first() -> None:
+def test_second_failed_check_starts_an_outage_dated_from_the_first() -> None:
     scene = Scene(is_away=True)
     assert scene.away(0) == {}
     assert scene.away(2) == {Service.DATABASE: 100_000}
@@ -42,7 +42,7 @@ def test_a_second_miss_is_an_outage_since_the_first() -> None:
     assert scene.away(2) == {}
 
 
-def test_one_miss_is_none() -> None:
+def test_single_failed_check_is_not_an_outage() -> None:
     scene = Scene(is_away=True)
     scene.away(0)
     scene.is_away = False
@@ -51,7 +51,7 @@ def test_one_miss_is_none() -> None:
     assert scene.away(PERIOD_SECONDS) == {}
 
 
-def test_who_answers_is_asked_seldom() -> None:
+def test_healthy_service_is_checked_rarely() -> None:
     scene = Scene()
     for _ in range(5):
         scene.away(PERIOD_SECONDS / 5)

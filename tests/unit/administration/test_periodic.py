@@ -1,4 +1,4 @@
-"""Messages of rounds that waited for a worker cost one round, and rounds that wait themselves hold up no worker."""
+"""M Queued messages of a periodic task collapse into one run, and a blocked run does not block a worker."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class Clock:
         return self.seconds
 
 
-def test_rounds_that_waited_are_one_and_the_next_in_time_is_run() -> None:
+def test_queued_runs_collapse_into_one_and_the_next_timely_run_executes() -> None:
     clock = Clock()
     rounds = PeriodicRunner(10.0, clock)
     assert [rounds.run(lambda: None) for _ in range(3)] == [True, False, False]
@@ -24,7 +24,7 @@ def test_rounds_that_waited_are_one_and_the_next_in_time_is_run() -> None:
     assert rounds.run(lambda: None), "the scheduler is never quite on time"
 
 
-def test_the_pause_counts_from_the_end_so_that_slow_rounds_leave_no_queue() -> None:
+def test_interval_counts_from_the_end_of_a_run_so_slow_runs_build_no_backlog() -> None:
     clock = Clock()
     rounds = PeriodicRunner(10.0, clock)
 
@@ -36,7 +36,7 @@ def test_the_pause_counts_from_the_end_so_that_slow_rounds_leave_no_queue() -> N
     assert not rounds.run(slow)
 
 
-def test_a_round_that_fails_keeps_no_later_one_away() -> None:
+def test_failed_run_does_not_prevent_later_runs() -> None:
     clock = Clock()
     rounds = PeriodicRunner(10.0, clock)
     with pytest.raises(ZeroDivisionError):
@@ -45,7 +45,7 @@ def test_a_round_that_fails_keeps_no_later_one_away() -> None:
     assert rounds.run(lambda: None)
 
 
-def test_a_round_on_its_own_thread_holds_up_nobody_and_goes_on_after_a_failure() -> None:
+def test_run_on_its_own_thread_blocks_no_caller_and_continues_after_a_failure() -> None:
     may_end, done = threading.Event(), threading.Semaphore(0)
 
     def work() -> None:
@@ -63,7 +63,7 @@ def test_a_round_on_its_own_thread_holds_up_nobody_and_goes_on_after_a_failure()
     assert not done.acquire(timeout=0.1)
 
 
-def test_a_round_may_ask_for_the_next_one_itself() -> None:
+def test_run_can_trigger_the_next_run() -> None:
     pauses, done = iter([0.01, None]), threading.Semaphore(0)
 
     def work() -> float | None:

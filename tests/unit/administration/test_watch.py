@@ -1,4 +1,4 @@
-"""Each change of the verdict is a line in the log, and nothing else is."""
+"""M Changes of the health status are logged, and nothing else is."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def test_each_change_is_logged_once(found: list[HealthFacts], states: list[str])
     assert all(line["event"] == "health_changed" and line["verdict"] for line in lines)
 
 
-def test_one_process_of_several_speaks() -> None:
+def test_only_one_of_several_processes_logs() -> None:
     watch = HealthWatch(lambda: full("9", "i0"), YOUNG, speaks=lambda: False)
     with capture_logs() as lines:
         watch.refresh()
@@ -48,7 +48,7 @@ def test_one_process_of_several_speaks() -> None:
     assert watch.verdict.state == "degraded"
 
 
-def test_it_looks_by_itself_and_survives_a_look_that_fails() -> None:
+def test_watcher_polls_by_itself_and_survives_a_failed_check() -> None:
     looks = iter([ValueError("a defect"), WELL])
     is_done = threading.Event()
 

@@ -61,7 +61,7 @@ time_intervals: [{name: work, time_intervals: [{times: [{start_time: 09:00, end_
         pytest.param("%TAG !a! b\n" * 101 + "---\nroute: {}", "%TAG directives", id="directives"),
     ],
 )
-def test_what_is_not_taken_is_named(text: str, words: str) -> None:
+def test_rejected_configuration_names_the_problem(text: str, words: str) -> None:
     with pytest.raises(InvalidConfigError, match=words):
         files_of(AlertmanagerConfig(text))
 

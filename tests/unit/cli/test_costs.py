@@ -1,4 +1,4 @@
-"""``phlare costs`` prints a table for each list of the answer, and what the averages are of."""
+"""M ``phlare costs`` prints a table for each list in the response, and the basis of the averages."""
 
 from __future__ import annotations
 
@@ -28,6 +28,6 @@ def test_a_library_has_a_table_of_services_and_one_of_callers(monkeypatch: pytes
     assert "7.000 cores in 2 services.\nLeft out: rollups/01J has no costs." in result.stderr
 
 
-def test_a_library_that_did_not_run_is_said_so(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_library_that_did_not_run_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     _, result = run(monkeypatch, {**WHOLE, "services": [], "sources": {"missing": []}}, command="costs")
     assert result.stdout == "work took no CPU time.\n"

@@ -1,4 +1,4 @@
-"""``phlare debuginfo upload``: each file for itself, and an exit code that tells whether all of them are there."""
+"""M ``phlare debuginfo upload`` handles each file separately; the exit code shows whether all were uploaded."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def offered(state: str = "", reason: str = "") -> ScriptedResponse:
     return ScriptedResponse(200, {"reason": reason}, (("Phlare-Debuginfo-State", state),) if state else ())
 
 
-def test_what_is_wrong_with_one_file_does_not_stop_the_others(tmp_path: Path) -> None:
+def test_one_bad_file_does_not_stop_the_others(tmp_path: Path) -> None:
     made = program("shop.cpp")
     text = tmp_path / "notes.txt"
     text.write_text("no binary")
@@ -51,7 +51,7 @@ def test_what_is_wrong_with_one_file_does_not_stop_the_others(tmp_path: Path) ->
     assert bodies == [whole, stripped, whole, whole], "after a refusal for now it is sent again, as a whole"
 
 
-def test_the_exit_code_says_that_nobody_answers() -> None:
+def test_exit_code_reports_an_unreachable_server() -> None:
     with serving(ScriptedResponse(200)) as server:
         pass
     ended = CliRunner().invoke(cli, ["debuginfo", "upload", "--url", server.url, str(program("shop.cpp").whole)])

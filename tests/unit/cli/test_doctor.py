@@ -1,4 +1,4 @@
-"""From an answer to a verdict: tables, without a server."""
+"""M Table tests of the diagnosis for each response, without a server."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def test_only_faults_of_agents_are_warnings_and_many_services_are_counted():
 
 
 @pytest.mark.parametrize(("hop", "are_blamed"), [("push", True), ("agent push", True), ("access", False)])
-def test_ingesters_are_not_blamed_for_whatever_a_query_lacks(hop: str, are_blamed: bool):
+def test_ingesters_are_not_blamed_for_every_incomplete_query(hop: str, are_blamed: bool):
     ready = SimpleNamespace(request=lambda *_: ServerResponse(200, {}, b"ready"))
     advice = _advice(ready, RejectedError(503, "ingester_unavailable", "It is away."), hop)
     assert ("Too few ingesters" in advice) == are_blamed

@@ -23,7 +23,7 @@ ANSWER = {
 
 
 class Served:
-    """A server that gives one answer, and what it was asked."""
+    """A server with one fixed response; records its requests."""
 
     def __init__(self, answer: dict[str, Any]) -> None:
         self._answer = answer
@@ -59,7 +59,7 @@ def test_hours_that_may_count_twice_are_named(monkeypatch: pytest.MonkeyPatch) -
     assert "Totals for 2024-10-04 22:00 to 2024-10-05 00:00" in result.stderr
 
 
-def test_each_release_that_has_a_function_is_told_with_its_times(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_each_release_with_the_function_is_listed_with_its_times(monkeypatch: pytest.MonkeyPatch) -> None:
     span = {"from_ms": ANSWER["from_ms"], "until_ms": ANSWER["until_ms"]}
     labels = [{"service_name": "sh\x1bop", "version": "1.5"}, {"service_name": "shop"}]
     found = [{**span, "function": "worker", "labels": one, "profile_types": [], "profiles": 7} for one in labels]
@@ -75,6 +75,6 @@ def test_each_release_that_has_a_function_is_told_with_its_times(monkeypatch: py
     assert (served.path, served.asked["prefix"], served.asked["from"]) == ("/api/v1/occurrences", "true", "now-365d")
 
 
-def test_a_function_that_is_nowhere_is_no_empty_table(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unknown_function_does_not_print_an_empty_table(monkeypatch: pytest.MonkeyPatch) -> None:
     _, result = run(monkeypatch, {**ANSWER, "series": []})
     assert result.stdout == "work was not found in the roll-ups of this range.\n"

@@ -33,7 +33,7 @@ def test_columns_are_aligned_and_numbers_stand_on_the_right():
     assert table(["name", "self"], [["main", "1"], ["run", "100"]], right=(1,)) == "name  self\nmain     1\nrun    100"
 
 
-def test_a_name_cannot_give_orders_to_the_terminal():
+def test_name_cannot_inject_terminal_escape_sequences():
     assert printable("\x1b[2Jmain\nrun\u202e\U000e0001") == "\\x1b[2Jmain\\x0arun\\u202e\\U000e0001"
     assert "\x1b" not in table(["name"], [["\x1b]0;title\x07"]])
 
@@ -54,5 +54,5 @@ def test_json_for_programs_is_harmless_on_a_terminal_and_keeps_its_values(capsys
 
 
 @pytest.mark.parametrize("body", [HOSTILE.encode(), json.dumps({"reason": HOSTILE, "message": HOSTILE}).encode()])
-def test_what_another_server_says_is_shown_and_not_obeyed(body: bytes):
+def test_escape_sequences_from_a_server_are_escaped(body: bytes):
     assert ServerResponse(502, {}, body).refusal.format_message().isprintable()

@@ -1,4 +1,4 @@
-"""From answers to what is printed: tables, without a server."""
+"""M Table tests of the output for each response, without a server."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def answer(status: int, **headers_or_document: Any) -> ServerResponse:
         ),
     ],
 )
-def test_an_answer_becomes_a_verdict(given: ServerResponse, expected: FileResult | None):
+def test_response_is_mapped_to_a_verdict(given: ServerResponse, expected: FileResult | None):
     found = verdict("f", given)
 
     if expected is None:
@@ -79,6 +79,6 @@ def test_a_row_of_the_inbox_is_a_line(given: dict[str, Any], said: str):
     assert said in row_line(given)
 
 
-def test_what_is_not_counted_has_no_use():
+def test_uncounted_usage_is_not_shown():
     assert used({"used": None, "unit": "bytes"}) == "-"
     assert used({"used": 3 << 20, "unit": "bytes"}) == "3.00 MiB"

@@ -44,7 +44,7 @@ def test_several_types_are_named() -> None:
     ("selector", "says"),
     [("shop", r'\{service_name="shop"\}'), ("{}", "no data"), ('{service_name="nobody"}', "No profile matches")],
 )
-def test_what_matches_nothing_is_told(selector: str, says: str) -> None:
+def test_selector_without_matches_is_reported(selector: str, says: str) -> None:
     with pytest.raises(click.ClickException, match=says):
         chosen_type(selector, Served(cart=HEAP))
 
@@ -60,12 +60,12 @@ def test_what_matches_nothing_is_told(selector: str, says: str) -> None:
         ("2026-01-31 08:00", "1 day", "1769760000000"),
     ],
 )
-def test_so_much_earlier(moment: str, by: str, expected: str):
+def test_relative_times_are_parsed(moment: str, by: str, expected: str):
     assert earlier(moment, by) == expected
 
 
 @pytest.mark.parametrize(("moment", "by"), [("yesterday", "1h"), ("now-x", "1h"), ("now-1h", "h")])
-def test_what_is_no_moment_or_duration_is_refused(moment: str, by: str):
+def test_invalid_time_or_duration_is_rejected(moment: str, by: str):
     with pytest.raises(click.UsageError, match="write"):
         earlier(moment, by)
 
@@ -87,7 +87,7 @@ def test_each_node_is_a_line_under_its_parent():
     ]
 
 
-def test_what_is_small_or_deep_is_left_out():
+def test_small_or_deep_nodes_are_omitted():
     assert [line.split()[-1] for line in call_tree(GRAPH, depth=10, least=0.05)] == ["total", "main", "run"]
     assert [line.split()[-1] for line in call_tree(GRAPH, depth=1, least=0.0)] == ["total", "main"]
 

@@ -34,7 +34,7 @@ def run(bucket: Path, *arguments: str) -> Result:
     return CliRunner().invoke(cli, ["sql", "--data", str(bucket), *arguments])
 
 
-def test_a_table_shows_what_a_terminal_would_obey(bucket: Path) -> None:
+def test_table_escapes_terminal_control_characters(bucket: Path) -> None:
     shown = run(bucket, "--service=hostile", QUERY)
     assert shown.exit_code == 0, shown.output
     head, row = shown.output.splitlines()
@@ -68,7 +68,7 @@ def test_parquet_goes_into_a_file(bucket: Path, tmp_path: Path) -> None:
         assert "must be used together" in refused.output
 
 
-def test_options_choose_what_is_read(bucket: Path) -> None:
+def test_options_select_the_data_to_read(bucket: Path) -> None:
     options = ("--service=cart", "--type=cpu", "--from=2026-12-20 08:01", "--until=2026-12-20 08:06")
     assert json.loads(run(bucket, "--json", *options, "SELECT count(*) AS n FROM profiles").output) == [{"n": 1}]
     assert run(bucket, "--from=whenever", "FROM profiles").exit_code == 2
@@ -80,7 +80,7 @@ def test_a_long_table_ends_with_a_hint(bucket: Path) -> None:
     assert "more than 1000 rows" in shown.stderr
 
 
-def test_mistakes_are_told_in_a_sentence(bucket: Path, tmp_path: Path) -> None:
+def test_errors_are_reported_in_one_sentence(bucket: Path, tmp_path: Path) -> None:
     for place, query, sentence in (
         (bucket, "SELEC 1", 'syntax error at or near "SELEC"'),
         (bucket, "SELECT * FROM profils", "profils"),
@@ -102,7 +102,7 @@ def test_text_in_another_encoding_is_refused_by_every_command(bucket: Path) -> N
     assert 'service_name="Gr\\xf6\\xdfe"} is not encoded as UTF-8.' in refused.output
 
 
-def test_without_a_place_it_reads_what_the_server_has(bucket: Path) -> None:
+def test_without_a_location_the_servers_data_is_read(bucket: Path) -> None:
     for variable in ("PHLARE_DATA_DIR", "PHLARE_BUCKET_DIR"):
         found = CliRunner().invoke(sql, ["--json", "SELECT count(*) AS n FROM blocks"], env={variable: str(bucket)})
         assert json.loads(found.output) == [{"n": 6}], found.output

@@ -18,7 +18,7 @@ SEVERAL = "Several servers run here. Select a server"
 
 
 class Starting(BaseHTTPRequestHandler):
-    """Starts for two questions, then has one profile type."""
+    """Reports that it is starting for two requests, then has one profile type."""
 
     states = ["starting", "starting"]
 
@@ -56,7 +56,7 @@ def test_the_server_of_this_machine_is_found_on_any_port_and_waited_for(url: str
     assert done.stderr == f"On {url}\nWaiting for {url} to start\n"
 
 
-def test_of_several_one_has_to_be_named(url: str) -> None:
+def test_one_of_several_local_servers_must_be_chosen_explicitly(url: str) -> None:
     with recorded(LocalServer(url, "/data", "/checkout")), recorded(LocalServer("http://127.0.0.1:1", "/x", "/y")):
         unnamed = CliRunner().invoke(cli, ["types"])
         named = CliRunner().invoke(cli, ["types"], env={"PHLARE_URL": url})

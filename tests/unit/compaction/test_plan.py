@@ -1,4 +1,4 @@
-"""The plan of compaction: a table of what is due, and histories in which a model merges what is planned."""
+"""M Compaction planning: a table of due jobs, and simulated histories in which a model runs the planned jobs."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ HOURS = [block(f"h{hour:02d}", 2, hour, hour + 0.9) for hour in range(24)]
         pytest.param([block("huge", 1, 1, 1.5, 1001), *REPLICAS], 99, ["2: a b c"], id="what no job may hold stays"),
     ],
 )
-def test_what_is_due(blocks: Sequence[CompactionCandidate], hour: float, expected: list[str]) -> None:
+def test_due_compaction_jobs(blocks: Sequence[CompactionCandidate], hour: float, expected: list[str]) -> None:
     assert planned(blocks, hour) == expected
 
 
@@ -81,12 +81,12 @@ def test_many_blocks_do_not_wait_for_the_end_of_the_hour() -> None:
     assert planned(waiting, 9.5) == ["2: " + " ".join(one.ulid for one in waiting)]
 
 
-def test_a_window_with_a_block_at_work_waits_and_its_neighbours_do_not() -> None:
+def test_window_with_a_busy_block_waits_and_its_neighbours_do_not() -> None:
     far = block("far", 1, 5.1, 5.2)
     assert planned([*REPLICAS, far], 12, busy=["a"]) == ["2: far"]
 
 
-def test_old_days_that_have_no_turn_wait_and_are_not_cut_into_hours() -> None:
+def test_unscheduled_old_days_wait_and_are_not_split_into_hours() -> None:
     before = block("before", 1, -20, 1)  # reaches into the day of the others
     assert planned([*IMPORTED, before, block("own", 1, -23, -22)], 99) == ["3: before x y"]
     assert planned([*IMPORTED, block("part", 1, 5, 6)], 99, busy=["part"]) == []
@@ -104,7 +104,7 @@ def test_hours_that_are_large_together_become_several_blocks() -> None:
     assert first == ["3: h00 h01 h02 h03 h05 h06 h07 h08 h09 h10"]
 
 
-def test_small_jobs_go_first_tenants_alternate_and_nobody_waits_for_ever() -> None:
+def test_small_jobs_go_first_tenants_alternate_and_no_job_starves() -> None:
     small, large = turn_ns(0, 0, MIB), turn_ns(0, 0, 600 * MIB)
     assert small < large
     assert turn_ns(0, 0, MIB) < turn_ns(0, 1, MIB)

@@ -1,4 +1,4 @@
-"""Places are looked up by binary, once; what cannot be read costs no answer."""
+"""M Addresses are looked up once, grouped by binary. Unreadable symbols do not fail a query."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def named(names: SymbolCache, *places: CodeAddress) -> list[str]:
     return [found[0].name if found else "" for found in names.frames(("team-a",), places)]
 
 
-def test_each_binary_is_asked_once_for_all_its_places() -> None:
+def test_each_binary_is_queried_once_for_all_its_addresses() -> None:
     scene = Scene()
     names = scene.names()
     asked = (place(A, 1), place(B, 2), place(A, 0), place(A, 3), place(UNKNOWN, 4), place("go/id", 5))
@@ -59,7 +59,7 @@ def test_each_binary_is_asked_once_for_all_its_places() -> None:
     assert wanted == DebugFile(UNKNOWN, "libshop.so", DebugState.WANTED, changed_at_ms=7)
 
 
-def test_newer_symbols_replace_what_was_known_and_old_places_make_room() -> None:
+def test_newer_symbols_replace_cached_ones_and_old_addresses_are_evicted() -> None:
     scene = Scene()
     names = scene.names(max_kept=1)
     assert named(names, place(A, 1)) == ["aaaa1"]
@@ -80,7 +80,7 @@ def test_symbols_that_are_gone_or_damaged_leave_addresses() -> None:
     assert scene.trouble == [A, B]
 
 
-def test_symbols_are_those_of_the_tenants_that_ask() -> None:
+def test_symbols_come_from_the_querying_tenants() -> None:
     names = Scene().names()
     assert (names.has_any(("team-a",)), names.has_any(("team-b",))) == (True, False)
     assert names.frames(("team-b",), (place(A, 1),)) == [[]]

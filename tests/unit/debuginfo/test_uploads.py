@@ -42,7 +42,7 @@ class Scene:
         return offer.is_wanted
 
 
-def test_a_binary_is_brought_by_one_agent_and_read_once(tmp_path: Path) -> None:
+def test_binary_is_uploaded_by_one_agent_and_read_once(tmp_path: Path) -> None:
     made, scene = program("shop.cpp"), Scene()
     assert scene.is_wanted(made.build_id)
     assert not scene.is_wanted(made.build_id.upper()), "another agent brings it"
@@ -97,13 +97,13 @@ def test_only_the_binary_with_the_build_id_is_taken(tmp_path: Path) -> None:
         (DebugState.UNUSABLE, UNUSABLE_MS, True),
     ],
 )
-def test_what_did_not_come_is_asked_for_again(state: DebugState, age_ms: int, is_wanted: bool) -> None:
+def test_missing_upload_is_requested_again(state: DebugState, age_ms: int, is_wanted: bool) -> None:
     scene = Scene()
     scene.files.put("team-a", DebugFile(ID, "shop", state, changed_at_ms=scene.now_ms - age_ms))
     assert scene.is_wanted() is is_wanted
 
 
-def test_what_was_never_uploaded_is_not_finished() -> None:
+def test_upload_that_never_happened_cannot_be_finished() -> None:
     scene = Scene()
     assert scene.is_wanted()
     refused = scene.uploads().finish("team-a", ID)

@@ -1,4 +1,4 @@
-"""The batcher: what it sends, whom it tells, and what it remembers."""
+"""M The batcher: the messages that it sends, the results that it reports and the state that it retains."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ THREE = ReplicaSet(("a", "b", "c"), 1)
 
 
 class Wire:
-    """A publisher that keeps what it was given; ``unreachable`` names who is away."""
+    """A publisher that records its batches; ``unreachable`` lists unavailable ingesters."""
 
     def __init__(self) -> None:
         self.batches: list[Batch] = []
@@ -59,7 +59,7 @@ def new_batcher(wire: Wire, clock: Clock, max_unresolved_batches: int) -> Batche
 
 @pytest.fixture
 def batcher(wire: Wire, clock: Clock) -> Iterator[Batcher]:
-    """One whose batches never wait for each other."""
+    """Return a batcher whose batches never wait for each other."""
     made = new_batcher(wire, clock, max_unresolved_batches=100)
     yield made
     made.close()
@@ -80,7 +80,7 @@ def send(batcher: Batcher, wire: Wire, *writes: Write) -> Batch:
     return wire.batches[-1]
 
 
-def test_a_write_succeeds_with_the_second_of_three_answers(batcher: Batcher, wire: Wire) -> None:
+def test_write_succeeds_with_the_second_of_three_acks(batcher: Batcher, wire: Wire) -> None:
     write = one_write()
     batch = send(batcher, wire, write)
     answer(batcher, batch, "a", STORED)
@@ -90,7 +90,7 @@ def test_a_write_succeeds_with_the_second_of_three_answers(batcher: Batcher, wir
     assert batcher.wait(write.wait, 0)
 
 
-def test_the_same_answer_twice_counts_once(batcher: Batcher, wire: Wire) -> None:
+def test_duplicate_ack_counts_once(batcher: Batcher, wire: Wire) -> None:
     write = one_write()
     batch = send(batcher, wire, write)
     answer(batcher, batch, "a", STORED)
@@ -107,7 +107,7 @@ def test_two_server_errors_of_three_fail_the_write_with_their_code(batcher: Batc
     assert write.server_code is AckCode.LOG_FAILED
 
 
-def test_an_answer_for_each_record_goes_to_its_own_write(batcher: Batcher, wire: Wire) -> None:
+def test_per_record_acks_reach_their_own_writes(batcher: Batcher, wire: Wire) -> None:
     good, bad = one_write(), one_write()
     batch = send(batcher, wire, good, bad)
     for instance in ("a", "b"):
@@ -134,7 +134,7 @@ def test_an_ingester_that_cannot_be_reached_counts_as_a_server_error(batcher: Ba
     assert write.verdict is QuorumOutcome.FAILED_SERVER
 
 
-def test_a_payload_is_kept_for_the_third_replica_and_discarded_after_its_answer(batcher: Batcher, wire: Wire) -> None:
+def test_payload_is_retained_until_the_third_replica_acks(batcher: Batcher, wire: Wire) -> None:
     batch = send(batcher, wire, one_write())
     answer(batcher, batch, "a", STORED)
     answer(batcher, batch, "b", STORED)
@@ -144,7 +144,7 @@ def test_a_payload_is_kept_for_the_third_replica_and_discarded_after_its_answer(
     assert batcher.outstanding_bytes == 0
 
 
-def test_nothing_of_a_decided_push_but_its_payload_waits_for_the_third_replica(batcher: Batcher, wire: Wire) -> None:
+def test_decided_push_retains_only_its_payload_for_the_third_replica(batcher: Batcher, wire: Wire) -> None:
     class Watched(PushWait):
         """Can be referred to weakly."""
 
@@ -160,7 +160,7 @@ def test_nothing_of_a_decided_push_but_its_payload_waits_for_the_third_replica(b
     assert wire.discarded == list(batch.payloads)
 
 
-def test_nothing_is_taken_beyond_the_bound_on_outstanding_bytes(batcher: Batcher, wire: Wire) -> None:
+def test_writes_beyond_the_outstanding_bytes_limit_are_rejected(batcher: Batcher, wire: Wire) -> None:
     send(batcher, wire, one_write(b"x" * 600))
     assert not batcher.submit([one_write(b"x" * 600)])
 
@@ -189,19 +189,19 @@ def test_a_batch_older_than_its_payload_is_forgotten(batcher: Batcher, wire: Wir
         pytest.param(b"\x2a", 1, [AckCode.DAMAGED], id="a code that nobody knows is damage"),
     ],
 )
-def test_an_ack_says_what_became_of_each_record(codes: bytes, records: int, expected: list[AckCode]) -> None:
+def test_ack_reports_the_outcome_of_each_record(codes: bytes, records: int, expected: list[AckCode]) -> None:
     assert Ack("batch", "a", {"p": codes}).codes_of("p", records) == expected
 
 
 @pytest.fixture
 def patient(wire: Wire, clock: Clock) -> Iterator[Batcher]:
-    """One that has a single batch under way at a time."""
+    """Return a batcher with at most one batch in flight."""
     made = new_batcher(wire, clock, max_unresolved_batches=1)
     yield made
     made.close()
 
 
-def test_writes_gather_while_a_batch_is_without_a_verdict_and_share_the_next_message_of_each_ingester(
+def test_writes_accumulate_behind_an_undecided_batch_and_share_the_next_message_per_ingester(
     patient: Batcher, wire: Wire
 ) -> None:
     first = send(patient, wire, one_write())
@@ -214,15 +214,13 @@ def test_writes_gather_while_a_batch_is_without_a_verdict_and_share_the_next_mes
     assert {instance: len(names) for instance, names in wire.batches[1].messages.items()} == {"a": 1, "b": 1, "c": 1}
 
 
-def test_a_batch_that_nobody_answers_holds_others_back_for_a_moment_only(
-    patient: Batcher, wire: Wire, clock: Clock
-) -> None:
+def test_unacknowledged_batch_delays_others_only_briefly(patient: Batcher, wire: Wire, clock: Clock) -> None:
     send(patient, wire, one_write())
     clock.now += MAX_LINGER_SECONDS
     send(patient, wire, one_write())
 
 
-def test_who_waits_behind_such_a_batch_sends_its_own(patient: Batcher, wire: Wire, clock: Clock) -> None:
+def test_write_behind_an_unacknowledged_batch_sends_its_own_batch(patient: Batcher, wire: Wire, clock: Clock) -> None:
     send(patient, wire, one_write())
     write = one_write()
     assert patient.submit([write])
@@ -233,7 +231,7 @@ def test_who_waits_behind_such_a_batch_sends_its_own(patient: Batcher, wire: Wir
     assert len(wire.batches) == 2
 
 
-def test_a_batch_that_failed_holds_nobody_back(patient: Batcher, wire: Wire) -> None:
+def test_failed_batch_blocks_no_later_write(patient: Batcher, wire: Wire) -> None:
     wire.unreachable = dict.fromkeys("abc", AckCode.UNREACHABLE)
     for _ in range(3):
         send(patient, wire, one_write())
@@ -245,7 +243,7 @@ def test_replica_sets_that_differ_in_order_only_share_a_payload(batcher: Batcher
     assert len(batch.payloads) == 1
 
 
-def test_writes_of_which_one_replica_refused_some_are_counted_apart_from_there_on(batcher: Batcher, wire: Wire) -> None:
+def test_writes_partly_rejected_by_a_replica_are_then_tracked_separately(batcher: Batcher, wire: Wire) -> None:
     writes = [one_write() for _ in range(3)]
     batch = send(batcher, wire, *writes)
     answer(batcher, batch, "a", STORED)
@@ -255,7 +253,7 @@ def test_writes_of_which_one_replica_refused_some_are_counted_apart_from_there_o
     assert [write.verdict for write in writes] == [QuorumOutcome.OK] * 3
 
 
-def test_closing_sends_what_gathered_behind_an_unanswered_batch(patient: Batcher, wire: Wire) -> None:
+def test_close_sends_writes_queued_behind_an_unacknowledged_batch(patient: Batcher, wire: Wire) -> None:
     send(patient, wire, one_write())
     assert patient.submit([one_write()])
     patient.close()

@@ -1,4 +1,4 @@
-"""Hints: the message waits for who is away, its answer counts for nothing, and what is remembered of it is small."""
+"""M Hinted handoff: a message is queued for an unavailable ingester, its ack does not count, and its state is small."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def batcher(wire: Wire, clock: Clock) -> Iterator[Batcher]:
 
 
 def send(batcher: Batcher, wire: Wire, *sets: ReplicaSet, record: bytes = b"x" * 10) -> tuple[Batch, list[Write]]:
-    """Send one write a set, in one batch as far as nothing else is under way."""
+    """Send one write per replica set, in one batch unless another batch is in flight."""
     before = len(wire.batches)
     writes = [Write(record, one, PushWait(1)) for one in sets]
     assert batcher.submit(writes)
@@ -79,9 +79,7 @@ def answer(batcher: Batcher, batch: Batch, instance: str, codes: bytes = STORED)
     batcher.deliver(Ack(batch.batch_id, instance, dict.fromkeys(names, codes)))
 
 
-def test_the_message_goes_to_the_queue_of_who_is_away_and_two_answers_are_the_quorum(
-    batcher: Batcher, wire: Wire
-) -> None:
+def test_hint_is_queued_for_the_unavailable_ingester_and_two_acks_are_the_quorum(batcher: Batcher, wire: Wire) -> None:
     batch, [write] = send(batcher, wire, C_AWAY)
     assert (set(batch.messages), set(batch.hints)) == ({"a", "b"}, {"c"})
     assert batch.hints["c"] == batch.messages["a"]
@@ -92,7 +90,7 @@ def test_the_message_goes_to_the_queue_of_who_is_away_and_two_answers_are_the_qu
 
 
 @pytest.mark.parametrize("code", [STORED, FAILED])
-def test_the_answer_to_a_hint_neither_helps_nor_harms(batcher: Batcher, wire: Wire, code: bytes) -> None:
+def test_ack_of_a_hint_does_not_affect_the_result(batcher: Batcher, wire: Wire, code: bytes) -> None:
     batch, [write] = send(batcher, wire, C_AWAY)
     answer(batcher, batch, "c", code)
     answer(batcher, batch, "a")
@@ -102,7 +100,7 @@ def test_the_answer_to_a_hint_neither_helps_nor_harms(batcher: Batcher, wire: Wi
     assert wire.discarded == list(batch.payloads)
 
 
-def test_the_payload_waits_for_who_is_away_and_goes_with_its_answer(batcher: Batcher, wire: Wire) -> None:
+def test_payload_is_retained_until_the_unavailable_ingester_acks(batcher: Batcher, wire: Wire) -> None:
     batch, _ = send(batcher, wire, C_AWAY)
     answer(batcher, batch, "a")
     answer(batcher, batch, "b")
@@ -123,7 +121,7 @@ def test_a_hint_that_was_not_left_is_not_waited_for(batcher: Batcher, wire: Wire
     assert (wire.discarded, batcher.hinted_batches) == (list(batch.payloads), 0)
 
 
-def test_one_that_is_behind_counts_as_an_error_and_gets_its_message_all_the_same(batcher: Batcher, wire: Wire) -> None:
+def test_lagging_ingester_counts_as_an_error_but_still_gets_its_message(batcher: Batcher, wire: Wire) -> None:
     wire.codes = {"c": AckCode.BACKLOGGED}
     batch, [write] = send(batcher, wire, THREE)
     answer(batcher, batch, "a")
@@ -135,16 +133,14 @@ def test_one_that_is_behind_counts_as_an_error_and_gets_its_message_all_the_same
     assert wire.discarded == list(batch.payloads)
 
 
-def test_two_that_are_behind_fail_the_write_at_once(batcher: Batcher, wire: Wire) -> None:
+def test_two_lagging_ingesters_fail_the_write_at_once(batcher: Batcher, wire: Wire) -> None:
     wire.codes = {"b": AckCode.BACKLOGGED, "c": AckCode.BACKLOGGED}
     _, [write] = send(batcher, wire, THREE)
     assert batcher.wait(write.wait, 5)
     assert (write.verdict, write.server_code) == (QuorumOutcome.FAILED_SERVER, AckCode.BACKLOGGED)
 
 
-def test_one_that_is_behind_but_answers_before_that_is_known_counts_as_what_it_said(
-    batcher: Batcher, wire: Wire
-) -> None:
+def test_ack_that_arrives_before_the_lag_is_known_counts(batcher: Batcher, wire: Wire) -> None:
     wire.codes = {"c": AckCode.BACKLOGGED}
     wire.on_publish = lambda batch: [answer(batcher, batch, one) for one in ("a", "c")]
     batch, [write] = send(batcher, wire, THREE)
@@ -183,7 +179,7 @@ def test_a_hint_is_forgotten_with_its_payload_and_beyond_a_bound(
     assert wire.discarded == []
 
 
-def test_what_is_remembered_of_a_hint_is_a_thousandth_of_a_large_payload(batcher: Batcher, wire: Wire) -> None:
+def test_state_of_a_hint_is_a_thousandth_of_a_large_payload(batcher: Batcher, wire: Wire) -> None:
     count, record_bytes = 300, 1 << 20
 
     def push_one() -> None:
@@ -209,7 +205,7 @@ def test_what_is_remembered_of_a_hint_is_a_thousandth_of_a_large_payload(batcher
 def test_in_any_order_of_answers_every_payload_is_discarded_once_and_only_at_the_end(
     seed: int, away: int, behind: int
 ) -> None:
-    """Five replicas of which three must store. The naive rule: a payload is needed until the last one spoke."""
+    """Five replicas with a quorum of three. The model: a payload is needed until the last replica acks."""
     rng = random.Random(seed)
     everybody = "abcde"
     absent, late = everybody[:away], everybody[away : away + behind]

@@ -1,4 +1,4 @@
-"""Deltas of OpenTelemetry become counters in which each counts once, whichever process gets it how often."""
+"""M OpenTelemetry deltas become counters. Each delta counts once, regardless of retries and receiving process."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def sold(counts: dict[int, int], name: str = "sold") -> dict[str, Any]:
     return {"name": name, "sum": {"aggregation_temporality": 1, "is_monotonic": True, "data_points": points}}
 
 
-def test_deltas_are_summed_by_their_times_and_one_that_comes_again_counts_once(scene: Scene) -> None:
+def test_deltas_are_summed_in_time_order_and_duplicates_count_once(scene: Scene) -> None:
     pushes = [{1: 5}, {1: 5}, {4: 1, 2: 7, 3: 0}, {4: 1, 2: 7, 3: 0}, {1: 5}, {4: 1, 5: 100}]
     results = [scene.push(sold(counts)) for counts in pushes]
     assert all(result.ok for result in results)
@@ -67,7 +67,7 @@ def test_a_push_that_failed_stores_its_total_when_it_is_repeated(scene: Scene) -
     assert scene.by_second() == {1: 5, 2: 6}
 
 
-def test_a_delta_that_is_late_or_another_one_of_the_same_time_is_refused_and_not_added(scene: Scene) -> None:
+def test_late_or_conflicting_delta_is_rejected_and_not_added(scene: Scene) -> None:
     scene.push(sold({2: 5}))
     [refused] = scene.push(sold({1: 1, 2: 6})).items
     assert (refused.dropped, "not added" in refused.message) == ({Reason.OUT_OF_ORDER: 2}, True)
@@ -75,7 +75,7 @@ def test_a_delta_that_is_late_or_another_one_of_the_same_time_is_refused_and_not
     assert scene.by_second() == {2: 5, 3: 6}
 
 
-def test_what_another_process_adds_meanwhile_is_not_lost(scene: Scene) -> None:
+def test_concurrent_update_by_another_process_is_not_lost(scene: Scene) -> None:
     scene.totals.meanwhile = [lambda: scene.push(sold({1: 5}))]
     assert scene.push(sold({2: 1}), sold({2: 3}, "other")).ok
     assert (scene.by_second(), scene.by_second("other_total")) == ({1: 5, 2: 6}, {2: 3})

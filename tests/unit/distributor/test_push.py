@@ -1,4 +1,4 @@
-"""What leaves a distributor for a push, what does not, and what becomes of it when the pusher no longer waits."""
+"""M Which pushes a distributor forwards, which it rejects, and what happens after the client's deadline."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def silent() -> Iterator[ScriptedIngesters]:
     made.batcher.close()
 
 
-def test_without_instances_nothing_is_sent_and_the_sender_is_told_that_the_ring_is_empty(
+def test_empty_ring_sends_nothing_and_is_reported_to_the_client(
     willing: ScriptedIngesters,
 ) -> None:
     refusal = snapshot([]).replica_sets([1], WRITE, NOW_MS)[0]
@@ -67,7 +67,7 @@ def test_a_process_that_is_ending_sends_nothing_more(willing: ScriptedIngesters)
     assert willing.batches == []
 
 
-def test_a_profile_of_which_nothing_is_left_is_accepted_though_every_ingester_fails() -> None:
+def test_fully_dropped_profile_is_accepted_even_if_every_ingester_fails() -> None:
     failing = ScriptedIngesters(always(FAILS, FAILS, FAILS))
     empty = RawSeries((("__name__", "cpu"),), (marked_profile("mark-zero", NOW_NS, value=0),))
     result = failing.push(empty)
@@ -104,7 +104,7 @@ def test_a_thousand_series_are_one_message_for_each_ingester_and_batch(willing: 
     assert received == {"a": 1000, "b": 1000, "c": 1000}
 
 
-def test_series_that_fail_are_named_by_their_place_and_the_others_are_stored(willing: ScriptedIngesters) -> None:
+def test_failed_series_are_named_by_index_and_the_others_are_stored(willing: ScriptedIngesters) -> None:
     def place(placement: str) -> ReplicaSet | NoReplicaSet:
         doomed = any(f'number="{number}"' in placement for number in (2, 5, 8))
         return NoReplicaSet("too few live") if doomed else THREE

@@ -1,4 +1,4 @@
-"""Pushes that come together are prepared by one thread for all, and cost each other nothing else."""
+"""M One thread prepares concurrent pushes as a batch; otherwise the pushes do not affect each other."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ WAIT = 30
 
 
 class Gate:
-    """Holds whoever comes to it until it opens."""
+    """Blocks callers until it is opened."""
 
     def __init__(self) -> None:
         self.reached, self.open = threading.Event(), threading.Event()
@@ -63,7 +63,7 @@ def eventually(condition: Callable[[], bool]) -> None:
     raise AssertionError("it never came to that")
 
 
-def test_those_who_come_while_one_is_at_it_are_prepared_by_that_one_and_sent_together(
+def test_pushes_that_arrive_during_preparation_are_batched_by_the_preparing_thread(
     threads: ThreadPoolExecutor,
 ) -> None:
     gate, preparing = Gate(), list[str]()
@@ -86,7 +86,7 @@ def test_those_who_come_while_one_is_at_it_are_prepared_by_that_one_and_sent_tog
     assert len(ingesters.batches) <= 3, "one alone, and the others in one, or two when the first of them goes on"
 
 
-def test_a_question_about_new_series_holds_up_nobody_else(threads: ThreadPoolExecutor) -> None:
+def test_new_series_lookup_blocks_no_other_push(threads: ThreadPoolExecutor) -> None:
     gate = Gate()
 
     class Registry:
@@ -109,7 +109,7 @@ def test_a_question_about_new_series_holds_up_nobody_else(threads: ThreadPoolExe
     assert outcomes([new]) == {Outcome.STORED}
 
 
-def test_a_question_about_the_rate_of_one_tenant_holds_up_no_other(threads: ThreadPoolExecutor) -> None:
+def test_rate_lookup_of_one_tenant_blocks_no_other_tenant(threads: ThreadPoolExecutor) -> None:
     gate = Gate()
 
     class Lender:
@@ -142,7 +142,7 @@ def test_a_push_that_fails_after_it_was_sent_is_sent_and_charged_once() -> None:
     assert (len(taken), len(ingesters.batches)) == (1, 1)
 
 
-def test_a_defect_that_one_push_meets_is_raised_by_that_one_alone(threads: ThreadPoolExecutor) -> None:
+def test_bug_hit_by_one_push_is_raised_only_for_that_push(threads: ThreadPoolExecutor) -> None:
     gate = Gate()
 
     def place(placement: str) -> ReplicaSet:
@@ -162,7 +162,7 @@ def test_a_defect_that_one_push_meets_is_raised_by_that_one_alone(threads: Threa
     assert outcomes([first, good]) == {Outcome.STORED}
 
 
-def test_who_is_not_even_prepared_at_the_deadline_is_told_so(threads: ThreadPoolExecutor) -> None:
+def test_push_not_prepared_by_its_deadline_reports_the_timeout(threads: ThreadPoolExecutor) -> None:
     gate = Gate()
 
     def place(placement: str) -> ReplicaSet:
@@ -256,7 +256,7 @@ def test_a_small_push_that_is_much_work_delays_no_other(threads: ThreadPoolExecu
 
 
 def test_no_push_of_many_at_once_is_lost_or_left_waiting(threads: ThreadPoolExecutor) -> None:
-    """Ingesters that answer on a thread of their own, as the real ones do, and twenty who push without a pause."""
+    """Ingesters ack on their own thread, like real ones, while twenty clients push continuously."""
     limits = replace(DEFAULT_LIMITS, max_global_series_per_tenant=0)
     ingesters = ScriptedIngesters(lambda batch, instance: None)
     distributor = ingesters.distributor(limits_of=lambda tenant: limits)

@@ -1,4 +1,4 @@
-"""A write is the sender's fault only where a quorum of replicas says so; anything else is worth another try."""
+"""M A write is a client error only if a quorum of replicas rejects it; any other failure is retryable."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def test_three_replicas_in_every_order_of_their_answers(codes: Sequence[AckCode]
         assert statuses(push_with(codes, order)) == [expected], order
 
 
-def test_a_refusal_names_its_reason_and_what_to_change_and_a_failure_the_time_to_wait() -> None:
+def test_rejection_gives_reason_and_remedy_and_failure_gives_a_retry_delay() -> None:
     refused = push_with((OK, REFUSES, REFUSES), "abc")
     [item] = refused.items
     assert (item.outcome, item.reason) == (Outcome.REJECTED, Reason.OUT_OF_ORDER)
@@ -67,13 +67,13 @@ def test_a_refusal_names_its_reason_and_what_to_change_and_a_failure_the_time_to
     assert failed.retry_after_seconds == RETRY_AFTER_SECONDS
 
 
-def test_a_mixture_that_decides_nothing_is_explained_by_the_failure_not_by_the_refusal() -> None:
+def test_undecided_mix_of_acks_reports_the_failure_not_the_rejection() -> None:
     for order in permutations("abc"):
         [item] = push_with((REFUSES, FAILS, OK), order).items
         assert "log failed" in item.message, order
 
 
-def test_every_answer_that_blames_the_sender_has_a_reason_of_4xx() -> None:
+def test_every_client_error_ack_maps_to_a_4xx_reason() -> None:
     blaming = {code for code in AckCode if code.is_client_error}
     assert blaming == set(REASON_OF_CODE)
     assert all(400 <= http_status(reason) < 500 for reason in REASON_OF_CODE.values())
@@ -89,7 +89,7 @@ def test_one_failure_and_one_replica_that_left_make_no_quorum(absent: str) -> No
         ingesters.batcher.close()
 
 
-def test_a_series_that_is_refused_costs_the_others_nothing_and_is_told_of_in_any_order() -> None:
+def test_rejected_series_is_reported_in_any_ack_order_and_the_others_are_stored() -> None:
     """One key is stored by all, the other refused by all, their answers interleaved at random."""
 
     def answer(batch: Batch, instance: str) -> AckCode:
@@ -109,7 +109,7 @@ def test_a_series_that_is_refused_costs_the_others_nothing_and_is_told_of_in_any
         assert not result.items[1].profile_ids
 
 
-def test_a_series_that_has_no_replica_set_costs_the_others_nothing() -> None:
+def test_series_without_a_replica_set_does_not_affect_the_others() -> None:
     def place(placement: str) -> ReplicaSet | NoReplicaSet:
         return NoReplicaSet("too few live") if 'number="1"' in placement else ReplicaSet(tuple("abc"), 1)
 
@@ -121,7 +121,7 @@ def test_a_series_that_has_no_replica_set_costs_the_others_nothing() -> None:
     assert result.retry_after_seconds == RETRY_AFTER_SECONDS
 
 
-def test_of_a_profile_that_was_split_the_stored_part_is_named_and_the_refused_part_too() -> None:
+def test_split_profile_reports_its_stored_and_rejected_parts() -> None:
     def place(placement: str) -> ReplicaSet:
         return ReplicaSet(tuple("def") if 'route="/cart"' in placement else tuple("abc"), 1)
 

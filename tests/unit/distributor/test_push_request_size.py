@@ -78,7 +78,7 @@ def test_profiles_that_fill_the_bound_exactly_are_stored_and_one_byte_more_is_re
 
 
 @pytest.mark.parametrize("junk", [pytest.param(b"", id="all well"), pytest.param(b"\xff" * 200, id="one undecodable")])
-def test_what_counts_is_the_size_once_decompressed(ingester: OneIngester, junk: bytes) -> None:
+def test_size_limit_applies_to_the_decompressed_size(ingester: OneIngester, junk: bytes) -> None:
     profiles = (profile(1), profile(2), *([junk] if junk else []))
     total_bytes = sum(map(len, profiles))
     zipped = tuple(gzip.compress(raw) if raw is not junk else raw for raw in profiles)

@@ -1,4 +1,4 @@
-"""Rules of a push are judged before it is placed: what breaks one is answered with 400 and reaches no ingester."""
+"""M A push is validated before placement: an invalid push gets a 400 and reaches no ingester."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""The rate of a tenant over all distributors: what is taken never exceeds burst and rate by more than what may be
-borrowed ahead, and who is refused is told when to come again.
+"""M A tenant's rate limit across distributors: usage exceeds burst and rate by at most the tokens borrowed in advance.
+A rejected client gets a retry delay.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def limiter(lender: MemoryTokenBucketStore, clock: Clock) -> RateLimiter:
 
 
 def taken(limiter: RateLimiter, size: int, limits: Limits = LIMITS, pushes: int = 1000) -> int:
-    """Return how many pushes of a size are taken one after the other before one is refused."""
+    """Return how many consecutive pushes of a given size are accepted before the first rejection."""
     for number in range(pushes):
         if limiter.take("team-a", size, limits) is not None:
             return number
@@ -50,7 +50,7 @@ def test_the_burst_comes_at_once_and_then_the_rate(limiter: RateLimiter, clock: 
     assert taken(limiter, 100) == 50  # no more than a burst is saved up
 
 
-def test_who_is_refused_is_told_when_the_same_push_passes(limiter: RateLimiter, clock: Clock) -> None:
+def test_rejection_says_when_the_same_push_would_pass(limiter: RateLimiter, clock: Clock) -> None:
     taken(limiter, 1000)
     refusal = limiter.take("team-a", 2500, LIMITS)
     assert refusal is not None
@@ -64,7 +64,7 @@ def test_who_is_refused_is_told_when_the_same_push_passes(limiter: RateLimiter, 
     assert limiter.take("team-a", 2500, LIMITS) is None
 
 
-def test_what_is_larger_than_the_burst_is_told_that_it_can_never_pass(limiter: RateLimiter) -> None:
+def test_push_larger_than_the_burst_is_rejected_permanently(limiter: RateLimiter) -> None:
     refusal = limiter.take("team-a", BURST + 1, LIMITS)
     assert refusal is not None
     assert refusal.retry_after_seconds is None
@@ -78,18 +78,20 @@ def test_tenants_have_buckets_of_their_own(limiter: RateLimiter) -> None:
     assert limiter.take("team-b", BURST, LIMITS) is None
 
 
-def test_a_rate_of_zero_is_no_limit_and_asks_nobody(limiter: RateLimiter, lender: MemoryTokenBucketStore) -> None:
+def test_rate_of_zero_is_unlimited_and_skips_the_shared_bucket(
+    limiter: RateLimiter, lender: MemoryTokenBucketStore
+) -> None:
     assert taken(limiter, 10**9, replace(LIMITS, ingestion_rate_bytes_per_second=0), pushes=10) == 10
     assert lender.asked == 0
 
 
-def test_most_pushes_ask_nobody(limiter: RateLimiter, lender: MemoryTokenBucketStore) -> None:
+def test_most_pushes_skip_the_shared_bucket(limiter: RateLimiter, lender: MemoryTokenBucketStore) -> None:
     limits = replace(LIMITS, ingestion_rate_bytes_per_second=1 << 20, ingestion_burst_bytes=8 << 20)
     assert taken(limiter, 1000, limits, pushes=1000) == 1000
     assert lender.asked <= 10
 
 
-def test_a_refused_tenant_costs_no_further_question_until_its_push_could_pass(
+def test_rejected_tenant_causes_no_lookup_until_its_push_could_pass(
     limiter: RateLimiter, lender: MemoryTokenBucketStore, clock: Clock
 ) -> None:
     taken(limiter, 1000)
@@ -101,16 +103,14 @@ def test_a_refused_tenant_costs_no_further_question_until_its_push_could_pass(
     assert lender.asked == asked
 
 
-def test_a_lowered_rate_counts_at_once_for_what_is_borrowed(
-    limiter: RateLimiter, lender: MemoryTokenBucketStore
-) -> None:
+def test_lowered_rate_applies_at_once_to_borrowed_tokens(limiter: RateLimiter, lender: MemoryTokenBucketStore) -> None:
     high = replace(LIMITS, ingestion_rate_bytes_per_second=100_000, ingestion_burst_bytes=1_000_000)
     limiter.take("team-a", 1, high)  # borrows a tenth of a second: 10 000 bytes
     lender.levels["team-a"] = (0, lender.clock.seconds)
     assert taken(limiter, 10) <= RATE * LEASE_SECONDS / 10
 
 
-def test_a_push_that_was_larger_than_it_said_is_paid_for_by_the_next(limiter: RateLimiter, clock: Clock) -> None:
+def test_underestimated_push_is_charged_to_the_next_push(limiter: RateLimiter, clock: Clock) -> None:
     assert limiter.take("team-a", 100, LIMITS) is None
     limiter.charge("team-a", 4000, LIMITS)
     assert taken(limiter, 100) == 9
@@ -120,7 +120,7 @@ def test_a_push_that_was_larger_than_it_said_is_paid_for_by_the_next(limiter: Ra
     assert limiter.take("team-a", 100, LIMITS) is not None
 
 
-def test_while_the_lender_is_away_all_pass_and_it_is_asked_once_a_second(
+def test_unavailable_bucket_store_fails_open_and_is_retried_once_per_second(
     limiter: RateLimiter, lender: MemoryTokenBucketStore, clock: Clock
 ) -> None:
     lender.away = True
@@ -147,7 +147,7 @@ def test_accounts_are_bounded(limiter: RateLimiter) -> None:
         max_size=120,
     )
 )
-def test_whatever_is_sent_to_whom_and_when_the_bounds_hold(pushes: list[tuple[int, int, int]]) -> None:
+def test_rate_bounds_hold_for_any_sequence_of_pushes(pushes: list[tuple[int, int, int]]) -> None:
     clock = Clock()
     lender = MemoryTokenBucketStore(clock)
     limiters = [RateLimiter(lender, clock) for _ in range(4)]

@@ -1,4 +1,4 @@
-"""Rerouting: what is stored elsewhere leaves the queue, anything else stays in it, and nothing is lost on the way."""
+"""M Rerouting removes a message from the queue only after it is stored elsewhere, so nothing is lost."""
 
 from __future__ import annotations
 
@@ -103,7 +103,7 @@ def reroute(queues: MemoryQueues, ingesters: ScriptedIngesters, step: float = 0.
 
 
 def sent(ingesters: ScriptedIngesters) -> dict[str, list[tuple[str, uuid.UUID]]]:
-    """What each ingester was given: service and identity of every profile."""
+    """Return the service and identity of every profile that each ingester received."""
     found: dict[str, list[tuple[str, uuid.UUID]]] = {}
     for batch in ingesters.batches:
         for instance, names in batch.messages.items():
@@ -151,7 +151,7 @@ def sent(ingesters: ScriptedIngesters) -> dict[str, list[tuple[str, uuid.UUID]]]
         ),
     ],
 )
-def test_what_becomes_of_a_queue(
+def test_outcome_of_rerouting_a_queue(
     messages: list[Sequence[bytes | None] | None], codes: tuple[AckCode, ...], expected: QueueOutcome
 ) -> None:
     queues = MemoryQueues(*messages)
@@ -160,13 +160,13 @@ def test_what_becomes_of_a_queue(
     assert queues.reads == 0
 
 
-def test_silence_is_no_quorum() -> None:
+def test_missing_acks_are_not_a_quorum() -> None:
     queues = MemoryQueues([record(1)])
     done = reroute(queues, ScriptedIngesters(lambda batch, instance: None))
     assert (done.messages, done.left) == (0, 1)
 
 
-def test_the_groups_of_a_record_go_to_those_that_own_them_now_and_nowhere_else() -> None:
+def test_groups_of_a_record_go_only_to_their_current_owners() -> None:
     def place(placement: str) -> ReplicaSet:
         return ReplicaSet(("a", "b") if 'service_name="checkout"' in placement else ("b", "c"), 0)
 
@@ -179,20 +179,20 @@ def test_the_groups_of_a_record_go_to_those_that_own_them_now_and_nowhere_else()
     assert services == {"a": [*checkout], "b": [*checkout, *web], "c": [*web]}
 
 
-def test_owners_that_are_away_get_hints_but_never_the_one_whose_queue_it_is() -> None:
+def test_unavailable_owners_get_hints_except_the_owner_of_the_rerouted_queue() -> None:
     ingesters = ScriptedIngesters(STORING, lambda placement: ReplicaSet(("a", "b"), 0, ("c", "gone")))
     reroute(MemoryQueues([record(1)]), ingesters)
     assert [(set(batch.messages), set(batch.hints)) for batch in ingesters.batches] == [({"a", "b"}, {"c"})]
 
 
-def test_what_is_not_split_is_sent_on_byte_by_byte() -> None:
+def test_unsplit_record_is_forwarded_byte_for_byte() -> None:
     ingesters = ScriptedIngesters(STORING)
     original = record(1, ("checkout", "web"))
     reroute(MemoryQueues([original]), ingesters)
     assert [list(batch.payloads.values()) for batch in ingesters.batches] == [[original]]
 
 
-def test_without_a_replica_set_the_message_stays_and_the_sentence_says_why() -> None:
+def test_without_a_replica_set_the_message_stays_and_the_reason_is_reported() -> None:
     queues = MemoryQueues([record(1)])
     ingesters = ScriptedIngesters(STORING, lambda placement: NoReplicaSet("Too few live."))
     assert reroute(queues, ingesters) == QueueOutcome("gone", reads=2, left=1, why_left="Too few live.")
@@ -210,7 +210,7 @@ def test_a_round_ends_when_its_time_is_spent_and_the_next_one_goes_on() -> None:
 
 
 @pytest.mark.parametrize("fails_at", range(1, 12))
-def test_a_redis_that_goes_away_at_any_call_loses_no_message(fails_at: int) -> None:
+def test_redis_outage_at_any_call_loses_no_message(fails_at: int) -> None:
     numbers = range(1, 4)
     queues = MemoryQueues(*([record(number)] for number in numbers))
     queues.fails_at = fails_at
@@ -234,7 +234,7 @@ def test_purging_drops_everything_and_counts_it() -> None:
 
 
 class TestWhoseQueueIsDue:
-    def test_only_after_the_patience_and_only_if_never_seen_in_between(self) -> None:
+    def test_queue_is_orphaned_only_after_an_uninterrupted_grace_period(self) -> None:
         watch = AbsenceWatch(60)
         assert watch.due({"a", "b"}, {"b"}, 0) == []
         assert watch.due({"a", "b"}, {"b"}, 60) == []
@@ -255,7 +255,7 @@ class TestWhoseQueueIsDue:
         watch.due(set(), set(), 5)
         assert watch.due({"a"}, set(), 11) == []
 
-    def test_while_the_ring_cannot_be_read_nobody_is_known_to_be_absent(self) -> None:
+    def test_no_ingester_counts_as_absent_while_the_ring_is_unreadable(self) -> None:
         watch = AbsenceWatch(10)
         watch.due({"a"}, set(), 0)
         watch.forget()
@@ -263,7 +263,7 @@ class TestWhoseQueueIsDue:
         assert watch.due({"a"}, set(), 22) == ["a"]
 
 
-def test_metrics_are_stored_by_those_who_own_their_series_now() -> None:
+def test_metrics_are_rerouted_to_the_current_owners_of_their_series() -> None:
     ingesters = ScriptedIngesters(STORING)
     given = {"up;pod=a": [(1, 1.0)], "up;pod=b": [(1, 0.0), (2, 1.0)]}
     ingesters.place = lambda placement: ReplicaSet(("a", "b", "c"), 1, absent=("gone",))

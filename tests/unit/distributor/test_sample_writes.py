@@ -1,4 +1,4 @@
-"""A sender is told of exactly the floats and histograms that ingesters took."""
+"""M The client gets the exact numbers of floats and histograms that ingesters accepted."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_samples_that_are_too_old_are_counted_as_refused_and_the_others_as_store
     assert len(ingester.batches) <= 2 + 2 * 3, "a few rounds find the moment from which samples are taken"
 
 
-def test_histograms_outlive_a_kill_and_one_that_ends_its_series_is_the_float_that_says_so(ingester: OneStore) -> None:
+def test_histograms_survive_a_kill_and_a_stale_histogram_becomes_a_stale_marker(ingester: OneStore) -> None:
     end = Histogram(sum=float(STALE.view(np.float64)), count=7)
     sent = field(4, message(ONE, NOW_MS)) + field(4, message(end, NOW_MS + 1))
     result = push(ingester, series({"__name__": "up"}, [(NOW_MS, 1.0)]) + series({"__name__": "h"}, [], sent))

@@ -1,4 +1,4 @@
-"""Samples of metrics reach a quorum by the queues of profiles; what is wrong with some costs the others nothing."""
+"""M Metric samples reach a quorum through the same queues as profiles. Invalid samples do not affect valid ones."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def sent(ingesters: ScriptedIngesters) -> Spelled:
     return decoded_samples(merged(record.samples for record in records))
 
 
-def test_the_valid_part_is_stored_and_each_reason_told_once(ingesters: ScriptedIngesters) -> None:
+def test_valid_samples_are_stored_and_each_rejection_reason_is_reported_once(ingesters: ScriptedIngesters) -> None:
     bad = [
         series({"pod": "nameless"}, [(NOW_MS, 1.0), (NOW_MS + 1, 1.0)]),
         series({"__name__": "long", "pod": "p" * 3000}, [(NOW_MS, 1.0)]),
@@ -79,7 +79,7 @@ def test_a_time_that_no_block_could_hold_is_refused_whatever_the_limits_are(inge
     assert sent(ingesters) == {"up;pod=a": [(NOW_MS, 1.0)]}
 
 
-def test_what_a_metric_is_becomes_a_series_that_says_it(ingesters: ScriptedIngesters) -> None:
+def test_metric_metadata_is_stored_as_a_series(ingesters: ScriptedIngesters) -> None:
     metadata = field(3, b"\x08\x01" + field(2, b"up_total") + field(4, b"How often."))
     assert push(ingesters, metadata).ok
     [labels] = sent(ingesters)
@@ -87,7 +87,7 @@ def test_what_a_metric_is_becomes_a_series_that_says_it(ingesters: ScriptedInges
     assert push(ingesters, b"").ok, "a request may be empty"
 
 
-def test_what_a_metric_is_is_stored_once_in_some_minutes(ingesters: ScriptedIngesters) -> None:
+def test_metric_metadata_is_stored_once_per_interval(ingesters: ScriptedIngesters) -> None:
     samples = ingesters.distributor().samples
     request = Request2().add({"__name__": "up"}, [(NOW_MS, 1.0)], 2, "Is it up?").encoded()
     assert all(samples.push("team-a", request, "push-1", read_version_2).ok for _ in range(3))
@@ -97,7 +97,7 @@ def test_what_a_metric_is_is_stored_once_in_some_minutes(ingesters: ScriptedInge
     ]
 
 
-def test_exemplars_are_series_of_their_own_and_so_many_a_minute(ingesters: ScriptedIngesters) -> None:
+def test_exemplars_are_separate_series_and_limited_per_minute(ingesters: ScriptedIngesters) -> None:
     clock = [NOW_NS]
     samples = ingesters.distributor(now_ns=lambda: clock[0]).samples
 
@@ -116,7 +116,7 @@ def test_exemplars_are_series_of_their_own_and_so_many_a_minute(ingesters: Scrip
     assert pushed("up", "next") == 1
 
 
-def test_what_is_known_of_labels_holds_as_long_as_the_limits_and_within_a_bound(ingesters: ScriptedIngesters) -> None:
+def test_label_cache_is_bounded_and_invalidated_when_limits_change(ingesters: ScriptedIngesters) -> None:
     limits = [DEFAULT_LIMITS]
     samples = ingesters.distributor(limits_of=lambda tenant: limits[0]).samples
     long = series({"__name__": "up", "pod": "p" * 100}, [(NOW_MS, 1.0)])
@@ -136,7 +136,7 @@ def test_what_is_known_of_labels_holds_as_long_as_the_limits_and_within_a_bound(
     assert (asked.count(b"a"), len(asked)) == (2, 202)
 
 
-def test_a_series_is_asked_about_once_a_window_and_while_the_registry_is_away_each_time(
+def test_series_is_looked_up_once_per_window_and_every_time_while_the_registry_is_down(
     ingesters: ScriptedIngesters,
 ) -> None:
     clock = Clock()
@@ -175,7 +175,7 @@ def test_a_quorum_decides(ingesters: ScriptedIngesters, codes: tuple[AckCode, ..
     assert push(ingesters, GOOD).items[-1].reason is reason
 
 
-def test_a_series_is_placed_by_tenant_and_labels_whatever_else_comes(ingesters: ScriptedIngesters) -> None:
+def test_series_placement_depends_only_on_tenant_and_labels(ingesters: ScriptedIngesters) -> None:
     placed: list[str] = []
 
     def place(placement: str) -> ReplicaSet | NoReplicaSet:
@@ -192,7 +192,7 @@ def test_a_series_is_placed_by_tenant_and_labels_whatever_else_comes(ingesters: 
 
 
 class FirstComes:
-    """Listens to whom it heard first."""
+    """Elects the first replica that it sees."""
 
     def __init__(self) -> None:
         self.elected: dict[tuple[str, str], Replica] = {}
@@ -201,7 +201,7 @@ class FirstComes:
         return [one for one in replicas if self.elected.setdefault((tenant, one.cluster), one) == one]
 
 
-def test_of_replicas_that_scrape_the_same_one_is_stored(ingesters: ScriptedIngesters) -> None:
+def test_only_one_ha_replica_is_stored(ingesters: ScriptedIngesters) -> None:
     distributor = ingesters.distributor(elections=FirstComes()).samples
 
     def scraped(value: float, **labels: str) -> bytes:
@@ -220,7 +220,7 @@ def test_of_replicas_that_scrape_the_same_one_is_stored(ingesters: ScriptedInges
     }
 
 
-def test_profiles_and_metrics_travel_in_payloads_of_their_own(ingesters: ScriptedIngesters) -> None:
+def test_profiles_and_metrics_are_sent_in_separate_payloads(ingesters: ScriptedIngesters) -> None:
     wait = PushWait(2)
     record = encode_samples("team-a", named({"up": [(1, 1.0)]}))
     assert ingesters.batcher.submit([Write(b"PWRP...", THREE, wait), Write(record, THREE, wait)])

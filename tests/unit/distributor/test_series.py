@@ -1,4 +1,6 @@
-"""The series of a tenant: counted once each before anything is stored; known ones go on, those beyond are refused."""
+"""M The series limit is checked before storing: existing series are accepted, new series over the limit are
+rejected.
+"""
 
 from __future__ import annotations
 
@@ -50,7 +52,7 @@ def tenant() -> Iterator[Tenant]:
     made.ingesters.batcher.close()
 
 
-def test_new_series_are_refused_at_the_limit_and_known_ones_go_on(tenant: Tenant) -> None:
+def test_at_the_limit_new_series_are_rejected_and_existing_ones_accepted(tenant: Tenant) -> None:
     assert [tenant.outcome(number) for number in range(4)] == [Outcome.STORED] * 3 + [Outcome.REJECTED]
     assert [tenant.outcome(number) for number in range(4)] == [Outcome.STORED] * 3 + [Outcome.REJECTED]
     assert tenant.registry.active("team-a") == 3
@@ -65,19 +67,19 @@ def test_the_refusal_names_the_limit_the_number_and_the_series(tenant: Tenant) -
         assert words in item.message
 
 
-def test_what_was_seen_by_one_distributor_is_known_through_the_others(tenant: Tenant) -> None:
+def test_series_seen_by_one_distributor_is_known_to_the_others(tenant: Tenant) -> None:
     assert [tenant.outcome(number, through=number % 2) for number in range(3)] == [Outcome.STORED] * 3
     assert [tenant.outcome(number, through=1 - number % 2) for number in range(3)] == [Outcome.STORED] * 3
     assert tenant.outcome(3, through=1) is Outcome.REJECTED
 
 
-def test_a_known_series_asks_nobody(tenant: Tenant) -> None:
+def test_known_series_needs_no_registry_lookup(tenant: Tenant) -> None:
     for _ in range(5):
         tenant.push(one_series(0))
     assert tenant.registry.asked == [1]
 
 
-def test_every_series_is_asked_about_once_more_when_a_window_ends(tenant: Tenant) -> None:
+def test_every_series_is_looked_up_again_when_a_window_ends(tenant: Tenant) -> None:
     for _ in range(3):
         tenant.push(one_series(0))
         tenant.push(one_series(1))
@@ -85,7 +87,7 @@ def test_every_series_is_asked_about_once_more_when_a_window_ends(tenant: Tenant
     assert tenant.registry.asked == [1, 1] * 3
 
 
-def test_a_series_that_falls_silent_makes_room_after_two_windows(tenant: Tenant) -> None:
+def test_idle_series_frees_its_slot_after_two_windows(tenant: Tenant) -> None:
     for number in range(3):
         tenant.push(one_series(number))
     tenant.clock.seconds += WINDOW_SECONDS
@@ -115,7 +117,7 @@ def test_each_sample_type_is_a_series(tenant: Tenant) -> None:
     assert tenant.outcome(0) is Outcome.STORED
 
 
-def test_of_a_profile_whose_samples_make_series_those_that_fit_are_stored(tenant: Tenant) -> None:
+def test_series_of_a_split_profile_are_stored_up_to_the_limit(tenant: Tenant) -> None:
     samples = [Sample((("f", "a", 1),), (1,), (("route", f"/{number}"),)) for number in range(5)]
     labels = (("__name__", "cpu"), ("service_name", "web"))
     (item,) = tenant.push(
@@ -129,13 +131,13 @@ def test_of_a_profile_whose_samples_make_series_those_that_fit_are_stored(tenant
     assert len(groups) == len({group.labels for group in groups}) == 3
 
 
-def test_one_refused_series_costs_the_others_of_a_request_nothing(tenant: Tenant) -> None:
+def test_one_rejected_series_does_not_affect_the_rest_of_the_request(tenant: Tenant) -> None:
     outcomes = [item.outcome for item in tenant.push(*[one_series(number) for number in range(5)])]
     assert outcomes == [Outcome.STORED] * 3 + [Outcome.REJECTED] * 2
     assert tenant.registry.asked == [5]
 
 
-def test_while_the_registry_is_away_all_pass_and_are_asked_about_later(tenant: Tenant) -> None:
+def test_unavailable_registry_fails_open_and_series_are_looked_up_later(tenant: Tenant) -> None:
     tenant.registry.away = True
     assert [tenant.outcome(number) for number in range(9)] == [Outcome.STORED] * 9
     tenant.registry.away = False
@@ -145,14 +147,14 @@ def test_while_the_registry_is_away_all_pass_and_are_asked_about_later(tenant: T
     assert [tenant.outcome(number) for number in range(4)] == [Outcome.STORED] * 3 + [Outcome.REJECTED]
 
 
-def test_without_a_limit_nobody_is_asked() -> None:
+def test_registry_is_not_used_without_a_limit() -> None:
     tenant = Tenant(limit=0)
     assert [tenant.outcome(number) for number in range(9)] == [Outcome.STORED] * 9
     assert tenant.registry.asked == []
     tenant.ingesters.batcher.close()
 
 
-def test_an_answer_of_a_window_that_has_ended_is_not_remembered(tenant: Tenant) -> None:
+def test_lookup_result_from_an_ended_window_is_not_cached(tenant: Tenant) -> None:
     """Two pushes at the end of a window: the answer of the later one comes first."""
     tenant.push(one_series(0))
     tenant.clock.seconds += WINDOW_SECONDS
@@ -163,7 +165,7 @@ def test_an_answer_of_a_window_that_has_ended_is_not_remembered(tenant: Tenant) 
     assert not any(123 in known for known in limiter._known.values())
 
 
-def test_what_is_remembered_is_bounded(tenant: Tenant, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cache_of_known_series_is_bounded(tenant: Tenant, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "MAX_CACHED", 10)
     tenant.limits = replace(tenant.limits, max_global_series_per_tenant=1000)
     for number in range(25):

@@ -1,4 +1,4 @@
-"""What is kept of a series belongs to one tenant and one version of its limits."""
+"""M A series cache entry belongs to one tenant and one version of the tenant's limits."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from ingest.profiles.reasons import Rejection
 from tests.support.profiles.pprof_model import SERIES
 
 
-def test_a_series_is_worked_out_once_and_again_when_limits_change() -> None:
+def test_series_is_computed_once_and_again_when_limits_change() -> None:
     memory = SeriesCache()
     first = memory.series("alice", SERIES, DEFAULT_LIMITS)
     assert memory.series("alice", tuple(pair for pair in SERIES), DEFAULT_LIMITS) is first
@@ -20,7 +20,7 @@ def test_a_series_is_worked_out_once_and_again_when_limits_change() -> None:
     assert isinstance(memory.series("alice", SERIES, strict).labels, Rejection)
 
 
-def test_no_more_than_a_bound_are_kept(monkeypatch) -> None:
+def test_series_cache_is_bounded(monkeypatch) -> None:
     monkeypatch.setattr(push, "MAX_SERIES", 3)
     memory = SeriesCache()
     for number in range(10):

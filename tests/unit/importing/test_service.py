@@ -166,7 +166,7 @@ def amend(block: Path, **fields: object) -> None:
 
 
 @needs_promtool
-def test_labels_of_thanos_and_of_the_operator_are_added_but_not_those_of_mimir(target: Target, block: Path) -> None:
+def test_thanos_and_operator_labels_are_added_but_mimir_labels_are_not(target: Target, block: Path) -> None:
     amend(block, thanos={"labels": {"__org_id__": "team", "zone": "a", "replica": "0"}})
     (block / "tombstones").unlink()
     target.labels = (("cluster", "eu"), ("job", "other"), ("replica", ""))
@@ -189,7 +189,7 @@ def mark_in_bucket(block: Path) -> None:
         (lambda block: amend(block, thanos={"downsample": {"resolution": 300_000}}), "downsampled"),
     ],
 )
-def test_blocks_that_are_passed_over_are_named(block: Path, change, said: str) -> None:
+def test_skipped_blocks_are_named(block: Path, change, said: str) -> None:
     change(block)
     result = found(block.parent)
     assert (result.sources, result.faults) == ([], [])
@@ -197,7 +197,7 @@ def test_blocks_that_are_passed_over_are_named(block: Path, change, said: str) -
 
 
 @needs_promtool
-def test_a_folder_says_what_it_has_besides_blocks(block: Path) -> None:
+def test_folder_entries_that_are_not_blocks_are_reported(block: Path) -> None:
     (block.parent / "wal").mkdir()
     (block.parent / f"{ULID()}.tmp-for-creation").mkdir()
     (block.parent / str(ULID())).mkdir()
@@ -235,7 +235,7 @@ def test_text_has_escapes_exemplars_quoted_names_and_any_order(target: Target) -
         (b"\x1f\x8b\x08", "line 1: not UTF-8 text"),
     ],
 )
-def test_what_is_wrong_in_a_text_is_named_with_its_line(target: Target, content: bytes, said: str) -> None:
+def test_text_error_names_its_line(target: Target, content: bytes, said: str) -> None:
     (target.folder / "given.txt").write_bytes(content)
     with pytest.raises(UnreadableSourceError, match=said):
         target.run(target.folder / "given.txt")
@@ -263,7 +263,7 @@ def test_many_runs_become_a_block_for_each_day_and_hours_for_a_part_of_one(targe
     assert [path.name for path in sorted(target.folder.iterdir())] == ["bucket", "given.txt"]
 
 
-def test_a_receipt_holds_for_the_same_content_labels_and_retention(target: Target) -> None:
+def test_receipt_is_valid_for_the_same_content_labels_and_retention(target: Target) -> None:
     receipt = target.text(f"a 1 {NOW}")
     copy = Path(shutil.copy(target.folder / "given.txt", target.folder / "copy.txt"))
     [source] = found(copy).sources

@@ -1,4 +1,4 @@
-"""What a process keeps of pushes until it is written down: a row for each cause, bounded."""
+"""M A process buffers push outcomes until they are flushed: one row per cause, in bounded memory."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def only(**fields: Any) -> Cause:
         ),
     ],
 )
-def test_the_verdict_on_what_was_taken(
+def test_verdict_of_an_accepted_push(
     outcome: Outcome, dropped: dict[str, int], verdict: PushStatus, reason: Reason | None, is_trouble: bool
 ) -> None:
     cause = only(outcome=outcome, dropped=dropped)
@@ -70,7 +70,7 @@ def test_the_verdict_on_what_was_taken(
 @pytest.mark.parametrize(
     ("outcome", "verdict"), [(Outcome.REJECTED, PushStatus.REJECTED), (Outcome.FAILED, PushStatus.FAILED)]
 )
-def test_the_verdict_on_what_was_not(outcome: Outcome, verdict: PushStatus) -> None:
+def test_verdict_of_a_rejected_push(outcome: Outcome, verdict: PushStatus) -> None:
     cause = only(outcome=outcome, reason=Reason.SAMPLES_LIMIT, message="too many")
     assert (cause.verdict, cause.reason, cause.is_trouble) == (verdict, Reason.SAMPLES_LIMIT, True)
 
@@ -81,12 +81,12 @@ def test_a_refusal_through_no_fault_of_the_sender_is_a_failure(reason: Reason | 
     assert (cause.verdict, cause.reason) == (PushStatus.FAILED, reason or Reason.UNKNOWN)
 
 
-def test_an_odd_profile_is_accepted_and_looked_at() -> None:
+def test_unusual_profile_is_accepted_and_flagged() -> None:
     cause = only(outcome=Outcome.STORED, suspects=(Suspect.NO_SYMBOLS,))
     assert (cause.verdict, cause.suspects, cause.is_trouble) == (PushStatus.ACCEPTED, (Suspect.NO_SYMBOLS,), True)
 
 
-def test_pushes_that_fared_alike_are_one_row_that_tells_of_the_last() -> None:
+def test_pushes_with_the_same_outcome_share_a_row_that_describes_the_latest() -> None:
     items = [ItemResult(0, number, Outcome.STORED, samples=number) for number in range(3)]
     ((cause, tally),) = noted(*items).items()
     assert (cause.tenant, cause.endpoint, cause.user_agent, cause.labels) == ("team-a", "push", "agent/1.0", LABELS)
@@ -122,14 +122,14 @@ def test_a_request_that_was_refused_whole_is_one_row_of_its_first_series() -> No
     }
 
 
-def test_what_is_taken_is_gone() -> None:
+def test_taking_rows_empties_the_buffer() -> None:
     buffer = InboxBuffer(lambda: 1)
     buffer.note_unread("a", "push", "", 0, Rejection(Reason.BAD_GZIP, ""))
     assert len(buffer.take()[0]) == 1
     assert buffer.take() == ({}, 0)
 
 
-def test_what_does_not_fit_is_counted_and_rows_that_wait_go_on_counting() -> None:
+def test_overflow_is_counted_and_buffered_rows_keep_counting() -> None:
     buffer = InboxBuffer(lambda: 1, max_waiting=2)
     for tenant in ("a", "b", "c", "a", "d"):
         buffer.note_unread(tenant, "push", "", 0, Rejection(Reason.BAD_GZIP, ""))
@@ -137,7 +137,7 @@ def test_what_does_not_fit_is_counted_and_rows_that_wait_go_on_counting() -> Non
     assert ({cause.tenant: tally.count for cause, tally in taken.items()}, lost) == ({"a": 2, "b": 1}, 2)
 
 
-def test_without_room_nothing_is_noted_nor_lost() -> None:
+def test_zero_capacity_records_nothing_and_reports_no_loss() -> None:
     buffer = InboxBuffer(lambda: 1, max_waiting=0)
     buffer.note_unread("a", "push", "", 0, Rejection(Reason.BAD_GZIP, ""))
     buffer.note("a", "push", "", 0, SERIES, PushResult("id", (ItemResult(0, 0, Outcome.STORED),)))
@@ -151,7 +151,7 @@ def test_the_names_of_many_profiles_are_not_kept() -> None:
 
 
 @given(st.lists(st.tuples(st.text(max_size=300), st.text(max_size=3000)), max_size=60))
-def test_what_is_kept_of_labels_is_bounded_and_names_the_source(pairs: list[tuple[str, str]]) -> None:
+def test_buffered_labels_are_bounded_and_identify_the_source(pairs: list[tuple[str, str]]) -> None:
     labels = (*pairs, *LABELS)
     ((cause, _),) = noted(ItemResult(0, 0, Outcome.STORED), series=[RawSeries(labels, (b"",))]).items()
     assert len(cause.labels) <= MAX_LABELS

@@ -1,4 +1,4 @@
-"""What is kept of a row, and what it tells people."""
+"""M The stored form of an inbox row and its user-facing messages."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def document(cause: Cause = GOOD, latest: LatestPush = LATEST) -> dict[str, Any]
     return found
 
 
-def test_a_document_holds_what_is_known_of_the_last_push() -> None:
+def test_document_describes_the_last_push() -> None:
     item = ItemResult(
         0, 0, Outcome.STORED, samples=7, series_count=2, raw_bytes=1234, time_ns=2_000_000_000,
         language=Language.GO, dropped={"zero_samples": 3},
@@ -86,7 +86,7 @@ def test_a_document_holds_what_is_known_of_the_last_push() -> None:
         ),
     ],
 )
-def test_who_sent_it(labels: tuple[tuple[str, str], ...], user_agent: str, client: str, version: str) -> None:
+def test_sender_is_identified(labels: tuple[tuple[str, str], ...], user_agent: str, client: str, version: str) -> None:
     found = document(GOOD._replace(labels=labels, user_agent=user_agent))
     assert (found["client"], found["version"]) == (client, version)
 
@@ -117,7 +117,7 @@ def test_every_limit_is_named_as_it_is_set() -> None:
     assert {name for name in LIMIT_OF.values() if name not in BY_COLUMN} == set()
 
 
-def test_every_oddity_and_every_loss_has_a_sentence() -> None:
+def test_every_anomaly_and_every_loss_has_a_message() -> None:
     assert set(Suspect) <= set(WORDS)
     assert all(sentence.endswith(".") for sentence in WORDS.values())
 
@@ -152,13 +152,13 @@ def test_every_oddity_and_every_loss_has_a_sentence() -> None:
         ),
     ],
 )
-def test_what_people_are_told(cause: Cause, item: ItemResult, begins: list[str]) -> None:
+def test_user_facing_messages(cause: Cause, item: ItemResult, begins: list[str]) -> None:
     words = words_of(document(cause, LatestPush(1, 0, item)))
     assert len(words) == len(begins)
     assert all(said.startswith(beginning) for said, beginning in zip(words, begins, strict=True))
 
 
-def test_a_row_has_a_name_of_its_cause_whatever_the_order_of_labels() -> None:
+def test_row_name_depends_on_the_cause_and_not_on_label_order() -> None:
     assert row_key(GOOD) == row_key(GOOD._replace(labels=LABELS[::-1]))
     assert row_key(GOOD) != row_key(GOOD._replace(labels=LABELS[:1]))
     assert row_key(GOOD) != row_key(GOOD._replace(verdict=PushStatus.FAILED))
@@ -172,7 +172,7 @@ TEXTS = st.text(st.characters(codec=None), max_size=100)
     st.text(st.characters(codec=None), max_size=120),
     st.text(st.characters(codec=None), max_size=5000),
 )
-def test_a_document_is_bounded_and_read_back_whatever_senders_choose(
+def test_document_is_bounded_and_round_trips_for_any_sender_input(
     labels: list[tuple[str, str]], user_agent: str, message: str
 ) -> None:
     cause = GOOD._replace(labels=tuple(labels), user_agent=user_agent, verdict=PushStatus.REJECTED)
@@ -187,5 +187,5 @@ def test_a_document_is_bounded_and_read_back_whatever_senders_choose(
 
 
 @pytest.mark.parametrize("data", [b"", b"{", b"[]", b"7", b'{"v": 2}', b'{"verdict": "accepted"}', b"\xff"])
-def test_a_document_that_is_none_is_no_row(data: bytes) -> None:
+def test_invalid_document_gives_no_row(data: bytes) -> None:
     assert decode_document(data) is None

@@ -1,4 +1,4 @@
-"""What is known of an agent whose pushes were accepted is said, and no more than that."""
+"""M Findings about an agent whose pushes were accepted state only known facts."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_rows_of_one_agent_are_one_sender() -> None:
         (12, 10, False, []),  # another version went on
     ],
 )
-def test_silence_is_told_after_regular_pushes(
+def test_silence_after_regular_pushes_is_reported(
     silent_minutes: int, period_seconds: int, is_latest: bool, expected: list[Topic]
 ) -> None:
     last_ms = NOW_MS - silent_minutes * MINUTE_MS
@@ -59,7 +59,7 @@ def test_silence_is_told_after_regular_pushes(
     assert topics(sender, is_latest=is_latest) == expected
 
 
-def test_an_agent_that_sees_no_forks_is_told_of_when_only_the_start_was_sent() -> None:
+def test_agent_that_misses_forks_is_reported_when_only_startup_was_sent() -> None:
     last_ms = NOW_MS - 3 * MINUTE_MS
     (sender,) = senders_of([row(count=2, first_ms=last_ms - 10_000, at_ms=last_ms)])
     (note,) = notes_on(sender, None, True, NOW_MS)
@@ -70,7 +70,7 @@ def test_an_agent_that_sees_no_forks_is_told_of_when_only_the_start_was_sent() -
     assert topics(other) == []
 
 
-def test_of_a_program_without_work_it_is_told_what_it_did() -> None:
+def test_idle_program_is_reported_with_its_activity() -> None:
     (sender,) = senders_of([row(first_ms=NOW_MS - 30 * MINUTE_MS)])
     quiet = Work(1.5e9)
     (note,) = notes_on(sender, quiet, True, NOW_MS)
@@ -86,7 +86,7 @@ def test_of_a_program_without_work_it_is_told_what_it_did() -> None:
     assert topics(young, quiet) == []
 
 
-def test_a_service_without_releases_is_told_the_line_that_names_them() -> None:
+def test_service_without_releases_gets_the_line_that_configures_them() -> None:
     (sender,) = senders_of([row()])
     (note,) = notes_on(sender, Work(1e12, missing_label="release"), True, NOW_MS)
 
@@ -108,7 +108,7 @@ def test_findings_are_sorted_by_weight_and_name_all_senders_of_the_same_advice()
     assert (labels.topic, [sender.service_name for sender, _ in labels.told]) == (Topic.LABELS, ["a", "b", "c"])
 
 
-def test_an_agent_that_only_sends_empty_profiles_is_told_of() -> None:
+def test_agent_that_sends_only_empty_profiles_is_reported() -> None:
     (sender,) = senders_of([row(count=10, verdict="empty")])
     assert topics(sender) == [Topic.EMPTY]
     (sender,) = senders_of([row(count=10, verdict="empty"), row()])
@@ -123,6 +123,6 @@ def test_faults_belong_to_versions_of_an_agent_and_its_language() -> None:
     assert faults_of(PYTHON, "0.6.1", "24.18.0") == []
 
 
-def test_functions_that_wait_are_known_without_what_they_belong_to() -> None:
+def test_waiting_functions_are_recognised_without_their_qualifier() -> None:
     assert all(map(waits, ["EpollSelector.select", "(idle)", "java.lang.Thread.sleep", "std::thread::park", "wait"]))
     assert not any(map(waits, ["select_products", "Order.waiting", ""]))

@@ -1,4 +1,4 @@
-"""The decision on a profile's time: the table of the rule, and what it promises over any sequence."""
+"""M Admission by timestamp: a table of cases, and invariants over any sequence of profiles."""
 
 from __future__ import annotations
 
@@ -58,11 +58,11 @@ OPEN = TenantTimes(1000)
         (-10, TenantTimes(5, 5), 2**60, LATE),
     ],
 )
-def test_the_rule(time_ns: int, seen: TenantTimes | None, window_ns: int, expected: Admission) -> None:
+def test_admission_decision_table(time_ns: int, seen: TenantTimes | None, window_ns: int, expected: Admission) -> None:
     assert admit(time_ns, seen, HALF, window_ns) is expected
 
 
-def test_one_time_in_the_future_narrows_what_may_still_come() -> None:
+def test_future_timestamp_narrows_the_accepted_range() -> None:
     seen = after_append(TenantTimes(1000), 5000)
     assert admit(1001, TenantTimes(1000), HALF, 100) is IN_ORDER
     assert admit(1001, seen, HALF, 100) is TOO_OLD
@@ -89,7 +89,7 @@ def test_times_are_learnt_from_heads_and_blocks(
 def test_in_order_heads_follow_each_other_and_nothing_within_the_window_is_refused(
     events: list[int | None], half_range_ns: int, window_ns: int
 ) -> None:
-    """Whatever comes and whenever the head is sealed, which ``None`` stands for."""
+    """For any sequence of profiles and seals; ``None`` stands for a seal."""
     seen: TenantTimes | None = None
     heads: list[list[int]] = [[]]
     taken: list[int] = []

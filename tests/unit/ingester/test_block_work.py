@@ -1,4 +1,4 @@
-"""Many small blocks are worked on at once, large ones alone, and an error or the end of the time leaves the rest."""
+"""M Small blocks are processed concurrently and large blocks alone. An error or the deadline skips the rest."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def test_each_large_block_is_a_batch_of_its_own_and_comes_first() -> None:
     assert cut == [[large[0]], [large[1]], small[:BATCH_BLOCKS], small[BATCH_BLOCKS:]]
 
 
-def test_small_blocks_are_under_way_at_once(each: BlockThreadPool) -> None:
+def test_small_blocks_are_processed_concurrently(each: BlockThreadPool) -> None:
     together = threading.Barrier(THREADS, timeout=60)
     each(lambda _: together.wait() and None, range(3 * THREADS))
     assert not together.broken
@@ -65,7 +65,7 @@ def test_the_first_error_reaches_the_caller_and_nothing_begins_after_it(each: Bl
     assert len(begun) <= THREADS
 
 
-def test_what_has_not_begun_in_time_is_left(each: BlockThreadPool, clock: Clock) -> None:
+def test_work_not_started_by_the_deadline_is_skipped(each: BlockThreadPool, clock: Clock) -> None:
     done: list[int] = []
 
     def take_long(number: int) -> None:

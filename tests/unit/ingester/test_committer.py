@@ -1,4 +1,4 @@
-"""An answer is given once the log is on the disk, and not before; what comes together shares a flush."""
+"""M An ack is sent only after the WAL is on disk. Concurrent messages share a flush."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class SlowDisk(FaultyFiles):
 
 
 class Log:
-    """Keeps what it was given."""
+    """Records what is written to it."""
 
     def __init__(self) -> None:
         self.commits: list[list[bytes]] = []
@@ -53,7 +53,7 @@ def message(number: int) -> WriteMessage:
     return WriteMessage(f"batch{number}", f"asker{number}", {f"payload{number}": str(number).encode()})
 
 
-def test_while_the_flush_is_under_way_nobody_is_answered_and_nothing_else_is_written(tmp_path: Path) -> None:
+def test_no_ack_is_sent_and_nothing_is_written_during_a_flush(tmp_path: Path) -> None:
     ingesters, disk = Ingesters(tmp_path / "ingester"), SlowDisk()
     ingesters.files = disk
     committer = Committer("a", ingesters.open(), lambda codes: None, lambda error: None)
@@ -79,9 +79,7 @@ def test_while_the_flush_is_under_way_nobody_is_answered_and_nothing_else_is_wri
     assert held(ingesters.open()) == once(1), "what was answered is found by the next start"
 
 
-def test_messages_that_come_together_share_a_flush_and_each_asker_gets_its_own_answer(
-    committer: Committer, log: Log
-) -> None:
+def test_concurrent_messages_share_a_flush_and_each_gets_its_own_ack(committer: Committer, log: Log) -> None:
     answers: list[AddressedAck] = committer.commit([message(1), message(2)])
     assert log.commits == [[b"1", b"2"]]
     assert answers == [(f"asker{one}", Ack(f"batch{one}", "a", {f"payload{one}": STORED})) for one in (1, 2)]
@@ -100,7 +98,7 @@ def test_a_message_after_the_drain_is_refused_and_not_stored(committer: Committe
     assert ack.codes == {"payload0": bytes([AckCode.NOT_SERVING])}
 
 
-def test_an_error_that_nobody_foresaw_is_handed_to_whoever_ends_the_process() -> None:
+def test_unexpected_error_reaches_the_fatal_error_handler() -> None:
     class Broken(Log):
         def commit(self, payloads: Sequence[bytes]) -> list[bytes]:
             raise RuntimeError("unforeseen")

@@ -1,4 +1,4 @@
-"""The lock on a data directory, between real processes: one holder at a time, and the dead hold nothing."""
+"""M The data directory lock between real processes: one holder at a time, released when the holder dies."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def test_a_second_process_is_refused_by_path_and_holder_until_the_first_is_kille
     lock.release()
 
 
-def test_an_orderly_end_lets_go_and_an_old_longer_number_leaves_no_digits(tmp_path: Path) -> None:
+def test_clean_exit_releases_the_lock_and_a_longer_old_pid_is_fully_overwritten(tmp_path: Path) -> None:
     (tmp_path / "lock").write_text("12345678901234567890\n")
     first, second = DirectoryLock(tmp_path), DirectoryLock(tmp_path)
     first.acquire()

@@ -1,4 +1,4 @@
-"""Local retention: what is uploaded goes after its time, or before it when the disk is short; what is not stays."""
+"""M Uploaded blocks are evicted after local retention, or earlier when disk space is low. Other blocks stay."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.support.storage.stores import MIB, TENANT, Ingesters, held, once, pay
 
 
 class Disk:
-    """Frees so much for each block that is deleted."""
+    """Frees a fixed amount for each deleted block."""
 
     def __init__(self, free: int, freed_by_each: int) -> None:
         self.free = free
@@ -45,7 +45,7 @@ class Disk:
         (0, 50, 0, []),
     ],
 )
-def test_the_oldest_go_one_at_a_time_until_there_is_room_or_it_does_not_help(
+def test_oldest_blocks_are_evicted_one_at_a_time_while_that_frees_needed_space(
     free: int, freed_by_each: int, wanted: int, deleted: Sequence[str]
 ) -> None:
     disk = Disk(free, freed_by_each)
@@ -70,7 +70,7 @@ def three_blocks(store: IngesterStore) -> list[Path]:
     return [block.directory for block in store.blocks.to_upload()]
 
 
-def test_only_a_block_that_is_uploaded_and_expired_is_let_go(ingesters: Ingesters) -> None:
+def test_only_uploaded_and_expired_blocks_are_evicted(ingesters: Ingesters) -> None:
     store = ingesters.open()
     expired, fresh, not_uploaded = three_blocks(store)
     for path, uploaded_at in ((expired, 1000.0), (fresh, 2000.0)):
@@ -96,7 +96,7 @@ class Shrinking(FaultyFiles):
         return self._say(len(list(self._blocks.glob("*/*/meta.json"))))
 
 
-def test_on_a_disk_that_is_short_uploaded_blocks_go_before_their_time_and_others_never(ingesters: Ingesters) -> None:
+def test_low_disk_space_evicts_only_uploaded_blocks_early(ingesters: Ingesters) -> None:
     ingesters.files = Shrinking(ingesters.directory / "blocks", lambda blocks: (100 + 80 * (3 - blocks)) * MIB)
     store = ingesters.open()
     first, second, third = three_blocks(store)

@@ -12,7 +12,7 @@ from ingest.storage.head.head import Head
 from tests.support.storage.stores import Ingesters, payload
 
 
-def test_a_commit_measures_the_heads_it_added_to_and_a_status_none(
+def test_commit_measures_only_the_heads_it_changed_and_status_measures_none(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     store = Ingesters(tmp_path).open()
@@ -53,7 +53,7 @@ def heads_of(tmp_path: Path, profiles: dict[str, int]) -> list[Head]:
     return [head for log in store._head_logs.values() for head in log.open_heads()]
 
 
-def test_the_largest_go_first_until_there_is_room_for_an_eighth_of_the_bound(tmp_path: Path) -> None:
+def test_largest_heads_are_sealed_until_an_eighth_of_the_limit_is_free(tmp_path: Path) -> None:
     heads = {head.tenant: head for head in heads_of(tmp_path, {"small": 1, "large": 1000, "middle": 100})}
     sizes = HeadSizes()
     others = heads["small"].memory_bytes + heads["middle"].memory_bytes

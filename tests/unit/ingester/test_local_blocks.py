@@ -1,4 +1,6 @@
-"""Files without an owner are removed at start when they are ours and left alone otherwise; damage is kept, bounded."""
+"""M At startup, the ingester's own leftover files are removed and foreign files are ignored. Damaged blocks are
+quarantined, up to a limit.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +53,7 @@ def test_half_written_and_half_deleted_things_are_removed(ingesters: Ingesters) 
 
 
 @pytest.mark.parametrize("name", ["lost+found", ".snapshot", "Volume Information"])
-def test_what_others_put_on_the_disk_is_ignored(ingesters: Ingesters, name: str) -> None:
+def test_foreign_files_are_ignored(ingesters: Ingesters, name: str) -> None:
     (block,) = with_blocks(ingesters, 1)
     strange = [ingesters.directory / "blocks" / name, block.parent / name, ingesters.directory / "wal" / name]
     for folder in strange:
@@ -66,7 +68,7 @@ def damage(block: Path) -> None:
     profiles.write_bytes(profiles.read_bytes()[:-1])
 
 
-def test_damaged_blocks_are_set_aside_counted_and_said_once(ingesters: Ingesters) -> None:
+def test_damaged_blocks_are_quarantined_counted_and_logged_once(ingesters: Ingesters) -> None:
     first, second = with_blocks(ingesters, 2)
     damage(first)
     store = ingesters.open()
@@ -133,7 +135,9 @@ def test_memory_of_reads_is_bounded_over_all_tenants_and_a_read_counts_only_its_
 
 
 @pytest.mark.parametrize("log", ["wal", "wbl"])
-def test_damage_to_either_log_is_kept_reported_and_costs_only_what_it_covers(ingesters: Ingesters, log: str) -> None:
+def test_damage_to_either_wal_is_preserved_and_reported_and_loses_only_the_damaged_records(
+    ingesters: Ingesters, log: str
+) -> None:
     ingesters.config = {"head_max_age_ns": 10}
     store = ingesters.open()
     for time_ns in (1000, 1001, 500, 501):

@@ -26,7 +26,7 @@ def test_the_growth_is_divided_by_the_time_it_took(notes: list[tuple[float, int]
 
 
 @given(st.lists(st.tuples(st.integers(1, 50), st.integers(0, 1000)), min_size=1, max_size=60))
-def test_it_is_the_same_as_by_a_search_through_all_notes(steps: list[tuple[int, int]]) -> None:
+def test_rate_equals_a_brute_force_search_of_all_observations(steps: list[tuple[int, int]]) -> None:
     rate, noted = Rate(30.0), [(0, 0)]
     rate.note(0, 0.0)
     for passed, came in steps:

@@ -1,4 +1,4 @@
-"""What an ingester says of itself: how many profiles it stored, and whether its last upload went through."""
+"""M An ingester's status: how many profiles it stored, and whether its last upload succeeded."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def scene(tmp_path: Path) -> Iterator[Scene]:
     made.ingester.close()
 
 
-def test_each_profile_counts_once_however_often_it_comes(scene: Scene) -> None:
+def test_duplicate_profiles_count_once(scene: Scene) -> None:
     assert scene.ingester.status().stored_profiles == 0
     scene.write(1, 2, 3)
     scene.write(3)
@@ -72,7 +72,7 @@ def test_each_profile_counts_once_however_often_it_comes(scene: Scene) -> None:
     assert status.stored_profiles_per_second > 0
 
 
-def test_an_upload_that_fails_is_told_until_one_goes_through(scene: Scene) -> None:
+def test_failed_upload_is_reported_until_an_upload_succeeds(scene: Scene) -> None:
     def said() -> tuple[bool, bool]:
         status = scene.ingester.status()
         return status.last_upload_seconds is not None, status.is_upload_failing
@@ -102,7 +102,7 @@ def test_a_flush_makes_one_block_however_often_its_upload_is_tried(scene: Scene)
     assert scene.catalogue.tenants == [TENANT]
 
 
-def test_a_stop_ends_in_its_time_and_the_next_one_uploads_what_was_left(tmp_path: Path) -> None:
+def test_stop_meets_its_deadline_and_the_next_stop_uploads_the_rest(tmp_path: Path) -> None:
     hasty = Scene(tmp_path, leave_timeout_seconds=0)
     hasty.write(1, 2)
     assert not hasty.ingester.leave(flush=True)

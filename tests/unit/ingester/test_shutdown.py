@@ -1,4 +1,4 @@
-"""What a stop of an ingester does, and the marker of a prepared shutdown, which survives every restart."""
+"""M Ingester shutdown, and the prepared-shutdown marker, which survives restarts."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ GO = ShutdownPlan(flush=True, unregister=True, clear_tokens=False)
         pytest.param(STAY, True, False, HAND_OVER, id="prepared counts more than the switch"),
     ],
 )
-def test_the_marker_decides_then_the_operator_then_the_settings(
+def test_marker_overrides_the_operator_who_overrides_the_settings(
     configured: ShutdownPlan, is_prepared: bool, unregister: bool | None, expected: ShutdownPlan
 ) -> None:
     assert shutdown_plan(configured, is_prepared, unregister) == expected
@@ -61,7 +61,7 @@ class RecordingFiles(OsFiles):
         super().sync(fd)
 
 
-def test_file_and_name_are_flushed_before_it_counts_as_set(tmp_path: Path) -> None:
+def test_marker_file_and_directory_are_flushed_before_the_marker_counts_as_set(tmp_path: Path) -> None:
     files = RecordingFiles()
     ShutdownMarker(tmp_path, files).set()
     assert [path.name.startswith(MARKER_FILE) for path in files.flushed] == [True, False]
@@ -70,7 +70,7 @@ def test_file_and_name_are_flushed_before_it_counts_as_set(tmp_path: Path) -> No
     assert files.flushed[2] == tmp_path, "its removal is durable as well"
 
 
-def test_a_disk_that_fails_is_no_prepared_shutdown(tmp_path: Path) -> None:
+def test_disk_failure_does_not_prepare_a_shutdown(tmp_path: Path) -> None:
     with pytest.raises(OSError, match="broken"):
         ShutdownMarker(tmp_path, RecordingFiles(failing_sync=0)).set()
     assert not ShutdownMarker(tmp_path).is_set

@@ -1,4 +1,4 @@
-"""The store of an ingester: what is acknowledged is there after a crash, once, wherever it stood."""
+"""M Acknowledged data is in the store exactly once after a crash at any stage."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ def ingesters(tmp_path: Path) -> Ingesters:
     return Ingesters(tmp_path / "ingester")
 
 
-def test_what_was_committed_is_there_after_a_crash(ingesters: Ingesters) -> None:
+def test_committed_data_survives_a_crash(ingesters: Ingesters) -> None:
     store = ingesters.open()
     assert store.commit([payload(1, 2), payload(3)]) == [STORED * 2, STORED]
     assert held(store) == once(1, 2, 3)
     assert held(ingesters.open()) == once(1, 2, 3)
 
 
-def test_a_repeat_is_recognised_before_and_after_a_crash(ingesters: Ingesters) -> None:
+def test_duplicate_is_recognised_before_and_after_a_crash(ingesters: Ingesters) -> None:
     store = ingesters.open()
     store.commit([payload(1)])
     assert store.commit([payload(1)]) == [DUPLICATE]
@@ -87,7 +87,7 @@ def test_a_head_keeps_its_identifier_over_a_crash(ingesters: Ingesters) -> None:
     assert [part.part_id for part in store.parts(TENANT)] == before
 
 
-def test_the_log_lets_go_of_written_heads_and_of_nothing_else(ingesters: Ingesters) -> None:
+def test_wal_is_truncated_only_for_written_heads(ingesters: Ingesters) -> None:
     store = ingesters.open()
     store.commit([payload(1), payload(2, tenant="other")])
     store.seal([TENANT], "test")
@@ -113,7 +113,7 @@ def test_a_head_that_grew_too_large_is_sealed_and_the_next_push_opens_another(in
     assert held(store) == once(0, 1, 2)
 
 
-def test_whoever_writes_blocks_is_told_of_a_head_that_was_sealed_for_its_size_alone(ingesters: Ingesters) -> None:
+def test_block_writer_is_notified_of_a_head_sealed_for_its_size(ingesters: Ingesters) -> None:
     store = ingesters.open()
     told: list[int] = []
     store.on_sealed_for_size = lambda: told.append(store.status().sealed_heads)
@@ -148,7 +148,7 @@ def test_a_full_disk_makes_the_ingester_read_only_until_there_is_room(ingesters:
     assert ingesters.open().commit([payload(2)]) == [STORED]
 
 
-def test_a_damaged_record_costs_the_others_of_its_payload_nothing(ingesters: Ingesters) -> None:
+def test_damaged_record_does_not_affect_the_rest_of_its_payload(ingesters: Ingesters) -> None:
     good, bad = payload(1), bytearray(payload(2))
     bad[-3] ^= 0xFF
     store = ingesters.open()
@@ -168,7 +168,7 @@ def test_heads_are_sealed_at_their_age(ingesters: Ingesters) -> None:
     assert store.status().sealed_heads == 1
 
 
-def test_a_damaged_block_is_set_aside_and_does_not_stop_the_start(ingesters: Ingesters) -> None:
+def test_damaged_block_is_quarantined_and_does_not_prevent_startup(ingesters: Ingesters) -> None:
     store = ingesters.open()
     store.commit([payload(1)])
     to_truncated(store)
@@ -235,7 +235,7 @@ def label_names(store: IngesterStore, tenant: str) -> list[str]:
     return execute_read(request, store.parts(tenant)).strings
 
 
-def test_an_unknown_tenant_has_no_labels_and_comes_into_being_by_a_push_only(ingesters: Ingesters) -> None:
+def test_unknown_tenant_has_no_labels_and_is_created_only_by_a_push(ingesters: Ingesters) -> None:
     store = ingesters.open()
     assert store.commit([payload(1, tenant="team-a")]) == [STORED]
     before = store.status()
@@ -246,7 +246,7 @@ def test_an_unknown_tenant_has_no_labels_and_comes_into_being_by_a_push_only(ing
     assert list((ingesters.directory / "blocks").iterdir()) == []
 
 
-def test_values_of_one_tenant_are_no_values_of_another(ingesters: Ingesters) -> None:
+def test_label_values_are_isolated_per_tenant(ingesters: Ingesters) -> None:
     store = ingesters.open()
     store.commit([payload(1, tenant="team-a"), payload(2, tenant="team-b")])
     store.seal(["team-b"], "test")
@@ -290,7 +290,7 @@ def test_trace_ids_outlive_a_crash(ingesters: Ingesters, advance: Callable[[Inge
 ROUNDS = 25
 
 
-def test_whatever_was_acknowledged_before_a_read_is_in_it_and_nothing_is_twice(ingesters: Ingesters) -> None:
+def test_read_sees_all_earlier_acknowledged_profiles_exactly_once(ingesters: Ingesters) -> None:
     store = ingesters.open()
     acknowledged = 0
     done = threading.Event()
@@ -331,7 +331,7 @@ def test_whatever_was_acknowledged_before_a_read_is_in_it_and_nothing_is_twice(i
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_32_mib_of_log_are_taken_up_within_the_memory_that_filled_them(tmp_path: Path) -> None:
+def test_32_mib_of_wal_replay_within_the_memory_used_to_write_them(tmp_path: Path) -> None:
     found = measure(Run(32 * MIB, head_max_bytes=MIB, heads_max_bytes=4 * MIB, segment_bytes=2 * MIB), tmp_path)
     print(found)
     assert found["log_mib"] >= 32

@@ -1,4 +1,4 @@
-"""A quiet tenant's young head would hold a whole log back. A checkpoint frees it, and nothing is lost on the way."""
+"""M A quiet tenant's young head would prevent WAL truncation. A checkpoint frees the WAL without losing data."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ def test_a_log_held_back_by_a_quiet_tenant_is_freed_and_replays_to_the_same(inge
     assert not ingesters.opened.wal.log.missing_segments
 
 
-def test_the_log_goes_on_over_several_checkpoints_each_taking_in_the_one_before(ingesters: Ingesters) -> None:
+def test_each_checkpoint_includes_the_previous_one(ingesters: Ingesters) -> None:
     store = ingesters.open()
     wal = ingesters.directory / "wal"
     numbers = []
@@ -100,7 +100,7 @@ def test_the_log_goes_on_over_several_checkpoints_each_taking_in_the_one_before(
     assert held(ingesters.open(), QUIET) == once(*range(1000, 1004))
 
 
-def test_a_payload_of_several_tenants_is_cut_to_those_that_live(ingesters: Ingesters) -> None:
+def test_checkpoint_keeps_only_the_live_tenants_of_a_payload(ingesters: Ingesters) -> None:
     store = ingesters.open()
     store.commit([payload(0) + payload(1, tenant=QUIET) + payload(2)])
     busy(store, range(3, 100))
@@ -172,7 +172,7 @@ def test_segments_that_begin_inside_a_head_with_a_block_are_not_taken_for_record
     assert list_checkpoints(ingesters.directory / "wal") == [], "the last segments go with it"
 
 
-def test_late_profiles_are_kept_likewise(ingesters: Ingesters) -> None:
+def test_checkpoint_keeps_out_of_order_profiles(ingesters: Ingesters) -> None:
     ingesters.window_ns = 60 * MINUTE
     ingesters.config["head_max_age_ns"] = MINUTE
     store = ingesters.open()
@@ -263,7 +263,9 @@ def test_every_profile_a_killed_process_had_acknowledged_is_there_once(tmp_path:
 
 
 @pytest.mark.parametrize("seed", range(2))
-def test_whatever_is_sealed_written_and_cut_when_every_profile_is_there_once(ingesters: Ingesters, seed: int) -> None:
+def test_every_profile_is_stored_once_for_any_order_of_seals_writes_and_truncations(
+    ingesters: Ingesters, seed: int
+) -> None:
     rng = random.Random(seed)
     tenants = ("a", "b", "c")
     acknowledged: dict[str, Counter[int]] = {tenant: Counter() for tenant in tenants}

@@ -1,4 +1,4 @@
-"""A log that was cut or damaged anywhere gives the rest, once."""
+"""M A WAL that was truncated or damaged anywhere replays the remaining records exactly once."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ CPU_ONLY = [Matcher("__type__", "=", "cpu")]  # a profile has a row for each of 
 
 
 class Expected:
-    """What a prefix of the log amounts to, kept by the simplest means."""
+    """A naive model of the state after replaying a prefix of the WAL."""
 
     def __init__(self, records: Iterable[WalRecord]) -> None:
         #: tenant -> ULID of a head that holds something -> times of its profiles

@@ -1,4 +1,6 @@
-"""A full disk: pushes are refused, reads go on, writing begins again with room, and what was acknowledged stays."""
+"""M On a full disk, pushes are rejected, reads continue and acknowledged data stays. Writes resume when
+space is free.
+"""
 
 from __future__ import annotations
 
@@ -86,7 +88,7 @@ def mend(files: FaultyFiles) -> None:
 
 
 @pytest.mark.parametrize("fill", [no_room, failing_flush, over_quota, failing_disk])
-def test_pushes_are_refused_reads_go_on_and_with_room_writing_begins_again(
+def test_full_disk_rejects_pushes_serves_reads_and_resumes_when_space_is_free(
     tmp_path: Path, fill: Callable[[FaultyFiles], None]
 ) -> None:
     files = FaultyFiles()
@@ -107,9 +109,7 @@ def test_pushes_are_refused_reads_go_on_and_with_room_writing_begins_again(
 
 
 @pytest.mark.parametrize("room_bytes", [*range(0, 2400, 60)])
-def test_wherever_the_room_ends_the_acknowledged_profiles_are_those_that_a_restart_finds(
-    tmp_path: Path, room_bytes: int
-) -> None:
+def test_restart_finds_the_acknowledged_profiles_wherever_the_disk_filled_up(tmp_path: Path, room_bytes: int) -> None:
     """Every commit seals its head because the bound on its size is a byte: the room ends in pushes and in marks."""
     files = FaultyFiles()
     store = open_store(tmp_path, files, head_max_bytes=1)
@@ -122,7 +122,7 @@ def test_wherever_the_room_ends_the_acknowledged_profiles_are_those_that_a_resta
     assert held(open_store(tmp_path, FaultyFiles())) == once(*acknowledged, 9)
 
 
-def test_the_range_of_rooms_above_covers_none_and_several_profiles(tmp_path: Path) -> None:
+def test_tested_disk_sizes_cover_zero_and_several_profiles(tmp_path: Path) -> None:
     counts = []
     for room_bytes in (0, 2340):
         files = FaultyFiles()
@@ -158,7 +158,7 @@ class DiskThatFailsAfterARename(FaultyFiles):
             self.failing["sync"] = errno.EIO
 
 
-def test_a_block_whose_name_could_not_be_flushed_is_taken_over_once_it_can(tmp_path: Path) -> None:
+def test_block_whose_rename_was_not_flushed_is_adopted_after_a_successful_flush(tmp_path: Path) -> None:
     files = DiskThatFailsAfterARename()
     store = open_store(tmp_path, files)
     store.commit([payload(1)])
@@ -173,7 +173,7 @@ def test_a_block_whose_name_could_not_be_flushed_is_taken_over_once_it_can(tmp_p
     assert store.status().sealed_heads == 0
 
 
-def test_below_the_free_space_to_keep_nothing_is_written_before_the_disk_is_full(tmp_path: Path) -> None:
+def test_writes_stop_below_the_minimum_free_space(tmp_path: Path) -> None:
     store = open_store(tmp_path, FaultyFiles())
     store.commit([payload(1)])
     store.close()
@@ -184,9 +184,7 @@ def test_below_the_free_space_to_keep_nothing_is_written_before_the_disk_is_full
 
 
 @pytest.mark.parametrize("fill", [no_room, over_quota, failing_disk])
-def test_without_any_push_a_look_at_the_disk_finds_out_that_it_takes_bytes_again(
-    tmp_path: Path, fill: Callable[[FaultyFiles], None]
-) -> None:
+def test_disk_check_detects_recovery_without_a_push(tmp_path: Path, fill: Callable[[FaultyFiles], None]) -> None:
     files = FaultyFiles()
     store = open_store(tmp_path, files)
     fill(files)
@@ -201,7 +199,7 @@ def test_without_any_push_a_look_at_the_disk_finds_out_that_it_takes_bytes_again
     assert not list(tmp_path.glob("probe*"))
 
 
-def test_a_look_at_the_disk_notices_that_room_ran_short_before_a_push_does(tmp_path: Path) -> None:
+def test_disk_check_detects_low_space_before_a_push_does(tmp_path: Path) -> None:
     files = FaultyFiles()
     store = open_store(tmp_path, files, min_free_disk_bytes=512 * MIB)
     assert store.status().read_only_since_ms is None
@@ -215,7 +213,7 @@ def test_a_look_at_the_disk_notices_that_room_ran_short_before_a_push_does(tmp_p
     assert not store.status().read_only
 
 
-def test_a_process_that_the_kernel_lets_write_no_file_goes_on_reading(tmp_path: Path) -> None:
+def test_process_with_a_zero_file_size_limit_still_serves_reads(tmp_path: Path) -> None:
     """The kernel's own refusal: a limit of zero bytes on files that a process writes, set and lifted while it runs."""
     done = subprocess.run(
         [sys.executable, "-m", "tests.support.storage.full_disk_child", str(tmp_path)],

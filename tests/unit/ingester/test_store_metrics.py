@@ -38,7 +38,7 @@ def to_block(store: IngesterStore) -> None:
     store.truncate_log()
 
 
-def test_what_was_acknowledged_is_there_after_a_kill_in_a_head_and_in_a_block(ingesters: Ingesters) -> None:
+def test_acknowledged_samples_survive_a_kill_in_heads_and_blocks(ingesters: Ingesters) -> None:
     store = ingesters.open()
     up = [(NOW_MS, 1.0), (NOW_MS + 15_000, 0.0)]
     assert store.commit([metrics({"up;pod=a": up[:1]}), metrics({"up;pod=a": up[:1]})]) == [STORED, STORED]
@@ -89,7 +89,7 @@ def test_the_window_of_a_tenant_begins_at_its_newest_sample_of_any_series(
     assert len(stored(store)["up"]) == 1 + (name == "up" and code == STORED and after_newest_ms != 0)
 
 
-def test_of_two_values_for_one_moment_all_replicas_keep_the_same(ingesters: Ingesters) -> None:
+def test_all_replicas_keep_the_same_of_two_values_for_one_timestamp(ingesters: Ingesters) -> None:
     store = ingesters.open()
     first, second = (metrics({"up": [(NOW_MS, value)]}) for value in (1.0, 2.0))
     assert store.commit([first, second]) == [STORED, STORED]

@@ -1,4 +1,4 @@
-"""The two head logs of a store: late profiles have a write-behind log and a head of their own, which a replay fills."""
+"""M Out-of-order profiles have their own write-behind log and head, which a replay restores."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def test_now_and_a_minute_ago_are_taken_and_an_hour_ago_is_too_old(ingesters: In
     assert (logged(ingesters, "wal"), logged(ingesters, "wbl")) == ([payload(NOW)], [payload(NOW - MINUTE)])
 
 
-def test_without_a_window_what_is_out_of_order_is_refused_and_a_repeat_is_not(ingesters: Ingesters) -> None:
+def test_without_a_window_out_of_order_profiles_are_rejected_but_duplicates_are_not(ingesters: Ingesters) -> None:
     """Heads need no order within: only what lies before the order that is kept is refused."""
     ingesters.window_ns = 0
     store = ingesters.open()
@@ -80,7 +80,7 @@ def test_the_write_behind_log_is_replayed_beside_the_write_ahead_log(ingesters: 
     assert held(ingesters.open()) == once(NOW, late)
 
 
-def test_a_payload_of_both_kinds_is_split_by_record_and_one_of_a_kind_is_logged_as_it_came(
+def test_mixed_payload_is_split_by_record_and_uniform_payload_is_logged_unchanged(
     ingesters: Ingesters,
 ) -> None:
     store = ingesters.open()
@@ -95,7 +95,7 @@ def test_a_payload_of_both_kinds_is_split_by_record_and_one_of_a_kind_is_logged_
     assert held(ingesters.open()) == once(NOW, NOW + 1, NOW + 2, NOW + 3, late)
 
 
-def test_what_the_log_of_late_profiles_refuses_costs_those_in_order_nothing(ingesters: Ingesters) -> None:
+def test_write_behind_log_failure_does_not_affect_in_order_profiles(ingesters: Ingesters) -> None:
     class LateLogFails(FaultyFiles):
         def open(self, path: Path, flags: int) -> int:
             if path.parent.name == "wbl":
@@ -110,7 +110,7 @@ def test_what_the_log_of_late_profiles_refuses_costs_those_in_order_nothing(inge
     assert held(store) == once(NOW, NOW + 1)
 
 
-def test_a_time_that_no_log_took_moves_nothing(ingesters: Ingesters) -> None:
+def test_timestamp_of_an_unlogged_profile_does_not_advance_the_window(ingesters: Ingesters) -> None:
     files = FaultyFiles()
     ingesters.files = files
     store = ingesters.open()
@@ -135,7 +135,7 @@ def sealed_and_written(store: IngesterStore) -> None:
     store.truncate_log()
 
 
-def test_the_block_of_a_late_head_says_so_and_every_other_is_written_as_before(ingesters: Ingesters) -> None:
+def test_only_blocks_of_out_of_order_heads_are_marked(ingesters: Ingesters) -> None:
     store = ingesters.open()
     store.commit([payload(NOW), payload(NOW - MINUTE)])
     sealed_and_written(store)
@@ -194,9 +194,7 @@ def test_late_heads_count_in_the_bounds_and_are_sealed_with_the_others(ingesters
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_whatever_comes_in_order_blocks_do_not_overlap_and_every_acknowledged_profile_is_there(
-    ingesters: Ingesters, seed: int
-) -> None:
+def test_in_order_blocks_never_overlap_and_contain_every_acknowledged_profile(ingesters: Ingesters, seed: int) -> None:
     rng = random.Random(seed)
     store = ingesters.open()
     acknowledged: set[int] = set()

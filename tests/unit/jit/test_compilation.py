@@ -31,7 +31,7 @@ def test_the_first_kernels_come_first_and_call_no_later_one() -> None:
 
 
 @pytest.mark.usefixtures("empty_cache")
-def test_there_is_progress_only_while_somebody_compiles_the_first_kernels() -> None:
+def test_progress_is_reported_only_while_the_first_kernels_are_compiling() -> None:
     first = first_kernel_modules()
     assert compilation.progress() is None
     with compilation.announced():

@@ -1,4 +1,4 @@
-"""What every process loads at its start, what is left to the first profile of a format, and how little is compiled."""
+"""M Which kernels load at startup, which load on first use, and how little is compiled."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which kernels have to be compiled: those whose own code changed, or code they take from elsewhere."""
+"""M A kernel is recompiled when its own code or code that it imports changes."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def forget() -> None:
         getattr(kernel_cache, name).cache_clear()
 
 
-def test_what_was_compiled_is_not_missing_for_another_checkout_either(project, monkeypatch):
+def test_compiled_kernels_are_reused_by_another_checkout(project, monkeypatch):
     assert kernel_cache.missing([MODULE]) == [MODULE]
     kernel_cache.mark_compiled(MODULE)
     assert kernel_cache.missing([MODULE]) == []
@@ -85,7 +85,7 @@ def test_what_was_compiled_is_not_missing_for_another_checkout_either(project, m
         pytest.param("pages.py", [], id="another file"),
     ],
 )
-def test_only_what_a_kernel_depends_on_makes_it_stale(project, changed, missing):
+def test_only_dependencies_make_a_kernel_stale(project, changed, missing):
     kernel_cache.mark_compiled(MODULE)
     with (project / "ingest" / changed).open("a") as file:
         file.write("MORE = 1\n")
@@ -93,7 +93,7 @@ def test_only_what_a_kernel_depends_on_makes_it_stale(project, changed, missing)
     assert kernel_cache.missing([MODULE]) == missing
 
 
-def test_another_processor_or_cache_folder_has_its_own(project, monkeypatch):
+def test_each_processor_and_cache_folder_has_separate_kernels(project, monkeypatch):
     kernel_cache.mark_compiled(MODULE)
     monkeypatch.setenv("NUMBA_CPU_NAME", "generic")
     forget()

@@ -41,7 +41,7 @@ def histograms(found: SentSamples | Rejection) -> list[Histogram]:
 
 
 @pytest.mark.parametrize("is_float", [False, True])
-def test_both_versions_have_what_was_sent_beside_their_floats(is_float: bool) -> None:
+def test_both_protocol_versions_decode_histograms_beside_floats(is_float: bool) -> None:
     messages = [message(one, 10 + number, is_float=is_float) for number, one in enumerate(SENT)]
     first = series({"__name__": "up"}, [(1, 1.0)]) + series({"a": "b"}, [], b"".join(field(4, one) for one in messages))
     second = Request2().add({"__name__": "up"}, [(1, 1.0)])
@@ -77,17 +77,17 @@ def test_buckets_finer_than_promql_knows_are_merged_and_a_promise_of_no_reset_is
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_one_that_is_wrong_is_refused_with_the_reason_and_costs_the_others_nothing(bad: bytes, why: str) -> None:
+def test_invalid_histogram_is_rejected_with_a_reason_and_the_others_are_read(bad: bytes, why: str) -> None:
     found = read(message(SENT[1], 1), bad, message(SENT[3], 2))
     [(rejection, count)] = found.refused
     assert (why in rejection.message, count, histograms(found)) == (True, 1, [SENT[1], SENT[3]])
 
 
-def test_observations_that_were_no_numbers_are_in_the_count_alone() -> None:
+def test_nan_observations_are_only_in_the_count() -> None:
     assert read(message("{{count:3 sum:NaN buckets:[1 1]}}", 1)).refused == []
 
 
-def test_a_changed_byte_is_read_or_refused_and_what_is_read_is_in_order() -> None:
+def test_corrupted_byte_is_rejected_or_gives_valid_histograms() -> None:
     chance = random.Random(1)
     good = series({"a": "b"}, [], b"".join(field(4, message(one, 1, is_float=one.zero > 0)) for one in SENT))
     readable = 0
@@ -100,7 +100,7 @@ def test_a_changed_byte_is_read_or_refused_and_what_is_read_is_in_order() -> Non
     assert 100 < readable < 400
 
 
-def test_remote_read_writes_what_remote_write_reads() -> None:
+def test_histograms_round_trip_from_remote_read_to_remote_write() -> None:
     is_histogram = np.array([True, False, True, True, True, True])
     columns = np.array([0, 3, 6]), 1_700_000_000_000 + np.arange(6), np.arange(6.0)
     written = written_series([(("a", "1"),), (("a", "2"),)], *columns, (is_histogram, table_of(SENT)))

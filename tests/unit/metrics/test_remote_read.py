@@ -1,4 +1,4 @@
-"""Requests of remote read are understood, and samples written so that whoever asked reads them."""
+"""M Remote read requests are decoded, and samples are encoded so that clients can read them."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def test_times_before_1970_are_negative() -> None:
     [b"\x0a\x7f", query(1, 2, (9, b"a", b"b")), query(1, 2, (2, b"a", b"("))],
     ids=["cut", "operator", "regex"],
 )
-def test_what_is_no_request_is_refused(message: bytes) -> None:
+def test_invalid_request_is_rejected(message: bytes) -> None:
     assert isinstance(read_request(message), Rejection)
 
 

@@ -1,4 +1,4 @@
-"""Requests of Prometheus' remote write become columns; whatever else comes is refused with a sentence."""
+"""M Prometheus remote write requests are decoded into columns; other input is rejected with a message."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def labels_of(found: SentSamples) -> list[dict[str, str]]:
     return [dict(found.labels_of(key)) for key in found.keys]
 
 
-def test_what_prometheus_sent_about_itself_is_read() -> None:
+def test_recorded_prometheus_request_is_decoded() -> None:
     raw = unpack_snappy(RECORDED.read_bytes(), 1 << 20)
     assert isinstance(raw, bytes)
     found = read(raw)
@@ -71,7 +71,7 @@ def test_native_histograms_are_counted() -> None:
     assert [count for _, count in (*found.refused, *again.refused)] == [1, 1]
 
 
-def test_version_2_says_with_each_series_what_its_metric_is() -> None:
+def test_version_2_has_metadata_per_series() -> None:
     request = Request2().add({"__name__": "up", "pod": "a" * 200}, [(1, 1.0)], 2, "Is it up?")
     request.add({"A": "before the name", "__name__": "up"}, [(1, 1.0)], 2, "Is it up?")
     for number in range(200):  # so that numbers of texts take two bytes
@@ -82,7 +82,7 @@ def test_version_2_says_with_each_series_what_its_metric_is() -> None:
     assert found.metadata == [Metadata("up", "gauge", "Is it up?", ""), Metadata("took", "histogram", "Seconds.", "")]
 
 
-def test_what_a_metric_is_said_to_be_by_no_text_is_left_out() -> None:
+def test_metadata_that_is_not_valid_text_is_dropped() -> None:
     about = field(5, b"\x08\x01\x18" + varint(-1))
     found = read_version_2(
         field(4, b"") + field(4, b"__name__") + field(4, b"a") + field(5, field(1, b"\x01\x02") + about)
@@ -142,5 +142,5 @@ def test_a_body_that_is_no_snappy_or_too_large_is_refused(body: bytes, reason: R
     assert found.reason is reason
 
 
-def test_snappy_is_undone() -> None:
+def test_snappy_is_decompressed() -> None:
     assert unpack_snappy(snappy(b"ab" * 400), 1000) == b"ab" * 400

@@ -1,4 +1,4 @@
-"""An evaluation notes what may have been meant otherwise, and takes long ranges in parts."""
+"""M Evaluation annotates likely mistakes, and splits long ranges into parts."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Stored:
         ),
     ],
 )
-def test_a_rate_of_no_counter_and_a_quantile_that_is_none_are_noted(
+def test_rate_of_a_non_counter_and_invalid_quantile_are_annotated(
     text: str, infos: list[str], warnings: list[str]
 ) -> None:
     evaluator = Evaluator(Stored(), Range(3000, 3000))

@@ -72,18 +72,18 @@ def test_a_zero_bucket_that_would_cut_through_a_bucket_takes_all_of_it() -> None
         ("schema:1 count:9 z_bucket_w:0.9 z_bucket:4 buckets:[0 5]", 1),
     ],
 )
-def test_a_counter_began_anew_if_it_says_so_or_a_bucket_fell_or_became_finer(after: str, resets: int) -> None:
+def test_counter_reset_is_detected_from_a_hint_a_lower_bucket_or_a_finer_schema(after: str, resets: int) -> None:
     line = f"h {{{{schema:1 count:3 z_bucket_w:0.5 buckets:[1 2]}}}} {{{{{after}}}}}"
     assert asked("resets(h[2m])", [line], Range(MINUTE_MS, MINUTE_MS)) == [[resets]]
 
 
 @pytest.mark.parametrize("inner", ["h", "last_over_time(h[1m])"])
-def test_a_sample_that_stands_for_many_steps_is_no_reset_at_each(inner: str) -> None:
+def test_sample_that_spans_many_steps_is_not_a_reset_at_each_step(inner: str) -> None:
     line = "h {{count:5 buckets:[5]}} {{count:1 buckets:[1] counter_reset_hint:reset}}"
     assert asked(f"resets({inner}[2m:10s])", [line], Range(110_000, 110_000)) == [[1]]
 
 
-def test_of_a_float_and_a_histogram_for_one_moment_the_histogram_counts() -> None:
+def test_histogram_wins_over_a_float_with_the_same_timestamp() -> None:
     floats = Series([(("a", "1"),)], np.array([0, 3]), np.array([1, 2, 3]), np.array([1.0, 2.0, 3.0]))
     found = floats.with_histograms(floats.labels, np.array([0, 1]), np.array([2]), table_of(["{{}}"]))
     assert (found.times_ms.tolist(), values_of(found).tolist()) == ([1, 2, 3], [1.0, Histogram(), 3.0])

@@ -1,4 +1,4 @@
-"""Expressions give what Prometheus says that they give: its own test scripts, which lie beside the project."""
+"""M Results match Prometheus' own test scripts, which are stored beside the project."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ def judged() -> Iterator[tuple[Case, str | None]]:
 
 
 @pytest.mark.external
-def test_answers_are_those_of_prometheus() -> None:
+def test_results_match_prometheus() -> None:
     if not SCRIPTS:
         pytest.skip(f"no scripts of Prometheus beside {CORPUS}; set PHLARE_CORPUS_DIR")
     verdicts = list(judged())

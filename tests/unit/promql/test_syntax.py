@@ -1,4 +1,4 @@
-"""What is no expression is refused before the parser sees it where that would end the process or take long."""
+"""M Invalid queries that would crash or stall the parser are rejected before parsing."""
 
 from __future__ import annotations
 

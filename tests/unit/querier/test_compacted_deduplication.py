@@ -1,4 +1,4 @@
-"""Data lies in compacted blocks, in blocks of single ingesters and in heads, often in several: it counts once."""
+"""M A profile counts once although it is in compacted blocks, ingester blocks and heads."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ def test_without_the_bucket_ingesters_answer_from_the_copies_that_compaction_rep
 
 
 class Chance:
-    """Does something to a cluster, drawn from a seed, and notes which profiles were acknowledged."""
+    """Applies seeded random operations to a cluster and records the acknowledged profiles."""
 
     def __init__(self, seed: int) -> None:
         self.random = random.Random(seed)
@@ -115,7 +115,7 @@ class Chance:
 
 
 @pytest.mark.parametrize("seed", range(60))
-def test_whatever_was_uploaded_evicted_and_compacted_before_and_meanwhile(seed: int) -> None:
+def test_profiles_count_once_under_any_uploads_evictions_and_compactions(seed: int) -> None:
     chance = Chance(seed)
     for _ in range(60):
         chance.random.choice((chance.push, chance.push, chance.push, chance.move))()

@@ -1,4 +1,4 @@
-"""Each sample counts once for a library, a function and a caller, whatever its stack is and whoever holds it."""
+"""M Each sample counts once per library, function and caller, for any stack and any replica."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def libraries(sources: MemorySources) -> dict[str, tuple[float, float]]:
 
 
 @pytest.mark.parametrize("max_entries", [costs.MAX_ENTRIES, 8])
-def test_random_stacks_cost_what_counting_by_hand_says(max_entries: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_costs_of_random_stacks_match_a_naive_count(max_entries: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(costs, "MAX_ENTRIES", max_entries)
     chance, sources = random.Random(1), MemorySources()
     frames = [f"{package}.{name}" for package in ("app", "json", "re") for name in "fg"]
@@ -94,7 +94,7 @@ def test_wall_time_is_no_cpu_time() -> None:
 
 
 class OlderSources(MemorySources):
-    """Sources that pass over the question for costs."""
+    """Sources that ignore the costs request."""
 
     def _travelled(self, request: ReadRequest, head: Head) -> ReadReply:
         return super()._travelled(msgspec.structs.replace(request, costs=None), head)

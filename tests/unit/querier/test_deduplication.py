@@ -1,4 +1,4 @@
-"""What replicas, retries and blocks hold of one profile counts once, and nothing else is taken for it."""
+"""M Copies of a profile in replicas, retries and blocks are deduplicated; distinct profiles are not."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Ingesters need not agree on what is late. Whatever each made of a profile, the querier reads it once.
+"""M Ingesters may disagree on which profiles are out of order; the querier still reads each profile once.
 
-Real stores of three ingesters answer a real querier.
+The tests use a real querier and the real stores of three ingesters.
 """
 
 from __future__ import annotations
@@ -67,7 +67,9 @@ def ingesters(tmp_path: Path) -> dict[str, Ingesters]:
     return made
 
 
-def test_in_order_here_late_there_and_refused_elsewhere_is_one_profile(ingesters: dict[str, Ingesters]) -> None:
+def test_profile_in_order_out_of_order_and_rejected_on_different_replicas_counts_once(
+    ingesters: dict[str, Ingesters],
+) -> None:
     stores = {name: one.open() for name, one in ingesters.items()}
     stores["b"].commit([payload(NOW + MINUTE)])
     stores["c"].commit([payload(NOW + 60 * MINUTE)])
@@ -97,7 +99,7 @@ def test_a_repeat_whose_first_copy_was_sealed_meanwhile_counts_once(ingesters: d
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_the_union_of_what_any_replica_took_is_read_once(ingesters: dict[str, Ingesters], seed: int) -> None:
+def test_union_of_all_replicas_is_read_once(ingesters: dict[str, Ingesters], seed: int) -> None:
     rng = random.Random(seed)
     stores = {name: one.open() for name, one in ingesters.items()}
     taken: set[int] = set()

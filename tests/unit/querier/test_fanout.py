@@ -214,13 +214,13 @@ def test_a_damaged_part_is_named_and_its_rows_come_from_the_other_replicas() -> 
     assert gathered.sources.complete
 
 
-def test_any_one_of_three_zones_can_be_done_without_for_digests_and_nobody_once_the_plan_is_made() -> None:
+def test_any_one_zone_may_fail_for_digests_but_none_after_planning() -> None:
     cluster = Cluster(three(1))
     cluster.read()
     assert cluster.dispensable == [["a", "b", "c"], []]
 
 
-def test_with_one_zone_missing_already_no_other_can_be_done_without() -> None:
+def test_no_second_zone_may_fail() -> None:
     parts = three(1)
     del parts["c"]
     cluster = Cluster(parts, missing=(MissingSource("c", "no heartbeat for 61 s"),))
@@ -228,7 +228,7 @@ def test_with_one_zone_missing_already_no_other_can_be_done_without() -> None:
     assert cluster.dispensable == [[], []]
 
 
-def test_sources_that_never_stand_still_end_in_an_error_that_says_so() -> None:
+def test_constantly_changing_sources_end_in_a_clear_error() -> None:
     def fault(source: str, request: ReadRequest) -> ReadReply | None:
         return ReadReply(gone=["head-a"]) if request.op is ReadOp.MERGE else None
 
@@ -284,7 +284,7 @@ def test_a_damaged_block_of_one_ingester_is_replaced_by_the_copies_of_the_others
     assert gathered.sources.complete
 
 
-def test_so_is_one_whose_samples_turn_out_to_be_damaged() -> None:
+def test_block_with_damaged_samples_is_replaced_by_other_replicas() -> None:
     each = [with_blocks_of_three(owner, at=ReadOp.MERGE) for owner in "abc"]
     assert [total(one) for one in each] == [rows(2)] * 3
     assert all(one.sources.complete for one in each)
@@ -341,7 +341,7 @@ def in_zones(cluster: Cluster, zones: str) -> list[str]:
         pytest.param("abcabc", 3, "", True, id="nobody fails"),
     ],
 )
-def test_an_answer_is_complete_while_no_more_fail_than_every_quorum_survives(
+def test_result_is_complete_while_every_quorum_survives_the_failures(
     zones: str, factor: int, failing: str, complete: bool
 ) -> None:
     cluster = filled(zones, factor)
@@ -353,9 +353,7 @@ def test_an_answer_is_complete_while_no_more_fail_than_every_quorum_survives(
 
 
 @pytest.mark.parametrize(("zones", "factor"), [("abcabc", 3), ("aaaaa", 3), ("aaa", 1), ("aabb", 2), ("aaaaa", 5)])
-def test_whoever_fails_an_answer_that_calls_itself_complete_lacks_nothing_and_doubles_nothing(
-    zones: str, factor: int
-) -> None:
+def test_complete_result_has_no_gaps_or_duplicates_for_any_failures(zones: str, factor: int) -> None:
     cluster = filled(zones, factor)
     names = sorted(cluster.parts)
     calls_itself_complete = 0
@@ -375,7 +373,7 @@ def test_the_other_half_of_a_broken_zone_still_helps() -> None:
     assert {source for source, op in cluster.asked if op is ReadOp.DIGESTS} == set(cluster.parts)
 
 
-def test_rows_are_asked_of_no_more_ingesters_than_hold_them_once() -> None:
+def test_rows_are_requested_from_no_more_ingesters_than_needed() -> None:
     cluster = filled("abc", 3)
     for (held,) in cluster.parts.values():  # now everybody holds everything
         for number in range(SERIES):

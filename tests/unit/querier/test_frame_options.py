@@ -1,4 +1,4 @@
-"""Frames are hidden, focused on and grouped by where they come from, also where functions have the same name."""
+"""M Frames are hidden, focused on and grouped by origin, even if functions have the same name."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ ORIGINS = st.frozensets(
 
 
 @given(STACKS, st.builds(FrameOptions, ORIGINS, ORIGINS, st.sampled_from([None, LIBRARY, FILE])))
-def test_the_result_is_that_of_changing_each_stack(
+def test_result_equals_transforming_each_stack(
     stacks: list[tuple[tuple[Location, ...], int]], choice: FrameOptions
 ) -> None:
     expected: dict[tuple[str, ...], int] = {}

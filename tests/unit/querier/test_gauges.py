@@ -86,14 +86,14 @@ def test_a_flame_graph_and_a_timeline_have_the_average(pods: Sequence[Pod], aver
     assert line.values[-1] == pytest.approx(average, rel=0.005)
 
 
-def test_each_function_has_what_its_pod_holds() -> None:
+def test_each_function_has_the_value_of_its_pod() -> None:
     pods = [(100, every(0, HOUR, 15)), (50, every(0, HOUR, 60)), (7, every(0, HOUR, 300))]
     querier, selection = asked(pushed(pods, HOUR), HOUR)
     merged = querier.merge_by_name(selection, None).value
     assert read_names(merged) == {("main", f"of_{pod}"): held for pod, (held, _) in enumerate(pods)}
 
 
-def test_what_has_labels_of_its_own_counts_only_while_it_is_in_the_profile() -> None:
+def test_labelled_samples_count_only_while_they_are_in_the_profile() -> None:
     """Goroutines of a request are there in one profile of ten."""
     labels = (("__name__", "goroutine"), ("service_name", "shop"))
     sources = MemorySources()
@@ -191,14 +191,14 @@ def test_a_selected_sample_label_is_averaged_over_the_time_of_its_process() -> N
     assert (answer.value.total, answer.profiles) == (100, 60)
 
 
-def test_the_end_of_a_live_timeline_does_not_dip_while_profiles_are_on_their_way() -> None:
+def test_end_of_a_live_timeline_does_not_dip_while_profiles_are_in_flight() -> None:
     querier, selection = asked(pushed([(100, every(2, 590, 15)), (50, every(11, 580, 15))], 600), 600)
     [line] = querier.select_series(selection, 5_000, (), None, average=False).value
     assert line.values[-8:] == [150.0] * 8
 
 
 class EarlierSources(MemorySources):
-    """Ingesters of a version that sums whatever it is asked for."""
+    """Ingesters of an earlier version, which sum every profile type."""
 
     def _travelled(self, request: ReadRequest, head: Head) -> ReadReply:
         return super()._travelled(

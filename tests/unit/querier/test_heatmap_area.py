@@ -79,7 +79,7 @@ def test_spans_of_some_rows_of_a_block_are_chosen_as_those_of_its_head(tmp_path:
         assert read_names(merged) == {("a2",): 2, ("b2",): 2, ("c4",): 4, ("c6",): 6}
 
 
-def test_of_memory_in_use_a_spike_is_as_high_as_it_was() -> None:
+def test_spike_of_memory_in_use_keeps_its_height() -> None:
     sources = MemorySources()
     labels = (("__name__", "memory"), ("service_name", "shop"))
     for minute in range(1, 31):
@@ -91,7 +91,7 @@ def test_of_memory_in_use_a_spike_is_as_high_as_it_was() -> None:
     assert querier.merge_stacktraces(within(sel, 1000, 2000), 0).value.total == 0
 
 
-def test_a_source_that_does_not_know_bands_fails_the_query_and_does_not_add_all_it_has() -> None:
+def test_source_without_band_support_fails_the_query_instead_of_returning_everything() -> None:
     class Older(MemorySources):
         def _travelled(self, request: ReadRequest, head: Head) -> ReadReply:
             return super()._travelled(msgspec.structs.replace(request, choice=replace(request.choice, band=None)), head)

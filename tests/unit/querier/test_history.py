@@ -1,4 +1,4 @@
-"""The spans of a history that may lack profiles are few, in order, and within what was asked for."""
+"""M The ranges of a history that may lack profiles are few, sorted and within the requested range."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""However many samples a question is about, it has the same answer, and few of them are held at once."""
+"""M Paging does not change a query's result, and bounds the number of samples in memory."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ def small_pages(monkeypatch):
         ("timestamp(x_total) or absent_over_time(x_total[2m])", EVERY_MINUTE),
     ],
 )
-def test_pages_give_the_same_answer(parts, text, when, is_head_old):
+def test_paging_does_not_change_the_result(parts, text, when, is_head_old):
     expected, sources = result(AtOnce(Sources(*parts)), text, when), Sources(*parts, is_head_old)
 
     found = result(StoredSamples(lambda: sources, ("a",)), text, when)
@@ -146,7 +146,7 @@ def test_two_pages_are_read_ahead_and_no_more(parts):
 
 
 @pytest.mark.usefixtures("small_pages")
-def test_a_source_that_is_missing_from_a_later_page_is_told(parts):
+def test_source_missing_from_a_later_page_is_reported(parts):
     missing = SourceReport((), (MissingSource("ingester-2", "timeout"),), False)
 
     class Failing(Sources):
@@ -167,7 +167,7 @@ def test_a_source_that_is_missing_from_a_later_page_is_told(parts):
 
 
 @pytest.mark.usefixtures("small_pages")
-def test_long_steps_take_one_question_and_only_the_samples_of_their_windows(parts):
+def test_long_steps_use_one_request_and_read_only_their_windows(parts):
     sources, text = Sources(*parts), "rate(x_total[5m])"
 
     assert result(StoredSamples(lambda: sources, ("a",)), text, HOURLY) == result(AtOnce(Sources(*parts)), text, HOURLY)
@@ -176,7 +176,7 @@ def test_long_steps_take_one_question_and_only_the_samples_of_their_windows(part
 
 
 @pytest.mark.usefixtures("small_pages")
-def test_the_limit_of_values_is_on_what_is_kept_of_all_pages(parts):
+def test_value_limit_applies_to_retained_values_of_all_pages(parts):
     source = StoredSamples(lambda: Sources(*parts), ("a",))
     few = Settings(max_values=PODS // 2 * len(EVERY_MINUTE.steps))
 

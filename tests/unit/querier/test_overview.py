@@ -1,4 +1,4 @@
-"""What each service uses beside the time before, and which of them to look at first."""
+"""M Each service's usage compared with the previous period, and which services to inspect first."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def fleet() -> Fleet:
     return Fleet()
 
 
-def test_those_with_the_most_cores_come_first_with_those_of_the_hour_before(fleet: Fleet) -> None:
+def test_services_are_sorted_by_cores_and_include_the_previous_hour(fleet: Fleet) -> None:
     fleet.ran("small", 0.5)
     fleet.ran("large", 2)
     fleet.ran("large", 1, hours_ago=1)
@@ -105,7 +105,7 @@ def test_a_release_is_new_when_another_one_ran_before(fleet: Fleet) -> None:
         ("bbbbbbbbbb bbbb4bbbb4", ("5", "")),  # side by side, and one profile is late
     ],
 )
-def test_the_release_is_one_that_still_runs(fleet: Fleet, versions: str, expected: tuple[str, str]) -> None:
+def test_current_release_is_one_that_still_runs(fleet: Fleet, versions: str, expected: tuple[str, str]) -> None:
     for back, running in enumerate(reversed(versions.replace(" ", ""))):
         for version in running.replace("b", "45"):
             fleet.push(samples(main=(1, 10**9)), 0, 3 + 6 * back, "process_cpu", service_name="shop", version=version)
@@ -146,7 +146,7 @@ def test_cores_are_compared_with_as_much_time_with_profiles_before(
     assert fleet.services()["shop"].cores == Amount(pytest.approx(now), before and pytest.approx(before))
 
 
-def test_who_was_here_only_in_the_hour_before_is_not_listed(fleet: Fleet) -> None:
+def test_service_seen_only_in_the_previous_hour_is_not_listed(fleet: Fleet) -> None:
     fleet.ran("gone", 1, hours_ago=1)
     fleet.ran("here", 1)
     assert list(fleet.services()) == ["here"]
@@ -164,7 +164,7 @@ def test_who_was_here_only_in_the_hour_before_is_not_listed(fleet: Fleet) -> Non
     ],
     ids=lambda one: getattr(one, "name", ""),
 )
-def test_one_looks_at_what_rose_by_more_than_usual(usage: ServiceUsage, count: int) -> None:
+def test_unusual_increase_is_highlighted(usage: ServiceUsage, count: int) -> None:
     assert len(usage.reasons(cores_of_all=10)) == count
 
 

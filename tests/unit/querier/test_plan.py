@@ -1,6 +1,4 @@
-"""The plan of a read: whatever parts hold, each distinct identity is read once, and agreeing replicas cost no
-identities.
-"""
+"""M A read plan reads each distinct identity once, and fetches no identities from replicas that agree."""
 
 from __future__ import annotations
 
@@ -101,7 +99,7 @@ def test_three_agreeing_replicas_are_read_from_one_of_them_without_asking_for_id
 
 
 @pytest.mark.parametrize("rotation", [0, 1, 2, 3])
-def test_rotation_changes_who_is_read_and_never_what(rotation: int) -> None:
+def test_rotation_changes_the_replica_but_not_the_rows(rotation: int) -> None:
     rows = frozenset({(1, 10, 100), (2, 10, 102)})
     parts = [Held(owner, f"head-{owner}", owner, rows) for owner in ("a", "b", "c")]
     counted, _ = carry_out(parts, rotation)
@@ -184,7 +182,7 @@ def test_a_compacted_part_is_read_whole_beside_ingesters_that_hold_less_and_only
     assert counted == Counter(dict.fromkeys(compacted.rows | beside, 1))
 
 
-def test_a_short_part_within_a_long_one_is_noticed_behind_another_short_one() -> None:
+def test_overlap_with_a_long_part_is_detected_behind_another_short_part() -> None:
     """The long part begins first and ends last; the one before the compacted part ends before it."""
     parts = [
         Held("a", "long", "a", frozenset({(1, 0, 100), (1, 50, 101), (1, 90, 102)})),
@@ -196,7 +194,7 @@ def test_a_short_part_within_a_long_one_is_noticed_behind_another_short_one() ->
     assert counted == Counter(dict.fromkeys(frozenset().union(*(part.rows for part in parts)), 1))
 
 
-def test_nothing_held_means_nothing_read() -> None:
+def test_empty_sources_give_an_empty_plan() -> None:
     assert settle(make_plan([]), []) == []
 
 

@@ -74,7 +74,7 @@ def test_cpu_time_becomes_cores_with_all_labels_of_the_series(sources: MemorySou
     assert ask(sources, f'sum(profile_value{{profile_type="{CPU_ID}",pod=~"a|b"}})', when) == {(): [1.0] * 6}
 
 
-def test_memory_is_what_is_in_use_however_many_profiles_say_it(sources: MemorySources) -> None:
+def test_memory_in_use_does_not_depend_on_the_number_of_profiles(sources: MemorySources) -> None:
     asked = 'sum by (host) (profile_value{profile_type=~"memory:.*"})'
     assert ask(sources, asked) == {(("host", "0"),): [100.0], (("host", "1"),): [300.0]}
     missing = [Span(END_MS - MS_PER_HOUR, END_MS)]
@@ -91,7 +91,7 @@ def test_a_function_has_its_cores_by_hour_and_by_release(sources: MemorySources)
     assert list(ask(sources, share).values()) == [[2.0]]
 
 
-def test_hours_without_sums_are_told_by_the_profiles(sources: MemorySources) -> None:
+def test_hours_without_rollups_are_read_from_profiles(sources: MemorySources) -> None:
     missing = [Span(END_MS - MS_PER_HOUR, END_MS)]
     labels = (("__name__", "process_cpu"), ("service_name", "shop"), ("version", "1.6"))
     for number, stacks in enumerate(({"main__load": 10**8}, {"main__load__parse": 2 * 10**8}, {"main": 10**8})):
@@ -139,12 +139,12 @@ def test_a_series_ends_at_the_first_step_without_a_profile() -> None:
     assert ask(sources, f'sum(profile_value{{profile_type="{CPU_ID}"}}) or vector(0)', when) == {(): [0, 1, 0, 0]}
 
 
-def test_a_metric_of_functions_asks_for_one(sources: MemorySources) -> None:
+def test_function_metric_requires_a_function(sources: MemorySources) -> None:
     with pytest.raises(QueryError, match="requires a function"):
         ask(sources, "profile_function_self")
 
 
-def test_the_labels_of_what_matches_are_listed(sources: MemorySources) -> None:
+def test_labels_of_matching_series_are_listed(sources: MemorySources) -> None:
     metrics = ProfileMetrics(sources.querier(), Hours(), (TENANT,))
     found = metrics.label_sets([[]], END_MS - MS_PER_HOUR, END_MS)
     assert {dict(one).get("pod") for one in found} == {"a", "b", None}

@@ -1,4 +1,4 @@
-"""Whom a read asks and when: a plan over simulated time, and the answer that comes of it."""
+"""M Which sources a quorum read queries and when, in simulated time, and the resulting response."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ class Run:
         pytest.param("", 1, {}, "", "", False, id="nobody"),
     ],
 )
-def test_whom_a_read_asks_and_when(
+def test_queried_sources_and_their_timing(
     layout: str, needed: int, delays: dict[str, float], failing: str, asked: str, complete: bool
 ) -> None:
     run = Run(QuorumReadTracker(groups(layout), needed, HEDGE), delays, failing).go()
@@ -102,17 +102,17 @@ def test_whom_a_read_asks_and_when(
     assert run.asking.is_complete is complete
 
 
-def test_a_complete_answer_waits_for_nobody_else() -> None:
+def test_complete_result_waits_for_no_further_source() -> None:
     run = Run(QuorumReadTracker(groups("a1 b1 c1"), 2, HEDGE), {"a": 5.0}).go()
     assert run.ended_at == pytest.approx(1.01)
 
 
-def test_an_answer_that_cannot_be_complete_ends_when_all_have_spoken() -> None:
+def test_incomplete_read_ends_when_all_sources_have_responded() -> None:
     run = Run(QuorumReadTracker(groups("a1 b1 c1"), 2, HEDGE), failing="ab").go()
     assert run.ended_at < HEDGE
 
 
-def test_a_negative_delay_and_an_answer_that_needs_nobody_are_refused() -> None:
+def test_negative_delay_and_zero_quorum_are_rejected() -> None:
     with pytest.raises(ValueError, match="must not be negative"):
         QuorumReadTracker(groups("a1"), 1, -0.1)
     with pytest.raises(ValueError, match="at least one source"):
@@ -135,7 +135,7 @@ def test_a_negative_delay_and_an_answer_that_needs_nobody_are_refused() -> None:
         pytest.param("abcd", "", "wxyz", 3, 3, id="more zones than copies"),
     ],
 )
-def test_how_many_zones_or_ingesters_an_answer_needs(
+def test_required_number_of_zones_or_ingesters(
     instances: str, missing: str, zones: str, factor: int, needed: int
 ) -> None:
     by_zone = dict(zip(instances, zones, strict=True)) if zones else {}
@@ -241,7 +241,7 @@ def test_two_zones_of_three_answer_and_the_third_is_neither_asked_nor_missing() 
 
 
 @pytest.mark.parametrize("holders", ["ab", "ac", "bc"])
-def test_whatever_two_of_three_zones_acknowledged_is_in_the_answer(holders: str) -> None:
+def test_result_has_everything_that_two_of_three_zones_acknowledged(holders: str) -> None:
     parts = {name: [head(f"head-{name}", name, 1, *([2] if name in holders else []))] for name in "abc"}
     for silent in ("", "a", "b", "c"):
         gathered = Cluster(dict(parts), silent=silent).read()
@@ -287,7 +287,7 @@ def test_an_uploaded_block_of_a_zone_that_is_not_asked_is_read_from_the_bucket_a
     assert cluster.digested() == {"a", "b"}
 
 
-def test_a_block_that_its_zone_let_go_of_before_it_was_asked_is_in_the_bucket() -> None:
+def test_block_evicted_before_its_zone_was_queried_is_read_from_the_bucket() -> None:
     cluster = Cluster({"a": [], "b": [], "c": [], BUCKET: [head("block-b", "b", 1, 2), head("block-c", "c", 1, 2)]})
     cluster.blocks_in_bucket = [BlockRef(one, TENANT, TENANT, 1) for one in ("block-b", "block-c")]
     gathered = cluster.read()
@@ -295,7 +295,7 @@ def test_a_block_that_its_zone_let_go_of_before_it_was_asked_is_in_the_bucket() 
     assert gathered.sources.complete
 
 
-def test_while_the_bucket_is_away_ingesters_are_asked_for_the_uploaded_blocks_that_they_still_hold() -> None:
+def test_bucket_outage_falls_back_to_uploaded_blocks_on_ingesters() -> None:
     parts = {"a": [head("head-a", "a", 1)], "b": [head("head-b", "b", 1)], "c": [head("block-c", "c", 1, 2)]}
     cluster = Cluster(parts, [BlockRef("block-c", TENANT, TENANT, 1)], silent=[BUCKET])
     gathered = cluster.read()
@@ -310,7 +310,7 @@ def test_while_the_bucket_is_away_ingesters_are_asked_for_the_uploaded_blocks_th
     assert not cluster.read().sources.complete
 
 
-def test_nothing_is_missing_when_ingesters_have_what_the_bucket_failed_to_send() -> None:
+def test_result_is_complete_when_ingesters_cover_a_bucket_failure() -> None:
     class Failing(Cluster):
         def ask(
             self, requests: Mapping[str, ReadRequest], timeout_seconds: float, can_do_without: CanDoWithout

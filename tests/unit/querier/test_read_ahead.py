@@ -1,4 +1,4 @@
-"""A question costs one round where copies agree, and its answer never depends on who has read ahead."""
+"""M A query takes one round trip if replicas agree, and read-ahead never changes its result."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ def test_copies_that_agree_are_read_in_one_round() -> None:
     assert found.rows
 
 
-def test_much_is_not_read_before_it_is_known_to_be_wanted(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_large_data_is_not_read_ahead(monkeypatch: pytest.MonkeyPatch) -> None:
     sources = Copies()
     for owner in ZONES:
         sources.add(owner, *PROFILES)
@@ -96,7 +96,7 @@ def test_much_is_not_read_before_it_is_known_to_be_wanted(monkeypatch: pytest.Mo
 
 
 @pytest.mark.parametrize("op", [ReadOp.MERGE, ReadOp.POINTS, ReadOp.VALUES])
-def test_the_answer_is_the_same_with_and_without_reading_ahead_whatever_the_copies_hold(op: ReadOp) -> None:
+def test_read_ahead_does_not_change_the_result_for_any_replica_contents(op: ReadOp) -> None:
     every = [subset for size in (1, 2, 4) for subset in itertools.combinations(PROFILES, size)]
     for first, second in itertools.product(every, repeat=2):
         sources = Copies()

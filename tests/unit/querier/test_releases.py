@@ -1,4 +1,4 @@
-"""A release begins where a value appears in the place of another one, and nowhere else."""
+"""M A release begins only where a label value replaces another value."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ QUIET = 5
         ),
     ],
 )
-def test_a_value_begins_where_it_was_away_while_another_was_there(seen, begun):
+def test_release_begins_where_a_value_replaces_another(seen, begun):
     found = releases_in({("shop", value): times for value, times in seen.items()}, QUIET)
     assert [(one.value, one.first_seen_ms, one.before) for one in found] == begun
 
@@ -85,7 +85,7 @@ def selection(hours: int, *matchers: Matcher) -> Selection:
     return Selection((TENANT,), matchers, TYPE, NOW_MS - hours * HOUR_MS, NOW_MS)
 
 
-def test_profiles_tell_the_releases_of_a_short_range(sources):
+def test_releases_of_a_short_range_come_from_profiles(sources):
     answer = Releases(sources.querier(), Sums(())).of(selection(1), "version")
     [release] = answer.value
     assert (release.service_name, release.value, release.before) == ("shop", "2", "1")
@@ -93,7 +93,7 @@ def test_profiles_tell_the_releases_of_a_short_range(sources):
     assert (answer.profiles, answer.sources.complete) == (59, True)
 
 
-def test_of_a_long_range_only_what_no_sums_have_is_read_from_profiles(sources):
+def test_long_range_reads_profiles_only_where_rollups_are_missing(sources):
     sources.add("a", profile(600, "1"))
     sources.add("b", profile(600, "1"))
     sums = Sums((Span(NOW_MS - HOUR_MS, NOW_MS),))
@@ -111,5 +111,5 @@ def test_of_a_long_range_only_what_no_sums_have_is_read_from_profiles(sources):
         ),
     ],
 )
-def test_without_sums_that_help_profiles_tell_the_releases_of_a_long_range(sources, matchers, sums):
+def test_releases_of_a_long_range_come_from_profiles_without_usable_rollups(sources, matchers, sums):
     assert Releases(sources.querier(), sums).of(selection(720, *matchers), "version").profiles == 59

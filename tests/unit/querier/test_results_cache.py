@@ -1,4 +1,4 @@
-"""Steps that are kept never differ from those that are evaluated anew."""
+"""M Cached steps never differ from freshly evaluated steps."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class Tenant:
         )
 
     def ask(self, query: str, when: Range = HOUR, tenant: str = "shop") -> int:
-        """Return how many steps were known, having compared answer and infos with those of a new evaluation."""
+        """Return the number of cached steps, after comparing result and infos with a fresh evaluation."""
         evaluator, fresh = Evaluator(self, when), Evaluator(self, when)
         expected = fresh.evaluate(parse(query))
         self.reads = 0
@@ -77,7 +77,7 @@ def points(vector) -> dict:
         "absent(x) or count_over_time(x[10m]) > 19",
     ],
 )
-def test_whatever_is_written_and_deleted_a_dashboard_that_moves_shows_what_a_new_one_would(query: str) -> None:
+def test_moving_dashboard_matches_a_fresh_one_under_any_writes_and_deletions(query: str) -> None:
     tenant, chance, now_ms, known = Tenant(), random.Random(query), NOW_MS, 0
     for _ in range(80):
         now_ms += chance.choice([0, 0, 1, 3]) * MINUTE_MS
@@ -94,7 +94,7 @@ def test_whatever_is_written_and_deleted_a_dashboard_that_moves_shows_what_a_new
     assert known > 80 * 20
 
 
-def test_nothing_is_read_for_the_same_question_and_only_new_steps_for_the_next() -> None:
+def test_repeated_query_reads_nothing_and_a_moved_query_reads_only_new_steps() -> None:
     tenant = Tenant()
     assert (tenant.ask("x"), tenant.ask("x"), tenant.reads) == (0, 61, 0)
     tenant.write("a", NOW_MS + 1, 1.0)
@@ -113,12 +113,12 @@ def test_nothing_is_read_for_the_same_question_and_only_new_steps_for_the_next()
         "vector(1)",
     ],
 )
-def test_what_depends_on_the_range_or_on_profiles_or_has_a_warning_is_not_kept(query: str) -> None:
+def test_results_that_depend_on_the_range_or_profiles_or_have_warnings_are_not_cached(query: str) -> None:
     tenant = Tenant()
     assert [tenant.ask(query), tenant.ask(query)] == [0, 0]
 
 
-def test_other_tenants_steps_and_rings_and_old_results_have_nothing_of_it() -> None:
+def test_cache_misses_for_other_tenants_steps_and_rings_and_for_old_results() -> None:
     tenant = Tenant()
     tenant.ask("x")
     assert tenant.ask("x", tenant="other") == 0
@@ -133,7 +133,7 @@ def test_other_tenants_steps_and_rings_and_old_results_have_nothing_of_it() -> N
     assert tenant.ask("x") == 0
 
 
-def test_results_beyond_the_memory_for_them_push_out_the_oldest() -> None:
+def test_full_cache_evicts_the_oldest_results() -> None:
     tenant = Tenant()
     tenant.kept = ResultsCache(tenant.state, lambda: 0.0, max_bytes=8000)
     assert [tenant.ask(query) for query in ("x", "x + 1", "x + 2", "x + 2", "x")] == [0, 0, 0, 61, 0]

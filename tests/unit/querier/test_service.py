@@ -56,7 +56,7 @@ def test_a_range_that_breaks_a_rule_is_refused(
     assert sources.asked == 0
 
 
-def test_a_range_that_nobody_would_read_is_refused_and_not_called_empty(sources: MemorySources) -> None:
+def test_unreadable_range_is_rejected_and_not_reported_as_empty(sources: MemorySources) -> None:
     querier = sources.querier(A_DAY_OF_A_WEEK)
     old = selection(1000, 4000)
     for ask in (
@@ -163,7 +163,7 @@ ASK: dict[str, Callable[[Querier, Selection, int], object]] = {
 @pytest.mark.parametrize("method", ASK)
 @pytest.mark.parametrize("limits", [Limits(), UNLIMITED], ids=["limited", "unlimited"])
 @given(start_ms=TIMES, end_ms=TIMES, step_ms=STEPS)
-def test_any_numbers_get_an_answer_or_a_refusal(
+def test_any_numeric_parameters_give_a_result_or_a_rejection(
     method: str, limits: Limits, start_ms: int, end_ms: int, step_ms: int
 ) -> None:
     sources = MemorySources()

@@ -1,4 +1,4 @@
-"""A comparison reads both sides with what each step and instance had, from whoever holds it, each profile once."""
+"""M A comparison reads both sides per step and instance, from any replica, counting each profile once."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ BASE = {"main__price__add": 500, "main__log": 400, "main__price__round": 100}
 
 
 class OlderSources(MemorySources):
-    """One ingester has not been upgraded: it merges, and tells nothing else."""
+    """One ingester has not been upgraded and returns only merged stacks."""
 
     def ask(
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, can_do_without: CanDoWithout

@@ -1,4 +1,4 @@
-"""A difference merges two selections, each with its own range and type, and answers for the sources of both."""
+"""M A diff merges two selections, each with its own range and type, and reports the sources of both."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def sources() -> MemorySources:
     return sources
 
 
-def test_two_releases_lie_on_the_same_nodes(sources: MemorySources) -> None:
+def test_two_releases_share_the_same_nodes(sources: MemorySources) -> None:
     answer = sources.querier().diff(_release("1"), _release("2"), 0)
     diff = answer.value
     assert (diff.names, diff.left_total, diff.right_total, diff.max_self) == (["total", "a", "c", "b"], 3, 12, 8)

@@ -80,7 +80,7 @@ def selection(choice: SampleFilter) -> Selection:
 
 
 @pytest.mark.parametrize(("choice", "expected", "profiles"), CHOICES)
-def test_stacks_and_totals_are_those_of_the_choice(
+def test_stacks_and_totals_match_the_sample_filter(
     sources: MemorySources, choice: SampleFilter, expected: dict[str, int], profiles: int
 ) -> None:
     querier = sources.querier()
@@ -110,7 +110,7 @@ def test_an_average_counts_only_profiles_that_have_such_samples(sources: MemoryS
     assert [line.values for line in series] == [[2.0]]
 
 
-def test_both_sides_of_a_difference_have_a_choice_of_their_own(sources: MemorySources) -> None:
+def test_each_side_of_a_diff_has_its_own_sample_filter(sources: MemorySources) -> None:
     left, right = selection(SampleFilter(spans=(1,))), selection(SampleFilter(call_site=("other",)))
     diff = sources.querier().diff(left, right, 0).value
     assert (diff.left_total, diff.right_total) == (1, 300)

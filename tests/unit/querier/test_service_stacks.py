@@ -52,5 +52,5 @@ def test_a_bound_above_the_limit_is_refused() -> None:
     assert refused.value.rejection.reason is Reason.FLAMEGRAPH_LIMIT
 
 
-def test_nothing_matching_is_the_empty_profile() -> None:
+def test_no_match_gives_an_empty_profile() -> None:
     assert stacks(NONE, None) == {}

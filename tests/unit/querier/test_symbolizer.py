@@ -1,4 +1,4 @@
-"""Flame graphs, exports and call sites name native code whose binary is known, wherever its profiles come from."""
+"""M Flame graphs, exports and call sites symbolize native code with a known binary, for profiles from any source."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ BUILD_ID = "abcdef01"
 
 @dataclass
 class Names:
-    """Knows one place, or has no database."""
+    """Knows one address, or has no database."""
 
     is_away: bool = False
 
@@ -60,11 +60,11 @@ def stacks(names: Names, choice: SampleFilter | None = None) -> dict[str, int]:
     return {";".join(one.functions[0][0] for one in stack): value for stack, value in found.items() if value}
 
 
-def test_a_known_place_is_its_functions_and_an_unknown_one_an_address() -> None:
+def test_known_address_is_symbolized_and_unknown_address_stays_raw() -> None:
     assert stacks(Names()) == {"main;total;add": 1, "main;shop+0x20": 2}
 
 
-def test_without_a_database_all_are_addresses() -> None:
+def test_without_a_database_nothing_is_symbolized() -> None:
     assert stacks(Names(is_away=True)) == {"main;shop+0x10": 1, "main;shop+0x20": 2}
 
 

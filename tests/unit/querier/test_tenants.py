@@ -37,14 +37,14 @@ def over(*tenants: str, length_ms: int = HOUR_MS) -> Selection:
     return Selection(tenants, (), TYPE, NOW_MS - length_ms, NOW_MS)
 
 
-def test_what_two_tenants_hold_alike_counts_for_both() -> None:
+def test_identical_profile_in_two_tenants_counts_for_both() -> None:
     graph = two_tenants().querier().merge_stacktraces(over("left", "right"), 0)
     assert (graph.profiles, graph.value.total) == (4, 28)
     assert graph.value.names == ["total", "main", "work"]
 
 
 @pytest.mark.parametrize(("tenants", "total"), [(("left",), 13), (("right",), 15)])
-def test_one_tenant_alone_is_all_that_is_read(tenants: tuple[str, ...], total: int) -> None:
+def test_single_tenant_query_reads_only_that_tenant(tenants: tuple[str, ...], total: int) -> None:
     assert two_tenants().querier().merge_stacktraces(over(*tenants), 0).value.total == total
 
 
@@ -64,7 +64,7 @@ def test_points_of_one_group_are_summed_over_the_tenants() -> None:
     assert found.profiles == 4
 
 
-def test_an_answer_misses_what_it_misses_of_any_tenant() -> None:
+def test_result_is_incomplete_if_any_tenant_is_incomplete() -> None:
     report = two_tenants(short_of=("right",)).querier().merge_stacktraces(over("left", "right"), 0).sources
     assert not report.complete
     assert [one.name for one in report.missing] == ["y", "z"]

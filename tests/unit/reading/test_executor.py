@@ -1,4 +1,4 @@
-"""However many parts a question is about, they are read one after the other."""
+"""M The parts of a query are read one at a time."""
 
 from __future__ import annotations
 

@@ -1,11 +1,11 @@
-"""Whoever waits for a long question is told how far it is, a short one costs nothing."""
+"""M A long query reports its progress; a short query has no overhead."""
 
 from __future__ import annotations
 
 from ingest.reading.progress import Progress, current, reporting_progress
 
 
-def test_it_is_told_now_and_then() -> None:
+def test_progress_is_reported_periodically() -> None:
     told: list[tuple[int, int]] = []
     times = iter([0.0, 0.5, 1.0, 1.5, 2.5])
     with reporting_progress(Progress(lambda read, blocks: told.append((read, blocks)), 1.0, lambda: next(times))):
@@ -15,7 +15,7 @@ def test_it_is_told_now_and_then() -> None:
     assert told == [(3, 20), (15, 20)]
 
 
-def test_each_reading_begins_anew() -> None:
+def test_each_read_resets_the_progress() -> None:
     told: list[tuple[int, int]] = []
     progress = Progress(lambda read, blocks: told.append((read, blocks)), 0, lambda: 0)
     for blocks in (1, 2):

@@ -1,4 +1,4 @@
-"""A question in slices has the answer that it has as a whole."""
+"""M Slicing a query does not change its result."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def plain(reply: ReadReply) -> dict[str, object]:
 
 
 @pytest.mark.parametrize("op", sorted(set(ReadOp) - OF_SAMPLES))
-def test_slices_together_answer_like_the_whole(
+def test_combined_slices_equal_the_unsliced_result(
     cluster: CompactingCluster, op: ReadOp, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(read_slices, "LIGHT_TIMES", 1)
@@ -66,14 +66,14 @@ def test_a_large_block_is_a_slice_of_its_own() -> None:
     assert [[block.part_id for block in one.blocks] for one in sliced(request)] == [["0"], ["1"], ["2", "3"], ["4"]]
 
 
-def test_a_question_that_reads_no_samples_comes_in_fewer_slices() -> None:
+def test_query_that_reads_no_samples_has_fewer_slices() -> None:
     blocks = [BlockRef(str(number), TENANT, TENANT, 1) for number in range(2 * LIGHT_TIMES * SLICE_BLOCKS)]
     request = ReadRequest(ReadOp.LABEL_VALUES, TENANT, "[]", 0, 1, blocks=blocks)
     assert len(sliced(request)) == 2
     assert len(sliced(msgspec.structs.replace(request, op=ReadOp.MERGE))) == 2 * LIGHT_TIMES
 
 
-def test_a_question_without_blocks_is_asked_all_the_same() -> None:
+def test_query_without_blocks_is_still_sent() -> None:
     request = ReadRequest(ReadOp.LABEL_NAMES, TENANT, "[]", 0, 1)
     assert sliced(request) == [request]
     assert joined([execute_read(request, [])]) == ReadReply()

@@ -11,7 +11,7 @@ from tests.support.site.fakes import Row, naive_flamegraph
 
 
 @pytest.mark.parametrize("depth", [3, 50, 98])
-def test_of_a_deep_graph_the_rows_around_the_cause_are_drawn(depth: int) -> None:
+def test_deep_graph_is_drawn_around_the_cause(depth: int) -> None:
     stack = tuple(f"f{number}" for number in range(100))
     graph = naive_flamegraph([Row("a", (), 0, {stack: 90, ("idle",): 10}, b"")])
     picture = flames(graph, "after", {f"f{depth}": "grew"}, str)

@@ -56,7 +56,7 @@ def test_a_slower_release_has_its_time_cause_line_and_cost() -> None:
         pytest.param({"render": 1.0}, -1.0, id="it is gone"),
     ],
 )
-def test_the_cost_of_a_change_is_that_at_equal_load(after: dict[str, float], added: float) -> None:
+def test_cost_of_a_change_is_computed_at_equal_load(after: dict[str, float], added: float) -> None:
     fortnight = Fortnight().run("shop", range(-168, 50), {**USUAL, "log": 1.0}, version="1.4")
     report = fortnight.run("shop", range(50, 168), {**after, "log": after["render"]}, version="1.5").report()
     (event,) = report.events
@@ -73,18 +73,18 @@ def test_the_cost_of_a_change_is_that_at_equal_load(after: dict[str, float], add
         (160, "This release replaced 1.4 at about Sun 2024-01-07 16:00 UTC."),
     ],
 )
-def test_a_release_is_of_the_week_in_which_it_began(hour: int, told: str) -> None:
+def test_release_belongs_to_the_week_in_which_it_began(hour: int, told: str) -> None:
     assert written(Fortnight().release("shop", hour).report()).sections[0].sentences[0].startswith(told)
 
 
-def test_a_release_that_was_rolled_back_is_told_both_ways() -> None:
+def test_rolled_back_release_is_reported_in_both_directions() -> None:
     fortnight = Fortnight().run("shop", range(-168, 20), version="1.4").run("shop", range(40, 168), version="1.4")
     report = fortnight.run("shop", range(20, 40), {**USUAL, "tax": 2.0}, version="1.5").report()
     told = [(one.of.release and one.of.release.value, one.explanation.found.verdict) for one in report.events]
     assert told == [("1.5", ComparisonVerdict.SLOWER), ("1.4", ComparisonVerdict.FASTER)]
 
 
-def test_releases_without_a_change_and_those_that_cannot_be_judged_are_told_apart() -> None:
+def test_unchanged_and_inconclusive_releases_are_distinguished() -> None:
     document = written(Fortnight().release("same", 30, USUAL).release("young", 166).report())
     assert document.summary == [
         "1 release had too few profiles to compare.",
@@ -144,7 +144,7 @@ def test_one_service_has_its_functions_and_nothing_of_others() -> None:
     assert (len(document.sections[-1].flames), report.events) == (1, [])
 
 
-def test_of_many_releases_the_largest_are_compared_and_the_rest_is_counted() -> None:
+def test_largest_releases_are_compared_and_the_rest_are_counted() -> None:
     fortnight = Fortnight()
     for number in range(MOST_COMPARED + 2):
         fortnight.run(f"s{number}", range(6), version="1.4")
@@ -155,7 +155,7 @@ def test_of_many_releases_the_largest_are_compared_and_the_rest_is_counted() -> 
     assert written(report).warnings[0].startswith("2 more possible changes could not be compared.")
 
 
-def test_without_time_for_comparisons_it_does_not_say_that_nothing_changed() -> None:
+def test_report_without_time_for_comparisons_does_not_claim_no_change() -> None:
     document = written(Fortnight().release("shop", 50).report(has_time=False))
     assert (document.summary, len(document.warnings)) == ([], 1)
 

@@ -1,4 +1,4 @@
-"""The plan of retention: a table of what is due, its moves against the table of those allowed, and a naive model."""
+"""M Retention planning: due actions, allowed state transitions, and a naive model."""
 
 from __future__ import annotations
 
@@ -68,12 +68,12 @@ def due(one: CatalogueBlock, period_ns: int = PERIOD_NS, delay_ns: int = DELAY_N
         ),
     ],
 )
-def test_what_is_due(one: CatalogueBlock, action: RetentionAction | None) -> None:
+def test_due_retention_actions(one: CatalogueBlock, action: RetentionAction | None) -> None:
     assert due(one) is action
 
 
 @pytest.mark.parametrize("age_ns", [0, PERIOD_NS, 1000 * DAY_NS, NOW_NS])
-def test_a_period_of_zero_keeps_all_for_ever_and_takes_every_mark_back(age_ns: int) -> None:
+def test_zero_period_retains_everything_and_clears_deletion_marks(age_ns: int) -> None:
     assert due(block(BlockState.KEPT, age_ns), 0) is None
     assert due(block(BlockState.MARKED, age_ns, 100 * DELAY_NS), 0) is RetentionAction.UNMARK
     assert cutoff_ns(0, NOW_NS) is None
@@ -116,7 +116,7 @@ GRACE = 2
 
 
 def naive(one: CatalogueBlock, period: int, now: int, delay: int) -> RetentionAction | None:
-    """What should happen to a block, from the words of the documentation."""
+    """Return the expected action for a block, according to the documentation."""
     too_old = period != 0 and now - one.max_time_ns > period
     waited = now >= one.since_ns + delay
     if one.state is BlockState.KEPT and too_old:
@@ -143,7 +143,7 @@ def test_the_plan_is_that_of_a_naive_model(blocks: list[CatalogueBlock], period:
 
 
 @given(st.lists(st.tuples(st.integers(0, 6), st.integers(0, 6)), max_size=30), _TIMES, st.integers(1, 4))
-def test_no_history_of_periods_deletes_what_was_not_too_old_for_the_whole_delay(
+def test_block_is_deleted_only_if_it_was_expired_for_the_whole_delay(
     rounds: list[tuple[int, int]], newest: int, delay: int
 ) -> None:
     """Each round: so much time passes, and this is the period then."""

@@ -1,4 +1,4 @@
-"""Rules over samples that a test spells out: what fires when, what is made up for, what is written and who is told."""
+"""M Rule evaluation over explicit samples: firing, catch-up, recorded samples and notifications."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ class Scene:
         return Evaluator(self, when).evaluate(parse(expr))
 
     def at(self, minute: float) -> list[Alert]:
-        """Evaluate at a minute; what is remembered goes through the bytes that are stored."""
+        """Evaluate at a given minute; the state goes through its stored encoding."""
         group = parse_group(self.rules)
         now_ms = START_MS + round(minute * MINUTE_MS)
         found = evaluate(group, self.states, now_ms, self.ask, self.written.extend, lambda: 0.0)
@@ -89,12 +89,12 @@ def test_alerts_are_series_until_they_are_resolved() -> None:
     assert dict(written.labels[0])["__name__"] == "ALERTS"
 
 
-def test_what_is_pending_may_pass_and_what_fires_may_be_kept() -> None:
+def test_pending_alert_may_clear_and_firing_alert_may_keep_firing() -> None:
     assert Scene(ALERT % "for: 2m,", [3, 3, 1, 3]).story(0, 1, 2, 3) == ["p", "p", "", "p"]
     assert Scene(ALERT % "keep_firing_for: 2m,", [3, 1, 3, 1, 1, 1]).story(0, 1, 2, 3, 4, 5) == [*"fffffr"]
 
 
-def test_a_pause_is_made_up_for_in_order_and_within_a_bound() -> None:
+def test_missed_evaluations_are_caught_up_in_order_within_a_limit() -> None:
     loads = [1, 3, 3, 3, 1, 3]
     scene = Scene(ALERT % "for: 2m,", loads)
     assert scene.story(0, 4) == ["", "r"]
@@ -103,7 +103,7 @@ def test_a_pause_is_made_up_for_in_order_and_within_a_bound() -> None:
     assert late.story(0, 6 + CATCH_UP_MS // MINUTE_MS) == ["", ""]
 
 
-def test_nothing_is_decided_twice_nor_while_a_source_is_away() -> None:
+def test_no_timestamp_is_evaluated_twice_or_while_a_source_is_unavailable() -> None:
     scene = Scene(ALERT % "", [3, 3, 1])
     first = scene.at(0)
     assert scene.at(0.9) == first
@@ -132,7 +132,7 @@ def test_results_that_the_labels_of_a_rule_make_equal_are_an_error() -> None:
     assert "the same labels" in next(iter(scene.states.values())).error
 
 
-def test_texts_may_ask_for_more() -> None:
+def test_templates_can_run_queries() -> None:
     asked = """{{ query "load * 2" | first | value }} {{ query "sum(" }}"""
     rule = f"{{name: g, query_offset: 0s, rules: [{{alert: A, expr: load, annotations: {{a: '{asked}'}}}}]}}"
     (alert,) = Scene(rule, [3]).at(0)
@@ -141,14 +141,14 @@ def test_texts_may_ask_for_more() -> None:
     assert alert.annotations[0][1].startswith("6 ")
 
 
-def test_alerts_of_a_rule_that_is_gone_end() -> None:
+def test_alerts_of_a_deleted_rule_end() -> None:
     scene = Scene(ALERT % "", [3, 3])
     assert scene.story(0) == ["f"]
     scene.rules = "{name: g, query_offset: 0s, rules: []}"
     assert scene.story(1, 2) == ["r", "r"]
 
 
-def test_a_recording_rule_writes_its_series_and_their_ends() -> None:
+def test_recording_rule_writes_its_series_and_stale_markers() -> None:
     rule = "{name: g, query_offset: 0s, labels: {by: rule}, rules: [{record: 'job:load', expr: load * 2}]}"
     scene = Scene(rule, [1, 2, 3, float("nan"), float("nan"), 4])
     for minute in (0, 4, 5):
@@ -230,7 +230,7 @@ def test_rules_stay_due_while_their_samples_cannot_be_written_but_alerts_do_not_
     assert evaluate_chain(write) == [(False, "away"), (False, "away"), (True, ""), (False, "")]
 
 
-def test_missed_moments_take_one_question_and_texts_are_made_for_the_last_alone() -> None:
+def test_missed_evaluations_use_one_query_and_only_the_last_renders_templates() -> None:
     scene, asked = Scene(ALERT.replace("{{$value}}", "{{query `load` | first | value}}") % "", range(3, 30)), []
     scene.at(0)
     answer = scene.ask

@@ -1,4 +1,4 @@
-"""Rule files of Prometheus are read, and what is wrong in them is said with its place."""
+"""M Prometheus rule files are parsed, and errors are reported with their location."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def test_a_file_is_read_and_written_without_a_loss() -> None:
     assert parse_group(yaml_text(group_document(groups[0]))) == groups[0]
 
 
-def test_a_rule_is_known_whatever_becomes_of_its_expression_and_place() -> None:
+def test_rule_identity_survives_changes_of_expression_and_position() -> None:
     (before,) = parse_file(FILE.replace("  - name: empty\n    rules:\n", ""))
     (after,) = parse_file(FILE.replace("load > 2", "load > 3").replace("  - name: empty\n    rules:\n", ""))
     assert before.rule_keys() == after.rule_keys()
@@ -71,7 +71,7 @@ def test_a_rule_is_known_whatever_becomes_of_its_expression_and_place() -> None:
         ("name: empty", "name: &a x", "anchors"),
     ],
 )
-def test_what_is_wrong_has_its_place(old: str, new: str, words: str) -> None:
+def test_error_has_its_location(old: str, new: str, words: str) -> None:
     assert old in FILE
     with pytest.raises(InvalidRulesError, match=words.replace("(", r"\(")):
         parse_file(FILE.replace(old, new))

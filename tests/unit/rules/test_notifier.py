@@ -1,4 +1,4 @@
-"""Each receiver hears of alerts what it has not heard, and one that hangs holds up nobody."""
+"""M Each receiver gets the notifications that it has not received yet. A hanging receiver blocks no other."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ NOBODY_WAITS_LONGER_SECONDS = 20
 
 @dataclass
 class Kept:
-    """What is kept of a group."""
+    """The stored state of a group."""
 
     states: States = field(default_factory=dict)
     is_newest: bool = True
@@ -51,7 +51,7 @@ class Kept:
 
 @dataclass
 class Chat:
-    """Somebody who hears of alerts."""
+    """A fake alert receiver."""
 
     heard: list[str] = field(default_factory=list)
     is_there: Callable[[], bool] = lambda: True
@@ -67,7 +67,9 @@ class Chat:
 
 
 @pytest.mark.parametrize(("again_ms", "told"), [(None, "fr"), (MINUTE_MS, "fffrr")])
-def test_receivers_are_told_once_or_again_and_again_and_of_what_they_missed(again_ms: int | None, told: str) -> None:
+def test_receivers_are_notified_once_or_repeatedly_and_get_missed_notifications(
+    again_ms: int | None, told: str
+) -> None:
     chat, kept = Chat(), Kept()
     receiver = Receiver("chat", again_ms, chat.send)
     for minute, alert in enumerate([FIRING] * 4 + [RESOLVED] * 2):
@@ -81,14 +83,14 @@ def test_receivers_are_told_once_or_again_and_again_and_of_what_they_missed(agai
     assert "".join(chat.heard) == told
 
 
-def test_who_has_newer_news_tells_them() -> None:
+def test_newer_notifications_take_precedence() -> None:
     chat = Chat()
     news = PendingNotifications(ABOUT, {"rule": RuleState(alerts=(FIRING,))}, 0, Kept(is_newest=False))
     news.tell(Receiver("chat", None, chat.send))
     assert chat.heard == []
 
 
-def test_an_alert_that_is_refused_keeps_the_others_from_nobody() -> None:
+def test_rejected_alert_does_not_block_other_alerts() -> None:
     chat, kept = Chat(refuses="Busy"), Kept()
     other = msgspec.structs.replace(FIRING, labels=(("alertname", "Slow"),))
     states = {name: RuleState(alerts=(alert,)) for name, alert in (("a", FIRING), ("b", other))}
@@ -97,7 +99,7 @@ def test_an_alert_that_is_refused_keeps_the_others_from_nobody() -> None:
     assert [bool(state.alerts[0].told) for state in kept.states.values()] == [False, True]
 
 
-def test_a_receiver_that_hangs_holds_up_nobody_and_what_waited_for_it_is_tried_again() -> None:
+def test_hanging_receiver_blocks_no_other_and_its_notifications_are_retried() -> None:
     end, began = threading.Event(), threading.Event()
 
     def hang() -> bool:

@@ -1,4 +1,4 @@
-"""Receivers that forget alerts hear of them again, however long the evaluation of their rules takes."""
+"""M Alerts are resent to receivers that expire them, however long rule evaluation takes."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ GROUP = parse_group("{name: g, rules: [{alert: Busy, expr: vector(1)}]}")
 
 
 def firing(told_ms: int) -> StoredRuleGroup:
-    """A group with an alert that a receiver heard of at that time, and that nobody has evaluated since."""
+    """Return a group whose alert was sent at the given time and has not been evaluated since."""
     alert = Alert((("alertname", "Busy"),), (), 1.0, active_ms=1, state=AlertState.FIRING, fired_ms=1)
     states = {"Busy": RuleState(1, alerts=(with_notification(alert, "manager", told_ms),))}
     return StoredRuleGroup(7, 1, "shop", "x", GROUP, False, msgspec.msgpack.encode(states), NOW_MS)
@@ -29,7 +29,7 @@ def firing(told_ms: int) -> StoredRuleGroup:
 
 @dataclass
 class Receivers:
-    """One receiver that hears at once, and the groups that are kept."""
+    """One receiver that accepts at once, and the stored groups."""
 
     groups: list[StoredRuleGroup]
     again_ms: int | None = MINUTE_MS
@@ -64,13 +64,15 @@ class Receivers:
         pytest.param(NOW_MS - MINUTE_MS, {"is_unchanged_now": False}, [], id="evaluated meanwhile"),
     ],
 )
-def test_an_alert_is_repeated_to_whoever_forgets_it(told_ms: int, changes: dict[str, object], heard: list[int]) -> None:
+def test_alert_is_resent_to_receivers_that_expire_alerts(
+    told_ms: int, changes: dict[str, object], heard: list[int]
+) -> None:
     receivers = replace(Receivers([firing(told_ms)]), **changes)
     repeat(receivers, [receivers], lambda tenant, every_ms: AlertOrigin("", tenant, every_ms))
     assert receivers.heard == heard
 
 
-def test_at_a_start_all_that_fires_is_told_at_once() -> None:
+def test_all_firing_alerts_are_sent_at_startup() -> None:
     receivers = Receivers([firing(NOW_MS - 1)])
     repeat(receivers, [receivers], lambda tenant, every_ms: AlertOrigin("", tenant, every_ms), is_start=True)
     assert receivers.heard == [NOW_MS]

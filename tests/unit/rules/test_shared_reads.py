@@ -1,4 +1,4 @@
-"""Rules of a round get what they would have read alone, from fewer reads."""
+"""M Sharing reads between the rules of a run reduces reads without changing results."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def test_a_family_of_selectors_is_learnt_and_then_takes_one_read() -> None:
         assert source.asked == reads_taken
 
 
-def test_a_family_whose_selectors_take_little_of_much_is_read_by_selector(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_sparse_selector_family_is_read_per_selector(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ingest.rules.shared_reads._READ_SAMPLES", 50)
     source, families = Source(), {}
     for _ in range(2):
@@ -81,7 +81,7 @@ def test_other_tenants_ranges_and_what_may_have_been_written_in_part_are_read_an
     assert len(source.asked) == 4
 
 
-def test_what_rules_wrote_is_a_part_of_what_was_read_before() -> None:
+def test_recorded_samples_are_merged_into_earlier_shared_reads() -> None:
     source = Source()
     reads = SharedReads(lambda _: source, (), {})
     check(reads, 'a{job="j1"}', 'a{job="j2"}')
@@ -106,7 +106,7 @@ def test_small_metrics_are_read_together_from_the_second_round_on_until_they_are
     assert asked == [alone, together, together + alone]
 
 
-def test_a_computed_metric_is_asked_for_as_each_rule_asks() -> None:
+def test_computed_metric_is_queried_per_rule() -> None:
     source = Source()
     selectors = ["computed", *(f'computed{{job="j{number}"}}' for number in range(4))]
     check(SharedReads(lambda _: source, {"computed"}, {}), *selectors, *selectors)
@@ -122,7 +122,7 @@ def test_a_metric_that_is_too_large_to_share_fails_no_rule_and_is_not_tried_agai
         check(SharedReads(lambda _: source, (), families), "a")
 
 
-def test_what_does_not_fit_is_forgotten(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_reads_over_the_budget_are_evicted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ingest.rules.shared_reads.MAX_CACHED_SAMPLES", 300)
     source = Source()
     reads = SharedReads(lambda _: source, (), {})

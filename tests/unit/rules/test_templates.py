@@ -79,7 +79,7 @@ def test_values_are_put_into_texts(template: str, value: float, text: str) -> No
         ("{{ %% }}", "cannot parse"),
     ],
 )
-def test_what_is_not_understood_is_refused(template: str, words: str) -> None:
+def test_unsupported_template_is_rejected(template: str, words: str) -> None:
     with pytest.raises(TemplateSyntaxError, match=words):
         compiled(template)
 
@@ -135,7 +135,7 @@ def test_prometheus_makes_the_same_texts(tmp_path: Path) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_what_later_versions_of_prometheus_have_is_known_too() -> None:
+def test_features_of_later_prometheus_versions_are_supported() -> None:
     text = (
         "{{ now }} {{ toDuration 3725.5 }} {{ urlQueryEscape `a b` }} {{ externalURL }} {{ pathPrefix }} "
         "{{ range 2 }}{{ . }}{{ end }} {{ with $labels.none }}{{ else with $labels.job }}{{ . }}{{ end }}"
@@ -154,7 +154,7 @@ def test_what_later_versions_of_prometheus_have_is_known_too() -> None:
         ('{{ define "a" }}{{ template "a" }}{{ end }}{{ template "a" }}', "recursion"),
     ],
 )
-def test_a_template_that_runs_away_is_ended(template: str, words: str) -> None:
+def test_runaway_template_is_stopped(template: str, words: str) -> None:
     text = expand(template, Subject(LABELS, 0.0))
     assert text.startswith("<error expanding template: ")
     assert words in text

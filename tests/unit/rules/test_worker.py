@@ -1,4 +1,4 @@
-"""A worker evaluates the groups that are due, and has receivers told of those that are still its own."""
+"""M A worker evaluates due groups, and sends notifications only for groups that it still owns."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ class Records:
 
 
 class Away(Records):
-    """A database that goes away once a group was taken."""
+    """A database that becomes unavailable after a group is claimed."""
 
     def keep(self, kept: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
         raise RetryLaterError("The database is unavailable.")
@@ -77,7 +77,7 @@ class Away(Records):
 
 @dataclass
 class Scene:
-    """A worker whose expressions take so long each, and a receiver that hears at once."""
+    """A worker with a fixed evaluation time per expression, and a receiver that accepts at once."""
 
     records: Records
     takes_seconds: float = 0.0
@@ -129,7 +129,7 @@ def test_every_group_is_evaluated_though_one_has_a_defect() -> None:
     assert records.due_ms == {"a": NOW_MS + MINUTE_MS, "c": NOW_MS + MINUTE_MS}
 
 
-def test_a_receiver_hears_of_an_alert_and_that_is_kept() -> None:
+def test_receiver_is_notified_and_the_delivery_is_stored() -> None:
     scene = Scene(Records([group("a")]))
     scene.run()
     assert scene.heard == ["shop: firing"]
@@ -137,13 +137,13 @@ def test_a_receiver_hears_of_an_alert_and_that_is_kept() -> None:
     assert [set(alert.told) for alert in state.alerts] == [{"chat"}]
 
 
-def test_whoever_lost_a_group_to_another_worker_tells_nobody() -> None:
+def test_worker_that_lost_a_group_sends_no_notification() -> None:
     scene = Scene(Records([group("a")], lost="a"))
     scene.run()
     assert (scene.asked, scene.heard, scene.records.kept) == (["vector(1)"], [], {})
 
 
-def test_no_more_is_asked_for_a_group_that_was_lost_during_a_long_evaluation() -> None:
+def test_group_lost_during_a_long_evaluation_runs_no_more_queries() -> None:
     rules = ", ".join(f"{{record: 'x{n}', expr: vector(1)}}" for n in range(5))
     long = replace(group("a"), group=parse_group(f"{{name: a, rules: [{rules}]}}"))
     scene = Scene(Records([long], lost="a"), takes_seconds=40)
@@ -151,7 +151,7 @@ def test_no_more_is_asked_for_a_group_that_was_lost_during_a_long_evaluation() -
     assert len(scene.asked) == 2
 
 
-def test_the_round_ends_where_the_database_is_away() -> None:
+def test_run_ends_when_the_database_is_unavailable() -> None:
     scene = Scene(Away([group(f"g{number}") for number in range(9)]))
     assert scene.run() is None
     assert (len(scene.asked), scene.heard) == (4, [])
@@ -177,7 +177,7 @@ def test_groups_are_evaluated_side_by_side_those_of_other_tenants_first() -> Non
     assert len(scene.records.kept) == 8
 
 
-def test_a_worker_that_ends_hands_over_what_it_evaluates_and_takes_no_more() -> None:
+def test_stopping_worker_hands_over_its_groups_and_claims_no_more() -> None:
     scene = Scene(Records([group("done")]))
     scene.run()
     scene.records.due = [group("begun"), group("waiting")]
@@ -190,7 +190,7 @@ def test_a_worker_that_ends_hands_over_what_it_evaluates_and_takes_no_more() -> 
     assert scene.records.due == [group("waiting")]
 
 
-def test_it_is_shown_how_late_a_group_was_done() -> None:
+def test_evaluation_lag_of_a_group_is_reported() -> None:
     scene = Scene(Records([replace(group("a"), now_ms=NOW_MS + 7_000)]), takes_seconds=5)
     scene.run()
     assert scene.delays == [12]
@@ -216,7 +216,7 @@ def test_a_deleted_group_is_forgotten_once_its_receivers_know(is_deleted: bool) 
         ("profile_value", "25s", 25),
     ],
 )
-def test_the_next_round_is_as_soon_as_what_a_group_reads_has_arrived(expr: str, offset: str, seconds: int) -> None:
+def test_next_run_starts_as_soon_as_a_groups_input_has_arrived(expr: str, offset: str, seconds: int) -> None:
     assert Scene(Records([group("a", expr, offset=offset), group("later", offset="60s")])).run() == seconds
 
 
@@ -235,7 +235,7 @@ def test_without_groups_there_is_no_next_round() -> None:
         ("up", "0s", 3, 10, 0),
     ],
 )
-def test_after_a_start_rules_are_not_evaluated_before_senders_have_sent_what_they_kept(
+def test_after_startup_rules_wait_for_senders_to_flush_their_backlog(
     expr: str, offset: str, away_minutes: int, up_seconds: int, waits_ms: int
 ) -> None:
     first = Scene(Records([group("a", expr, offset=offset)]))

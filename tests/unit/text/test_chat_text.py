@@ -39,7 +39,7 @@ def test_words_and_numbers_are_left_alone(text: str) -> None:
         "std::vector<int>",
     ],
 )
-def test_anything_else_is_code_without_what_chats_act_on(text: str) -> None:
+def test_other_text_becomes_code_without_active_chat_syntax(text: str) -> None:
     for escape in (SLACK, OTHERS):
         told = escape(text)
         assert re.fullmatch(r"`[^`\n]+`", told)

@@ -1,4 +1,6 @@
-"""A token is the same with what editors and shells leave around it, wherever it is read, and is never shown."""
+"""M Whitespace and other characters that editors and shells leave around a token are ignored. Tokens are
+never printed.
+"""
 
 from __future__ import annotations
 
@@ -54,12 +56,14 @@ READERS = [by_setting, by_file, by_variable, by_option, by_header]
 
 @pytest.mark.parametrize("read", READERS)
 @pytest.mark.parametrize("text", ["{}\n", "{}\r\n", " {} ", '"{}"', "'{}'", "\ufeff{}\n", '\ufeff"{}"'], ids=repr)
-def test_what_cannot_belong_to_a_token_is_left_out(read: Callable[[str, Path], str], text: str, tmp_path: Path) -> None:
+def test_stray_characters_around_a_token_are_stripped(
+    read: Callable[[str, Path], str], text: str, tmp_path: Path
+) -> None:
     assert read(text.format(NEW.text), tmp_path) == NEW.text
 
 
 @pytest.mark.parametrize("text", [f"{NEW.text}\nphl_x", f"phl\u2013{NEW.text}", f"{NEW.text}\0x"], ids=repr)
-def test_what_can_be_none_is_refused_in_a_sentence_that_does_not_show_it(text: str) -> None:
+def test_invalid_token_is_rejected_without_being_shown(text: str) -> None:
     env = Environment({"PHLARE_X": text})
     assert env.env_token("PHLARE_X") == ""
     [problem] = env.problems
@@ -70,11 +74,11 @@ def test_what_can_be_none_is_refused_in_a_sentence_that_does_not_show_it(text: s
         assert NEW.text[:8] not in message
 
 
-def test_a_token_of_ones_own_making_may_have_spaces_and_accents() -> None:
+def test_custom_token_may_have_spaces_and_accents() -> None:
     assert header_problem("the token of Zoë, for tests", "token") == ""
 
 
-def test_a_text_tells_the_name_of_a_token_and_not_the_token() -> None:
+def test_text_shows_the_token_name_and_not_the_secret() -> None:
     assert without_tokens(f"DELETE /tokens/{NEW.text}?x, again {NEW.text}") == (
         f"DELETE /tokens/{NEW.prefix}_(hidden)?x, again {NEW.prefix}_(hidden)"
     )

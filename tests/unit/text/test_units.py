@@ -1,4 +1,4 @@
-"""Times, durations and sizes as people write them: the same in every place, and what is none is told apart."""
+"""M Times, durations and sizes are parsed the same way everywhere, and invalid input is detected."""
 
 from __future__ import annotations
 
@@ -37,12 +37,12 @@ def test_a_time_is_read_as_the_pages_read_it(text: str, moment_ms: int):
 
 
 @pytest.mark.parametrize("text", WRITTEN["no_times"])
-def test_what_is_no_time_is_none(text: str):
+def test_invalid_time_gives_none(text: str):
     assert parse_time_ns(text, NOW_NS) is None
 
 
 @pytest.mark.parametrize(("text", "meant"), WRITTEN["proposals"].items())
-def test_a_date_or_number_with_two_readings_is_refused_with_both(text: str, meant: list[str]):
+def test_ambiguous_date_or_number_is_rejected_with_both_readings(text: str, meant: list[str]):
     assert parse_time_ns(text, NOW_NS) is None
     assert no_time(text).endswith(f": write {' or '.join(meant)}.")
 
@@ -68,7 +68,7 @@ def test_times_keep_their_nanoseconds(text: str, timestamp_ns: int):
 
 
 @given(st.text(), st.text("now-+0123456789smhdwMyagoTZ:.,_ "))
-def test_any_text_is_a_moment_of_the_clock_or_none(any_text: str, likely: str):
+def test_any_text_gives_a_valid_timestamp_or_none(any_text: str, likely: str):
     for text in (any_text, likely):
         timestamp_ns = parse_time_ns(text, NOW_NS)
         assert timestamp_ns is None or 0 <= timestamp_ns < 1 << 63
@@ -155,7 +155,7 @@ def test_percentages_have_no_thousands():
     assert [parse_percentage(text) for text in ("1.125", "1,125", "50", "x")] == [1.125, 1.125, 50, None]
 
 
-def test_what_was_stored_keeps_its_meaning():
+def test_stored_values_keep_their_meaning():
     assert [parse_stored_duration(text) for text in ("7", "1.000h", "5M")] == [7, 3600, 300]
 
 

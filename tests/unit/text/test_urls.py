@@ -1,4 +1,4 @@
-"""Addresses of other servers are taken apart into what may be shown, what signs in, and what is hidden."""
+"""M URLs of other servers are split into a printable part, credentials and hidden parts."""
 
 from __future__ import annotations
 
@@ -47,13 +47,13 @@ def test_user_and_password_become_a_header(text: str, url: str, signed_in: bytes
         ("http://[am", "host"),
     ],
 )
-def test_nobody_is_at_a_wrong_address_and_its_password_stays_hidden(text: str, why: str) -> None:
+def test_invalid_url_is_rejected_without_showing_its_password(text: str, why: str) -> None:
     with pytest.raises(InvalidUrlError, match=why) as raised:
         parse_address(text)
     assert "sec" not in str(raised.value)
 
 
-def test_what_a_server_repeats_of_its_address_is_hidden() -> None:
+def test_url_secrets_echoed_by_a_server_are_redacted() -> None:
     address = parse_address("https://root:p%40ss@chat.example/services/T0001/Abcdefgh1234?token=xyz9")
     told = address.hidden_in("no services at /services/T0001/Abcdefgh1234?token=xyz9 for root:p@ss of chat.example")
     assert told == "no services at /services/(hidden)/(hidden)?token=(hidden) for (hidden):(hidden) of chat.example"
@@ -81,7 +81,7 @@ CALLERS: dict[str, Callable[[str], object]] = {
 
 
 @pytest.mark.parametrize("call", CALLERS.values(), ids=CALLERS)
-def test_whoever_talks_to_a_server_signs_in_and_never_repeats_the_password(call: Callable[[str], object]) -> None:
+def test_every_client_authenticates_and_never_prints_the_password(call: Callable[[str], object]) -> None:
     with serving(ScriptedResponse(200)) as server:
         url = server.url.replace("//", "//root:p%40ssword@")
         call(url)

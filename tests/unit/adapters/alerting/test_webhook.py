@@ -1,4 +1,4 @@
-"""Messages go to the address as JSON, and whoever sends them learns what became of them."""
+"""M Messages are posted to the URL as JSON, and the sender gets the outcome."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from tests.support.cluster.cluster import free_port
         (503, "failed", "retried"),
     ],
 )
-def test_a_message_arrived_when_the_other_side_says_so(status: int, problem: str, advice: str) -> None:
+def test_message_is_delivered_when_the_receiver_accepts_it(status: int, problem: str, advice: str) -> None:
     with serving(ScriptedResponse(status, "no /T0001x", (("Location", "/elsewhere"),))) as chat:
         address = parse_address(f"{chat.url}/T0001x")
         answer = post(address, "/alerts", {"text": "é"}, {"X-Scope-OrgID": "a"})
@@ -40,19 +40,19 @@ def test_a_message_arrived_when_the_other_side_says_so(status: int, problem: str
     assert answer.said in ('"no /(hidden)"', "")
 
 
-def test_without_anybody_there_the_system_says_why() -> None:
+def test_unreachable_receiver_reports_the_system_error() -> None:
     answer = post(parse_address(f"http://127.0.0.1:{free_port()}/secret7"), "", {}, {})
     assert answer.problem == "The receiver cannot be reached: Connection refused."
 
 
-def test_a_server_that_never_answers_is_left(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unresponsive_server_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(webhook, "_READ_SECONDS", 0.1)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         answer = post(parse_address(f"http://127.0.0.1:{silent.getsockname()[1]}"), "", {}, {})
     assert answer == DeliveryResult(problem="The receiver did not respond in time.", advice=webhook._AWAY)
 
 
-def test_an_answer_without_an_end_is_one() -> None:
+def test_endless_response_still_counts_as_a_response() -> None:
     def begin(server: socket.socket) -> socket.socket:
         connection, _ = server.accept()
         connection.recv(65_536)

@@ -1,4 +1,4 @@
-"""What S3 is told that only Amazon understands, and whose session token is whose."""
+"""M Amazon-only S3 options, and which key a session token belongs to."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from ingest.adapters.catalogue.s3_blocks import is_amazon, token_of
         ("http://127.0.0.1:9000", False),
     ],
 )
-def test_endpoints_of_amazon_are_told_from_others(endpoint: str, expected: bool) -> None:
+def test_amazon_endpoints_are_recognised(endpoint: str, expected: bool) -> None:
     assert is_amazon(endpoint) is expected
 
 

@@ -1,4 +1,4 @@
-"""Who is blamed when there is no periodic round, and from when on."""
+"""M Which component is blamed when periodic runs stop, and after how long."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ NOW_MS = 10_000_000
 
 
 def heard(age_seconds: float | None, waiting: int = 0) -> StatusSnapshot:
-    """Return what is heard when the last round was so long ago; None: there is no word of one."""
+    """Return the status for a given age of the last run; None means that no run was recorded."""
     return StatusSnapshot({}, None if age_seconds is None else round(1000 * (TTL_SECONDS - age_seconds)), waiting)
 
 
@@ -25,12 +25,12 @@ def heard(age_seconds: float | None, waiting: int = 0) -> StatusSnapshot:
         (heard(None), {}),
     ],
 )
-def test_what_waits_tells_whose_part_is_missing(found: StatusSnapshot, away: dict[Service, int]) -> None:
+def test_waiting_messages_identify_the_missing_component(found: StatusSnapshot, away: dict[Service, int]) -> None:
     work = PeriodicWork(TTL_SECONDS, PATIENCE_SECONDS, listens_anew=False)
     assert work.away(found, NOW_MS) == away
 
 
-def test_patience_begins_with_the_process_and_again_after_redis_was_away() -> None:
+def test_grace_period_restarts_with_the_process_and_after_a_redis_outage() -> None:
     work = PeriodicWork(TTL_SECONDS, PATIENCE_SECONDS)
     for second in range(0, 64, 2):
         away = work.away(heard(None), NOW_MS + 1000 * second)

@@ -1,4 +1,4 @@
-"""The ring as distributor and querier see it: a tenant's shard, who is away, and how far back queries look."""
+"""M The distributor's and querier's view of the ring: tenant shards, unavailable ingesters and look-back."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ PLACEMENTS = [f'{{service_name="{number}"}}' for number in range(50)]
 
 @dataclass
 class FixedRing:
-    """A ring that changes when it is told to."""
+    """A ring that changes only when the test changes it."""
 
     snapshot: Snapshot
     at_ms: int = NOW_MS
@@ -36,7 +36,7 @@ class FixedRing:
 
 @dataclass
 class Sizes:
-    """A tenant's shard size; notes how far back was asked."""
+    """A tenant's shard size; records the requested look-back."""
 
     size: int
     asked_ms: int = 0
@@ -67,7 +67,7 @@ def old_ring(count: int, zones: str = "abc") -> list[Instance]:
 # ------------------------------------------------------------------------------------------------------------- writes
 
 
-def test_every_set_lies_in_the_shard_of_the_tenant() -> None:
+def test_every_replica_set_is_within_the_tenants_shard() -> None:
     ring = snapshot(old_ring(12), zones=True)
     found = RingPlacement(FixedRing(ring), lambda tenant: 6).replica_sets(TENANT, PLACEMENTS)
     members = set(write_shard(ring, TENANT, 6).ring.instances)
@@ -86,13 +86,13 @@ def test_a_read_only_instance_gets_no_writes_whatever_the_size(size: int) -> Non
     assert all(isinstance(one, ReplicaSet) and chosen.id not in one.instances for one in found)
 
 
-def test_who_is_away_is_named_beside_the_set_and_not_counted() -> None:
+def test_unavailable_ingester_is_listed_beside_the_replica_set_and_not_counted() -> None:
     (found,) = RingPlacement(FixedRing(snapshot(spaced("ASA"))), lambda tenant: 0).replica_sets(TENANT, PLACEMENTS[:1])
     assert isinstance(found, ReplicaSet)
     assert (sorted(found.instances), found.max_errors, found.absent) == (["i0", "i2"], 0, ("i1",))
 
 
-def test_a_series_that_comes_again_goes_where_the_ring_says_now() -> None:
+def test_repeated_series_follows_the_current_ring() -> None:
     ring = FixedRing(snapshot(spaced("AAA")))
     placement = RingPlacement(ring, lambda tenant: 0)
 
@@ -107,13 +107,13 @@ def test_a_series_that_comes_again_goes_where_the_ring_says_now() -> None:
     assert absent() is None
 
 
-def test_many_series_are_divided_as_each_is_placed() -> None:
+def test_bulk_placement_equals_placement_per_series() -> None:
     placement = RingPlacement(FixedRing(snapshot(old_ring(12), zones=True)), lambda tenant: 6)
     sets, which = placement.divide(TENANT, np.array([token_for(TENANT, one) for one in PLACEMENTS]))
     assert [sets[number] for number in which.tolist()] == placement.replica_sets(TENANT, PLACEMENTS)
 
 
-def test_before_the_settings_were_read_nothing_is_placed_and_the_sender_is_told_why() -> None:
+def test_placement_fails_with_a_reason_until_settings_are_loaded() -> None:
     placement = RingPlacement(FixedRing(snapshot(spaced("AAA"))), lambda tenant: None)
     found = placement.replica_sets(TENANT, PLACEMENTS[:2])
     assert placement.divide(TENANT, np.zeros(2, np.int64))[0] == found[:1]
@@ -134,25 +134,25 @@ def test_before_the_settings_were_read_nothing_is_placed_and_the_sender_is_told_
         pytest.param("APA", ["i0", "i1", "i2"], [], id="one is pending after a restart"),
     ],
 )
-def test_who_is_asked_and_who_is_missing(states: str, asked: list[str], missing: list[str]) -> None:
+def test_queried_and_missing_ingesters(states: str, asked: list[str], missing: list[str]) -> None:
     found = readers(spaced(states)).read_set(TENANT)
     assert list(found.instances) == asked
     assert [one.name for one in found.missing] == missing
 
 
-def test_an_empty_ring_cannot_be_asked() -> None:
+def test_empty_ring_cannot_be_queried() -> None:
     with pytest.raises(UnavailableError, match="no ingester"):
         readers([]).read_set(TENANT)
 
 
-def test_a_sharded_tenant_is_asked_of_its_shard_alone() -> None:
+def test_sharded_tenant_is_queried_only_on_its_shard() -> None:
     members = old_ring(12)
     found = readers(members, size=3, zones=True).read_set(TENANT)
     assert set(found.instances) == set(write_shard(snapshot(members, zones=True), TENANT, 3).ring.instances)
     assert len(found.instances) == 3
 
 
-def test_size_0_which_stands_for_not_sure_asks_everybody() -> None:
+def test_unknown_shard_size_0_queries_all_ingesters() -> None:
     assert len(readers(old_ring(12), size=0, zones=True).read_set(TENANT).instances) == 12
 
 
@@ -164,13 +164,13 @@ def test_size_0_which_stands_for_not_sure_asks_everybody() -> None:
         pytest.param(5 * HOUR_MS, 5 * HOUR_MS + 300_000, id="the bucket was away: as long as it waits, and for clocks"),
     ],
 )
-def test_the_look_back_reaches_as_far_as_data_waits_for_the_bucket(waiting_ms: int | None, expected_ms: int) -> None:
+def test_look_back_covers_data_that_is_not_uploaded_yet(waiting_ms: int | None, expected_ms: int) -> None:
     sizes, oldest = Sizes(3), Oldest(None if waiting_ms is None else NOW_MS - waiting_ms)
     RingReaders(FixedRing(snapshot(old_ring(6), zones=True)), sizes, oldest, LOOKBACK_SECONDS).read_set(TENANT)
     assert sizes.asked_ms == expected_ms
 
 
-def test_who_owned_the_data_before_a_newcomer_is_asked_until_the_bucket_has_it() -> None:
+def test_previous_owner_is_queried_until_its_data_is_in_the_bucket() -> None:
     ring = [
         instance(name, (place,), registered_ms=1) for name, place in (("a", 1 << 30), ("b", 2 << 30), ("c", 3 << 30))
     ]

@@ -38,7 +38,7 @@ def url() -> Iterator[str]:
         thread.join()
 
 
-def test_what_it_has_is_copied_and_what_it_has_not_or_too_much_is_told(url: str) -> None:
+def test_available_file_is_downloaded_and_missing_or_oversized_file_is_reported(url: str) -> None:
     sink = io.BytesIO()
     assert download(url, "abcdef01", sink, 1000) is None
     assert sink.getvalue() == b"\x7fELF and more"
@@ -59,7 +59,7 @@ def test_a_failure_does_not_mean_that_the_file_is_missing(url: str, build_id: st
     assert (rejection.reason, str(status) in rejection.message) == (Reason.NO_ANSWER, True)
 
 
-def test_a_server_that_is_away_is_no_error() -> None:
+def test_unreachable_server_does_not_raise() -> None:
     with ThreadingHTTPServer(("127.0.0.1", 0), Debuginfod) as server:
         free = server.server_port
     refused = download(f"http://127.0.0.1:{free}", "abcdef01", io.BytesIO(), 1000)

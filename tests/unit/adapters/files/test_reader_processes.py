@@ -1,4 +1,4 @@
-"""Files are read in other processes, which end when they have nothing to do."""
+"""M Files are read in worker processes, which exit when idle."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def readers() -> Iterator[Callable[..., ReaderProcesses]]:
     wait_for(lambda: below() <= before, 20, "what has nothing to do ends")
 
 
-def test_the_answer_is_that_of_the_function(readers: Callable[..., ReaderProcesses]) -> None:
+def test_worker_returns_the_result_of_the_function(readers: Callable[..., ReaderProcesses]) -> None:
     before = below()
     pool = readers(idle_seconds=5.0)
     parameters = parse_parameters({"name": "shop{region=eu}"}, NOW_NS)
@@ -79,7 +79,7 @@ def test_the_answer_is_that_of_the_function(readers: Callable[..., ReaderProcess
 @pytest.mark.parametrize(
     ("limits", "words"), [({"file_seconds": 1}, "takes more than 1 s"), ({"memory_bytes": 200 << 20}, "200 MiB")]
 )
-def test_what_takes_too_much_is_refused_and_the_next_file_is_read(
+def test_file_over_the_resource_limit_is_rejected_and_the_next_file_is_read(
     readers: Callable[..., ReaderProcesses], limits: dict[str, int], words: str
 ) -> None:
     pool = readers(**limits, processes=1)
@@ -97,7 +97,7 @@ def test_a_caller_beyond_the_limit_is_rejected_without_waiting(readers: Callable
     assert not isinstance(full.call(import_file, FILE, HINTS, DEFAULT_LIMITS, ""), Rejection)
 
 
-def test_who_waits_too_long_is_told_to_come_back(readers: Callable[..., ReaderProcesses]) -> None:
+def test_caller_that_waits_too_long_is_asked_to_retry(readers: Callable[..., ReaderProcesses]) -> None:
     refused = readers(processes=1, wait_seconds=0.0)
     refused._free.acquire()
     started = time.monotonic()

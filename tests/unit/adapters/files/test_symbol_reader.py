@@ -26,7 +26,7 @@ def symbols(path: Path) -> bytes:
 
 
 def offset_of(made: Program) -> int:
-    """Return where in the file the instruction lies that the program has at its address."""
+    """Return the file offset of the instruction at a virtual address."""
     with made.whole.open("rb") as file:
         head = read_elf_head(file)
     assert head is not None
@@ -38,7 +38,7 @@ def offset_of(made: Program) -> int:
 
 
 @pytest.mark.parametrize("source", SOURCES)
-def test_a_place_has_its_functions_with_inlined_ones(source: str) -> None:
+def test_address_resolves_to_its_functions_including_inlined_ones(source: str) -> None:
     made = program(source)
     for path in (made.whole, made.debug):
         found = find_frames(symbols(path), [(made.address, False), (1, False)])
@@ -51,7 +51,7 @@ def test_a_place_has_its_functions_with_inlined_ones(source: str) -> None:
 
 
 @pytest.mark.parametrize("source", SOURCES)
-def test_an_offset_in_the_file_is_the_same_place(source: str) -> None:
+def test_file_offset_resolves_like_the_address(source: str) -> None:
     made = program(source)
     known = symbols(made.whole)
     assert find_frames(known, [(offset_of(made), True)]) == find_frames(known, [(made.address, False)])
@@ -90,7 +90,7 @@ def test_a_function_that_the_compiler_split_keeps_its_name(tmp_path: Path, debug
     assert {frames[-1].system_name for frames in found} == {"_Z5totalPKli"}
 
 
-def test_a_function_of_go_may_be_called_like_a_part(tmp_path: Path) -> None:
+def test_go_function_name_may_look_like_a_split_suffix(tmp_path: Path) -> None:
     source = "package main\n//go:noinline\nfunc cold(n int) int { return n * n }\nfunc main() { println(cold(10)) }\n"
     (tmp_path / "main.go").write_text(source)
     run([require("go"), "build", "-o", "program", "main.go"], tmp_path)
@@ -115,7 +115,7 @@ def test_a_function_of_go_may_be_called_like_a_part(tmp_path: Path) -> None:
         (".cold", ".cold"),
     ],
 )
-def test_parts_and_copies_are_told_by_their_end(symbol: str, whole: str) -> None:
+def test_split_and_cloned_functions_are_recognised_by_suffix(symbol: str, whole: str) -> None:
     assert whole_function(symbol) == whole
 
 

@@ -8,7 +8,7 @@ from ingest.adapters.files.upload_limiter import InflightUploadLimiter
 from tests.support.cluster.cluster import wait_for
 
 
-def test_a_body_waits_until_there_is_room() -> None:
+def test_upload_waits_for_free_capacity() -> None:
     room = InflightUploadLimiter(100, 10, 20.0)
     received: list[bool] = []
 
@@ -28,7 +28,7 @@ def test_a_body_waits_until_there_is_room() -> None:
     assert received == [True]
 
 
-def test_there_is_none_after_the_time() -> None:
+def test_waiting_for_capacity_times_out() -> None:
     room = InflightUploadLimiter(100, 10, 0.0)
     with room.take(60), room.take(60) as second:
         assert not second
@@ -36,13 +36,13 @@ def test_there_is_none_after_the_time() -> None:
         assert third
 
 
-def test_what_is_larger_than_all_room_gets_all_of_it() -> None:
+def test_upload_larger_than_the_budget_gets_the_whole_budget() -> None:
     room = InflightUploadLimiter(100, 10, 0.0)
     with room.take(1000) as large, room.take(1) as small:
         assert (large, small) == (True, False)
 
 
-def test_only_so_many_wait() -> None:
+def test_number_of_waiting_uploads_is_bounded() -> None:
     room = InflightUploadLimiter(100, 1, 60.0)
     with room.take(1), room.take(1) as second:
         assert not second

@@ -1,4 +1,4 @@
-"""Blocks that a worker reads: one after the other, in folders that belong to one living process each."""
+"""M A worker reads blocks one at a time, in a cache folder that belongs to a single live process."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ sys.stdin.read()
 """
 
 
-def test_living_processes_have_folders_of_their_own_and_that_of_a_killed_one_is_emptied_and_used_again(
+def test_each_live_process_has_its_own_folder_and_a_killed_processes_folder_is_reused(
     tmp_path: Path,
 ) -> None:
     holder = subprocess.Popen(
@@ -61,7 +61,7 @@ def uploaded(folder: Path, bucket: MemoryBucket, number: int) -> BlockRef:
     return BlockRef(ulid, "team-a", "team-a", meta.size_bytes)
 
 
-def test_a_query_over_more_blocks_than_there_is_room_for_reads_them_all(tmp_path: Path) -> None:
+def test_query_over_more_blocks_than_the_cache_holds_reads_them_all(tmp_path: Path) -> None:
     bucket = MemoryBucket()
     refs = [uploaded(tmp_path / "written", bucket, number) for number in range(5)]
     cache = BlockCache(bucket, None, tmp_path / "copies", max_cache_bytes=2 * refs[0].size_bytes)

@@ -1,4 +1,4 @@
-"""An ingester's pushes: taken in their order, with payloads that are asked for again while Redis is away."""
+"""M An ingester takes pushes in order, and retries fetching their payloads while Redis is unavailable."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def message(batch_id: str, *names: str) -> bytes:
 
 
 class Line:
-    """A server with some messages, the oldest first, which does not answer the first questions for payloads."""
+    """A fake server with queued messages, oldest first, that fails the first payload requests."""
 
     def __init__(
         self, messages: Iterable[bytes], payloads: Mapping[str, bytes], failures: int = 0, is_late: bool = False
@@ -90,7 +90,7 @@ def taken(line: Line, fetch_seconds: float = 60.0) -> list[WriteMessage]:
     return [one for commit in scene.commits for one in commit]
 
 
-def test_the_answers_to_a_commit_go_out_with_the_question_for_the_next_messages() -> None:
+def test_acks_of_a_commit_are_pipelined_with_the_next_fetch() -> None:
     scene = Scene(Line([message("1", "a")], {"a": b"A"}))
     scene.queue.take()
     assert scene.line.answered == []
@@ -99,14 +99,14 @@ def test_the_answers_to_a_commit_go_out_with_the_question_for_the_next_messages(
     assert scene.line.answered == ["asker of 1"]
 
 
-def test_a_queue_that_ends_answers_what_it_took() -> None:
+def test_stopping_queue_acks_the_messages_already_taken() -> None:
     scene = Scene(Line([message("1", "a")], {"a": b"A"}))
     scene.queue.take()
     scene.queue.close()
     assert scene.line.answered == ["asker of 1"]
 
 
-def test_an_answer_that_redis_refuses_costs_no_message_that_came_with_it() -> None:
+def test_ack_rejected_by_redis_loses_no_message_of_the_same_pipeline() -> None:
     scene = Scene(Line([message("1", "a")], {"a": b"A"}))
     scene.queue.take()
     scene.line.refused = ("RPUSH",)
@@ -115,7 +115,7 @@ def test_an_answer_that_redis_refuses_costs_no_message_that_came_with_it() -> No
     assert [[one.batch_id for one in commit] for commit in scene.commits] == [["1"], ["2"]]
 
 
-def test_a_commit_is_closed_at_its_bytes_and_its_answers_do_not_wait_for_the_next(
+def test_commit_closes_at_its_byte_limit_and_is_acked_without_waiting_for_the_next(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(push_queue, "_MAX_BYTES_A_COMMIT", 8)
@@ -125,7 +125,7 @@ def test_a_commit_is_closed_at_its_bytes_and_its_answers_do_not_wait_for_the_nex
     assert len(scene.line.answered) == 8
 
 
-def test_messages_that_wait_together_are_taken_in_order_with_one_question_for_their_payloads() -> None:
+def test_queued_messages_are_taken_in_order_with_one_payload_request() -> None:
     line = Line([message("1", "a", "b"), message("2", "c")], {"a": b"A", "c": b"C"})
     assert taken(line) == [WriteMessage("1", "reply", {"a": b"A", "b": None}), WriteMessage("2", "reply", {"c": b"C"})]
     assert line.fetches == 1
@@ -140,12 +140,12 @@ def test_a_message_that_comes_when_the_wait_has_just_ended_is_not_lost() -> None
     assert taken(line) == [WriteMessage("1", "reply", {"a": b"A"})]
 
 
-def test_what_is_no_message_of_pushes_holds_up_no_other() -> None:
+def test_invalid_message_blocks_no_other_message() -> None:
     line = Line([b"junk", task_message("ingest.read", ["a", "b", "c"], "queue"), message("1", "a")], {"a": b"A"})
     assert [one.batch_id for one in taken(line)] == ["1"]
 
 
-def test_payloads_are_asked_for_until_they_come() -> None:
+def test_payload_fetch_is_retried_until_it_succeeds() -> None:
     line = Line([message("1", "a")], {"a": b"A"}, failures=3)
     assert taken(line) == [WriteMessage("1", "reply", {"a": b"A"})]
     assert line.fetches == 4

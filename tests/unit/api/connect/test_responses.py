@@ -1,4 +1,4 @@
-"""Answers that are written by hand are what the protobuf runtime writes, and reads."""
+"""M Hand-encoded responses match what the protobuf runtime writes and reads."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Messages of both generations of the protocol, and what is no message."""
+"""M Messages of both protocol generations, and invalid messages."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def ask(method: str, params: dict[str, Any] | None = None, **headers: str) -> Mc
 
 
 def ask_alone(method: str, params: dict[str, Any] | None = None, **changed: str) -> McpResponse:
-    """Ask as clients do that send no handshake."""
+    """Send a request as a client without a handshake does."""
     said = {"mcp_protocol_version": MODERN[0], "mcp_method": method, **changed}
     return ask(method, {"_meta": META, **(params or {})}, **said)
 
@@ -65,7 +65,7 @@ def test_after_a_handshake_tools_are_listed_and_called_without_a_session() -> No
     assert ask("ping", **version) == (200, {"jsonrpc": "2.0", "id": 7, "result": {}})
 
 
-def test_a_request_that_stands_alone_is_answered_whole() -> None:
+def test_stateless_request_gets_a_complete_response() -> None:
     found = ask_alone("server/discover").document
     assert found is not None
     assert MODERN[0] in found["result"]["supportedVersions"]
@@ -80,7 +80,7 @@ def test_headers_that_contradict_the_body_are_refused() -> None:
     assert error_of(ask_alone("tools/list", mcp_protocol_version=HANDSHAKE[0])) == -32020
 
 
-def test_an_unknown_version_is_told_the_known_ones() -> None:
+def test_unknown_version_error_lists_the_supported_versions() -> None:
     unknown = {"_meta": {**META, "io.modelcontextprotocol/protocolVersion": "2099-01-01"}}
     for reply in (
         ask("tools/list", unknown, mcp_protocol_version="2099-01-01", mcp_method="tools/list"),
@@ -105,7 +105,7 @@ def test_a_request_without_its_envelope_is_refused() -> None:
         pytest.param(ask("tools/call", {"name": "echo", "arguments": [1]}), 200, -32602, id="arguments in a list"),
     ],
 )
-def test_what_does_not_exist_is_an_error_of_the_protocol(reply: McpResponse, status: int, code: int) -> None:
+def test_unknown_method_or_tool_is_a_protocol_error(reply: McpResponse, status: int, code: int) -> None:
     assert (reply.status, error_of(reply)) == (status, code)
 
 
@@ -117,7 +117,7 @@ def test_what_does_not_exist_is_an_error_of_the_protocol(reply: McpResponse, sta
         b'{"jsonrpc": "2.0", "id": 3, "result": {}}',
     ],
 )
-def test_notifications_and_answers_are_taken_without_an_answer(body: bytes) -> None:
+def test_notifications_and_responses_get_no_response(body: bytes) -> None:
     assert reply_to(body, {}, Echo()) == McpResponse(202)
 
 
@@ -136,7 +136,7 @@ def test_notifications_and_answers_are_taken_without_an_answer(body: bytes) -> N
         (b'{"jsonrpc": "2.0", "id": 1, "method": "ping", "params": [1]}', -32600),
     ],
 )
-def test_what_is_no_message_is_refused(body: bytes, code: int) -> None:
+def test_invalid_message_is_rejected(body: bytes, code: int) -> None:
     reply = reply_to(body, {}, Echo())
     assert reply.document is not None
     assert (reply.status, reply.document["error"]["code"]) == (400, code)

@@ -1,4 +1,4 @@
-"""Lines of a query over time, in the form of Prometheus."""
+"""M Range query results in Prometheus' format."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ from tests.support.promql.histograms import table_of
         (-np.inf, "-Inf"),
     ],
 )
-def test_a_value_is_a_text_without_an_exponent(value: float, text: str) -> None:
+def test_value_is_a_string_without_an_exponent(value: float, text: str) -> None:
     samples = Series([()], np.array([0, 2]), np.array([1000, 2500]), np.array([1.5, value]))
     assert points(instant(samples, 0)) == [[[1.0, "1.5"], [2.5, text]]]
 
 
-def test_a_line_has_the_points_that_are_there_and_none_without_any_is_listed() -> None:
+def test_series_has_only_existing_points_and_empty_series_are_omitted() -> None:
     labels = [(("pod", pod),) for pod in "cab"]
     values = np.array([[1.0, 2.0, 3.0], [4.0, 5.0, 6.0], [7.0, 8.0, 9.0]])
     present = np.array([[True, False, True], [False, False, False], [True, True, True]])
@@ -39,7 +39,7 @@ def test_a_line_has_the_points_that_are_there_and_none_without_any_is_listed() -
     assert points(found) == [[[0.0, "7"], [0.5, "8"], [1.0, "9"]], [[0.0, "1"], [1.0, "3"]]]
 
 
-def test_series_of_a_moment_are_in_the_order_of_their_labels_or_in_their_own() -> None:
+def test_instant_series_are_sorted_by_labels_or_keep_their_own_order() -> None:
     vector = Vector([(("pod", pod),) for pod in "cab"], np.ones((3, 1)), np.ones((3, 1), np.bool_))
     for are_ordered, pods in ((False, "abc"), (True, "cab")):
         found = instant(vector, 0, are_ordered=are_ordered)["result"]

@@ -1,4 +1,4 @@
-"""``phlare attach`` and a real process: what arrives is what the process spent, in its functions."""
+"""M ``phlare attach`` on a real process: the pushed profile has the time that the process spent, by function."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ os.wait()
 
 
 class Taking(BaseHTTPRequestHandler):
-    """Keeps what it is sent; unavailable once."""
+    """Records the pushes that it receives; unavailable once."""
 
     pushes: list[tuple[dict[str, list[str]], profile_pb2.Profile]] = []
     refusals = [503]
@@ -74,7 +74,7 @@ def self_times(profile: profile_pb2.Profile) -> Counter[str]:
 
 @pytest.mark.skipif(find_program() is None, reason="py-spy is not installed")
 @pytest.mark.skipif(not may_look_into(os.getppid()), reason="no right to look into processes")
-def test_what_a_child_spends_arrives_until_all_end(url: str) -> None:
+def test_time_of_child_processes_is_pushed_until_all_exit(url: str) -> None:
     with subprocess.Popen([sys.executable, "-c", PROGRAM], stdin=subprocess.PIPE) as process:
 
         def end_it() -> None:

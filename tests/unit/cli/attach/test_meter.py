@@ -1,4 +1,4 @@
-"""Processor time is measured from one moment to the next, although threads and processes come and go."""
+"""M CPU time is measured per interval while threads and processes start and exit."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from ingest.cli.attach.meter import Meter
 from ingest.cli.attach.processes import CpuTimes
 
 
-def test_each_spell_has_what_was_spent_in_it() -> None:
+def test_each_interval_has_the_cpu_time_spent_in_it() -> None:
     now = {1: CpuTimes(100, {1: 60, 2: 40})}
     meter = Meter(lambda: list(now), lambda pid: now.get(pid))
 

@@ -1,4 +1,4 @@
-"""Whoever may not look into a process is told why, and what to do."""
+"""M A user who may not inspect a process gets the reason and a remedy."""
 
 from __future__ import annotations
 
@@ -19,6 +19,6 @@ from ingest.cli.attach.permission import Circumstances, what_it_needs
         (Circumstances(True, True, True, 3), ["ptrace_scope is 3", "phlare run"]),
     ],
 )
-def test_it_says_what_is_missing(found: Circumstances, words: list[str]) -> None:
+def test_error_names_the_missing_permission(found: Circumstances, words: list[str]) -> None:
     told = what_it_needs(7, found, ["/bin/phlare", "attach", "7", "--service", "a b"])
     assert all(word in told for word in words), told

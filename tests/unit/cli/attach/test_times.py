@@ -1,4 +1,4 @@
-"""The kernel says how much time there was, samples say where it went."""
+"""M The kernel gives the total time; samples distribute it over stacks."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ def seen(**threads: int) -> Counter[Stack]:
     return Counter({{"work": WORK, "nap": NAP}[name]: count for name, count in threads.items()})
 
 
-def test_a_thread_has_the_time_that_the_kernel_gave_it_whatever_was_counted() -> None:
+def test_thread_time_comes_from_the_kernel_regardless_of_sample_count() -> None:
     samples: Samples = {(1, 1): seen(work=75, nap=25), (1, 2): seen(nap=90)}
     times = processor_time(samples, {1: CpuTimes(403, {1: 401, 2: 2})}, PERIOD)
 
     assert times == {WORK: 300, NAP: 101 + 2}
 
 
-def test_time_without_samples_is_told_apart() -> None:
+def test_time_without_samples_is_reported_separately() -> None:
     assert processor_time({(1, 1): seen(work=1)}, {1: CpuTimes(500, {1: 100, 9: 400})}, PERIOD) == {
         WORK: 100,
         UNSEEN: 400,
@@ -39,7 +39,7 @@ def test_a_thread_that_ended_counts_its_samples_within_the_time_of_its_process()
     assert processor_time({(8, 8): seen(work=3)}, {}, PERIOD) == {WORK: 30}, "a process that nobody had asked about"
 
 
-def test_wall_time_of_a_thread_that_stayed_is_that_of_the_clock() -> None:
+def test_wall_time_of_a_surviving_thread_equals_elapsed_time() -> None:
     samples: Samples = {(1, 1): seen(work=30, nap=60), (1, 2): seen(nap=5)}
 
     assert wall_time(samples, {(1, 1)}, 1000, PERIOD) == {WORK: 333, NAP: 667 + 50}

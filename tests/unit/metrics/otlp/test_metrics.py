@@ -38,7 +38,7 @@ def series(message: bytes) -> dict[str, list[tuple[dict[str, str], float]]]:
     return named
 
 
-def test_what_the_python_sdk_sent_is_read() -> None:
+def test_python_sdk_request_is_decoded() -> None:
     found = series(RECORDED.read_bytes())
     cart, duration = {**SHOP, "http_route": "/cart"}, "http_server_request_duration_seconds"
     assert found == {
@@ -59,7 +59,7 @@ def test_what_the_python_sdk_sent_is_read() -> None:
     assert Metadata("http_server_requests_total", "counter", "Requests answered.", "{request}") in message.metadata
 
 
-def test_deltas_of_a_level_are_refused_with_the_setting_that_helps_and_those_of_a_counter_are_marked() -> None:
+def test_gauge_deltas_are_rejected_with_a_hint_and_counter_deltas_are_marked() -> None:
     point: dict[str, Any] = {"time_unix_nano": 10**18, "as_int": 1}
     found = read(
         request(
@@ -119,7 +119,7 @@ def illustrated() -> bytes:
     return field(1, field(2, field(2, histogram) + field(2, gauge)))
 
 
-def test_exemplars_with_a_trace_are_those_of_the_bucket_that_they_are_in() -> None:
+def test_exemplars_with_a_trace_belong_to_their_bucket() -> None:
     found = read(illustrated())
     assert {(dict(found.labels_of(found.keys[one.series])).get("le"), one.value) for one in found.exemplars} == {
         *[("0.5", 0.2), ("0.5", 0.5), ("+Inf", 7.0)],
@@ -128,7 +128,7 @@ def test_exemplars_with_a_trace_are_those_of_the_bucket_that_they_are_in() -> No
     assert {(one.labels, one.time_ms) for one in found.exemplars} == {((("trace_id", "ab" * 16),), 10**12)}
 
 
-def test_summaries_have_quantiles_and_what_was_not_recorded_ends_a_series() -> None:
+def test_summaries_have_quantiles_and_no_recorded_value_ends_a_series() -> None:
     quantile = {"quantile": 0.5, "value": 7.0}
     message = request(
         {"name": "took", "summary": {"data_points": [{"count": 2, "quantile_values": [quantile]}]}},
