@@ -1,4 +1,4 @@
-"""Weeks in which nothing is wrong say nothing, and what is planted into them is named within a day."""
+"""M Healthy weeks produce no findings, and injected problems are reported within a day."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What was put aside stays so until it changes, and what is worst is read first."""
+"""M A dismissed finding stays hidden until it changes, and the worst finding comes first."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Later:
     ],
     ids=["the same", "a little worse", "clearly worse", "it came back", "another release"],
 )
-def test_it_is_hidden_until_it_changes(later: Later) -> None:
+def test_dismissed_finding_is_hidden_until_it_changes(later: Later) -> None:
     assert SEEN.hides(msgspec.structs.replace(SLOWER, **later.changes)) == later.is_hidden
 
 

@@ -33,12 +33,12 @@ ALWAYS = "x" * SENT_HOURS
     ],
     ids=["stopped", "new, and stopped", "sends", "too new to tell", "sends now and then", "never sent"],
 )
-def test_only_who_sent_each_hour_falls_silent(sent: str, silent_hours: int) -> None:
+def test_only_hourly_senders_are_reported_as_silent(sent: str, silent_hours: int) -> None:
     found = list(judge_senders({"mail": hours(sent)}, (), {}, NOW_MS))
     assert [one.since_ms for one in found] == [NOW_MS - silent_hours * HOUR_MS] * bool(silent_hours)
 
 
-def test_who_rests_at_this_hour_of_the_week_or_is_idle_is_not_silent() -> None:
+def test_usual_weekly_pause_or_idle_service_is_not_reported() -> None:
     silent = {"mail": hours(f"{ALWAYS}..")}
     assert not list(judge_senders(silent, {"mail"}, {}, NOW_MS))
     assert not list(judge_senders(silent, (), {"mail": NOW_MS - HOUR_MS}, NOW_MS))

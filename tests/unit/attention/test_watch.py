@@ -1,4 +1,4 @@
-"""Profiles are looked at while there are new ones, and seldom where that takes long."""
+"""M Profiles are analysed while new profiles arrive, and less often if the analysis is slow."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Case:
     ],
     ids=["new profiles", "came during the look", "it takes long", "after a while", "nothing new", "an hour is over"],
 )
-def test_it_is_time_for_a_look(case: Case) -> None:
+def test_when_the_next_analysis_is_due(case: Case) -> None:
     state = AttentionState(judged_ms=TRIED_MS, tried_ms=TRIED_MS, took_ms=case.took_ms)
     last_push_ms, now_ms = (TRIED_MS + minutes * MINUTE_MS for minutes in (case.last_push_after, case.minutes))
     assert state.is_due(last_push_ms, now_ms, MINUTE_MS) == case.is_due

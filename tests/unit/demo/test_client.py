@@ -132,6 +132,6 @@ def test_an_unreachable_server_is_tried_with_growing_pauses() -> None:
 
 
 @pytest.mark.parametrize("url", ["", "127.0.0.1:4040", "ftp://host", "http://", "http://host/?a=b"])
-def test_what_is_not_an_address_is_refused(url: str) -> None:
+def test_invalid_url_is_rejected(url: str) -> None:
     with pytest.raises(ValueError, match="is not an address like"):
         parse_url(url)

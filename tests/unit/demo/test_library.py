@@ -33,7 +33,7 @@ def totals(result: PreparedProfile) -> tuple[int, ...]:
 
 
 @pytest.mark.parametrize("recording", RECORDINGS, ids=lambda one: one.name)
-def test_it_decodes_to_the_totals_of_the_index(recording: DemoRecording) -> None:
+def test_recording_decodes_to_the_totals_of_the_index(recording: DemoRecording) -> None:
     result = prepared(recording, recording.raw())
 
     assert totals(result) == recording.totals

@@ -34,7 +34,7 @@ def test_each_push_is_made_and_counted_once() -> None:
     assert (tally.stored.total(), tally.not_stored.total(), tally.retries) == (100, 100, 200)
 
 
-def test_never_more_are_under_way_than_there_are_threads() -> None:
+def test_concurrent_pushes_never_exceed_the_thread_count() -> None:
     lock = threading.Lock()
     meeting = threading.Barrier(THREADS, timeout=30)
     under_way, most = 0, 0
@@ -54,7 +54,7 @@ def test_never_more_are_under_way_than_there_are_threads() -> None:
     assert most == THREADS
 
 
-def test_a_stop_waits_for_what_is_under_way_and_starts_nothing_new() -> None:
+def test_stop_waits_for_running_pushes_and_starts_no_new_push() -> None:
     stop = threading.Event()
     made: list[int] = []
     done: list[int] = []

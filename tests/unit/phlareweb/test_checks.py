@@ -24,7 +24,7 @@ def test_everything_else_is_open_unless_access_is_controlled(bind: str) -> None:
     assert open_to_others(bind, access_enabled=True) is None
 
 
-def test_up_says_so_before_it_starts_anything(tmp_path: Path) -> None:
+def test_up_warns_before_starting_anything(tmp_path: Path) -> None:
     with socket.socket() as taken:
         taken.bind(("0.0.0.0", 0))
         taken.listen()
@@ -45,7 +45,7 @@ def test_up_says_so_before_it_starts_anything(tmp_path: Path) -> None:
         pytest.param({"PHLARE_BIND": "0.0.0.0", "PHLARE_ACCESS_ENABLED": "1"}, False, id="bound elsewhere and asking"),
     ],
 )
-def test_the_check_says_so_and_is_no_error(tmp_path: Path, variables: dict[str, str], warned: bool) -> None:
+def test_check_warns_and_is_not_an_error(tmp_path: Path, variables: dict[str, str], warned: bool) -> None:
     environment = {**launcher.clean_environment(), "PHLARE_DATA_DIR": str(tmp_path), **variables}
     ended = launcher.manage(["check", "--tag", "phlare"], environment)
     assert ended.returncode == 0, ended.stderr

@@ -74,7 +74,7 @@ def test_what_is_loaded_for_all_roles_is_installed_with_the_server() -> None:
     assert [name for name in loaded if not pinned & {one.lower().replace("_", "-") for one in origins[name]}] == []
 
 
-def test_nothing_is_done_while_all_is_there(packages: Path, requirements: Path) -> None:
+def test_nothing_is_installed_if_all_dependencies_are_present(packages: Path, requirements: Path) -> None:
     for name in ("celery-5.8.1.dist-info", "python_dateutil-2.9.0.post0.dist-info"):
         (packages / name).mkdir()
 
@@ -149,7 +149,7 @@ def test_an_application_keeps_its_packages_and_the_client_gets_its_own(tmp_path:
     assert sorted(application.packages.iterdir()) == before
 
 
-def test_looking_imports_nothing_heavy_and_takes_a_moment() -> None:
+def test_dependency_check_is_fast_and_imports_nothing_heavy() -> None:
     code = (
         "import sys, time; from pathlib import Path; import phlareweb.dependencies as d; "
         "started = time.thread_time(); d.ensure(d.server_needs(Path('requirements.txt'))); "

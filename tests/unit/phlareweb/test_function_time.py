@@ -114,7 +114,7 @@ def seconds_of(work: Callable[[], Any]) -> tuple[float, Any]:
 
 
 @pytest.mark.parametrize(("name", "work"), WORK.values(), ids=list(WORK))
-def test_it_takes_as_long_as_without_a_clock(name: str, work: Callable[[], Any]) -> None:
+def test_measured_function_takes_as_long_as_unmeasured(name: str, work: Callable[[], Any]) -> None:
     found = []
     for _ in range(10):  # other processes may disturb some, and change how fast the processor is
         cost, _ = cost_of_a_call()
@@ -144,7 +144,7 @@ def test_only_the_function_counts_also_when_it_fails() -> None:
     assert watches["absent"].calls == 0
 
 
-def test_a_generator_is_spoken_to_through_the_clock() -> None:
+def test_generator_protocol_passes_through_the_timer() -> None:
     heard: list[Any] = []
 
     def listens() -> Iterator[int]:

@@ -38,11 +38,11 @@ def test_a_server_is_known_while_it_runs() -> None:
         pytest.param([MAIN, ONE, OTHER], "/checkout", MAIN, id="that at the usual address"),
     ],
 )
-def test_the_server_that_is_meant(servers: list[LocalServer], home: str, found: LocalServer | None) -> None:
+def test_intended_server_is_selected(servers: list[LocalServer], home: str, found: LocalServer | None) -> None:
     assert meant(servers, home) == found
 
 
-def test_where_it_cannot_be_told_each_is_named() -> None:
+def test_ambiguous_servers_are_all_named() -> None:
     with pytest.raises(
         AmbiguousServerError, match=r"PHLARE_URL=http://127.0.0.1:4041 .*\n.*PHLARE_URL=http://\[::1\]:4042"
     ):

@@ -85,7 +85,7 @@ def test_values_stay_on_their_line_and_can_be_told_apart(value, shown):
     assert line.endswith(f"e key={shown}")
 
 
-def test_no_line_orders_a_terminal_about(line_of):
+def test_log_line_cannot_inject_terminal_escape_sequences(line_of):
     hostile = "\x1b[31mred\rover\x9b2J\u202e"
     for event in ({"event": "refused", "user": hostile}, {"event": f"refused {hostile}\nforged"}):
         line = logs.render_console(None, "info", event)

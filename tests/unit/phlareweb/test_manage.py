@@ -37,11 +37,11 @@ OTHER = LocalServer("http://[::1]:4042", "/tmp/other", "/checkout")
         pytest.param([MAIN], {"PHLARE_DATA_DIR": "/tmp/one"}, None, id="none runs on the directory"),
     ],
 )
-def test_the_server_that_is_meant(servers: list[LocalServer], variables: dict[str, str], chosen: object) -> None:
+def test_intended_server_is_selected(servers: list[LocalServer], variables: dict[str, str], chosen: object) -> None:
     assert choose(servers, DEFAULT, variables) == chosen
 
 
-def test_of_several_one_has_to_be_named() -> None:
+def test_one_of_several_servers_must_be_chosen_explicitly() -> None:
     message = choose([ONE, OTHER], DEFAULT, {})
 
     assert isinstance(message, str)

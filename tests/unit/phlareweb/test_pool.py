@@ -1,4 +1,4 @@
-"""Threads share a bounded number of connections, and nobody waits for a server that is away."""
+"""M Threads share a bounded connection pool, and no thread waits for an unavailable server."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Clock:
         return self.seconds
 
 
-def test_a_connection_that_was_given_back_is_lent_again_and_a_broken_one_is_replaced() -> None:
+def test_returned_connection_is_reused_and_broken_connection_is_replaced() -> None:
     places = ConnectionPool(2, 0.0, Clock())
     first = places.take(Connection, lambda one: True)
     places.give(first, is_reusable=True)
@@ -37,7 +37,7 @@ def test_a_connection_that_was_given_back_is_lent_again_and_a_broken_one_is_repl
     assert second.is_closed
 
 
-def test_there_are_never_more_than_allowed_and_who_waits_gets_the_next() -> None:
+def test_pool_size_is_bounded_and_a_waiter_gets_the_next_free_connection() -> None:
     places, lent, most, lock = ConnectionPool(3, 60.0, time.monotonic), set(), [], threading.Lock()
 
     def work() -> None:
@@ -60,7 +60,7 @@ def test_there_are_never_more_than_allowed_and_who_waits_gets_the_next() -> None
     assert max(most) <= 3
 
 
-def test_who_waits_longest_comes_before_who_has_just_given_one_back() -> None:
+def test_longest_waiter_is_served_before_the_thread_that_just_returned_a_connection() -> None:
     looks = threading.Semaphore(0)
 
     def clock() -> float:
@@ -89,7 +89,7 @@ def test_who_waits_longest_comes_before_who_has_just_given_one_back() -> None:
     assert order[0] == "who waited"
 
 
-def test_a_server_that_is_away_is_told_at_once_and_takes_no_place() -> None:
+def test_unavailable_server_fails_at_once_and_uses_no_slot() -> None:
     def refuse() -> Connection:
         raise ConnectionRefusedError
 
@@ -100,7 +100,7 @@ def test_a_server_that_is_away_is_told_at_once_and_takes_no_place() -> None:
     assert places.take(Connection, lambda one: True)
 
 
-def test_a_thread_that_ended_with_its_connection_leaves_its_place() -> None:
+def test_thread_that_exits_with_a_connection_frees_its_slot() -> None:
     places = ConnectionPool(1, 0.0, Clock())
     held = places.take(Connection, lambda one: True)
     with pytest.raises(PoolTimeoutError):
@@ -109,7 +109,7 @@ def test_a_thread_that_ended_with_its_connection_leaves_its_place() -> None:
     assert places.take(Connection, lambda one: True)
 
 
-def test_what_nobody_needs_is_closed() -> None:
+def test_idle_connections_are_closed() -> None:
     clock = Clock()
     places = ConnectionPool(2, 0.0, clock)
     first, second = (places.take(Connection, lambda one: True) for _ in range(2))

@@ -66,7 +66,7 @@ def test_only_cpu_time_over_the_budget_fails(pytester: pytest.Pytester) -> None:
     ])  # fmt: skip
 
 
-def test_what_cannot_be_told_for_sure_is_no_silent_pass() -> None:
+def test_inconclusive_measurement_does_not_pass_silently() -> None:
     took = Took("price", time=12, error=4)
     assert took.judge(20) == ("", "")
     assert took.judge(15) == (

@@ -29,7 +29,7 @@ def test_a_slow_start_is_no_reason_for_a_restart() -> None:
     assert told(pulse) == ("It is starting.", "")
 
 
-def test_a_loop_that_stands_needs_a_restart_only_while_redis_answers() -> None:
+def test_stalled_loop_needs_a_restart_only_while_redis_responds() -> None:
     world = World()
     pulse = world.pulse()
     pulse.beat()

@@ -47,7 +47,7 @@ def test_a_postgresql_url_is_taken_apart_and_unquoted():
         pytest.param("?tcp_user_timeout=9000", "9000", id="as the URL says"),
     ],
 )
-def test_a_postgresql_that_is_silent_is_given_up(query, milliseconds):
+def test_unresponsive_postgresql_times_out(query, milliseconds):
     database = service_urls.database(f"postgresql://db.example/blocks{query}", FILE, "PHLARE_DATABASE_URL")
     assert not isinstance(database, Problem)
     assert database["OPTIONS"]["tcp_user_timeout"] == milliseconds
@@ -55,7 +55,7 @@ def test_a_postgresql_that_is_silent_is_given_up(query, milliseconds):
 
 
 @pytest.mark.parametrize("url", ["redis://h:1/2", "rediss://h:1/2"])
-def test_a_redis_that_is_silent_is_given_up(url):
+def test_unresponsive_redis_times_out(url):
     options = service_urls.redis_socket_options(url)
     limits = options["socket_keepalive_options"]
     probing = limits[socket.TCP_KEEPIDLE] + limits[socket.TCP_KEEPINTVL] * limits[socket.TCP_KEEPCNT]

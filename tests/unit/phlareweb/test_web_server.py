@@ -17,7 +17,7 @@ def test_idle_connections_outlive_those_of_common_balancers() -> None:
     assert web_server(Environment({})).idle_seconds > max(BALANCERS)
 
 
-def test_the_time_is_a_setting() -> None:
+def test_idle_timeout_is_configurable() -> None:
     assert web_server(Environment({"PHLARE_IDLE_CONNECTION_SECONDS": "2h"})).idle_seconds == 7200
 
 

@@ -80,9 +80,7 @@ WELL = instance("me", (1, 2))
         pytest.param([WELL, instance("b", (3,), "S")], None, "b is past its heartbeat", id="another is silent"),
     ],
 )
-def test_what_keeps_an_instance_from_being_ready(
-    entries: list[Instance], alone: str | None, with_ring: str | None
-) -> None:
+def test_reasons_for_not_being_ready(entries: list[Instance], alone: str | None, with_ring: str | None) -> None:
     for check_ring, expected in ((False, alone), (True, with_ring)):
         reason = why_not_ready(RingDesc.of(entries), "me", NOW_MS, 60_000, check_ring)
         assert (reason is None) if expected is None else (reason is not None and expected in reason)

@@ -54,14 +54,14 @@ def test_an_old_heartbeat_is_shown_as_unhealthy_and_the_stored_state_is_kept(
     assert row.state == ("ACTIVE" if state == "S" else shown)
 
 
-def test_one_that_is_silent_is_unhealthy_long_before_its_place_is_given_away() -> None:
+def test_instance_without_heartbeat_is_unhealthy_long_before_it_is_replaced() -> None:
     ring = snapshot([instance("a", (1,)), instance("b", (2,)), instance("c", (3,), heartbeat_ms=NOW_MS - 32_000)])
     found = ring_status(ring, NOW_MS, silence_ms=RingConfig().silence_ms)
     assert (found.healthy_count, found.by_state["UNHEALTHY"], found.writable_share) == (2, 1, 1.0)
     assert found.instances[2].writable
 
 
-def test_every_state_is_counted_also_those_of_nobody() -> None:
+def test_states_without_instances_are_counted_too() -> None:
     assert status("AAL").by_state == {"PENDING": 0, "JOINING": 0, "ACTIVE": 2, "LEAVING": 1, "UNHEALTHY": 0}
 
 
@@ -73,13 +73,13 @@ def test_an_even_factor_is_a_notice() -> None:
     )
 
 
-def test_a_single_instance_is_told_what_hangs_on_it() -> None:
+def test_single_instance_gets_a_warning() -> None:
     (notice,) = status("A", 1).notices
     assert notice.startswith("i0 is the only instance: while it is unavailable, pushes are rejected")
     assert not [text for text in status("S", 1).notices if "only instance" in text], "then it is a problem"
 
 
-def test_what_is_on_its_way_is_a_notice() -> None:
+def test_instance_in_transition_gets_a_notice() -> None:
     found = status("AAAAL")
     assert found.notices == ("i4 is leaving: it accepts no new writes and uploads its remaining data.",)
 
@@ -99,14 +99,14 @@ def test_a_sliver_of_the_circle_counts() -> None:
         pytest.param("AAS", 1.0, id="two are left in a ring of four"),
     ],
 )
-def test_one_that_is_read_only_is_no_copy_of_what_is_pushed(others: str, share: float) -> None:
+def test_read_only_instance_does_not_count_as_a_write_replica(others: str, share: float) -> None:
     members = [*spaced(others), instance("reads", (1000,), read_only=True, read_only_updated_ms=1)]
     found = ring_status(snapshot(members), NOW_MS)
     assert found.writable_share == share
     assert found.notices[-1] == "reads is read-only: it accepts no pushes but still serves queries."
 
 
-def test_one_that_refuses_is_no_copy_either() -> None:
+def test_instance_that_rejects_writes_does_not_count_as_a_write_replica() -> None:
     ring = snapshot(spaced("AAA"))
     assert ring_status(ring, NOW_MS, refusing=["i0"]).writable_share == 1.0
     assert ring_status(ring, NOW_MS, refusing=["i0", "i1"]).writable_share == 0.0
@@ -128,7 +128,7 @@ def test_the_spread_is_the_largest_distance_from_the_mean_share() -> None:
     assert status("").ownership_spread == 0.0
 
 
-def test_it_goes_into_json_whole() -> None:
+def test_status_is_fully_json_serializable() -> None:
     content = json.loads(json.dumps(status("AAS").as_json()))
     assert content["healthy_count"] == 2
     assert [row["shown_state"] for row in content["instances"]] == ["ACTIVE", "ACTIVE", "UNHEALTHY"]

@@ -31,7 +31,7 @@ def test_the_address_is_all_that_is_needed():
     )
 
 
-def test_everything_else_can_be_said():
+def test_all_other_options_can_be_set():
     config, problems = read(
         URL=URL, APPLICATION="till", TOKEN='"t"\n', TENANT="team-a", RELEASE="1.2", ENVIRONMENT="test", CLOCK="wall",
         MEMORY="1", SAMPLE_RATE="50", UPLOAD_SECONDS="5", START="at-once",

@@ -99,7 +99,7 @@ def bucket(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
     return folder
 
 
-def test_whatever_lies_in_the_bucket(bucket: Path) -> None:
+def test_each_profile_is_shown_once_for_any_bucket_content(bucket: Path) -> None:
     with phlareweb.open(bucket) as stored:
         rows = stored.sql("SELECT time_ns, service_name, total_value FROM profiles WHERE type = 'cpu'").fetchall()
         assert sorted(rows) == [

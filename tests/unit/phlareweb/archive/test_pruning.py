@@ -1,4 +1,4 @@
-"""What is asked of ``phlareweb.open`` decides which files it reads: the others may be missing or damaged."""
+"""M The arguments of ``phlareweb.open`` decide which files it reads; other files may be missing or damaged."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def lose(block: Path, *names: str) -> None:
         {"tenant": "team-a"},
     ],
 )
-def test_others_are_not_opened(wanted: dict[str, Any], tmp_path: Path) -> None:
+def test_unneeded_files_are_not_opened(wanted: dict[str, Any], tmp_path: Path) -> None:
     upload(tmp_path / "team-a", only("cart", range(60)), 1)
     folder = tmp_path / ("team-b" if "tenant" in wanted else "team-a")
     for other in upload(folder, only("mail", range(60, 120)), 10):
@@ -102,13 +102,13 @@ def test_a_damaged_file_that_is_needed_is_named(service: str | None, tmp_path: P
         stored.arrow("profiles")
 
 
-def test_text_of_the_user_is_no_sql(tmp_path: Path) -> None:
+def test_user_text_cannot_inject_sql(tmp_path: Path) -> None:
     upload(tmp_path / "team-a", map(profile, range(3)), 1)
     with phlareweb.open(tmp_path, service="cart' OR 'a' = 'a") as stored:
         assert stored.arrow("profiles").num_rows == 0
 
 
-def test_no_time_is_refused_with_an_example(tmp_path: Path) -> None:
+def test_invalid_time_is_rejected_with_an_example(tmp_path: Path) -> None:
     with pytest.raises(ArchiveError, match="'yesterday' is not a time: write it as 2026-12-20 08:00"):
         phlareweb.open(tmp_path, since="yesterday")
 

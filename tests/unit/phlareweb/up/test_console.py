@@ -82,7 +82,7 @@ def test_a_warning_that_stopped_is_new_when_it_comes_back(console, written, now)
     assert written.endswith(b"ERROR   Redis is away\n")
 
 
-def test_news_are_shown_however_often_they_come(console, written):
+def test_new_messages_are_always_shown(console, written):
     for _ in range(3):
         console.output("web", b"17:42:00.000 INFO    Started worker-1\n")
     assert written.count(b"Started worker-1") == 3

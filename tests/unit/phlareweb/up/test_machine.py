@@ -114,13 +114,13 @@ class TestStart:
 class TestReload:
     OURS = Rules("ours", start_stage=1, stop_stage=0, is_reloaded=True, stop_timeout_seconds=5.0)
 
-    def test_what_runs_our_code_ends_politely_and_starts_again_at_once(self):
+    def test_reload_stops_project_processes_gracefully_and_restarts_them_at_once(self):
         supervised = started(REDIS, self.OURS)
         assert commands(supervised, SourceChanged("tasks.py"), 10.0) == [Terminate("ours")]
         assert commands(supervised, Exited("ours", 0), 12.0) == [Start("ours")]
         assert supervised.states()["redis"] is ProcessState.READY
 
-    def test_one_that_does_not_end_in_time_is_killed_and_started_again(self):
+    def test_process_that_does_not_stop_in_time_is_killed_and_restarted(self):
         supervised = started(self.OURS)
         supervised.handle(SourceChanged("tasks.py"), 10.0)
         assert commands(supervised, Tick(), 14.9) == []
@@ -129,12 +129,12 @@ class TestReload:
         assert commands(supervised, Exited("ours", -9), 15.2) == [Start("ours")]
         assert supervised.exit_code == 0
 
-    def test_one_that_waits_after_a_failure_tries_the_new_code_at_once(self):
+    def test_process_in_backoff_tries_the_new_code_at_once(self):
         supervised = started(self.OURS)
         assert commands(supervised, Exited("ours", 1), 10.0) == []
         assert commands(supervised, SourceChanged("tasks.py"), 10.1) == [Start("ours")]
 
-    def test_a_stop_meanwhile_tells_nobody_twice_and_starts_nothing(self):
+    def test_stop_during_a_reload_signals_no_process_twice_and_starts_nothing(self):
         supervised = started(REDIS, self.OURS)
         supervised.handle(SourceChanged("tasks.py"), 10.0)
         assert commands(supervised, StopRequested(), 10.1) == []
@@ -193,7 +193,7 @@ class TestStop:
         assert supervised.is_finished
         assert supervised.exit_code == 0
 
-    def test_what_takes_too_long_is_killed_once_and_the_exit_status_tells(self):
+    def test_slow_process_is_killed_once_and_the_exit_status_shows_it(self):
         supervised = started()
         supervised.handle(StopRequested(), 100.0)
         assert commands(supervised, Tick(), 104.9) == []
@@ -209,14 +209,14 @@ class TestStop:
         assert commands(supervised, Tick(), 23.9) == []
         assert commands(supervised, Tick(), 24.0) == [Kill("ingester")]
 
-    def test_one_that_dies_before_its_turn_is_not_started_again(self):
+    def test_process_that_dies_before_its_stop_stage_is_not_restarted(self):
         supervised = started()
         supervised.handle(StopRequested(), 0.0)
         supervised.handle(Exited("ingester", -9), 1.0)
         assert commands(supervised, Tick(), 100.0) == [Kill("web")]
         assert commands(supervised, Exited("web", -9), 100.0) == [Terminate("redis")]
 
-    def test_one_that_waits_for_its_restart_is_left_alone(self):
+    def test_process_waiting_for_a_restart_is_left_alone(self):
         supervised = started(REDIS, WEB)
         supervised.handle(Exited("web", 1), 0.0)
         assert commands(supervised, StopRequested(), 0.5) == [Terminate("redis")]
@@ -257,7 +257,7 @@ _STEPS = st.lists(
 
 
 @given(_STEPS)
-def test_whatever_happens_nothing_starts_twice_or_after_a_stop_and_all_ends_in_order(steps):
+def test_no_history_starts_a_process_twice_or_after_a_stop_and_shutdown_is_ordered(steps):
     """Plays any history in which only live processes report, and checks the instructions against what is alive."""
     supervised = supervision(REDIS, MIGRATE, WEB, INGESTER, KERNELS, draw=0.3)
     rules = {rule.name: rule for rule in (REDIS, MIGRATE, WEB, INGESTER, KERNELS)}

@@ -44,7 +44,7 @@ def test_the_default_is_everything_a_database_needs():
     assert names(OPTIONS) == expected
 
 
-def test_what_is_done_already_is_left_out():
+def test_completed_tasks_are_omitted():
     left = names(replace(OPTIONS, must_migrate=False, must_compile=False, must_collect=False))
     assert left[:2] == ["redis", "web"]
 

@@ -27,17 +27,17 @@ def prepared(*arguments: str, **variables: str) -> list[str]:
     return subprocess.check_output(command, cwd=ROOT, env={**clean, **variables}, text=True).split()
 
 
-def test_where_python_may_write_it_is_left_alone():
+def test_writable_bytecode_location_is_unchanged():
     assert prepared() == ["None", "None", "None"]
 
 
-def test_without_bytecode_and_the_right_to_write_it_goes_into_the_data_directory(tmp_path):
+def test_unwritable_bytecode_goes_into_the_data_directory(tmp_path):
     nowhere = str(tmp_path / "never-made")
     found = prepared(f"--data-dir={tmp_path}", PYTHONDONTWRITEBYTECODE="1", PYTHONPYCACHEPREFIX=nowhere)
     assert found == [str(tmp_path / "run/bytecode"), "None", str(tmp_path)]
 
 
-def test_without_a_data_directory_it_goes_into_the_users_cache(tmp_path):
+def test_bytecode_goes_into_the_user_cache_without_a_data_directory(tmp_path):
     nowhere = str(tmp_path / "never-made")
     found = prepared(PYTHONDONTWRITEBYTECODE="1", PYTHONPYCACHEPREFIX=nowhere, XDG_CACHE_HOME=str(tmp_path))
     assert found[0] == str(tmp_path / "phlareweb/bytecode")

@@ -43,11 +43,11 @@ def test_redis_is_ready_when_it_says_pong(listening, answer, expected):
     thread.join()
 
 
-def test_nobody_on_the_socket_is_not_ready(tmp_path):
+def test_socket_without_a_listener_is_not_ready(tmp_path):
     assert probes.redis_responds(tmp_path / "absent") is False
 
 
-def test_nobody_on_the_port_has_not_started():
+def test_port_without_a_listener_has_not_started():
     with socket.socket() as reserved:
         reserved.bind(("127.0.0.1", 0))
         assert probes.web_has_started(f"http://127.0.0.1:{reserved.getsockname()[1]}") is False
@@ -73,7 +73,7 @@ def test_a_server_has_started_when_each_of_its_processes_has_however_it_is():
         server.shutdown()
 
 
-def test_a_slow_probe_holds_nobody_up_and_its_answer_counts_once():
+def test_slow_probe_does_not_block_and_its_result_counts_once():
     go, answers = threading.Event(), iter([True, False])
 
     def slow() -> bool:

@@ -14,7 +14,7 @@ def folder(tmp_path):
     return tmp_path
 
 
-def test_each_change_of_a_module_or_template_is_told_once(folder):
+def test_each_module_or_template_change_is_reported_once(folder):
     watch = SourceWatch([folder])
     assert watch.changed() == []
     (folder / "tasks.py").write_text("a = 20\n")
@@ -25,7 +25,7 @@ def test_each_change_of_a_module_or_template_is_told_once(folder):
     assert watch.changed() == []
 
 
-def test_a_syntax_error_is_told_with_its_place(folder):
+def test_syntax_error_is_reported_with_its_location(folder):
     broken = folder / "broken.py"
     broken.write_text("a = 1\nb = = 2\n")
     assert f"{broken}, line 2" in syntax_problem([folder / "tasks.py", folder / "gone.py", broken])

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from ring.core.cache import SizeBoundedCache
 
 
-def test_the_oldest_makes_room() -> None:
+def test_oldest_entry_is_evicted() -> None:
     held = SizeBoundedCache[str, int](10)
     for number, key in enumerate("abc"):
         held.put(key, number, 4)
@@ -16,13 +16,13 @@ def test_the_oldest_makes_room() -> None:
     assert held.bytes_held == 8
 
 
-def test_what_is_larger_than_the_bound_is_not_kept() -> None:
+def test_oversized_value_is_not_cached() -> None:
     held = SizeBoundedCache[str, int](10)
     held.put("a", 1, 11)
     assert (len(held), held.bytes_held) == (0, 0)
 
 
-def test_a_copy_goes_its_own_way() -> None:
+def test_copy_is_independent() -> None:
     held = SizeBoundedCache[str, int](10)
     held.put("a", 1, 4)
     other = held.copy()

@@ -86,7 +86,7 @@ def ring() -> RingDesc:
         pytest.param({"state": InstanceState.LEAVING, "tokens": ()}, Change.DIFFERENT, id="state and tokens"),
     ],
 )
-def test_what_a_change_of_one_field_amounts_to(changes: dict[str, object], expected: Change) -> None:
+def test_classification_of_a_single_field_change(changes: dict[str, object], expected: Change) -> None:
     before = ring()
     changed: Instance = replace(before.instances["a"], **changes)  # type: ignore[arg-type]
     assert before.compare(with_instance(before, changed)) is expected

@@ -1,4 +1,4 @@
-"""Copies, instances and zones that do not fit, each in a sentence that says what fails or is given up."""
+"""M Each mismatch of replication factor, instances and zones is reported with its consequence."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ I, P, N = Severity.IMPOSSIBLE, Severity.PROBLEM, Severity.NOTICE  # noqa: E741
         ),
     ],
 )  # fmt: skip
-def test_each_misfit_is_a_sentence(
+def test_each_mismatch_has_a_message(
     factor: int, zones: Sequence[str], aware: bool, expected: list[tuple[Severity, str]]
 ) -> None:
     found = placement_findings(RingRules(factor, aware), list(zones))

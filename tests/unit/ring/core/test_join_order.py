@@ -61,7 +61,7 @@ def test_an_id_without_a_number_has_none() -> None:
         pytest.param([instance("i-1", (9,), "S")], True, id="silent, but its place is taken"),
     ],
 )
-def test_it_joins_once_the_one_before_has_tokens(others: list[Instance], joined: bool) -> None:
+def test_instance_joins_once_its_predecessor_has_tokens(others: list[Instance], joined: bool) -> None:
     assert has_joined(RingDesc.of(others), "i-1") is joined
     after = looked(waiting(), 1000, *others)
     assert after.state is (A if joined else P)
@@ -87,18 +87,18 @@ def test_the_wait_begins_when_the_wait_before_joining_is_over() -> None:
     assert looked(membership, 3000 + TIMEOUT_MS).state is A
 
 
-def test_one_without_a_predecessor_waits_for_nobody() -> None:
+def test_instance_without_a_predecessor_does_not_wait() -> None:
     assert looked(waiting(joins_after=""), 1000).state is A
 
 
-def test_one_that_leaves_while_it_waits_never_joins() -> None:
+def test_instance_that_leaves_while_waiting_never_joins() -> None:
     membership = looked(waiting(), 1000)
     left = lifecycle.leave(membership, membership.entry, NOW_MS).membership
     assert left.due_ms() is None
     assert looked(left, 10**9, instance("i-1", (9,))).state is P
 
 
-def test_one_that_finds_its_tokens_waits_for_nobody() -> None:
+def test_instance_with_existing_tokens_does_not_wait() -> None:
     found = instance("i-2", (1, 2, 3, 4))
     plan = InstancePlan(id="i-2", addr="q", joins_after="i-1", can_join_timeout_ms=TIMEOUT_MS)
     assert lifecycle.start(plan, View(RingDesc.of([found]), NOW_MS, 1), (), 0, RNG).membership.state is A

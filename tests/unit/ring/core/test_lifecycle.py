@@ -1,4 +1,4 @@
-"""The life of one instance: what it makes of what it finds, and what it may never do."""
+"""M Instance lifecycle: how an instance reacts to the ring's state, and the invariants that it keeps."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ class TestStart:
             pytest.param(mine((), "A"), (1, 2, 3, 4), A, (1, 2, 3, 4), id="no tokens in the entry: those of the file"),
         ],
     )
-    def test_what_is_found_decides(
+    def test_existing_ring_entry_decides_the_initial_state(
         self, found: Instance | None, file: tuple[int, ...], state: InstanceState, tokens: tuple[int, ...]
     ) -> None:
         step = lifecycle.start(plan(), view(*([found] if found else [])), file, 0, RNG)
@@ -87,7 +87,7 @@ class TestStart:
         fresh = lifecycle.start(plan(), view(), (1, 2, 3, 4), 0, RNG)
         assert fresh.membership.entry.registered_ms == NOW_MS
 
-    def test_address_and_zone_are_those_of_now(self) -> None:
+    def test_address_and_zone_are_updated(self) -> None:
         before = replace(mine((1, 2, 3, 4), "A"), addr="old", zone="old", versions=(("x", 1),))
         entry = lifecycle.start(plan(versions=(("x", 2),)), view(before), (), 0, RNG).membership.entry
         assert (entry.addr, entry.zone, entry.versions) == ("queue.me", "z", (("x", 2),))
@@ -112,7 +112,7 @@ class TestJoin:
     def pending(self, **fields: object) -> Membership:
         return lifecycle.start(plan(**fields), view(), (), 1000, RNG).membership
 
-    def test_without_waits_it_is_active_at_the_first_look(self) -> None:
+    def test_instance_without_waits_is_active_at_the_first_poll(self) -> None:
         before = self.pending()
         step = lifecycle.look(before, view(before.entry), 1000, RNG)
         assert step.membership.state is A
@@ -121,7 +121,7 @@ class TestJoin:
         assert saved(step) == [step.membership.entry.tokens]
         assert step.membership.due_ms() is None
 
-    def test_it_joins_not_before_the_wait_is_over(self) -> None:
+    def test_instance_joins_only_after_the_wait(self) -> None:
         before = self.pending(join_after_ms=500)
         assert before.due_ms() == 1500
         assert lifecycle.look(before, view(before.entry), 1499, RNG) == Step(before)
@@ -170,7 +170,7 @@ class TestHeartbeat:
     def active(self, **fields: object) -> Membership:
         return lifecycle.start(plan(**fields), view(mine((1, 2, 3, 4), "A")), (), 0, RNG).membership
 
-    def test_an_entry_as_it_should_be_needs_nothing(self) -> None:
+    def test_correct_entry_needs_no_update(self) -> None:
         before = self.active()
         assert lifecycle.beat(before, before.entry, NOW_MS, 0).instructions == ()
 
@@ -212,20 +212,20 @@ class TestHeartbeat:
 
 
 class TestLeave:
-    def test_an_active_instance_announces_it_and_keeps_its_tokens(self) -> None:
+    def test_active_instance_announces_leaving_and_keeps_its_tokens(self) -> None:
         before = TestHeartbeat().active()
         step = lifecycle.leave(before, before.entry, NOW_MS)
         assert published(step)[0].entry == replace(before.entry, state=L)
         again = lifecycle.leave(step.membership, step.membership.entry, NOW_MS)
         assert again.instructions == (), "saying it twice changes nothing"
 
-    def test_one_that_is_not_active_yet_has_nothing_to_announce(self) -> None:
+    def test_inactive_instance_announces_nothing(self) -> None:
         before = lifecycle.start(plan(join_after_ms=9), view(), (), 0, RNG).membership
         step = lifecycle.leave(before, before.entry, NOW_MS)
         assert step.instructions == ()
         assert step.membership.due_ms() is None, "and it will not join any more"
 
-    def test_one_the_ring_lost_is_written_as_leaving(self) -> None:
+    def test_instance_missing_from_the_ring_is_written_as_leaving(self) -> None:
         (publish,) = published(lifecycle.leave(TestHeartbeat().active(), None, NOW_MS))
         assert (publish.entry.state, publish.entry.registered_ms, publish.expected) == (L, NOW_MS, None)
 

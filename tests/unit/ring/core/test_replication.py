@@ -119,7 +119,7 @@ def test_what_states_do_to_the_set_of_a_key(
         pytest.param("PAAAA", WRITE, "i1 i2 i3", "", id="nor one that is pending"),
     ],
 )
-def test_who_is_silent_but_active_belongs_to_the_set_without_being_asked(
+def test_active_instance_without_heartbeat_is_in_the_set_but_not_contacted(
     states: str, operation: Operation, asked: str, absent: str
 ) -> None:
     found = snapshot(spaced(states)).replica_sets([5], operation, NOW_MS)[0]
@@ -215,7 +215,7 @@ def test_while_nothing_is_lost_every_quorum_that_acknowledged_has_a_survivor(
             assert not any(group.issuperset(acked) for group in away)
 
 
-def test_asking_for_many_keys_is_asking_for_each() -> None:
+def test_bulk_lookup_equals_lookup_per_key() -> None:
     ring = snapshot(random_ring(12, "abc", states="AAALS"), 3, True)
     one_by_one = [ring.replica_sets([int(key)], WRITE, NOW_MS)[0] for key in KEYS]
     assert ring.replica_sets(KEYS, WRITE, NOW_MS) == one_by_one
@@ -235,7 +235,7 @@ def test_health_is_judged_at_the_time_asked_for_and_not_remembered() -> None:
     ages=st.lists(st.integers(0, 10), min_size=3, max_size=8),
     times=st.lists(st.integers(-12, 12), min_size=2, max_size=12),
 )
-def test_however_time_jumps_what_is_remembered_equals_what_is_judged_anew(ages: list[int], times: list[int]) -> None:
+def test_cached_sets_equal_fresh_sets_under_any_clock_jumps(ages: list[int], times: list[int]) -> None:
     instances = [
         instance(f"i{number}", (100 * number,), heartbeat_ms=NOW_MS - TIMEOUT_MS - age)
         for number, age in enumerate(ages)
@@ -284,7 +284,7 @@ class TestWhatAChangeOfMembersMoves:
         assert {now for _, now in moved} == {"i010"}
         assert len(moved) / len(self.keys) < 1.5 / 11
 
-    def test_what_a_leaver_had_is_spread_and_nothing_else_moves(self) -> None:
+    def test_only_the_keys_of_a_leaving_instance_move(self) -> None:
         old = random_ring(10, tokens=128)
         before, after = self.owners(snapshot(old)), self.owners(snapshot(old[:-1]))
         assert all(was == now for was, now in zip(before, after, strict=True) if was != "i009")

@@ -1,4 +1,4 @@
-"""The report of a tenant's shard: the members that writers use, and sentences that say why these."""
+"""M A tenant's shard report lists the members that writers use and explains the choice."""
 
 from __future__ import annotations
 
@@ -26,7 +26,9 @@ ONE_ZONE, THREE_ZONES = ("",), ("a", "b", "c")
         ),
     ],
 )
-def test_why_these(count: int, zones: tuple[str, ...], configured: int, size: int, expected: list[str]) -> None:
+def test_report_explains_the_choice_of_members(
+    count: int, zones: tuple[str, ...], configured: int, size: int, expected: list[str]
+) -> None:
     ring = snapshot(random_ring(count, zones), 3, zones is THREE_ZONES)
     report = shard_report(ring, "team-a", configured)
     assert (report.configured_size, report.size) == (configured, size)
@@ -42,7 +44,7 @@ def test_the_members_are_those_that_writers_use(zones: tuple[str, ...], configur
     assert shard_report(ring, "team-b", configured).members == tuple(one.id for one in used.instances)
 
 
-def test_who_is_read_only_is_named_and_in_no_shard() -> None:
+def test_read_only_instance_is_named_and_in_no_shard() -> None:
     first, *others = random_ring(4)
     report = shard_report(snapshot([replace(first, read_only=True), *others]), "team-a", 0)
     assert report.read_only == (first.id,)

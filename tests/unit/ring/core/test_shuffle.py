@@ -135,7 +135,7 @@ def test_tenants_rarely_share_a_shard() -> None:
 
 
 @pytest.mark.parametrize("count", [20, 50])
-def test_one_instance_more_less_or_read_only_moves_at_most_one_place(count: int) -> None:
+def test_single_membership_change_moves_at_most_one_shard_member(count: int) -> None:
     old = random_ring(count, "abc", tokens=64)
     newcomer = replace(random_ring(1, tokens=64, seed=77)[0], id="i999", zone="a")
     rings = {
@@ -201,7 +201,7 @@ class TestLookback:
         ring = self.ring(*self.placed("a", "b", "c"), a=young, b=young, c=young)
         assert shard_ids(ring, "tenant-1", size, self.since) == {"a", "b", "c"}
 
-    def test_a_newcomer_brings_the_one_it_took_from(self) -> None:
+    def test_lookback_includes_the_instance_that_a_newcomer_replaced(self) -> None:
         young = {"registered_ms": NOW_MS}
         assert shard_ids(self.ring(*self.placed("1", "2")), "tenant-1", 1, self.since) == {"1"}
         one_came = self.ring(*self.placed("4", "1", "2"), **{"4": young})
@@ -209,7 +209,7 @@ class TestLookback:
         two_came = self.ring(*self.placed("5", "4", "1", "2"), **{"4": young, "5": young})
         assert shard_ids(two_came, "tenant-1", 1, self.since) == {"5", "4", "1"}
 
-    def test_one_that_registered_exactly_at_the_start_counts_as_new(self) -> None:
+    def test_instance_registered_exactly_at_the_start_counts_as_new(self) -> None:
         ring = self.ring(*self.placed("a", "b", "c"), a={"registered_ms": self.since})
         assert shard_ids(ring, "tenant-1", 1, self.since) == {"a", "b"}
 
@@ -260,7 +260,7 @@ class TestLookback:
 
 
 class TestMemory:
-    def test_the_same_question_gets_the_same_object(self) -> None:
+    def test_same_lookup_returns_the_cached_object(self) -> None:
         ring = snapshot(random_ring(10))
         assert ring.shuffle_shard("tenant-1", 3) is ring.shuffle_shard("tenant-1", 3)
         assert ring.shuffle_shard("tenant-1", 3) is not ring.shuffle_shard("tenant-1", 4)
@@ -293,7 +293,7 @@ class TestMemory:
         assert chosen.id not in after.ring.instances
         assert len(after) == 3
 
-    def test_another_lookback_is_another_question(self) -> None:
+    def test_another_lookback_is_another_cache_entry(self) -> None:
         instances = random_ring(10)
         ring = snapshot([replace(one, registered_ms=NOW_MS - HOUR_MS) for one in instances])
         short, long = (ring.shuffle_shard("tenant-1", 3, NOW_MS - age) for age in (HOUR_MS // 2, 2 * HOUR_MS))

@@ -55,7 +55,7 @@ def test_the_same_id_always_has_the_same_tokens_whatever_the_order_of_the_zones(
     assert one == other
 
 
-def test_nobody_gets_more_than_512_nor_a_taken_one() -> None:
+def test_instance_gets_at_most_512_tokens_and_no_taken_token() -> None:
     source = SpreadMinimizing("zone-a", ZONES)
     assert len(source("x-3", 10_000, set(), RNG)) == TOKENS_AN_INSTANCE
     every = source("x-3", 512, set(), RNG)

@@ -37,7 +37,7 @@ def changes(*pairs: tuple[int, int | None]) -> tuple[SizeChange, ...]:
         pytest.param(changes((10, 0)), changes((10, 6)), 50, 0, id="all, though the default is not"),
     ],
 )
-def test_the_size_in_force(
+def test_effective_shard_size(
     own: tuple[SizeChange, ...], defaults: tuple[SizeChange, ...], at_ms: int, expected: int
 ) -> None:
     assert size_at(own, defaults, at_ms) == expected
@@ -54,7 +54,7 @@ def test_the_size_in_force(
         pytest.param(changes((10, 3), (20, None), (40, 3)), changes((5, 6), (30, 9)), 15, 9, id="through the default"),
     ],
 )
-def test_the_size_that_covers_all_since(
+def test_lookback_shard_size_covers_all_sizes_since(
     own: tuple[SizeChange, ...], defaults: tuple[SizeChange, ...], since_ms: int, expected: int
 ) -> None:
     assert covering_size(own, defaults, since_ms) == expected
@@ -134,7 +134,7 @@ class Life:
 
 
 @given(seed=st.integers(0, 1 << 32))
-def test_whoever_took_a_write_within_the_look_back_is_read(seed: int) -> None:
+def test_every_instance_written_within_the_look_back_is_read(seed: int) -> None:
     life = Life(random.Random(seed))
     life.ring = RingDesc.of(replace(one, registered_ms=1) for one in random_ring(12, "abc", tokens=16, seed=seed))
     life.own = changes((1, 3))

@@ -73,7 +73,7 @@ def test_a_draw_that_hits_a_taken_token_is_repeated() -> None:
         pytest.param(("a", "L"), ("b", "L"), True, id="of two that leave the lower id keeps it"),
     ],
 )
-def test_a_token_claimed_twice_goes_to(claimant: tuple[str, str], other: tuple[str, str], kept: bool) -> None:
+def test_winner_of_a_token_conflict(claimant: tuple[str, str], other: tuple[str, str], kept: bool) -> None:
     mine, theirs = instance(claimant[0], (1,), claimant[1]), instance(other[0], (1,), other[1])
     assert keeps_token(mine, theirs) is kept
     assert keeps_token(theirs, mine) is not kept
@@ -92,7 +92,7 @@ def test_tokens_are_sorted_and_unique_after_normalisation() -> None:
     assert normalised([50, 40, 40, 30]) == (30, 40, 50)
 
 
-def test_of_tokens_claimed_twice_one_that_leaves_keeps_none() -> None:
+def test_leaving_instance_loses_every_token_conflict() -> None:
     ring = RingDesc.of([instance("1", normalised([50, 40, 40, 30])), instance("4", normalised([50, 30, 40]), "L")])
     assert attributed_tokens(ring, "1") == (30, 40, 50)
     assert attributed_tokens(ring, "4") == ()
@@ -113,7 +113,7 @@ def test_a_token_outside_the_circle_is_refused(token: int) -> None:
 
 
 class TestTokensFile:
-    def test_what_was_written_comes_back_in_order(self, tmp_path) -> None:  # type: ignore[no-untyped-def]
+    def test_tokens_file_round_trips_in_order(self, tmp_path) -> None:  # type: ignore[no-untyped-def]
         path = tokens_path(tmp_path / "new folder", "ingesters", "i-0")
         write_tokens(path, (1, 5, 3))
         assert read_tokens(path) == (1, 3, 5)

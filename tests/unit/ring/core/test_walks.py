@@ -57,7 +57,7 @@ def test_one_by_one_and_all_at_once_equal_the_naive_walk(
 
 
 @pytest.mark.parametrize("few", [1, 7])
-def test_what_is_remembered_is_what_is_walked(few: int) -> None:
+def test_cached_walk_equals_a_fresh_walk(few: int) -> None:
     ring = snapshot(random_ring(12, "abc", states="AAALS"), 3, True)
     positions = ring.topology.search_all(KEYS)
     remembering, fresh = walks_of(ring, WRITE, 3), walks_of(ring, WRITE, 3)

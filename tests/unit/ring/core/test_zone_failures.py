@@ -97,7 +97,7 @@ class Cluster:
         pytest.param((A1, A2, B1, B2), "none", False, id="two whole zones"),
     ],
 )
-def test_what_is_stored_and_what_a_query_knows(dead: tuple[str, ...], stored: str, complete: bool) -> None:
+def test_write_and_query_outcomes_under_zone_failures(dead: tuple[str, ...], stored: str, complete: bool) -> None:
     cluster = Cluster()
     assert cluster.push(0) == Counter({Outcome.STORED: SERIES})
     cluster.dead = dead

@@ -1,4 +1,4 @@
-"""What goes into a head comes out of the block written from it."""
+"""M A block has the same content as the head that it was written from."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Open blocks take no more memory than they may, and one tenant's questions cost others nothing."""
+"""M Open blocks stay within their memory limit, and one tenant's queries do not affect other tenants."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def test_symbols_go_first_then_blocks_the_least_recently_read_before_others(bloc
     assert [few.get("alice", block.part_id) is not None for block in blocks[:3]] == [False, True, True]
 
 
-def test_the_tenant_that_takes_most_gives_first(blocks: list[Block]) -> None:
+def test_tenant_with_the_most_memory_is_evicted_first(blocks: list[Block]) -> None:
     with_symbols, without = bytes_of(blocks)
     kept = OpenBlocks(3 * with_symbols + 5 * without)
     for block in (blocks[8], *blocks[:8]):

@@ -136,7 +136,7 @@ def test_damage_names_the_file_and_the_reason(block: Path, damage: Callable[[Pat
 
 
 @pytest.mark.parametrize("path", [*FORMATS, "meta.json"])
-def test_a_flipped_byte_is_told_or_changes_no_answer(written: Path, block: Path, path: str) -> None:
+def test_flipped_byte_is_detected_or_changes_no_result(written: Path, block: Path, path: str) -> None:
     expected = read_all(written)
     whole = (written / path).read_bytes()
     chance = random.Random(path)

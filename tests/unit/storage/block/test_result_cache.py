@@ -1,4 +1,4 @@
-"""A block answers a repeated question from what it kept, and never with what another question or a deletion changes."""
+"""M A block serves repeated queries from its result cache, but never for a different query or after a deletion."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def take_files_away(blocks: list[Block]) -> None:
 
 
 @pytest.mark.parametrize("op", [ReadOp.DIGESTS, ReadOp.MERGE, ReadOp.PROJECT, ReadOp.LABEL_NAMES, ReadOp.LABEL_VALUES])
-def test_a_repeated_question_reads_no_file_whatever_its_range(blocks: list[Block], op: ReadOp) -> None:
+def test_repeated_query_reads_no_file_for_any_range(blocks: list[Block], op: ReadOp) -> None:
     request = question(blocks, op)
     first = execute_on_blocks(request, blocks, [])
     for block in blocks:
@@ -72,14 +72,14 @@ def test_a_repeated_question_reads_no_file_whatever_its_range(blocks: list[Block
 
 
 @pytest.mark.parametrize("op", sorted(set(ReadOp) - set(OF_SAMPLES)))
-def test_questions_that_differ_in_anything_have_their_own_answers(blocks: list[Block], op: ReadOp) -> None:
+def test_different_queries_have_separate_cache_entries(blocks: list[Block], op: ReadOp) -> None:
     for more in ({}, *DIFFERENCES, {}):
         for block, unread in zip(blocks, fresh(blocks), strict=True):
             request = question([block], op, **more)
             assert execute_on_blocks(request, [block], []) == execute_read(request, [unread]), more
 
 
-def test_what_cannot_be_read_is_named_and_asked_again(blocks: list[Block]) -> None:
+def test_unreadable_block_is_named_and_retried(blocks: list[Block]) -> None:
     request = question(blocks, ReadOp.MERGE)
     broken = blocks[1].directory / "profiles.parquet"
     content = broken.read_bytes()
@@ -95,7 +95,7 @@ def test_without_blocks_everything_asked_for_is_gone(blocks: list[Block]) -> Non
     assert execute_on_blocks(question(blocks, ReadOp.MERGE), [], []) == ReadReply(gone=ULIDS)
 
 
-def test_answers_count_as_memory_of_their_block_and_go_with_it(blocks: list[Block]) -> None:
+def test_cached_results_count_as_block_memory_and_are_evicted_with_the_block(blocks: list[Block]) -> None:
     execute_on_blocks(question(blocks, ReadOp.LABEL_NAMES), blocks, [])
     before = blocks[0].memory_bytes
     assert blocks[0].answers.memory_bytes > 0
@@ -105,7 +105,7 @@ def test_answers_count_as_memory_of_their_block_and_go_with_it(blocks: list[Bloc
     assert blocks[0].memory_bytes == blocks[0].answers.memory_bytes == 0
 
 
-def test_what_moves_with_the_clock_leaves_no_answer_each_time(blocks: list[Block]) -> None:
+def test_moving_ranges_do_not_fill_the_cache(blocks: list[Block]) -> None:
     execute_on_blocks(question(blocks, ReadOp.DIGESTS), blocks, [])
     before = blocks[0].answers.memory_bytes
     execute_on_blocks(question(blocks, ReadOp.DIGESTS, end_ns=2000, origin_ns=3, step_ns=9), blocks, [])
@@ -113,7 +113,7 @@ def test_what_moves_with_the_clock_leaves_no_answer_each_time(blocks: list[Block
     assert blocks[0].answers.memory_bytes == before > 0
 
 
-def test_kept_answers_take_no_more_than_they_may_and_the_least_recently_used_go_first() -> None:
+def test_result_cache_is_bounded_and_evicts_least_recently_used() -> None:
     kept = BlockResultCache(3000)
     for name in (b"a", b"b"):
         kept.put(name, bytes(1000))

@@ -1,4 +1,4 @@
-"""A block in the bucket is complete before anybody can see it, whatever fails on the way."""
+"""M A block in the bucket is complete before it becomes visible, whichever step fails."""
 
 from __future__ import annotations
 
@@ -144,7 +144,7 @@ def test_no_byte_is_paid_for_twice_after_a_crash_between_files(block: Path) -> N
     assert shipped.bytes_put == sum(map(len, whole(block).values())) - sum(map(len, arrived.values()))
 
 
-def test_a_catalogue_that_fails_is_told_again_by_the_next_run(block: Path) -> None:
+def test_failed_catalogue_update_is_retried_by_the_next_run(block: Path) -> None:
     bucket = MemoryBucket()
     with pytest.raises(Crash):
         ship_block(block, bucket, PREFIX, CrashAt(0))
@@ -164,7 +164,7 @@ def test_an_error_of_the_bucket_reaches_the_caller_and_what_arrived_stays_for_th
     assert list(bucket.objects) == [f"{PREFIX}/{BLOCK_ID}/profiles.parquet"]
 
 
-def test_who_may_not_learn_what_is_there_uploads_all_the_same_and_who_may_not_write_is_told(block: Path) -> None:
+def test_upload_works_without_read_permission_and_reports_missing_write_permission(block: Path) -> None:
     refused = {"get", "size"}
 
     def refuse(operation: str, key: str) -> None:
@@ -197,9 +197,7 @@ def test_who_may_not_learn_what_is_there_uploads_all_the_same_and_who_may_not_wr
         ),
     ],
 )
-def test_a_local_block_that_is_not_what_its_meta_says_is_not_uploaded(
-    block: Path, damage: Callable[[Path], None]
-) -> None:
+def test_local_block_that_contradicts_its_meta_is_not_uploaded(block: Path, damage: Callable[[Path], None]) -> None:
     damage(block)
     bucket = MemoryBucket()
     with pytest.raises(BlockIncompleteError):

@@ -1,4 +1,4 @@
-"""What every bucket does, and what the folder does besides."""
+"""M The contract of all buckets, and the extra behaviour of the folder bucket."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def test_putting_the_same_again_is_harmless(bucket: Bucket) -> None:
 
 
 @pytest.mark.parametrize("key", ["absent", "t/1", "t/1/a/below"])
-def test_what_is_not_there_is_not_found(bucket: Bucket, key: str, tmp_path: Path) -> None:
+def test_missing_object_raises_not_found(bucket: Bucket, key: str, tmp_path: Path) -> None:
     bucket.put("t/1/a", b"x")
     assert not bucket.exists(key)
     for read in (bucket.get, bucket.size, lambda key: bucket.download(key, tmp_path / "out")):
@@ -193,7 +193,7 @@ def test_puts_and_deletes_in_one_folder_at_the_same_time_do_not_disturb_each_oth
     assert failures == []
 
 
-def test_faults_of_the_memory_bucket_come_before_or_after_the_deed() -> None:
+def test_memory_bucket_injects_faults_before_or_after_the_operation() -> None:
     def fault(operation: str, key: str) -> None:
         if operation == "put":
             raise BucketError("lost", transient=True)

@@ -152,6 +152,6 @@ def test_long_texts_that_differ_only_at_the_end_differ() -> None:
 @pytest.mark.parametrize(
     "strange", ["", ".", "..", "a.b", "A", "%", "%4", "%4G", "%61", "%2E", "%ff", "%~", "%~00", "a/b"]
 )
-def test_what_no_text_is_escaped_to_is_refused(strange: str) -> None:
+def test_invalid_escaped_component_is_rejected(strange: str) -> None:
     with pytest.raises(ValueError, match="not an escaped"):
         unescape_component(strange)

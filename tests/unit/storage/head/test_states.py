@@ -1,4 +1,4 @@
-"""A head only moves along its states, and tells its story when asked for anything else."""
+"""M A head follows its state machine; an illegal transition reports the head's history."""
 
 from __future__ import annotations
 

@@ -34,7 +34,7 @@ def names(part: Part) -> set[str]:
     return set(function_names(part.merge(rows.row_index, True, SampleFilter(keep_places=True)).symbols))
 
 
-def test_head_block_and_merged_block_tell_the_same_places(tmp_path: Path) -> None:
+def test_head_block_and_merged_block_have_the_same_code_addresses(tmp_path: Path) -> None:
     new_ulid = ulids()
     blocks = []
     for address in (0x10, 0x20):

@@ -97,7 +97,7 @@ def test_a_stack_that_services_share_is_one_in_an_answer_over_all(tmp_path: Path
     assert by_names(read_stacks(output))[("main", "shared")] == 66
 
 
-def test_nothing_becomes_nothing(tmp_path: Path) -> None:
+def test_empty_input_gives_no_output(tmp_path: Path) -> None:
     assert merged([[], []], NS_PER_HOUR, BOUNDS, tmp_path)[1] == []
     assert compact([], NS_PER_HOUR, tmp_path, ulids()) == ()
 

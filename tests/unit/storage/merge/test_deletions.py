@@ -22,7 +22,7 @@ def group(number: int) -> Group:
     return Group(samples(**{f"main__secret{number}": (1, 10)}), number, number * NS_PER_HOUR // 8, labels)
 
 
-def test_deleted_profiles_and_their_function_names_are_gone(tmp_path: Path) -> None:
+def test_deleted_profiles_and_their_function_names_are_removed(tmp_path: Path) -> None:
     new_ulid = ulids()
     sources = [block_of(map(group, numbers), tmp_path, new_ulid()) for numbers in (range(12), range(4, 20))]
     everywhere = {key: row for source in sources for key, row in all_rows(source).items()}

@@ -1,4 +1,4 @@
-"""What cannot be merged is refused by name before it is read, and whatever goes wrong leaves nothing behind."""
+"""M Unmergeable input is rejected by name before reading, and a failed merge leaves no files."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ def test_more_than_fits_at_one_moment_of_one_service_is_refused(
 @pytest.mark.parametrize(
     ("bound", "most"), [("rows", 20), ("output_bytes", 2000), ("nodes", 40), ("symbol_bytes", 3000)]
 )
-def test_what_is_too_large_for_one_output_is_divided_by_service_first(
+def test_oversized_output_is_split_by_service_first(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bound: str, most: int
 ) -> None:
     monkeypatch.setattr(writer, "ROW_GROUP_ROWS", 10)
@@ -93,7 +93,7 @@ def test_what_is_too_large_for_one_output_is_divided_by_service_first(
 
 
 @pytest.mark.parametrize("file", ["profiles", "series", "stacks", "locations", "functions", "mappings"])
-def test_damage_in_a_source_is_told_by_its_name(blocks: list[Block], tmp_path: Path, file: str) -> None:
+def test_damaged_source_is_named(blocks: list[Block], tmp_path: Path, file: str) -> None:
     path = blocks[1].directory / f"{file}.parquet"
     data = bytearray(path.read_bytes())
     data[60] ^= 0xFF  # in the first page or its header

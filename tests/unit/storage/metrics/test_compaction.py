@@ -37,7 +37,7 @@ def content(*parts: Block) -> Spelled:
     return decoded_samples(merged(one for part in parts for one in SampleBlock(part).read((), *EVER)))
 
 
-def test_whatever_the_sources_hold_is_there_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_each_source_sample_is_in_the_output_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(blocks, "ROW_GROUP_SAMPLES", 30)
     monkeypatch.setattr(merge, "AT_ONCE", 60)
     chance = random.Random(2)
@@ -93,7 +93,7 @@ def test_series_of_different_retention_rules_lie_apart_and_deleted_samples_are_l
     assert found == {"go": {"go_gc": [(1, 1.0), (5, 2.0)]}, "": {"up": [(2, 1.0)], "up;pod=a": [(9, 0.0)]}}
 
 
-def test_a_block_that_is_not_what_its_meta_says_is_damaged(tmp_path: Path) -> None:
+def test_block_that_contradicts_its_meta_is_damaged(tmp_path: Path) -> None:
     whole = block_of({"up": [(1, 1.0), (5, 2.0)]}, 1, tmp_path)
     other = block_of({"up": [(1, 1.0), (3, 2.0), (5, 2.0)]}, 2, tmp_path)
     SampleBlock(whole).check()

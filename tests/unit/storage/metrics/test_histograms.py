@@ -75,7 +75,7 @@ def test_heads_and_blocks_have_each_once_by_selector_and_range(tmp_path: Path) -
         assert (part.min_time_ns, part.max_time_ns) == (10**6, 9 * 10**6)
 
 
-def test_of_two_for_one_moment_the_same_is_kept_whatever_came_first() -> None:
+def test_same_histogram_wins_a_timestamp_conflict_in_any_order() -> None:
     twins = [Histogram.parse(f"{{{{count:3 sum:5 buckets:[{counts}]}}}}") for counts in ("1 2", "2 1")]
     parts = [named_histograms({"wait": [(1, one)]}) for one in twins]
     heads = [decoded_samples_by_kind(head_of(*some).read((), *EVER)) for some in (parts, parts[::-1])]
@@ -91,7 +91,7 @@ def test_only_records_and_blocks_with_histograms_have_versions_that_earlier_prog
     assert content(made[1]) == NATIVE, "a block needs no floats"
 
 
-def test_an_asker_that_knows_none_gets_floats_or_an_error_and_buckets_count_as_samples(
+def test_client_without_histogram_support_gets_floats_or_an_error_and_buckets_count_as_samples(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     head = head_of(named(FLOATS), named_histograms(NATIVE))

@@ -47,9 +47,7 @@ def read(part: SampleHead | SampleBlock, *matchers: Matcher, range_ms: tuple[int
     return decoded_samples(merged(part.read(matchers, *range_ms)))
 
 
-def test_whatever_comes_a_head_and_its_block_hold_each_sample_once(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_head_and_block_hold_each_sample_once_for_any_input(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(heads, "CHUNK_SAMPLES", 50)
     monkeypatch.setattr(blocks, "ROW_GROUP_SAMPLES", 40)
     chance = random.Random(1)
@@ -110,7 +108,7 @@ def test_one_series_costs_its_row_group_up_to_its_row(tmp_path: Path, monkeypatc
     assert read(part, Matcher("pod", "=", "p20")) == {}
 
 
-def test_of_two_values_for_one_moment_the_same_stays_whoever_comes_first() -> None:
+def test_same_value_wins_a_timestamp_conflict_in_any_order() -> None:
     chance = random.Random(3)
     parts: list[Spelled] = [
         {
@@ -131,7 +129,7 @@ def test_of_two_values_for_one_moment_the_same_stays_whoever_comes_first() -> No
         }
 
 
-def test_times_are_packed_only_for_those_who_read_that() -> None:
+def test_times_are_packed_only_for_readers_that_support_packing() -> None:
     samples: Spelled = {"a": [(1, 1.0), (5, 2.0)], "b": [(1, 3.0)]}
     request = ReadRequest(ReadOp.SAMPLES, "team-a", matchers_to_json(()), 0, 10**9)
     [plain] = execute_sample_read(request, [filled(samples)], []).samples
@@ -149,7 +147,7 @@ def test_samples_of_many_series_may_lie_as_far_apart_as_times_can() -> None:
     assert offsets[[0, 1, -2, -1]].tolist() == [0, 2, 2, 3]
 
 
-def test_the_mark_that_a_series_ended_survives(tmp_path: Path) -> None:
+def test_stale_marker_survives(tmp_path: Path) -> None:
     head = filled({"up": [(1, 1.0), (2, STALE)]})
     for part in (head, written(head, tmp_path)):
         [found] = part.read((), *EVER)

@@ -1,4 +1,4 @@
-"""What nobody waits for is not read to its end."""
+"""M A cancelled query stops reading."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.support.storage.pushes import push
 PARTS = 10
 
 
-def test_a_reading_ends_between_two_parts_once_nobody_waits() -> None:
+def test_cancelled_read_stops_between_two_parts() -> None:
     read: list[int] = []
 
     def parts():
@@ -30,13 +30,13 @@ def test_a_reading_ends_between_two_parts_once_nobody_waits() -> None:
     assert read == [0, 1, 2]
 
 
-def test_what_is_read_for_nobody_in_particular_goes_on() -> None:
+def test_read_without_a_watcher_continues() -> None:
     with reading_while(lambda: False):
         pass
     check_wanted()
 
 
-def test_a_watch_looks_now_and_then_and_never_again_after_a_no() -> None:
+def test_watcher_polls_periodically_and_stops_after_cancellation() -> None:
     answers = [True, False, True]
     times = iter([0.0, 0.9, 1.0, 1.9, 2.0, 9.0])
     is_wanted = CancellationCheck(lambda: answers.pop(0), 1.0, lambda: next(times))

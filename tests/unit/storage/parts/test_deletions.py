@@ -88,14 +88,14 @@ def ask(part: Part, op: ReadOp, deleted: list[Deletion], **more: object) -> Read
         (ReadOp.LABEL_VALUES, {"labels": ["__profile_type__"]}),
     ],
 )
-def test_an_answer_is_that_of_a_part_without_them(
+def test_result_equals_that_of_a_part_without_the_deleted_profiles(
     parts: tuple[Part, Part], op: ReadOp, more: dict[str, object]
 ) -> None:
     wanted = ask(parts[1], op, [], **more)
     assert ask(parts[0], op, DELETIONS, **more) == wanted
 
 
-def test_no_stack_of_them_is_in_a_flame_graph(parts: tuple[Part, Part]) -> None:
+def test_deleted_stacks_are_not_in_a_flame_graph(parts: tuple[Part, Part]) -> None:
     found = [ask(part, ReadOp.MERGE, deleted) for part, deleted in zip(parts, (DELETIONS, []), strict=True)]
     sums = [read_names(decode_stack_profile(reply.profile)) for reply in found]
     assert sums[0] == sums[1]

@@ -114,7 +114,7 @@ def test_damage_in_a_checkpoint_is_reported_and_kept_beside_that_of_segments(tmp
 
 
 @pytest.mark.parametrize("method", ["create", "open", "writev", "sync_data", "sync", "replace"])
-def test_a_disk_that_refuses_leaves_the_log_as_it_was(tmp_path: Path, method: str) -> None:
+def test_disk_failure_leaves_the_wal_unchanged(tmp_path: Path, method: str) -> None:
     fill(tmp_path, 4)
     files = FaultyFiles()
     files.failing[method] = errno.EIO

@@ -283,7 +283,9 @@ def test_an_empty_segment_is_no_damage(tmp_path: Path) -> None:
 
 
 def test_a_record_inside_a_payload_is_not_taken_for_one_of_the_log(tmp_path: Path) -> None:
-    """Who pushes bytes that look like the log must not be able to write to it, even if the real record is damaged."""
+    """A client that pushes bytes resembling WAL records must not be able to inject records, even if the real record is
+    damaged.
+    """
     forged = b"forged by a client"
     inner = encode_record_header(b"8 random", 1, 9, forged) + forged
     offsets = write_log(tmp_path, [b"first", b"around " + inner, b"last"])

@@ -1,4 +1,4 @@
-"""What is appended comes back: order, kinds, places, segments, truncation."""
+"""M Appended records are replayed: order, kinds, positions, segments and truncation."""
 
 from __future__ import annotations
 
@@ -141,7 +141,7 @@ def test_records_larger_than_the_window_of_the_reader_are_read_whole(tmp_path: P
     assert read_all(tmp_path) == (payloads, ())
 
 
-def test_records_lie_on_eight_bytes_in_memory_whatever_their_place_in_the_file(tmp_path: Path) -> None:
+def test_records_are_8_byte_aligned_in_memory_at_any_file_offset(tmp_path: Path) -> None:
     import numpy as np
 
     write_log(tmp_path, [bytes(length) for length in range(1, 40)])

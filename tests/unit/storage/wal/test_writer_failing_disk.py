@@ -29,7 +29,7 @@ def opened(tmp_path: Path, segment_bytes: int = 10_000) -> tuple[WalWriter, Faul
 
 
 @pytest.mark.parametrize("room_bytes", [*range(0, BATCH_BYTES, 7), BATCH_BYTES - 1])
-def test_a_batch_the_disk_has_no_room_for_is_cut_off_and_the_writer_goes_on_when_there_is_room(
+def test_batch_that_hits_a_full_disk_is_cut_off_and_writing_resumes_with_free_space(
     tmp_path: Path, room_bytes: int
 ) -> None:
     writer, files = opened(tmp_path)
@@ -45,7 +45,7 @@ def test_a_batch_the_disk_has_no_room_for_is_cut_off_and_the_writer_goes_on_when
 
 
 @pytest.mark.parametrize("room_bytes", [0, 1, SEGMENT_HEADER_BYTES - 1])
-def test_a_segment_there_is_no_room_to_begin_leaves_nothing_behind(tmp_path: Path, room_bytes: int) -> None:
+def test_segment_that_cannot_be_started_on_a_full_disk_leaves_no_file(tmp_path: Path, room_bytes: int) -> None:
     writer, files = opened(tmp_path)
     writer.cut()
     files.room_bytes = room_bytes

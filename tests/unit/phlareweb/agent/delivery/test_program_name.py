@@ -1,4 +1,4 @@
-"""A program has a name that its people would give it."""
+"""M The default service name is the name that the program's developers would use."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ from phlareweb.agent.delivery.program_name import program_name
         ("opentelemetry-instrument --traces_exporter console python job.py", "job"),
     ],
 )
-def test_it_comes_from_the_command(command: str, name: str) -> None:
+def test_name_comes_from_the_command(command: str, name: str) -> None:
     assert program_name(command.split(), Path("/home/ann/shop")) == name
 
 
@@ -42,9 +42,9 @@ def test_it_comes_from_the_command(command: str, name: str) -> None:
     "title",
     ["gunicorn: master [checkout.wsgi:application]", "[celeryd: worker@vm:MainProcess] -active- (-A checkout worker)"],
 )
-def test_it_comes_from_what_a_process_calls_itself(title: str) -> None:
+def test_name_comes_from_the_process_title(title: str) -> None:
     assert program_name([title], Path("/")) == "checkout"
 
 
-def test_a_process_that_tells_nothing_has_a_name_as_well() -> None:
+def test_process_without_hints_gets_a_fallback_name() -> None:
     assert program_name([], Path("/")) == "python"
