@@ -1,4 +1,4 @@
-"""The direct way of an ordinary profile ends in the same records as the way of all others."""
+"""M The fast path for ordinary profiles produces the same records as the slow path."""
 
 from __future__ import annotations
 
@@ -59,11 +59,11 @@ FRAMES = (("f", "a.py", 1), ("g", "a.py", 2))
 GOOD = Profile([Sample(FRAMES, (1,)), Sample(FRAMES[1:], (2,))])
 
 
-def test_an_ordinary_profile_takes_the_direct_way() -> None:
+def test_ordinary_profile_takes_the_fast_path() -> None:
     assert assert_same_as_the_long_way(GOOD.encode(), SERIES)
 
 
-def test_labels_spans_and_traces_of_samples_do_too() -> None:
+def test_sample_labels_spans_and_traces_take_the_fast_path() -> None:
     chance = random.Random(4)
     values = {
         "route": ["/a", "/ü", "x" * 1500],
@@ -127,5 +127,5 @@ def test_rules_that_rename_labels_apply() -> None:
         "long text",
     ],
 )
-def test_what_has_to_be_refused_or_mended_takes_the_long_way(data: bytes, limits: Limits) -> None:
+def test_profile_that_needs_rejection_or_repair_takes_the_slow_path(data: bytes, limits: Limits) -> None:
     assert read(data, SERIES, limits) is None

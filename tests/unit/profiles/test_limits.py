@@ -40,7 +40,7 @@ def test_limits_cannot_be_changed_in_place() -> None:
         DEFAULT_LIMITS.max_label_name_length = 1  # type: ignore[misc]
 
 
-def test_by_default_nothing_that_the_distributor_takes_is_too_late_for_an_ingester() -> None:
+def test_default_distributor_window_fits_the_ingester_window() -> None:
     """A profile may be taken at the old end while another of its tenant was taken at the new end."""
     spread_ns = DEFAULT_LIMITS.reject_older_than_ns + DEFAULT_LIMITS.reject_newer_than_ns
     assert DEFAULT_LIMITS.out_of_order_window_ns > spread_ns
@@ -69,6 +69,6 @@ def test_one_tenant_keeps_its_own() -> None:
     assert strictest([own]) is own
 
 
-def test_nobody_has_no_limits() -> None:
+def test_empty_tenant_list_has_no_limits() -> None:
     with pytest.raises(ValueError, match="at least one"):
         strictest([])

@@ -33,7 +33,7 @@ def test_labels_come_before_the_first_rule_that_matches(labels: dict[str, str], 
     assert repository_of(tuple(labels.items()), rules) == repository
 
 
-def test_without_labels_and_rules_nobody_knows() -> None:
+def test_repository_is_unknown_without_labels_and_rules() -> None:
     assert repository_of((("service_name", "shop"),), ()) is None
 
 
@@ -47,7 +47,7 @@ def test_without_labels_and_rules_nobody_knows() -> None:
         ("{} https://github.com/a/b\n" * 501, "501 repositories"),
     ],
 )
-def test_what_is_wrong_with_a_rule_is_said(text: str, words: str) -> None:
+def test_invalid_rule_is_reported(text: str, words: str) -> None:
     found = parse_repositories(text)
     assert isinstance(found, Rejection)
     assert words in found.message

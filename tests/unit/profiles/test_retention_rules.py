@@ -78,7 +78,7 @@ def test_a_rule_keeps_its_name_however_it_is_written(one: str, other: str) -> No
         ("\n".join(f'{{a="{number}"}} 3d' for number in range(21)), "There are 21 retention rules, at most 20"),
     ],
 )
-def test_a_fault_is_told_with_the_number_of_the_rule(text: str, words: str) -> None:
+def test_error_names_the_rule_number(text: str, words: str) -> None:
     found = parse_retention_rules(text)
     assert isinstance(found, Rejection)
     assert words in found.message

@@ -102,5 +102,5 @@ def test_a_known_folder_leaves_no_guess() -> None:
     assert source_address(django, "/app/shop/urls.py", 7) is None
 
 
-def test_hosts_nobody_knows_need_a_pattern() -> None:
+def test_unknown_hosts_need_a_pattern() -> None:
     assert page_pattern("https://git.acme.org/acme/shop") is None

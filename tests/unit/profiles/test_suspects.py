@@ -1,4 +1,4 @@
-"""What is told of profiles that break no rule and are of no use."""
+"""M Warnings about profiles that are valid but useless."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def suspects(profile: Profile) -> tuple[Suspect, ...]:
         ),
     ],
 )
-def test_a_sign(profile: Profile, expected: tuple[Suspect, ...]) -> None:
+def test_each_warning_sign_is_detected(profile: Profile, expected: tuple[Suspect, ...]) -> None:
     assert suspects(profile) == expected
 
 

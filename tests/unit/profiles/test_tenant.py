@@ -53,7 +53,7 @@ def test_an_invalid_id_is_refused_with_a_reason(text: str, reason: Reason) -> No
 
 
 @given(st.text(max_size=200))
-def test_whatever_is_let_in_is_harmless(text: str) -> None:
+def test_every_accepted_tenant_id_is_harmless(text: str) -> None:
     found = validate_tenant(text)
     if isinstance(found, str):
         assert found == text.split(":")[0]
@@ -72,7 +72,7 @@ def test_whatever_is_let_in_is_harmless(text: str) -> None:
         pytest.param("|".join(f"t{n:02}" for n in range(32)), tuple(f"t{n:02}" for n in range(32)), id="the most"),
     ],
 )
-def test_a_read_may_name_several(text: str, tenants: tuple[str, ...]) -> None:
+def test_read_may_name_several_tenants(text: str, tenants: tuple[str, ...]) -> None:
     assert validate_tenants(text) == tenants
 
 
@@ -87,7 +87,7 @@ def test_a_read_may_name_several(text: str, tenants: tuple[str, ...]) -> None:
         pytest.param("|".join("a" for _ in range(MAX_TENANTS + 1)), Reason.BAD_TENANT, id="one too many"),
     ],
 )
-def test_a_read_that_names_a_bad_one_is_refused(text: str, reason: Reason) -> None:
+def test_read_with_an_invalid_tenant_is_rejected(text: str, reason: Reason) -> None:
     found = validate_tenants(text)
     assert isinstance(found, Rejection)
     assert found.reason == reason

@@ -111,7 +111,7 @@ GRAPH = {"names": ["total", "a"], "levels": [[0, 2, 0, 0], [0, 2, 2, 1]]}
          "left of its parent", "self above total", "negative", "64 bits", "between two parents", "fraction", "text",
          "name that is no text"],
 )  # fmt: skip
-def test_a_flame_graph_that_cannot_be_is_refused(graph: dict) -> None:
+def test_inconsistent_flame_graph_is_rejected(graph: dict) -> None:
     refused = read_upload(json.dumps({"flamebearer": GRAPH | graph}).encode(), DEFAULT_LIMITS, NOW_NS)
     assert isinstance(refused, Rejection)
     assert refused.reason is Reason.MALFORMED_PROFILE
@@ -131,5 +131,5 @@ def test_the_nodes_of_a_flame_graph_are_bounded() -> None:
 
 
 @pytest.mark.parametrize("data", [b"", b"\0" * 50, b"hello world\n", b'{"a": 1}', b'{"flamebearer": ', b"\x1f\x8bxx"])
-def test_what_is_no_profile_is_refused(data: bytes) -> None:
+def test_file_that_is_not_a_profile_is_rejected(data: bytes) -> None:
     assert isinstance(read_upload(data, DEFAULT_LIMITS, NOW_NS), Rejection)

@@ -50,7 +50,7 @@ def reason(data: bytes, limits: Limits = ANY_TIME) -> Reason | None:
         pytest.param(GOOD.encode() + message(5, number(1, 2) + number(3, 99)), "function 1", id="a name out of range"),
     ],
 )
-def test_a_malformed_profile_is_refused_and_told_why(data: bytes, words: str) -> None:
+def test_malformed_profile_is_rejected_with_a_reason(data: bytes, words: str) -> None:
     result = judge(data)
     assert isinstance(result, Rejection)
     assert result.reason is Reason.MALFORMED_PROFILE
@@ -140,7 +140,7 @@ FAULTS = (
 
 
 @pytest.mark.parametrize(("first", "later"), list(itertools.combinations(range(len(FAULTS)), 2)))
-def test_of_any_two_faults_the_one_whose_rule_comes_first_is_told(first: int, later: int) -> None:
+def test_earlier_rule_is_reported_for_any_two_faults(first: int, later: int) -> None:
     added, limits, words = FAULTS[first]
     more, other_limits, _ = FAULTS[later]
     data = replace(GOOD, time_ns=NOW_NS - NS_PER_HOUR // 2).encode() + more + added

@@ -64,7 +64,7 @@ def test_recursion_counts_a_stack_once() -> None:
     assert sorted(graph.calls) == [(0, 0, 3, False), (0, 1, 3, False), (1, 0, 3, False)]
 
 
-def test_a_small_graph_is_drawn_as_ever() -> None:
+def test_small_graph_matches_the_expected_output() -> None:
     assert dot_graph(build_profile(SMALL), "nanoseconds", title="cpu") == GOLDEN.read_text("utf-8")
 
 

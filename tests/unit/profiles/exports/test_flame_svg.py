@@ -45,7 +45,7 @@ def data_of(page: str) -> dict:
     return json.loads(found.group(1))
 
 
-def test_a_small_flame_graph_is_drawn_as_ever() -> None:
+def test_small_flame_graph_matches_the_expected_output() -> None:
     assert flame_svg(graph_of(STACKS), CAPTION) == (GOLDEN / "small.svg").read_text("utf-8")
 
 
@@ -75,7 +75,7 @@ def test_any_name_is_text_in_a_drawing(name: str, query: str) -> None:
     assert data_of(flame_page(graph, caption))["names"][-1] == name
 
 
-def test_no_name_leaves_its_place_in_a_page() -> None:
+def test_name_cannot_escape_its_element_in_a_page() -> None:
     blank = flame_page(graph_of(STACKS), CAPTION)
     page = flame_page(graph_of([(plain("root", *HOSTILE), 1)]), CAPTION)
     assert page.count("<script") == blank.count("<script") == 2
@@ -83,7 +83,7 @@ def test_no_name_leaves_its_place_in_a_page() -> None:
     assert data_of(page)["names"] == graph_of([(plain("root", *HOSTILE), 1)]).names
 
 
-def test_a_page_asks_nothing_of_any_server() -> None:
+def test_page_makes_no_network_requests() -> None:
     page = flame_page(graph_of(STACKS), CAPTION)
     assert "default-src 'none'" in page
     assert not re.search(r"\b(?:src|href|fetch|XMLHttpRequest|import)\b\s*[=(]|https?://", page)
@@ -97,7 +97,7 @@ def test_nothing_is_drawn_of_an_empty_profile() -> None:
     assert data_of(flame_page(empty, CAPTION))["levels"] == [[0, 0, 0, 0]]
 
 
-def test_frames_that_nobody_can_see_are_left_out() -> None:
+def test_invisible_frames_are_omitted() -> None:
     found = drawn(flame_svg(graph_of([(plain("wide"), 1_000_000), (plain("thin"), 1)]), CAPTION))
     assert [title.split("\n")[0] for title, _, _ in found] == ["total", "wide"]
 

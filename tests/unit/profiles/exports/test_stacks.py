@@ -131,7 +131,7 @@ def test_duckdb_reads_the_parquet_without_our_code(tmp_path) -> None:
     ],
     ids=["collapsed", "speedscope", "parquet"],
 )
-def test_what_would_be_too_large_is_refused_before_it_is_made(export, monkeypatch) -> None:
+def test_oversized_export_is_rejected_before_it_is_built(export, monkeypatch) -> None:
     monkeypatch.setattr(stacks_module, "MAX_FRAMES", 7)
     monkeypatch.setattr(collapsed_module, "MAX_BYTES", 61)
     refused = export(build_profile(STACKS))

@@ -57,7 +57,7 @@ def test_a_node_that_is_large_on_one_side_is_kept_on_both() -> None:
     assert named[1] == [0, 1, 1, 0, 8, 8, "a", 0, 9, 9, 0, 0, 0, "b", 0, 2, 2, 0, 1, 1, "other"]
 
 
-def test_a_function_called_other_is_not_what_was_cut_off() -> None:
+def test_function_named_other_is_distinct_from_the_truncation_node() -> None:
     left = build_profile([(plain("other", "x"), 9), (plain("a"), 5), (plain("b"), 1)])
     right = build_profile([(plain("other"), 7), (plain("b"), 2)])
     named = _by_name((diff := build_diff(left, right, 3)).names, _levels(diff))

@@ -66,7 +66,7 @@ def test_projecting_first_changes_nothing(source: list, max_nodes: int) -> None:
 
 
 @given(plain_stacks, st.integers(-1, 12))
-def test_what_is_hidden_is_said(source: list, max_nodes: int) -> None:
+def test_hidden_nodes_are_reported(source: list, max_nodes: int) -> None:
     tree = model.tree_of(named_sums(source))
     kept = model.cut(tree, model.least_total(tree, max_nodes)).below()
     graph = build_flamegraph(build_profile(source), max_nodes)

@@ -120,6 +120,6 @@ def read_by_character(text: str) -> AppName | None:
 
 
 @given(st.text("ab.{}=, \"'", max_size=25))
-def test_it_reads_as_a_scanner_of_characters_does(text: str):
+def test_parser_matches_a_character_scanner(text: str):
     answer = parse_app_name(text)
     assert (None if isinstance(answer, Rejection) else answer) == read_by_character(text)

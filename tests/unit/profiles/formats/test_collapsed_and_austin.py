@@ -119,7 +119,7 @@ def test_modes(mode: str, line: str, read: dict[str, tuple[str, int]]) -> None:
     assert {dict(one.labels)["__name__"]: (types_of(one)[0][0], folded(one)["f"]) for one in profiles} == read
 
 
-def test_a_type_that_was_said_replaces_the_mode() -> None:
+def test_explicit_type_overrides_the_mode() -> None:
     one = only(austin("P1;T0:1;a.py:f:3 7"), ImportHints("cpu"))
     assert types_of(one) == [("cpu", "nanoseconds")]
 
@@ -144,7 +144,7 @@ def test_a_type_that_was_said_replaces_the_mode() -> None:
         (austin("P1;T0:1;a 9999999999999999"), "", "64 bits"),
     ],
 )
-def test_what_is_no_stack_is_refused(data: bytes, named: str, says: str) -> None:
+def test_invalid_stack_line_is_rejected(data: bytes, named: str, says: str) -> None:
     rejection = rejection_of(data, named=named)
     assert rejection.reason is Reason.MALFORMED_PROFILE
     assert says in rejection.message

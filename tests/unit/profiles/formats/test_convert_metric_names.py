@@ -72,7 +72,7 @@ def test_without_a_sample_rate_samples_stay_counts():
 
 
 @pytest.mark.parametrize("app", ["app.v2", "app.", "app.CPU"])
-def test_an_end_that_says_nothing_is_a_bad_request(app: str):
+def test_unknown_name_suffix_is_a_bad_request(app: str):
     answer = convert_body(BodyFormat.GROUPS, {"": b"a 1\n"}, parameters(app), DEFAULT_LIMITS)
     assert isinstance(answer, Rejection)
     assert answer.reason is Reason.BAD_REQUEST

@@ -1,4 +1,4 @@
-"""The content of a file says its format; what is not known is refused with what is."""
+"""M A file's format is detected from its content. An unknown format is rejected with the list of known formats."""
 
 from __future__ import annotations
 
@@ -109,7 +109,7 @@ def test_known_formats(data: bytes, found: FileFormat) -> None:
         (b"<svg>", "drawing"),
     ],
 )
-def test_what_is_not_read_is_refused_with_a_sentence(data: bytes, says: str) -> None:
+def test_unsupported_format_is_rejected_with_a_message(data: bytes, says: str) -> None:
     with pytest.raises(ConversionError) as refusal:
         detect(data)
     assert refusal.value.rejection.reason is Reason.MALFORMED_PROFILE
@@ -132,7 +132,7 @@ def test_a_format_may_be_named() -> None:
         (ImportHints("alloc_space", 100), "memory", [("alloc_space", "bytes")], 3),
     ],
 )
-def test_what_counts_of_a_file_that_does_not_say(
+def test_type_of_a_file_that_declares_none(
     hints: ImportHints, name: str, types: list[tuple[str, str]], value: int
 ) -> None:
     one = only(b"a 3\n", hints)
@@ -143,7 +143,7 @@ def test_what_counts_of_a_file_that_does_not_say(
     ("time_ns", "file_ns", "expected_ns"),
     [(0, 9 * 10**17, 9 * 10**17), (8 * 10**17, 9 * 10**17, 8 * 10**17), (0, 0, NOW_NS), (8 * 10**17, 0, 8 * 10**17)],
 )
-def test_the_time_that_was_said_comes_before_the_files_own(time_ns: int, file_ns: int, expected_ns: int) -> None:
+def test_explicit_time_overrides_the_time_in_the_file(time_ns: int, file_ns: int, expected_ns: int) -> None:
     hints = ImportHints(time_ns=time_ns, now_ns=NOW_NS)
     pprof = Profile([Sample((("main", "", 0),), (1,))], time_ns=file_ns).encode()
     assert profile_of(only(pprof, hints)).time_nanos == expected_ns
@@ -171,7 +171,7 @@ def test_a_request_of_opentelemetry_is_a_file_as_well() -> None:
     assert profile_of(elsewhere).time_nanos == 6 * 10**17
 
 
-def test_of_a_request_with_a_profile_that_cannot_be_read_nothing_is_kept() -> None:
+def test_request_with_an_unreadable_profile_is_rejected_whole() -> None:
     request = Request()
     for stack in (request.stack(request.location("leaf")), 99):
         profile = request.profile(("off_cpu", "nanoseconds"))

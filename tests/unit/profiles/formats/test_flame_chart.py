@@ -185,7 +185,7 @@ def test_the_bars_of_a_real_file_add_up_to_its_flame_graph(name: str) -> None:
     assert sum((selves(found.names, one.levels) for one in found.threads), Counter[str]()) == expected != Counter()
 
 
-def test_of_too_many_calls_and_threads_the_largest_are_kept_and_the_rest_is_told() -> None:
+def test_largest_calls_and_threads_are_kept_and_the_rest_is_reported() -> None:
     found = read({"traceEvents": [span("main", 0, 20), span("a", 1, 2), span("b", 4, 9), span("c", 5, 1)]}, max_bars=2)
     assert (bars(found), found.left_out_ns) == ({"": [(0, "main", 0, 20), (1, "b", 4, 13)]}, 2 * MS)
     many = read({"traceEvents": [span("f", 0, 1 + thread, thread) for thread in range(MAX_THREADS + 3)]})

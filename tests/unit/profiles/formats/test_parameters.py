@@ -21,7 +21,7 @@ def test_defaults():
     assert parameters() == IngestParameters(AppName("app", {}), NOW_NS, NOW_NS, 100, "unknown", "samples", "sum")
 
 
-def test_everything_said():
+def test_all_parameters_set():
     assert parameters(
         **{"from": "1700000000", "until": "1700000010000", "sampleRate": "97", "spyName": "gospy", "units": "bytes"},
         aggregationType="average",

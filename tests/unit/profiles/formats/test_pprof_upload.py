@@ -1,4 +1,4 @@
-"""pprof by ``/ingest``: how it is named, and what is mended of profiles that old agents wrote."""
+"""M pprof via ``/ingest``: profile naming, and repairs of profiles from old agents."""
 
 from __future__ import annotations
 
@@ -154,7 +154,7 @@ def test_functions_of_scripting_languages_are_named_with_their_file(spy: str, st
         ({"profile": PROFILE.encode(), "sample_type_config": b"[1]"}, Reason.MALFORMED_PROFILE, "JSON"),
     ],
 )
-def test_what_is_refused(parts: dict[str, bytes], reason: Reason, says: str):
+def test_invalid_uploads_are_rejected(parts: dict[str, bytes], reason: Reason, says: str):
     answer = convert(parts)
     assert isinstance(answer, Rejection)
     assert answer.reason is reason

@@ -48,7 +48,7 @@ def read_or_refusal(data: bytes) -> Any:
 
 
 @given(values, st.integers(2, 4))
-def test_what_marshal_writes_is_read(value: Any, version: int) -> None:
+def test_marshal_output_is_read(value: Any, version: int) -> None:
     read = read_or_refusal(marshal.dumps(value, version))
     assert read == value or (isinstance(read, Rejection) and "too deep" in read.message)
 
@@ -257,7 +257,7 @@ def test_the_older_profiler_counts_callers_without_measuring_them() -> None:
     assert +folded(one, 1) == {"g;f": 500_000_000}
 
 
-def test_pairs_never_say_more_than_the_function_has() -> None:
+def test_caller_edges_never_exceed_the_function_total() -> None:
     data = stats(f=(1, 1, 0.5, 0.5, {G: (9, 9, 9.0, 9.0), H: (-1, -1, -1.0, 0.0)}))
     assert sum(folded(only(data), 0).values()) == 1
     assert sum(folded(only(data), 1).values()) == 500_000_000
@@ -301,7 +301,7 @@ def test_functions_that_are_not_python_have_no_file() -> None:
         (b"{l\x00\x00\x00\x7f", "too long"),
     ],
 )
-def test_what_is_no_statistics_is_refused(data: bytes, says: str) -> None:
+def test_file_without_statistics_is_rejected(data: bytes, says: str) -> None:
     rejection = rejection_of(data, named="pstats")
     assert rejection.reason is Reason.MALFORMED_PROFILE
     assert says in rejection.message

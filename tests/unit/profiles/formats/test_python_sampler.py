@@ -115,5 +115,5 @@ def test_jsonl_gives_self_time_and_says_so(mode: str) -> None:
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_what_cannot_be_read_is_named(data: bytes, says: str) -> None:
+def test_unsupported_format_is_named(data: bytes, says: str) -> None:
     assert says in rejection_of(data).message

@@ -98,7 +98,7 @@ def test_functions_have_their_files_and_lines(name: str, function: str, path: st
         assert number == line if line is not None else 8 <= number <= 40
 
 
-def test_what_the_file_says_of_time_is_kept() -> None:
+def test_time_in_the_file_is_preserved() -> None:
     (session,) = imported(recording("pyinstrument.session.json")).profiles
     profile = profile_of(session)
     assert profile.time_nanos // 10**9 > 1_790_000_000
@@ -108,7 +108,7 @@ def test_what_the_file_says_of_time_is_kept() -> None:
     assert 1_000_000_000 < profile_of(austin).duration_nanos < 1_500_000_000
 
 
-def test_a_summary_without_stacks_is_refused_with_what_to_do() -> None:
+def test_summary_without_stacks_is_rejected_with_a_hint() -> None:
     rejection = rejection_of(recording("memray.stats.json"))
     assert rejection.reason is Reason.MALFORMED_PROFILE
     assert "memray transform csv" in rejection.message

@@ -104,7 +104,7 @@ def test_files_and_lines_are_kept():
     assert frames_of(one) == {("a", "a.py", 3), ("b", "", 0)}
 
 
-def test_what_is_open_at_the_end_lasts_until_the_end():
+def test_frames_open_at_the_end_last_until_the_end():
     (one,) = converted(file(evented("O0@0 O1@4")), rate="0")
     assert folded(one) == {"a": 4, "a;b": 10}
 
@@ -151,7 +151,7 @@ def test_large_whole_numbers_keep_every_digit():
         (file(evented("O0@5", endValue=4) | {"endValue": float("1e300")}), "out of range"),
     ],
 )
-def test_what_breaks_the_format_is_refused(body: bytes, says: str):
+def test_malformed_file_is_rejected(body: bytes, says: str):
     answer = convert(body)
     assert isinstance(answer, Rejection)
     assert answer.reason is Reason.MALFORMED_PROFILE

@@ -37,7 +37,7 @@ def read(table: StackTable) -> Counter[object]:
 
 
 @given(st.lists(samples, max_size=10))
-def test_what_was_added_is_there(added: list):
+def test_added_stacks_are_in_the_profile(added: list):
     table = StackTable(TYPES)
     for stack, values, pairs in added:
         table.add([table.frame(*frame) for frame in stack], values, pairs)
@@ -57,7 +57,7 @@ def test_equal_frames_are_one_location():
     assert [one.has_functions for one in profile.mapping] == [True]
 
 
-def test_what_the_format_says_of_the_whole_is_written():
+def test_profile_level_metadata_is_written():
     message = StackTable(TYPES).message(SampleType("cpu", "nanoseconds"), 10, 20, 30)
     profile = profile_pb2.Profile.FromString(encode_message(message))
     assert (profile.period, profile.time_nanos, profile.duration_nanos) == (10, 20, 30)

@@ -27,11 +27,11 @@ SPEEDSCOPE = json.dumps(
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])
 @pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r"])
-def test_an_encoding_that_can_be_told_is_read(encoding: str, line_end: str) -> None:
+def test_detectable_encoding_is_read(encoding: str, line_end: str) -> None:
     assert folded(only(TEXT.replace("\n", line_end).encode(encoding))) == STACKS
 
 
-def test_a_mark_of_the_other_byte_order_is_one() -> None:
+def test_byte_order_mark_of_the_other_endianness_is_recognised() -> None:
     assert folded(only(codecs.BOM_UTF16_BE + TEXT.encode("utf-16-be"))) == STACKS
 
 

@@ -45,7 +45,7 @@ CALLS = {"main": 2_000, "main;total": 8_000}
         ),
     ],
 )
-def test_functions_have_the_time_that_they_do_not_pass_on(events: list[Any], expected: dict[str, int]) -> None:
+def test_self_time_excludes_child_spans(events: list[Any], expected: dict[str, int]) -> None:
     assert folded(only(json.dumps(events).encode())) == expected
     assert folded(only(json.dumps({"traceEvents": events}).encode())) == expected
 
@@ -60,7 +60,9 @@ def test_functions_have_the_time_that_they_do_not_pass_on(events: list[Any], exp
     ],
     ids=["py-spy", "Hermes", "viztracer", "neither"],
 )
-def test_places_stand_where_each_program_writes_them(named: dict[str, Any], place: tuple[str, str, int]) -> None:
+def test_source_locations_are_read_from_each_tools_own_field(
+    named: dict[str, Any], place: tuple[str, str, int]
+) -> None:
     assert frames_of(only(json.dumps([MAIN | named]).encode())) == {place}
 
 
@@ -92,7 +94,7 @@ def test_a_sample_of_hermes_lasts_until_the_next() -> None:
         (json.dumps([event("C", "memory", 1)]).encode(), "JavaScript samples"),
     ],
 )
-def test_what_is_refused(data: bytes, says: str) -> None:
+def test_invalid_traces_are_rejected(data: bytes, says: str) -> None:
     assert says in rejection_of(data).message
 
 

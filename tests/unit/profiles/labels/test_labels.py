@@ -71,7 +71,7 @@ def test_labels_that_instruct_the_server_do_not_count_against_the_limit() -> Non
 RULES = "- {action: labeldrop, regex: 'x.*'}"
 
 
-def test_rules_of_the_tenant_see_labels_that_they_may_yet_mend() -> None:
+def test_tenant_rules_see_invalid_labels_and_may_fix_them() -> None:
     limits = Limits(ingestion_relabeling_rules=RULES, max_label_names_per_series=2, max_label_value_length=12)
     assert ("x", "a" * 13) in prepared(NAME, SERVICE, ("x", "a" * 13), limits=limits)
 
@@ -86,7 +86,7 @@ def test_rules_of_the_tenant_see_labels_that_they_may_yet_mend() -> None:
         pytest.param([("x", "1"), ("x", "2")], Reason.DUPLICATE_LABEL_NAMES, id="a name twice"),
     ],
 )
-def test_what_rules_have_to_look_at_is_bounded_text_without_repeats(
+def test_labels_passed_to_rules_are_bounded_text_without_duplicates(
     pairs: list[tuple[str, str]], reason: Reason
 ) -> None:
     assert refused(*pairs, NAME, SERVICE, limits=Limits(ingestion_relabeling_rules=RULES)).reason is reason
@@ -243,7 +243,7 @@ limits_strategy = st.builds(
 @given(
     st.lists(st.tuples(anything | st.sampled_from(["__name__", "service_name"]), anything), max_size=6), limits_strategy
 )
-def test_whatever_passes_keeps_every_promise(pairs: list[tuple[str, str]], limits: Limits) -> None:
+def test_accepted_labels_satisfy_every_invariant(pairs: list[tuple[str, str]], limits: Limits) -> None:
     found = prepare_series_labels(pairs, limits)
     if isinstance(found, Rejection):
         found.message.encode()
@@ -353,7 +353,7 @@ def test_the_labels_of_a_row_are_sorted_and_unique(labels: Labels) -> None:
     assert names == sorted(set(names))
 
 
-def test_where_series_and_sample_have_a_label_the_series_value_stands() -> None:
+def test_series_label_overrides_a_sample_label() -> None:
     assert with_sample_labels((("a", "series"), ("c", "1")), (("a", "sample"), ("b", "2"))) == (
         ("a", "series"),
         ("b", "2"),

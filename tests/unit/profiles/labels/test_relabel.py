@@ -142,7 +142,7 @@ def after(text: str, **labels: str) -> dict[str, str] | None:
         ),
     ],
 )
-def test_an_action(rule: str, labels: dict[str, str], expected: dict[str, str] | None) -> None:
+def test_each_relabel_action(rule: str, labels: dict[str, str], expected: dict[str, str] | None) -> None:
     assert after(f"[{rule}]", **labels) == expected
 
 
@@ -185,7 +185,7 @@ def test_a_sender_that_names_the_type_itself_has_cpu_time_of_node_filed_as_such(
         pytest.param(DefaultRulesPosition.DISABLED, "godeltaprof_memory", id="as without default rules"),
     ],
 )
-def test_where_the_default_rules_stand(position: DefaultRulesPosition, expected: str) -> None:
+def test_position_of_the_default_rules(position: DefaultRulesPosition, expected: str) -> None:
     own = rules_of("[{source_labels: [__name__], target_label: seen}]")
     found = dict(relabel(rules_in_order(own, position), (("__name__", "godeltaprof_memory"),)) or ())
     assert found["seen"] == expected

@@ -1,4 +1,4 @@
-"""Rules are written as YAML or JSON; what is wrong with them is said in a sentence when they are saved."""
+"""M Rules are written as YAML or JSON; errors are reported when the rules are saved."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from ingest.profiles.reasons import Reason, Rejection
 
 
 @pytest.mark.parametrize("text", ["", "   \n", "[]", "# only a remark"])
-def test_no_rules_are_rules(text: str) -> None:
+def test_empty_rule_list_is_valid(text: str) -> None:
     assert parse_rules(text) == ()
 
 
@@ -100,7 +100,7 @@ def test_a_modulus_is_a_number() -> None:
         ),
     ],
 )
-def test_a_fault_is_a_sentence(text: str, says: str) -> None:
+def test_invalid_rule_has_an_error_message(text: str, says: str) -> None:
     found = parse_rules(text)
     assert isinstance(found, Rejection)
     assert found.reason is Reason.BAD_REQUEST

@@ -151,7 +151,7 @@ plain_text = st.text(st.characters(exclude_categories=["Cs"]), max_size=8)
 
 
 @given(st.lists(st.tuples(plain_text.filter(bool), st.sampled_from(["=", "!="]), plain_text), max_size=5))
-def test_whatever_is_written_is_read_back(rows: list[tuple[str, str, str]]) -> None:
+def test_selectors_round_trip(rows: list[tuple[str, str, str]]) -> None:
     text = "{" + ", ".join(f"{quote(name)} {op} {quote(value)}" for name, op, value in rows) + "}"
     assert parse_selector(text) == tuple(Matcher(*row) for row in rows)
 
@@ -278,7 +278,7 @@ def test_selecting_agrees_with_a_naive_model(labels: dict[str, str], rows: list[
     assert select_labels(matchers, tuple(sorted(labels.items()))) == all(holds(*row) for row in rows)
 
 
-def test_matchers_travel_as_json() -> None:
+def test_matchers_round_trip_through_json() -> None:
     matchers = (Matcher("a", "=", "b"), Matcher("größe", "!~", "x.*"))
     assert matchers_from_json(matchers_to_json(matchers)) == matchers
     assert matchers_to_json(()) == "[]"

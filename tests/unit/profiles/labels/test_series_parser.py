@@ -42,7 +42,7 @@ def test_a_metric_name_may_stand_before_the_brace_and_order_does_not_matter() ->
         ("{}", Reason.MISSING_LABELS, "no labels"),
     ],
 )
-def test_what_is_no_series_says_why(text: str, reason: Reason, part: str) -> None:
+def test_invalid_series_is_rejected_with_a_reason(text: str, reason: Reason, part: str) -> None:
     found = parse_series(text, DEFAULT_LIMITS)
     assert isinstance(found, Rejection)
     assert found.reason is reason

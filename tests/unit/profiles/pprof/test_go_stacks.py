@@ -85,7 +85,7 @@ def test_frames_that_lie_farthest_from_the_root_are_taken() -> None:
     assert found[WHOLE[:5] + frames(5, 69)] == 1
 
 
-def test_what_could_come_from_two_roots_is_left_alone() -> None:
+def test_stack_with_two_possible_roots_is_left_alone() -> None:
     one, other = (frames(0, 5, root) + frames(5, 64) for root in "gh")
     stacks = [one, other, frames(5, 69)]
     assert stored(prepare(profile_of(stacks).encode())) == dict.fromkeys(stacks, 1)

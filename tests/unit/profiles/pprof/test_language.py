@@ -35,7 +35,7 @@ def decoded(*files: str, names: tuple[str, ...] = ()) -> DecodedProfile:
         ("somethingspy", Language.PYTHON),
     ],
 )
-def test_the_agent_says_it_and_strings_are_asked_about_unknown_ones(spy: str, language: Language) -> None:
+def test_agent_names_the_language_and_strings_are_the_fallback(spy: str, language: Language) -> None:
     labels: Labels = tuple(sorted((*SERIES, ("pyroscope_spy", spy))))
     assert language_of(decoded("a.py"), labels) is language
 
@@ -56,7 +56,7 @@ def test_the_agent_says_it_and_strings_are_asked_about_unknown_ones(spy: str, la
         pytest.param((".g", "go", "", "a.going"), ("java",), Language.UNKNOWN, id="nothing that is known"),
     ],
 )
-def test_strings_tell_it(files: tuple[str, ...], names: tuple[str, ...], language: Language) -> None:
+def test_language_is_detected_from_strings(files: tuple[str, ...], names: tuple[str, ...], language: Language) -> None:
     assert language_of(decoded(*files, names=names), SERIES) is language
 
 
@@ -74,7 +74,7 @@ def test_strings_tell_it(files: tuple[str, ...], names: tuple[str, ...], languag
         ("ruby", Language.RUBY),
     ],
 )
-def test_real_profiles_show_theirs(name: str, language: Language, corpus_dir: Path) -> None:
+def test_language_of_real_profiles_is_detected(name: str, language: Language, corpus_dir: Path) -> None:
     data = gunzip_bounded((corpus_dir / "pprof" / f"{name}.pb.gz").read_bytes(), 1 << 24)
     assert isinstance(data, bytes)
     result = decode_pprof(data)

@@ -97,7 +97,7 @@ def rows(starts: np.ndarray, *columns: np.ndarray) -> list[list[tuple[int, ...]]
 
 
 @given(messages())
-def test_protobuf_reads_what_was_put_in(message: PprofMessage):
+def test_protobuf_reads_the_encoded_columns(message: PprofMessage):
     read = profile_pb2.Profile.FromString(encode_message(message))
     table = read.string_table
     assert [(table[one.type], table[one.unit]) for one in read.sample_type] == [
@@ -156,7 +156,7 @@ def test_protobuf_reads_what_was_put_in(message: PprofMessage):
 
 
 @given(messages())
-def test_our_own_decoder_reads_what_was_put_in(message: PprofMessage):
+def test_own_decoder_reads_the_encoded_columns(message: PprofMessage):
     read = decode_pprof(encode_message(message))
     assert isinstance(read, DecodedProfile)
     samples = message.samples

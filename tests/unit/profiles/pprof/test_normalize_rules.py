@@ -140,7 +140,7 @@ def sample(*locations: int, value: int = 5) -> bytes:
         ),
     ],
 )
-def test_a_rule(samples: list[Sample], extra: bytes, expected: Stored) -> None:
+def test_each_normalization_rule(samples: list[Sample], extra: bytes, expected: Stored) -> None:
     assert stored(prepare(Profile(samples, extra=extra, strings=["x"]).encode())) == expected
 
 

@@ -47,7 +47,7 @@ def test_one_of_the_labels_is_enough(label: tuple[str, str]) -> None:
     assert {key: value for key, value in document.items() if value} == {label[0].removeprefix("service_"): label[1]}
 
 
-def test_without_them_build_ids_stay() -> None:
+def test_build_ids_are_unchanged_without_repository_labels() -> None:
     assert build_ids(["one", "two"], (("repository", "x"),)) == ["one", "two"]
 
 

@@ -218,7 +218,7 @@ def test_span_ids_for_some_samples_are_refused() -> None:
     ],
 )
 @pytest.mark.parametrize("record", RECORDS)
-def test_counts_that_cannot_be_are_refused_before_anything_is_allocated(record: bytes, counts: dict[str, int]) -> None:
+def test_impossible_counts_are_rejected_before_allocation(record: bytes, counts: dict[str, int]) -> None:
     forged = with_counts(record, **counts)
     tracemalloc.start()
     try:
@@ -243,7 +243,7 @@ def test_the_bound_of_a_body_is_far_above_any_profile_that_the_limits_let_throug
         pytest.param(6, 1, "decompress", id="a plain body that claims to be compressed"),
     ],
 )
-def test_what_this_version_does_not_know_is_refused_by_name(at: int, value: int, says: str) -> None:
+def test_unknown_record_features_are_rejected_by_name(at: int, value: int, says: str) -> None:
     forged = bytearray(small_record())
     struct.pack_into("<H", forged, at, value)
     with pytest.raises(RecordError, match=says):

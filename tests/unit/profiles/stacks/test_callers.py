@@ -40,7 +40,7 @@ def test_a_function_that_calls_itself_counts_each_sample_once() -> None:
     assert found.callees == [("visit", 5)]
 
 
-def test_a_function_on_no_stack_has_no_passage() -> None:
+def test_function_on_no_stack_has_no_callers_or_callees() -> None:
     assert callers_and_callees(build_profile([(plain("main"), 1)]), "gone") is None
     assert callers_and_callees(build_profile([]), "gone") is None
 

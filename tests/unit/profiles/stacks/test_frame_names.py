@@ -41,7 +41,7 @@ def drawn(location: Location, file_offset: int = 0) -> str:
         pytest.param(Location((("f", "", 0),), 0x10, (4096, "app")), "f", id="a function with one"),
     ],
 )
-def test_a_name(location: Location, name: str) -> None:
+def test_name_of_an_unsymbolized_frame(location: Location, name: str) -> None:
     assert drawn(location, file_offset=0x2000) == name
 
 

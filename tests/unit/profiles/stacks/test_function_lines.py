@@ -16,14 +16,14 @@ def at(line: int, file: str = "cart.py") -> Location:
     return Location(((PRICE, file, line),))
 
 
-def test_a_line_has_its_own_value_and_that_of_what_it_calls() -> None:
+def test_line_has_self_and_total_values() -> None:
     stacks = [((MAIN, at(12)), 5), ((MAIN, at(14), *plain("tax")), 7), ((MAIN, at(12), *plain("log")), 1)]
     assert lines_of_function(build_profile([*stacks, ((MAIN,), 100)]), PRICE, 10) == FunctionLines(
         5, 13, 113, (SourceLine("cart.py", 12, 5, 6), SourceLine("cart.py", 14, 0, 7))
     )
 
 
-def test_only_the_largest_lines_are_told_in_the_order_of_the_source() -> None:
+def test_only_the_largest_lines_are_listed_in_source_order() -> None:
     found = lines_of_function(build_profile([((at(line),), line) for line in (30, 10, 20, 5)]), PRICE, 2)
     assert [line.line for line in found.lines] == [20, 30]
     assert found.total_value == 65

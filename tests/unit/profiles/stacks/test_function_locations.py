@@ -17,6 +17,6 @@ def test_a_function_is_where_its_first_line_was_seen() -> None:
     assert sorted(function_places(symbols)) == [("price", "cart.py", 12), ("tax", "tax.py", 0)]
 
 
-def test_where_a_function_begins_is_better_known_than_seen() -> None:
+def test_declared_start_line_wins_over_the_first_observed_line() -> None:
     symbols = build_profile([((Location((("price", "cart.py", 14),)),), 1)]).symbols
     assert function_places(replace(symbols, function_start_line=np.array([9]))) == [("price", "cart.py", 9)]

@@ -57,7 +57,7 @@ def test_a_stack_by_name(profile: StackProfile, stack: str) -> None:
     assert by_name(profile) == {stack: 3}
 
 
-def test_unknown_places_of_two_builds_are_one_frame() -> None:
+def test_unsymbolized_addresses_of_two_builds_are_one_frame() -> None:
     assert by_name(native(0x10, build_id="aa"), native(0x10, build_id="bb")) == {"main;libshop.so+0x10": 6}
 
 
@@ -72,6 +72,6 @@ def test_a_profile_with_addresses_keeps_them_beside_functions_files_and_lines() 
     assert stack[1] == Location((("add", "shop.cpp", 7), ("total", "shop.cpp", 20)), 0x1136, (0, "/usr/lib/libshop.so"))
 
 
-def test_a_profile_whose_places_nobody_knows_stays_without_functions() -> None:
+def test_profile_with_only_unknown_addresses_has_no_functions() -> None:
     unknown = native(0x10)
     assert read_profile(name_frames_of_locations(unknown, frames_of)) == read_profile(unknown)

@@ -39,7 +39,7 @@ def test_values_are_summed_by_the_names_on_the_stack(source: list) -> None:
 
 
 @given(stacks)
-def test_only_what_carries_value_is_left_and_in_the_form_by_name(source: list) -> None:
+def test_projection_keeps_only_stacks_with_values(source: list) -> None:
     profile = build_profile(source)
     projected = project_by_name(profile.symbols, profile.node_self)
     symbols = projected.symbols
@@ -127,11 +127,11 @@ def test_a_call_site_selects_the_stacks_that_begin_with_it(source: list[Stack], 
     ("names", "total"),
     [(["a"], 7), (["a", "b"], 3), (["b"], 0), (["a", "b", "c", "d"], 0), ([], 12)],
 )
-def test_it_does_not_look_further_down(names: list[str], total: int) -> None:
+def test_call_site_is_not_matched_deeper_in_the_stack(names: list[str], total: int) -> None:
     assert _value([(plain("a"), 4), (plain("a", "b", "c"), 3), (plain("c", "a", "b"), 5)], names) == total
 
 
-def test_it_may_end_among_the_inlined_frames_of_a_location() -> None:
+def test_call_site_may_end_among_inlined_frames() -> None:
     inlined = Location((("inner", "f", 1), ("middle", "f", 2), ("outer", "f", 3)))
     source = [((inlined, *plain("leaf")), 2), (plain("outer", "x"), 5), ((Location((), 16), inlined), 1)]
     assert _value(source, ["outer", "middle"]) == 2

@@ -1,4 +1,4 @@
-"""Profiles are added up times their weights, and what is rounded adds up like what it was."""
+"""M A weighted sum of profiles; rounding preserves the totals."""
 
 from __future__ import annotations
 

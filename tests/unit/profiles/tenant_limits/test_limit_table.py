@@ -59,7 +59,7 @@ def test_the_kind_follows_from_the_name_of_the_field(column: str, kind: LimitKin
         ("ingestion_tenant_shard_size", "6", 6),
     ],
 )
-def test_what_people_write_is_read_in_the_unit_of_the_field(column: str, text: str, value: int) -> None:
+def test_user_input_is_parsed_in_the_unit_of_the_field(column: str, text: str, value: int) -> None:
     assert parse_limit(BY_COLUMN[column], text) == value
 
 
@@ -80,7 +80,7 @@ def test_what_people_write_is_read_in_the_unit_of_the_field(column: str, text: s
         ("max_label_names_per_series", "9" * 5000, "is not a whole number"),
     ],
 )
-def test_what_cannot_be_a_limit_is_told_in_a_sentence(column: str, text: str, words: str) -> None:
+def test_invalid_limit_has_an_error_message(column: str, text: str, words: str) -> None:
     found = parse_limit(BY_COLUMN[column], text)
     assert isinstance(found, InvalidLimit)
     assert words in found.message
@@ -88,7 +88,7 @@ def test_what_cannot_be_a_limit_is_told_in_a_sentence(column: str, text: str, wo
 
 
 @given(st.sampled_from(NUMBERS), st.data())
-def test_what_is_formatted_is_read_back(info: LimitInfo, data: st.DataObject) -> None:
+def test_formatted_limits_round_trip(info: LimitInfo, data: st.DataObject) -> None:
     step = 1_000_000 if info.kind is LimitKind.DURATION else 1  # durations are written in milliseconds at best
     value = step * data.draw(st.integers(-(-info.minimum // step), info.maximum // step))
     assert parse_limit(info, format_limit(info, value)) == value

@@ -257,7 +257,7 @@ def test_older_clients_send_fields_in_place_of_the_event(parts: list[Part]) -> N
         ),
     ],
 )
-def test_what_cannot_be_read_is_refused(parts: list[Part], limits: Limits, reason: Reason) -> None:
+def test_unreadable_upload_is_rejected(parts: list[Part], limits: Limits, reason: Reason) -> None:
     result = convert_upload(parts, NOW_NS, limits)
     assert isinstance(result, Rejection)
     assert result.reason is reason

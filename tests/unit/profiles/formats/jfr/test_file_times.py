@@ -1,4 +1,4 @@
-"""A recording that somebody brings as a file is stored at its own time, with the interval its profiler says."""
+"""M An uploaded recording is stored at its own time, with the sampling interval that its profiler recorded."""
 
 from __future__ import annotations
 
@@ -215,7 +215,7 @@ def test_events_that_are_in_no_profile_are_listed() -> None:
 
 
 @pytest.mark.parametrize("name", OWN)
-def test_real_recordings_say_when_and_how_often(name: str) -> None:
+def test_real_recordings_give_their_time_and_interval(name: str) -> None:
     start_s, interval_ns = OWN[name]
     profiles = imported((FOLDER / name).read_bytes(), ImportHints()).profiles
 
@@ -237,7 +237,7 @@ def test_real_recordings_say_when_and_how_often(name: str) -> None:
         ((1 << 63) - 1, (1 << 63) - 1, (1 << 63) - 1, (1 << 63) - 1),
     ],
 )
-def test_times_that_cannot_be_are_left_out(start_ns: int, duration_ns: int, time_ns: int, expected_ns: int) -> None:
+def test_impossible_times_are_omitted(start_ns: int, duration_ns: int, time_ns: int, expected_ns: int) -> None:
     data = bytearray(write_chunk([Event("jdk.ExecutionSample")], [STACK]))
     struct.pack_into(">qq", data, 32, start_ns, duration_ns)
 
@@ -246,7 +246,7 @@ def test_times_that_cannot_be_are_left_out(start_ns: int, duration_ns: int, time
     assert (message.time_nanos, message.duration_nanos) == (time_ns, expected_ns)
 
 
-def test_a_time_that_is_said_is_that_of_the_profiles() -> None:
+def test_explicit_time_is_used_for_the_profiles() -> None:
     data = gzip.decompress((FOLDER / "agent.jfr.gz").read_bytes())
 
     profiles = imported(data, ImportHints(time_ns=5 * 10**9)).profiles

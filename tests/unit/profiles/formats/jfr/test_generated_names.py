@@ -35,7 +35,7 @@ CASES = {
 
 
 @pytest.mark.parametrize(("name", "expected"), CASES.items())
-def test_what_differs_from_process_to_process_is_replaced(name: str, expected: str) -> None:
+def test_process_specific_name_parts_are_replaced(name: str, expected: str) -> None:
     assert without_generated_parts(name) == expected
 
 

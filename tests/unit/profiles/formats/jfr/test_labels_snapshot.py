@@ -1,4 +1,4 @@
-"""What the numbers in events stand for comes in a message beside the recording."""
+"""M A message beside the recording maps the numbers in events to labels."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ MESSAGES: dict[str, tuple[bytes, Labels]] = {
 
 
 @pytest.mark.parametrize(("snapshot", "expected"), MESSAGES.values(), ids=MESSAGES)
-def test_what_a_message_may_look_like(snapshot: bytes, expected: Labels) -> None:
+def test_accepted_message_layouts(snapshot: bytes, expected: Labels) -> None:
     assert labels_of({"contextId": 7}, snapshot) == expected
 
 

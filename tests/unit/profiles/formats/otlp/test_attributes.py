@@ -35,7 +35,7 @@ VALUES = [
 
 
 @pytest.mark.parametrize(("value", "text"), VALUES)
-def test_texts_numbers_and_truth_become_labels_and_nothing_else(value: object, text: str | None) -> None:
+def test_only_strings_numbers_and_booleans_become_labels(value: object, text: str | None) -> None:
     request = Request()
     profile = request.profile(resource={"k": value}, scope={"s": value})
     attribute = request.attribute("a", value)

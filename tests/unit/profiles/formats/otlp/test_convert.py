@@ -181,7 +181,7 @@ CPU = ("cpu", "nanoseconds")
         pytest.param(("", ""), (*CPU, 5), "cpu", ["", "", *CPU], 7, id="a period alone"),
     ],
 )  # fmt: skip
-def test_its_types_decide(
+def test_sample_types_decide_the_profile_name(
     kind: tuple[str, str], period: tuple[str, str, int] | None, name: str, types: list[str], value: int
 ) -> None:
     request = Request()

@@ -1,4 +1,6 @@
-"""Whatever the bytes are: a sentence for what is wrong, nothing else lost, and memory in proportion."""
+"""M Any damaged request gives an error message, loses no undamaged profile, and uses memory proportional to
+its size.
+"""
 
 from __future__ import annotations
 
@@ -104,7 +106,7 @@ TORN: dict[str, Callable[[Request], object]] = {
 
 
 @pytest.mark.parametrize("name", TORN)
-def test_a_torn_dictionary_refuses_those_who_lead_there(name: str) -> None:
+def test_damaged_dictionary_rejects_the_profiles_that_refer_to_the_damage(name: str) -> None:
     request = good()
     TORN[name](request)
 
@@ -117,7 +119,7 @@ def test_a_torn_dictionary_refuses_those_who_lead_there(name: str) -> None:
     ]
 
 
-def test_who_does_not_lead_to_the_damage_is_taken() -> None:
+def test_profile_that_does_not_refer_to_the_damage_is_accepted() -> None:
     request = good()
     request.stack(77)
     request.dictionary.location_table.add(mapping_index=99)
