@@ -1,8 +1,8 @@
-"""All benchmarks in turn: ``python -m tests.bench [module [argument ...] ...]``. One JSON line a figure, with ``met``
+"""All benchmarks in turn: ``python -m tests.bench [module [argument ...] ...]``. One JSON line per figure, with ``met``
 where it has a goal; a summary of the goals at the end.
 
-A goal is written with its comparison, as ``<= 0.8``; a plain number is a bound from above. Figures of one run belong
-together: the machine may be slower the next time.
+A goal is written with its comparison, as ``<= 0.8``; a plain number is an upper bound. Compare only figures of the same
+run: the machine may be slower the next time.
 """
 
 from __future__ import annotations

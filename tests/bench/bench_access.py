@@ -64,7 +64,7 @@ class Server:
     latencies: list[float] = field(default_factory=list)
 
     def ms_a_push(self, seconds: float) -> float:
-        """Return milliseconds of CPU a push."""
+        """Return milliseconds of CPU per push."""
         return seconds * 1e3 / max(1, self.pushes)
 
 

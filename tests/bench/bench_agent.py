@@ -2,8 +2,8 @@
 with the defaults, beside the same applications without a profiler. Each has a route that lists a hundred rows of a
 database, and one that does nothing, where the labels of a request weigh most.
 
-Run as a script: one JSON line a figure. Each server has one core, which its sampler and its client share, and they swap
-cores after each short turn, so that whatever else the machine does slows both. Neither is ever halted: the sampler
+Run as a script: one JSON line per figure. Each server has one core, which its sampler and its client share, and they
+swap cores after each short turn, so that whatever else the machine does slows both. Neither is ever halted: the sampler
 spends a share of the time that passes, and would spend all of it in the turns of its program.
 """
 
@@ -137,7 +137,7 @@ class Server:
     connection: socket.socket
 
     def rates(self, path: str, first_core: int, start: float) -> list[float]:
-        """Return requests a second of each round, the first of which begins at ``start``; asks one after the other."""
+        """Return requests per second for each round; the first round begins at ``start``. Requests are sequential."""
         self.connection.settimeout(30)  # which does not come along into the process of a client
         turns = []
         for turn in range(2 * (WARMING + ROUNDS)):
@@ -149,7 +149,7 @@ class Server:
         return [(one + other) / 2 for one, other in zip(turns[::2], turns[1::2], strict=True)][WARMING:]
 
     def ask(self, path: str, until: float) -> int:
-        """Ask at least once; returns how many requests were answered."""
+        """Send at least one request; return the number of responses."""
         request = f"GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode()
         answered = 0
         while not answered or time.monotonic() < until:

@@ -1,10 +1,9 @@
-"""Alerts beside a Prometheus, through a killed ingester, a restart and heavy queries:
-``make bench ARGS="alerts --rules 250 2000"``. Needs ``prometheus`` and ``prometheus-alertmanager``, and nine minutes
-for each number of rules.
+"""Alerts beside a Prometheus, through a killed ingester, a restart and heavy queries: ``make bench ARGS="alerts --rules
+250 2000"``. Needs ``prometheus`` and ``prometheus-alertmanager``, and nine minutes for each number of rules.
 
-Prometheus scrapes gauges of which another one rises every few seconds, and sends them here. Both have the same rule
-with the defaults, and tell one Alertmanager, whose alerts are watched. This database also has the rules and series of
-``bench rules``; the watched one is its last.
+Prometheus scrapes gauges, a different one of which rises every few seconds, and sends them here. Both have the same
+rule with the defaults, and notify the same Alertmanager, whose alerts are watched. This database also has the rules and
+series of ``bench rules``; the watched one is its last.
 """
 
 from __future__ import annotations
@@ -53,7 +52,7 @@ class Watch:
         self._address = f"{alertmanager}/api/v2/alerts?filter=alertname%3DHot"
 
     def run(self, stop: threading.Event) -> None:
-        """Look twice a second."""
+        """Poll twice per second."""
         while not stop.wait(0.5):
             if self.is_rising and time.monotonic() - max(self.rises, default=0) >= BETWEEN_RISES_SECONDS:
                 self.rises.append(time.monotonic())
@@ -91,7 +90,7 @@ def meanwhile(*jobs: Callable[[threading.Event], None]) -> Iterator[None]:
 
 @contextmanager
 def alertmanager(folder: Path) -> Iterator[str]:
-    """Run one that tells nobody; yields its address."""
+    """Run an Alertmanager that sends no notifications; yield its URL."""
     address, config = f"127.0.0.1:{free_port()}", folder / "alertmanager.yml"
     config.write_text("{route: {receiver: nobody}, receivers: [{name: nobody}]}")
     options = [f"--config.file={config}", f"--storage.path={folder}", f"--web.listen-address={address}"]
@@ -105,7 +104,7 @@ def alertmanager(folder: Path) -> Iterator[str]:
 
 
 def cause_troubles(cluster: Cluster, watch: Watch) -> None:
-    """Cause one after the other; the last goes on until all alerts have come."""
+    """Inject the faults one at a time; the last fault lasts until all alerts have arrived."""
 
     def lasts(phase: str, seconds: float = PHASE_SECONDS) -> None:
         watch.phase = phase
@@ -139,7 +138,7 @@ def cause_troubles(cluster: Cluster, watch: Watch) -> None:
 
 
 def bench(folder: Path, count: int) -> None:
-    """Measure with so many other rules."""
+    """Measure with the given number of other rules."""
     with ExitStack() as running:
         told, registry, port = running.enter_context(alertmanager(folder)), CollectorRegistry(), free_port()
         cluster = Cluster(folder / "cluster", environment={"PHLARE_ALERTMANAGER_URL": told})

@@ -1,4 +1,4 @@
-"""How often the first page is wrong in quiet weeks, and how soon it names what is planted into them.
+"""The first page's false positives in quiet weeks, and how soon it reports injected problems.
 
 ``python -m tests.bench.bench_attention`` has four weeks of 20 services, see :mod:`tests.support.attention.quiet_weeks`.
 Each is deployed once a week; releases are pairs of :mod:`tests.bench.varying_load`, compared when the page compares
@@ -35,7 +35,7 @@ def figure(name: str, value: float, goal: str, **more: object) -> None:
 
 
 def false_sentences(services: Iterable[Service], says: Callable[[Service, int], bool]) -> float:
-    """Return how many there are in a week."""
+    """Return the number of false findings per week."""
     hours = range(LOAD_HOURS, HOURS)
     return sum(times_said([says(one, hour) for hour in hours]) for one in services) / WEEKS
 

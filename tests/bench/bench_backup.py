@@ -35,7 +35,7 @@ SETTINGS = {"PHLARE_MULTITENANCY_ENABLED": "1", "PHLARE_LOG_LEVEL": "warning"}
 
 @dataclass(frozen=True)
 class Tenant:
-    """A cluster as one tenant asks it."""
+    """One tenant's client for a cluster."""
 
     cluster: Cluster
     name: str

@@ -1,6 +1,6 @@
 """Time and memory of a block worker: ``python -m tests.bench blocks`` prints one JSON line per figure.
 
-A query asks twice: which profiles the blocks have, then for their merged stacks. Each number of blocks is read by a
+A query makes two requests: for the blocks' profiles, then for their merged stacks. Each number of blocks is read by a
 process of its own, which has answered a query over one block before.
 """
 

@@ -39,7 +39,7 @@ def show(name: str, value: float, unit: str, goal: str = "") -> None:
 
 
 def peak_kib() -> int:
-    """Return the most memory this process had; ``ru_maxrss`` would count that of the process which started it."""
+    """Return this process's peak memory; ``ru_maxrss`` would include the parent's peak."""
     lines = Path("/proc/self/status").read_text(encoding="ascii").splitlines()
     return next(int(line.split()[1]) for line in lines if line.startswith("VmHWM"))
 

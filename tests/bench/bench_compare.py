@@ -21,7 +21,7 @@ ENTRIES = ("price_basket", "render_product", "search_catalogue")
 
 
 def changed(sides: tuple[Side, Side]) -> set[str]:
-    """Return the functions that certainly changed."""
+    """Return the functions that changed significantly."""
     return {one.function for one in compare(*sides, 0.01).findings if one.is_certain}
 
 

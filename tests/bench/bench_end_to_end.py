@@ -1,7 +1,8 @@
 """The whole write path on a real cluster, and what an ingester keeps: ``python -m tests.bench.bench_end_to_end``.
 
-One JSON line a figure. Clusters are those of ``manage.py up``; the load generator shares their processors, as any
-client on the same machine would, so pushes a second are figures of this machine and CPU a push travels best.
+One JSON line per figure. Clusters are those of ``manage.py up``; the load generator shares their processors, as any
+client on the same machine would, so pushes per second depend on this machine, and CPU per push is the most portable
+figure.
 """
 
 from __future__ import annotations
@@ -98,7 +99,7 @@ def context_switches(pids: Sequence[int]) -> dict[str, int]:
 def push(
     port: int, roles: dict[str, list[int]], connections: int, seconds: float, a_second: float = 0.0, profile: str = "go"
 ) -> Load:
-    """Push over so many connections for so long, ``a_second`` or else as many as are answered; ``roles`` are the
+    """Push for the given connections and duration, at rate ``a_second`` or else at full speed. ``roles`` are the
     server's processes.
     """
     requests = round((seconds + 1.5) * (a_second or REQUESTS_A_SECOND_AT_MOST))
@@ -194,7 +195,7 @@ def opened_store(directory: Path) -> tuple[IngesterStore, float, Any]:
 
 
 def bench_sizes(folder: Path, records: Sequence[bytes], received: int) -> None:
-    """Compare what is kept with what was received."""
+    """Compare stored bytes with received bytes."""
     store, _, _ = opened_store(folder / "sizes")
     store.commit(list(records))
     count, status = len(records), store.status()

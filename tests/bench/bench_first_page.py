@@ -85,12 +85,12 @@ def day_of(services: int, start_ns: int) -> Head:
 
 
 def judged_ms(cluster: Cluster) -> int:
-    """Return when the profiles were looked at last; 0 if they never were."""
+    """Return when the profiles were last analysed; 0 if never."""
     return json.loads(cluster.request("GET", "/api/v1/attention")[1])["judged_ms"] or 0
 
 
 def measure(browser: Browser, port: int, name: str) -> None:
-    """Open a page again and again, each time in a browser that has nothing of it."""
+    """Open a page repeatedly, each time with an empty browser cache."""
     (path, rows), contents, ends = PAGES[name], [], []
     for _ in range(RUNS + 1):
         page = browser.new_page(base_url=f"http://127.0.0.1:{port}", viewport={"width": 1400, "height": 900})

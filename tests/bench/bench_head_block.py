@@ -1,6 +1,6 @@
 """Speed and size of heads and blocks: ``python -m tests.bench.bench_head_block`` prints one JSON line per figure.
 
-Real profiles come from the folder PHLARE_CORPUS_DIR; without it the figures that need them are left out, with a word.
+Real profiles come from the folder PHLARE_CORPUS_DIR; without it the figures that need them are left out, with a notice.
 """
 
 from __future__ import annotations

@@ -77,7 +77,7 @@ class Stored:
 
 
 def cpu_ms(work: Callable[[], object]) -> float:
-    """Return the least of some runs."""
+    """Return the minimum CPU time of several runs."""
     took = []
     for _ in range(4):
         started = time.process_time()

@@ -1,4 +1,4 @@
-"""What others notice of ten large files uploaded at once: ``python -m tests.bench.bench_large_files``."""
+"""How ten concurrent large uploads affect other clients: ``python -m tests.bench.bench_large_files``."""
 
 from __future__ import annotations
 

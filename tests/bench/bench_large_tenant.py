@@ -77,7 +77,7 @@ class PartOfAnHour:
         return np.arange(self.symbols.node_count) < 1 + SAMPLES * CHOICES
 
     def picked(self, rows: I64) -> PickedSamples:
-        """Return the samples of these rows: of each thirty neighbouring stacks one."""
+        """Return the samples of these rows: one of every thirty neighbouring stacks."""
         random = np.random.default_rng(int(self.id_lo[rows[0]]))
         node = 1 + np.arange(SAMPLES) * CHOICES + random.integers(0, CHOICES, (len(rows), SAMPLES))
         value = self._values[(np.arange(SAMPLES) + self.row_series[rows][:, np.newaxis]) % SAMPLES]

@@ -41,7 +41,7 @@ QUESTIONS = {
 
 @contextmanager
 def both(folder: Path, count: int) -> Iterator[tuple[Cluster, Sequence[PromqlServer], int]]:
-    """Run both on a month of so many series; yields when it ends. What a folder has already is used again."""
+    """Run both servers on a month of data and yield the month's end. Existing data in the folder is reused."""
     note = folder / "end"
     if is_new := not note.exists():
         end_ms = time.time_ns() // 10**6 // DAY_MS * DAY_MS - DAY_MS
@@ -59,7 +59,7 @@ def both(folder: Path, count: int) -> Iterator[tuple[Cluster, Sequence[PromqlSer
 
 
 def bench(report: Report, folder: Path, count: int, rounds: int) -> None:
-    """Ask both the same in turns, each question once before it counts."""
+    """Send the same queries to both servers in turn, after one warm-up of each query."""
     with both(folder, count) as (own, servers, end_ms):
         for (again, how), (name, (query, days, step, goal)) in product(AGAIN.items(), QUESTIONS.items()):
             answers = [

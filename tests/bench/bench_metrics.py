@@ -60,16 +60,16 @@ AT_A_TIME = 6
 
 @dataclass(frozen=True)
 class PromqlServer(Server):
-    """One of the two, with the path below which it answers PromQL."""
+    """One of the two servers, with the base path of its PromQL API."""
 
     prefix: str = ""
 
     def ask(
         self, query: str, start_ms: int, end_ms: int, step_seconds: int = 60, again: bool = False
     ) -> tuple[float, float]:
-        """Return the milliseconds that a question about the range took, and the sum of all values of the answer.
+        """Return the duration of a range query in milliseconds, and the sum of the result's values.
 
-        Only when it is asked ``again`` may steps be used that were kept from before.
+        Cached steps are used only with ``again``.
         """
         parameters = urlencode({"query": query, "start": start_ms / 1000, "end": end_ms / 1000, "step": step_seconds})
         address = f"http://127.0.0.1:{self.port}{self.prefix}/api/v1/query_range?{parameters}"
@@ -143,7 +143,7 @@ def bench_writes(report: Report, servers: Sequence[Server], count: int, start_ms
 
 
 def bench_queries(report: Report, servers: Sequence[PromqlServer], where: str, start_ms: int, rounds: int) -> None:
-    """Ask both the same in turns, each question once before it counts: without steps that are kept, and with them."""
+    """Send the same queries to both servers in turn after one warm-up, without and with the results cache."""
     range_ms = start_ms + ASKED_MS, start_ms + STEPS * STEP_MS
     for again, how in AGAIN.items():
         for name, query in QUESTIONS.items():
@@ -166,7 +166,7 @@ def _dashboard_ms(server: PromqlServer, start_ms: int, end_ms: int, again: bool)
 
 
 def wait_for_blocks(bucket: Path, samples: int) -> int:
-    """Wait until so many samples are in blocks, and return the bytes of these."""
+    """Wait until blocks hold the given number of samples; return the blocks' size in bytes."""
 
     def metas() -> list[dict[str, Any]]:
         return [json.loads(path.read_text()) for path in bucket.glob("*/metrics/*/meta.json")]
@@ -176,7 +176,7 @@ def wait_for_blocks(bucket: Path, samples: int) -> int:
 
 
 def _nothing() -> None:
-    """What happens when the warm-up, of which there is none, is over."""
+    """Do nothing: this benchmark has no warm-up."""
 
 
 def main() -> None:

@@ -1,7 +1,7 @@
-"""Pushes over one Redis and over several: ``python -m tests.bench.bench_redises``. One JSON line a figure.
+"""Pushes over one Redis and over several: ``python -m tests.bench.bench_redises``. One JSON line per figure.
 
 ``cluster`` pushes to ``manage.py up`` with one, two and four Redis. All share the processors of this machine, so pushes
-a second show what spreading costs, and the CPU time of the busiest Redis shows how far it gets.
+per second show what spreading costs, and the CPU time of the busiest Redis shows how far it gets.
 
 ``ring`` sends records of the same size to the 48 ingesters of a large installation, which store nothing. There pushes
 seldom share a payload or a message, so each costs Redis more.
@@ -106,7 +106,7 @@ def bench_ring(pushes: int) -> None:
 
 
 def _sent(placed: dict[str, str], zones: list[list[str]], record: bytes, pushes: int) -> tuple[float, list[float]]:
-    """Return the CPU milliseconds a push of the sender, and of each Redis."""
+    """Return the CPU milliseconds per push of the sender and of each Redis."""
     choose = random.Random(1).choice
     with ExitStack() as stack:
         servers = {name: stack.enter_context(QueueRedis()) for name in set(placed.values())}

@@ -38,7 +38,7 @@ def best_seconds(work: Callable[[], object], rounds: int = 5) -> float:
 
 
 def report(name: str, value: float, unit: str, goal: float | str | None = None) -> None:
-    """Print one figure; a ``goal`` that is a number is a bound from above."""
+    """Print one figure; a numeric ``goal`` is an upper bound."""
     figure: dict[str, object] = {"name": name, "value": round(value, 3), "unit": unit}
     print(json.dumps(figure if goal is None else {**figure, "goal": goal}), flush=True)
 

@@ -69,7 +69,7 @@ def responds(socket: Path) -> bool:
 
 
 def wait_until(condition: Callable[[], bool], what: str) -> None:
-    """Look until ``condition`` holds. Raises TimeoutError naming ``what`` did not come."""
+    """Poll until ``condition`` is true. On timeout, raise TimeoutError with ``what``."""
     deadline = time.monotonic() + PATIENCE_SECONDS
     while not condition():
         if time.monotonic() > deadline:

@@ -95,7 +95,7 @@ def stock(cluster: Cluster, seconds_ahead: int) -> None:
 
 
 def load_rules(cluster: Cluster, count: int, *more: dict[str, Any]) -> None:
-    """Have so many rules, and more groups behind theirs."""
+    """Load the given number of rules, followed by further groups."""
     rules = [rule(number) for number in range(count)]
     groups = [{"name": f"g{at}", "rules": rules[at : at + GROUP_RULES]} for at in range(0, count, GROUP_RULES)]
     file = cluster.data_dir / "bench.yaml"
@@ -104,7 +104,7 @@ def load_rules(cluster: Cluster, count: int, *more: dict[str, Any]) -> None:
 
 
 def bench(cluster: Cluster, count: int, rounds: int) -> None:
-    """Measure rounds of so many rules."""
+    """Measure evaluation runs with the given number of rules."""
     load_rules(cluster, count)
     code = _IN_WORKER.format(rounds=rounds, missed=MISSED_MINUTES)
     found, (late_seconds, late_cpu) = json.loads(cluster.manage("shell", "-v0", "-c", code).splitlines()[-1])

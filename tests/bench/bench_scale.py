@@ -153,7 +153,7 @@ def rejected_tenants(ring: Snapshot, lost: set[str], load: Load) -> int:
 
 
 def measure_losses(ring: Snapshot, load: Load) -> None:
-    """Report who has a lost instance in its shard, and who can no longer write all of its series."""
+    """Report which tenants have a lost instance in their shard, and which can no longer write all their series."""
     shards = members(ring, load.asked)
     touched = Counter(name for shard in shards for name in shard)
     report("tenants with an instance in their shard: mean", sum(touched.values()) / INSTANCES, "tenants")
@@ -177,7 +177,7 @@ def beaten(ring: RingDesc, poll: int) -> RingDesc:
 
 
 def measure_cached_shards(load: Load) -> None:
-    """Report how often a push finds the shard of its tenant remembered, once the process has run for a while."""
+    """Report the steady-state hit rate of the tenant shard cache."""
     rng = np.random.default_rng(5)
     by_series, evenly = zipf_shares(), np.full(TENANTS, 1 / TENANTS)
     for name, weights in (("in proportion to their series", by_series), ("evenly", evenly)):

@@ -1,4 +1,5 @@
-"""What a tenant's long questions cost another tenant: ``python -m tests.bench shared_reads``, one JSON line a figure.
+"""How one tenant's long queries affect another tenant: ``python -m tests.bench shared_reads``, one JSON line per
+figure.
 
 A real cluster with one general worker. A day of one tenant and an hour of another are only in the bucket.
 """
@@ -31,7 +32,7 @@ def show(name: str, value: float, unit: str, goal: str = "") -> None:
 
 
 def run_query(cluster: Cluster, tenant: str, hours: int) -> tuple[float, int]:
-    """Ask for a flame graph; returns the seconds it took and its total, 0 without an answer."""
+    """Query a flame graph; return the duration in seconds and the total, which is 0 without a result."""
     query = {"profile_type": PROFILE_TYPE, "from": f"now-{hours}h", "until": "now", "partial": "true"}
     start = time.perf_counter()
     status, body, _ = cluster.request(
@@ -59,7 +60,7 @@ def cluster_with_blocks(**settings: str) -> Iterator[Cluster]:
 
 
 def bench_sharing() -> None:
-    """Ask a small question alone, then while long ones of another tenant are under way."""
+    """Run a small query alone, then during another tenant's long queries."""
     with cluster_with_blocks() as cluster:
         alone = min(run_query(cluster, "small", 2)[0] for _ in range(3))
         with ThreadPoolExecutor(LONG_QUESTIONS) as pool:
@@ -75,7 +76,7 @@ def bench_sharing() -> None:
 
 
 def bench_cancellation() -> None:
-    """Measure the CPU time of the worker for questions that nobody waits for any more."""
+    """Measure the worker's CPU time for cancelled queries."""
     with cluster_with_blocks(PHLARE_QUERY_DEADLINE_SECONDS=str(PATIENCE_SECONDS)) as cluster:
         worker = psutil.Process(cluster.pids("worker")[0])
         with ThreadPoolExecutor(GIVEN_UP) as pool:

@@ -1,6 +1,6 @@
 """How long a second start of everything takes: from the command ``up`` to "phlareweb is ready", nothing to prepare.
 
-Run as a script: one JSON line a figure. Each case is measured in turns: where Python keeps its bytecode as usual, and
+Run as a script: one JSON line per figure. Each case is measured in turns: where Python keeps its bytecode as usual, and
 where it finds none and may write none, as in a folder that is read-only or with ``PYTHONDONTWRITEBYTECODE``. Seconds on
 the clock are worth something on a quiet machine only; the CPU's tell more about a change on a busy one.
 

@@ -172,7 +172,7 @@ def flame_graph(cluster: Cluster, start_ns: int, end_ns: int, service: int = 0) 
 
 
 def medians(*questions: Callable[[], float]) -> list[float]:
-    """Ask each question in turns, and return the median of what it took after a first time."""
+    """Run the queries in turn; return each query's median duration after one warm-up."""
     took = [[question() for question in questions] for _ in range(REPEATS + 1)]
     return [statistics.median(one) for one in zip(*took[1:], strict=True)]
 

@@ -1,4 +1,4 @@
-"""Speed of interning, merging and drawing: ``python -m tests.bench.bench_symbols`` prints a JSON line a figure."""
+"""Speed of interning, merging and drawing: ``python -m tests.bench.bench_symbols`` prints a JSON line per figure."""
 
 from __future__ import annotations
 

@@ -100,7 +100,7 @@ def memory_mib() -> float:
 
 
 def measure(tenants: int) -> Cost:
-    """Push in turns from so many tenants, then stop in order."""
+    """Push from the given number of tenants in turn, then shut down cleanly."""
     # A line for each block would count as the ingester's work, and hide the figures.
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.ERROR))
     warm_up_core()

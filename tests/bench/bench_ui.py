@@ -89,7 +89,7 @@ def open_stage(page: Page, address: str, name: str) -> None:
 
 
 def measure_large(page: Page, address: str) -> None:
-    """Measure what is asked of a graph of 220 000 nodes."""
+    """Measure the operations on a graph of 220 000 nodes."""
     open_stage(page, address, "large")
     nodes = sum(len(level) for level in graph("large")["levels"]) // 4
     size = page.evaluate("text.length")
@@ -146,7 +146,7 @@ def measure_deep(page: Page, address: str) -> None:
 
 
 def first_paints_ms(page: Page) -> tuple[float, float]:
-    """Open explore without a word of what to show; return when its first content and its flame graph were painted.
+    """Open explore without parameters; return when its first content and its flame graph were painted.
 
     Both are milliseconds from the navigation on.
     """
