@@ -44,7 +44,7 @@ def test_usual_weekly_pause_or_idle_service_is_not_reported() -> None:
     assert not list(judge_senders(silent, (), {"mail": NOW_MS - HOUR_MS}, NOW_MS))
 
 
-def test_many_that_stop_together_are_one_sentence() -> None:
+def test_senders_that_stop_together_share_one_finding() -> None:
     silent = {f"service-{number}": hours(f"{ALWAYS}.") for number in range(5)}
     (found,) = judge_senders(silent, (), {}, NOW_MS)
     assert "service-0 and 4 more services" in found.text

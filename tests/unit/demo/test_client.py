@@ -102,7 +102,7 @@ def test_a_refusal_is_not_repeated() -> None:
     assert len(script.requests) == 1
 
 
-def test_what_was_refused_of_a_stored_profile_is_reported() -> None:
+def test_rejected_part_of_a_stored_profile_is_reported() -> None:
     answer = ScriptedResponse(200, {"stored": [{"profile_ids": ["a"]}], "rejected": [{"reason": "invalid_labels"}]})
     with serving(answer) as script:
         assert pushed(script.url, Waits()) == DemoPushResult(True, ("invalid_labels",))

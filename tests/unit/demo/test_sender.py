@@ -1,4 +1,4 @@
-"""Many pushes at once, and the count of what became of them."""
+"""M Concurrent pushes and the count of their outcomes."""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ from tests.support.cluster import launcher
         ("", ""),
     ],
 )
-def test_the_path_is_taken_off_where_it_is(asked: str, seen: str) -> None:
+def test_base_path_is_stripped_if_present(asked: str, seen: str) -> None:
     assert seen_below("/a/b", asked) == seen
 
 

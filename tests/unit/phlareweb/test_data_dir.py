@@ -15,7 +15,7 @@ from phlareweb.data_dir import (
 )
 
 
-def test_the_first_start_makes_a_key_that_later_starts_find(tmp_path):
+def test_first_start_creates_a_key_that_later_starts_reuse(tmp_path):
     key = secret_key(tmp_path / "data")
     assert isinstance(key, str)
     assert len(key) >= 50

@@ -1,4 +1,4 @@
-"""What each reader makes of the text of a variable."""
+"""M How each reader parses the value of an environment variable."""
 
 import pytest
 
@@ -90,7 +90,7 @@ def test_a_good_value_is_read(read, text, expected):
         pytest.param(as_choice, "xml", ProblemId.NOT_A_CHOICE, "json", id="not among the choices"),
     ],
 )
-def test_a_bad_value_is_remembered_and_the_default_takes_its_place(read, text, problem, default):
+def test_bad_value_is_recorded_and_the_default_is_used(read, text, problem, default):
     env = environment(text)
     assert read(env) == default
     assert [(found.id, found.variable) for found in env.problems] == [(problem, "PHLARE_X")]

@@ -129,7 +129,7 @@ def test_measured_function_takes_as_long_as_unmeasured(name: str, work: Callable
     pytest.fail(f"usual and measured seconds: {found}")
 
 
-def test_only_the_function_counts_also_when_it_fails() -> None:
+def test_only_the_function_is_timed_even_when_it_raises() -> None:
     def fails() -> None:
         sum(range(100_000))
         raise ValueError

@@ -124,6 +124,6 @@ def test_the_configuration_is_data_that_fits_a_file():
         pytest.param("ingest", "Configuration allows spawning up to 16", {}, True, id="the same words from elsewhere"),
     ],
 )
-def test_lines_of_libraries_that_tell_nothing_are_left_out(logger, message, extra, is_news):
+def test_uninformative_library_log_lines_are_dropped(logger, message, extra, is_news):
     record = logging.makeLogRecord({"name": logger, "msg": message, **extra})
     assert logs.is_news(record) is is_news

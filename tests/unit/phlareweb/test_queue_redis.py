@@ -1,4 +1,4 @@
-"""Which Redis an ingester takes for its queue, and what is said of settings that cannot be meant."""
+"""M Which Redis an ingester uses for its queue, and the errors for invalid settings."""
 
 from __future__ import annotations
 

@@ -17,6 +17,6 @@ def test_every_route_and_method_has_a_row() -> None:
                 assert (route, method) in rows, f"{method} {route}: {HOW}"
 
 
-def test_no_row_is_of_a_route_that_is_gone() -> None:
+def test_no_row_refers_to_a_removed_route() -> None:
     existing = {route for route, _ in routes()}
     assert [row.route for row in ROWS if row.route not in existing and not row.route.startswith("admin/")] == []

@@ -1,4 +1,4 @@
-"""What the ring page says: rows, shares, and notices in sentences."""
+"""M The content of the ring page: rows, shares and notices."""
 
 from __future__ import annotations
 

@@ -74,7 +74,7 @@ def test_a_value_that_cannot_be_used_is_named(name: str, value: str):
     assert config.url == ("" if name == "URL" else URL)
 
 
-def test_the_source_of_a_project_is_told_with_its_folder() -> None:
+def test_project_source_is_labelled_with_its_folder() -> None:
     said = {"PHLARE_AGENT_REPOSITORY": "https://github.com/acme/shop", "PHLARE_AGENT_REVISION": "3f2a9c1"}
     assert agent_config(Environment(said), "shop", "/srv/shop").labels == (
         ("service_repository", "https://github.com/acme/shop"),

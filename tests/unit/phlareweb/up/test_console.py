@@ -57,7 +57,7 @@ def test_empty_lines_are_left_out(console, written):
     assert written == b"web        | one\n"
 
 
-def test_a_warning_that_comes_again_and_again_is_shown_once_and_then_counted(console, written, now):
+def test_repeated_warning_is_shown_once_and_then_counted(console, written, now):
     line = b"17:42:%02d.455 WARNING heartbeat failed instance=ingester-%d error=ConnectionError\n"
     for second in range(30):
         now[0] = float(second)

@@ -36,7 +36,9 @@ run_and_end(run)
         ("raise ValueError('odd')", 1, "taken down\n", "ValueError: odd\n"),
     ],
 )
-def test_threads_handlers_output_and_code_are_as_ever(end: str, code: int, said: str, complaint: str) -> None:
+def test_threads_handlers_output_and_exit_code_match_a_normal_exit(
+    end: str, code: int, said: str, complaint: str
+) -> None:
     done = subprocess.run([sys.executable, "-c", PROGRAM.format(end=end)], capture_output=True, text=True)
     assert (done.returncode, done.stdout) == (code, f"begun\nthread\nexit handler\n{said}")
     assert done.stderr.endswith(complaint)

@@ -80,7 +80,7 @@ class TestStart:
         assert supervised.states()["kernels"] is ProcessState.DONE
 
     @pytest.mark.parametrize(("code", "how"), [(3, "ended with status 3"), (-9, "was killed by signal 9")])
-    def test_a_task_that_was_ready_fails_with_a_word_and_nothing_else(self, code: int, how: str):
+    def test_task_that_fails_after_being_ready_is_only_reported(self, code: int, how: str):
         supervised = started(REDIS, WEB, KERNELS)
         assert supervised.handle(Exited("kernels", code), 1.0) == [Print(f"kernels {how}")]
         assert commands(supervised, Tick(), 100.0) == []
@@ -144,7 +144,7 @@ class TestReload:
 
 
 class TestRestart:
-    def test_a_server_that_dies_is_started_again_after_its_pause_and_the_operator_is_told(self):
+    def test_dead_server_is_restarted_after_a_backoff_and_reported(self):
         supervised = started(REDIS, WEB)
         assert supervised.handle(Exited("web", -9), 10.0) == [
             Print("web was killed by signal 9; starting it again in 1.0 s")
@@ -176,7 +176,7 @@ class TestRestart:
             Print("web ended with status 0; starting it again in 1.0 s")
         ]
 
-    def test_after_the_first_start_nobody_waits_for_redis_to_come_back(self):
+    def test_no_process_waits_for_redis_after_the_first_start(self):
         supervised = started()
         supervised.handle(Exited("redis", -9), 0.0)
         supervised.handle(Exited("web", -9), 0.0)

@@ -63,7 +63,7 @@ def test_pushes_are_served_before_periodic_work_begins():
     assert max(serving) < min(rules["worker"].start_stage, rules["beat"].start_stage)
 
 
-def test_with_a_redis_of_ones_own_none_is_started():
+def test_external_redis_disables_the_embedded_redis():
     assert "redis" not in names(replace(OPTIONS, redis_command=None))
 
 

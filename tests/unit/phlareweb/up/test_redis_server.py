@@ -20,7 +20,7 @@ def test_without_the_package_the_machines_own_server_is_taken(tmp_path, monkeypa
     assert redis_server.find_server() == program
 
 
-def test_with_neither_there_is_none(tmp_path, monkeypatch):
+def test_no_server_is_found_without_package_or_system_redis(tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr(redis_server, "_package_folders", lambda package: [])
     assert redis_server.find_server() is None

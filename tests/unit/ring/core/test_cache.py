@@ -1,4 +1,4 @@
-"""A mapping bounded by bytes."""
+"""M A cache bounded by size in bytes."""
 
 from __future__ import annotations
 

@@ -49,7 +49,7 @@ def test_no_state_is_false_or_zero() -> None:
         InstanceState("")
 
 
-def test_the_allowed_changes_are_these_and_no_others() -> None:
+def test_only_the_listed_state_transitions_are_allowed() -> None:
     pairs = {(before, after) for before in InstanceState for after in InstanceState if before is not after}
     allowed = set()
     for before, after in pairs:

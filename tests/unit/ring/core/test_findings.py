@@ -77,6 +77,6 @@ def test_impossible_means_that_every_key_is_refused_and_nothing_else_does(
     assert refused_share(ring) == (1.0 if is_impossible else 0.0)
 
 
-def test_zones_that_are_not_looked_at_are_said_to_be_given_up() -> None:
+def test_ignored_zones_are_reported() -> None:
     sentence = zones_given_up(3, 2).sentence
     assert sentence.startswith("There are 2 zones for 3 copies, so copies are placed without regard to zones")

@@ -41,7 +41,7 @@ def looked(membership: Membership, clock_ms: int, *others: Instance) -> Membersh
     ("instance_id", "expected"),
     [("ingester-0", ""), ("ingester-1", "ingester-0"), ("ingester-zone-a-10", "ingester-zone-a-9")],
 )
-def test_the_predecessor_has_the_number_before(instance_id: str, expected: str) -> None:
+def test_predecessor_has_the_previous_number(instance_id: str, expected: str) -> None:
     assert predecessor(instance_id) == expected
 
 
@@ -70,7 +70,7 @@ def test_instance_joins_once_its_predecessor_has_tokens(others: list[Instance], 
         assert after.due_ms() == 1000 + CAN_JOIN_PAUSE_MS, "it looks again of its own accord"
 
 
-def test_in_the_wrong_order_it_joins_after_the_timeout_and_not_before() -> None:
+def test_out_of_order_instance_joins_only_after_the_timeout() -> None:
     membership, clock_ms = waiting(), 1000
     while membership.state is P:
         assert membership.due_ms() is not None

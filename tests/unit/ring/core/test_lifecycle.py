@@ -183,7 +183,7 @@ class TestHeartbeat:
         assert publish.entry.registered_ms == NOW_MS + 5
         assert publish.expected is None
 
-    def test_address_zone_and_state_are_put_right(self) -> None:
+    def test_address_zone_and_state_are_repaired(self) -> None:
         before = self.active()
         found = replace(before.entry, addr="x", zone="y", state=P)
         (publish,) = published(lifecycle.beat(before, found, NOW_MS, 0))
@@ -202,7 +202,7 @@ class TestHeartbeat:
         step = lifecycle.beat(before, replace(before.entry, tokens=()), NOW_MS, 0)
         assert published(step)[0].entry.tokens == (1, 2, 3, 4)
 
-    def test_a_step_whose_answer_was_lost_is_not_undone(self) -> None:
+    def test_step_with_a_lost_response_is_not_undone(self) -> None:
         before = lifecycle.start(plan(), view(), (), 0, RNG).membership
         done = lifecycle.look(before, view(before.entry), 0, RNG).membership
         after = lifecycle.beat(before, done.entry, NOW_MS, 0)
@@ -233,7 +233,7 @@ class TestLeave:
         ("configured", "override", "removed"),
         [(True, None, True), (False, None, False), (True, False, False), (False, True, True)],
     )
-    def test_the_entry_is_removed_if_configured_or_told(
+    def test_entry_is_removed_by_configuration_or_command(
         self, configured: bool, override: bool | None, removed: bool
     ) -> None:
         membership = TestHeartbeat().active(unregister_on_shutdown=configured)

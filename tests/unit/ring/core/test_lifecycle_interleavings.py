@@ -163,7 +163,7 @@ class Life(RuleBasedStateMachine):
             assert entry.tokens or entry.state is P
 
     def teardown(self) -> None:
-        """Left alone with a store that works, everybody who has not begun to leave becomes active."""
+        """With a working store and no further events, every instance that is not leaving becomes active."""
         for _ in range(6):
             self.clock_ms += 200
             for name in sorted(self.members):

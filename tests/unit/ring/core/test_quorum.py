@@ -1,4 +1,4 @@
-"""Counting answers until they decide."""
+"""M Quorum counting: acks are counted until the outcome is decided."""
 
 from __future__ import annotations
 

@@ -35,5 +35,5 @@ def test_one_active_instance_is_ready_until_its_heartbeat_is_old(later_ms: int, 
         ),
     ],
 )
-def test_without_tokens_of_its_own_nobody_is_ready(members: list[Instance], asked: str, reason: str | None) -> None:
+def test_instance_without_tokens_is_not_ready(members: list[Instance], asked: str, reason: str | None) -> None:
     assert why_not_ready(RingDesc.of(members), asked, NOW_MS, TEN_SECONDS_MS, check_ring=True) == reason

@@ -73,7 +73,7 @@ def test_a_refusal_counts_what_was_needed_and_what_was_found(factor: int, health
     assert refusal.message == f"At least {needed} healthy instances are needed, {found}."
 
 
-def test_a_refusal_says_what_was_needed_what_was_found_and_who_is_unhealthy() -> None:
+def test_rejection_reports_required_found_and_unhealthy_instances() -> None:
     found = snapshot(spaced("ASS")).replica_sets([5], WRITE, NOW_MS)[0]
     assert isinstance(found, RingRejection)
     assert found.message == "At least 2 healthy instances are needed, only 1 found; unhealthy: i1, i2."
@@ -103,7 +103,7 @@ def test_a_refusal_says_what_was_needed_what_was_found_and_who_is_unhealthy() ->
         pytest.param("PJLSA", 3, REPORTING, (3, 1), id="any state counts for reporting"),
     ],
 )
-def test_what_states_do_to_the_set_of_a_key(
+def test_effect_of_instance_states_on_the_replica_set(
     states: str, factor: int, operation: Operation, expected: tuple[int, int] | str
 ) -> None:
     assert outcome(snapshot(spaced(states), factor).replica_sets([5], operation, NOW_MS)[0]) == expected
@@ -224,7 +224,7 @@ def test_bulk_lookup_equals_lookup_per_key() -> None:
     assert len(sets) < len(KEYS), "some keys share a set"
 
 
-def test_health_is_judged_at_the_time_asked_for_and_not_remembered() -> None:
+def test_health_is_evaluated_at_the_requested_time_and_not_cached() -> None:
     ring = snapshot(spaced("AAA"))
     assert outcome(ring.replica_sets([5], WRITE, NOW_MS)[0]) == (3, 1)
     assert outcome(ring.replica_sets([5], WRITE, NOW_MS + 10**6)[0]) == "TOO_FEW_HEALTHY"

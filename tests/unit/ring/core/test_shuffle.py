@@ -327,7 +327,7 @@ class TestMemory:
         )
         assert shard.topology.tokens.tolist() == [second, third, fourth]
 
-    def test_shards_count_for_at_least_what_they_take(self) -> None:
+    def test_accounted_shard_size_covers_real_memory(self) -> None:
         ring = snapshot(random_ring(60, "abc", tokens=64), zones=True)
         keys = np.random.default_rng(1).integers(0, RING_SIZE, 100).astype(np.uint32)
         ring.shuffle_shard("tenant-0", 9).replica_sets(keys, WRITE, NOW_MS)

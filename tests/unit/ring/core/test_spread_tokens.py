@@ -16,12 +16,12 @@ RNG = random.Random(1)
 
 
 @pytest.mark.parametrize(("instance_id", "number"), [("instance-zone-a-10", 10), ("store-gateway-zone-c-7", 7)])
-def test_the_number_is_what_the_id_ends_in(instance_id: str, number: int) -> None:
+def test_instance_number_is_the_suffix_of_its_id(instance_id: str, number: int) -> None:
     assert instance_number(instance_id) == number
 
 
 @pytest.mark.parametrize("instance_id", ["instance-zone-c", "", "7", "a-7b"])
-def test_an_id_without_a_number_is_refused(instance_id: str) -> None:
+def test_id_without_a_number_is_rejected(instance_id: str) -> None:
     with pytest.raises(ValueError, match="does not end in"):
         instance_number(instance_id)
 

@@ -39,7 +39,7 @@ def test_a_key_is_the_tenant_followed_by_the_placement() -> None:
 
 
 @given(st.text(max_size=20), st.text(max_size=40))
-def test_the_remembered_hash_of_the_tenant_changes_no_token(tenant: str, placement: str) -> None:
+def test_cached_tenant_hash_changes_no_token(tenant: str, placement: str) -> None:
     whole = (tenant + placement).encode()
     assert token_for(tenant, placement) == fnv1_32(whole)
 

@@ -24,7 +24,7 @@ def test_a_key_belongs_to_the_first_token_greater_than_it(key: int, index: int) 
     assert topology.search_all(np.array([key], np.uint32)).tolist() == [index]
 
 
-def test_nobody_owns_anything_in_an_empty_ring() -> None:
+def test_empty_ring_has_no_owners() -> None:
     assert build_topology(RingDesc()).owned.tolist() == []
 
 
@@ -105,7 +105,7 @@ def test_a_token_claimed_twice_has_one_owner_and_moves_when_that_one_leaves() ->
     assert after.topology.owner.tolist() == [0, 1, 1], "the index is rebuilt though only a state changed"
 
 
-def test_the_index_cannot_be_changed_by_those_who_share_it() -> None:
+def test_shared_index_is_immutable() -> None:
     topology = build_topology(RingDesc.of(random_ring(3)))
     with pytest.raises(ValueError, match="read-only"):
         topology.tokens[0] = 1

@@ -36,7 +36,7 @@ A1, B1, C1, A2, B2, C2 = (one.id for one in MEMBERS)
 
 
 class Cluster:
-    """Six ingesters that keep what they are sent; the dead answer nothing and have no fresh heartbeat."""
+    """Six ingesters that store what they receive; dead ingesters neither respond nor heartbeat."""
 
     def __init__(self) -> None:
         self.heads = {name: Head(f"head-{name}", TENANT, name, 0) for name in ZONES}

@@ -102,7 +102,7 @@ def test_durations_periods_and_spans_are_in_the_content_of_the_block(tmp_path: P
     assert plainly(block) == plainly(head)
 
 
-def test_digests_by_fingerprint_are_the_same_and_also_in_the_series_file(tmp_path: Path) -> None:
+def test_digests_match_between_head_block_and_series_file(tmp_path: Path) -> None:
     head = filled_head()
     block = block_of(head, tmp_path)
     found = []
@@ -176,7 +176,7 @@ def test_what_a_crash_left_of_the_block_is_replaced(tmp_path: Path) -> None:
     assert [path.name for path in tmp_path.iterdir()] == [IDENTITY.ulid]
 
 
-def test_a_block_forgets_and_reads_again(tmp_path: Path) -> None:
+def test_block_reloads_after_releasing_its_data(tmp_path: Path) -> None:
     block = block_of(filled_head(), tmp_path)
     before = read_stacks(block)
     held = block.memory_bytes

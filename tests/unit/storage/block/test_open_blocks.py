@@ -71,7 +71,7 @@ def test_tenant_with_the_most_memory_is_evicted_first(blocks: list[Block]) -> No
     assert kept.get("bob", blocks[0].part_id) is None
 
 
-def test_a_block_larger_than_the_bound_is_read_and_not_kept(blocks: list[Block]) -> None:
+def test_block_larger_than_the_limit_is_read_but_not_cached(blocks: list[Block]) -> None:
     kept = OpenBlocks(1)
     load(blocks[0])
     kept.was_read(blocks[0])

@@ -32,7 +32,7 @@ def block(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Block:
     return Block.open(tmp_path / ULID)
 
 
-def test_damage_of_other_row_groups_is_not_met(block: Block) -> None:
+def test_damage_in_other_row_groups_does_not_affect_the_read(block: Block) -> None:
     """Service 0 has the first ten rows: groups 0, 1 and half of 2."""
     damage_pages(block, "profiles.parquet", list(range(3, SERVICES * PROFILES // 4)))
     assert len(read_stacks(block, [Matcher("service_name", "=", "s0")])) == PROFILES
@@ -40,7 +40,7 @@ def test_damage_of_other_row_groups_is_not_met(block: Block) -> None:
         read_rows(block, [Matcher("service_name", "=", "s5")])
 
 
-def test_damage_of_other_times_is_not_met(block: Block) -> None:
+def test_damage_in_other_time_ranges_does_not_affect_the_read(block: Block) -> None:
     """Row group 0 has times 0 to 3 of service 0, group 1 has 4 to 7."""
     damage_pages(block, "profiles.parquet", [1])
     service = [Matcher("service_name", "=", "s0")]

@@ -54,7 +54,7 @@ def fresh(blocks: list[Block]) -> list[Block]:
 
 
 def take_files_away(blocks: list[Block]) -> None:
-    """Take the data files away, so that a block can only answer from what it kept."""
+    """Remove the data files, so that a block can respond only from its cache."""
     for block in blocks:
         for path in block.directory.glob("*.parquet"):
             path.unlink()
@@ -91,7 +91,7 @@ def test_unreadable_block_is_named_and_retried(blocks: list[Block]) -> None:
     assert execute_on_blocks(request, blocks, []).rows == 24
 
 
-def test_without_blocks_everything_asked_for_is_gone(blocks: list[Block]) -> None:
+def test_missing_blocks_are_all_reported_as_gone(blocks: list[Block]) -> None:
     assert execute_on_blocks(question(blocks, ReadOp.MERGE), [], []) == ReadReply(gone=ULIDS)
 
 

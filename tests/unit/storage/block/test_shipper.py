@@ -67,7 +67,7 @@ def test_files_that_arrived_before_are_skipped_and_one_of_another_size_is_put_ag
     assert bucket.objects == whole(block)
 
 
-def test_a_small_file_is_put_without_asking_whether_it_is_there(block: Path) -> None:
+def test_small_file_is_uploaded_without_an_existence_check(block: Path) -> None:
     asked: list[str] = []
     bucket = MemoryBucket(before=lambda operation, key: asked.append(key) if operation == "size" else None)
     ship_block(block, bucket, PREFIX, lambda meta: None)
@@ -135,7 +135,7 @@ def test_after_a_crash_at_any_step_nothing_incomplete_is_visible_and_a_second_ru
     assert again.objects_put == 0
 
 
-def test_no_byte_is_paid_for_twice_after_a_crash_between_files(block: Path) -> None:
+def test_no_file_is_uploaded_twice_after_a_crash_between_files(block: Path) -> None:
     bucket = crash_once(block, "before", 4, [])
     arrived = dict(bucket.objects)
     assert len(arrived) == 1

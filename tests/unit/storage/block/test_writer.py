@@ -1,4 +1,4 @@
-"""Row groups of a block: so many rows each, together all of them, in the order of series, time and identity."""
+"""M A block's row groups have a bounded size and are sorted by series, time and identity."""
 
 from __future__ import annotations
 

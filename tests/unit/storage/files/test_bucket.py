@@ -81,7 +81,7 @@ def test_deleting_is_repeatable_and_leaves_the_others(bucket: Bucket) -> None:
         "/etc/passwd",
     ],
 )
-def test_a_key_that_could_leave_its_place_is_refused(bucket: Bucket, key: str, tmp_path: Path) -> None:
+def test_key_that_escapes_the_bucket_is_rejected(bucket: Bucket, key: str, tmp_path: Path) -> None:
     for call in (
         lambda: bucket.put(key, b"x"),
         lambda: bucket.get(key),

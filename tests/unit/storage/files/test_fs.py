@@ -128,7 +128,7 @@ def test_texts_and_their_components(text: str, escaped: str) -> None:
 @example("x" * MAX_COMPONENT_BYTES)
 @example("x" * (MAX_COMPONENT_BYTES + 1))
 @example("/" * 67)
-def test_a_component_is_safe_bounded_and_leads_back(text: str) -> None:
+def test_escaped_component_is_safe_bounded_and_reversible(text: str) -> None:
     component = escape_component(text)
     assert re.fullmatch(r"[a-z0-9_%~-]+", component)
     assert len(component) <= MAX_COMPONENT_BYTES

@@ -226,7 +226,7 @@ def test_reported_memory_is_within_a_fifth_of_the_real_size(shape: Callable[[], 
     assert 0.8 < head.memory_bytes / taken < 1.2, (head.memory_bytes, taken)
 
 
-def test_the_head_of_a_tenant_that_sends_little_is_small() -> None:
+def test_head_of_a_low_volume_tenant_is_small() -> None:
     head = Head("01J", "t", "o", 0)
     head.append(push(Group((Sample(plain("main", "work"), (1, 2)),))))
     assert head.memory_bytes < 20_000, "an ingester has thousands of them"

@@ -35,7 +35,7 @@ def test_every_state_has_a_line_in_the_table() -> None:
     assert set(ALLOWED) == set(HeadState)
 
 
-def test_an_illegal_move_tells_what_happened_before() -> None:
+def test_illegal_transition_reports_the_history() -> None:
     story = [HeadTransition(5, HeadState.OPEN, "created"), HeadTransition(7, HeadState.SEALED, "older than an hour")]
     with pytest.raises(
         HeadTransitionError, match=r"open at 5 ns \(created\), then sealed at 7 ns \(older than an hour\)"

@@ -91,7 +91,7 @@ def test_an_output_is_merged_again_with_what_came_later(tmp_path: Path) -> None:
     assert all_rows(Block.open(tmp_path / day.ulid)) == wanted
 
 
-def test_a_stack_that_services_share_is_one_in_an_answer_over_all(tmp_path: Path) -> None:
+def test_stack_shared_by_services_is_one_stack_in_a_merged_result(tmp_path: Path) -> None:
     sources, [output] = merged([[2, 3, 9, 10, 16, 17]], NS_PER_HOUR, BOUNDS, tmp_path)
     assert read_stacks(output) == read_stacks(sources[0])
     assert by_names(read_stacks(output))[("main", "shared")] == 66

@@ -1,4 +1,4 @@
-"""What was deleted is in no output of a merge, and everything else is."""
+"""M A compaction's output has every profile except the deleted profiles."""
 
 from __future__ import annotations
 
@@ -40,6 +40,6 @@ def test_deleted_profiles_and_their_function_names_are_removed(tmp_path: Path) -
     assert {f"secret{number}" for number in range(20)} - names == {"secret3", "secret5", "secret7"}
 
 
-def test_blocks_of_which_all_is_deleted_become_nothing(tmp_path: Path) -> None:
+def test_fully_deleted_blocks_give_no_output(tmp_path: Path) -> None:
     source = block_of(map(group, (1, 3)), tmp_path, "01K")
     assert compact([source], NS_PER_HOUR, tmp_path, ulids(), deletions=[Deletion(LEAKY, 0, NS_PER_HOUR)]) == ()

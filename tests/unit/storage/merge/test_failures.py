@@ -59,7 +59,7 @@ def test_a_block_that_does_not_fit_is_refused_before_any_of_its_data_is_read(
     assert not (tmp_path / "out").exists()
 
 
-def test_more_than_fits_at_one_moment_of_one_service_is_refused(
+def test_oversized_data_of_one_service_at_one_timestamp_is_rejected(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(writer, "ROW_GROUP_ROWS", 10)

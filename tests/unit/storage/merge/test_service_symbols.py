@@ -52,7 +52,7 @@ def expected(service: str) -> dict[tuple[str, ...], int]:
 
 
 @pytest.mark.parametrize("file", ["stacks.parquet", "locations.parquet", "functions.parquet"])
-def test_damage_of_the_symbols_of_another_service_is_not_met(block: Block, file: str) -> None:
+def test_damaged_symbols_of_another_service_do_not_affect_the_read(block: Block, file: str) -> None:
     groups = pq.read_metadata(block.directory / file).num_row_groups
     assert groups >= len(SERVICES)
     damage_pages(block, file, [groups - 1])

@@ -54,7 +54,7 @@ def expected(numbers: list[int]) -> dict[tuple[str, ...], int]:
     return sums
 
 
-def test_any_question_is_answered_as_from_the_samples(block: Block) -> None:
+def test_totals_give_the_same_result_as_samples_for_any_query(block: Block) -> None:
     chance = random.Random(5)
     for _ in range(150):
         services = chance.sample(range(3), chance.randint(1, 3))
@@ -118,7 +118,7 @@ def test_a_service_without_totals_is_read_beside_one_that_has_them(
     check_block(merged)
 
 
-def test_a_block_with_few_samples_a_stack_has_no_totals(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_block_with_few_samples_per_stack_has_no_totals(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     groups = [Group((Sample(plain("main", f"f{number}"), (1, 1)),), number, number) for number in range(50)]
     [meta] = compact([block_of(groups, tmp_path, "01J0")], NS_PER_HOUR, tmp_path, ulids())
     names = pq.ParquetFile(tmp_path / meta.ulid / "stacks.parquet").schema_arrow.names

@@ -172,7 +172,7 @@ def test_memory_grows_with_series_and_samples() -> None:
     assert filled({f"a{number}": [(1, 1.0)] for number in range(1000)}).memory_bytes - few > 300_000
 
 
-def test_a_record_comes_back_and_a_damaged_one_is_told_apart() -> None:
+def test_record_round_trips_and_damage_is_detected() -> None:
     samples = {"a;pod=ü": [(-5, 1.0), (7, 2.0)], "b": [(7, 0.5)]}
     data = encode_samples("team-a", named(samples))
     found = decode_samples(data)

@@ -87,6 +87,6 @@ def test_small_frames_become_others_and_the_sum_stays(
 
 
 @pytest.mark.parametrize(("weights", "kept"), [([9, 5, 5, 1, 1], 3), ([9, 5, 5, 5, 5, 5, 5], 1), ([5, 1], 2)])
-def test_where_too_many_weigh_the_same_none_of_them_is_kept(weights: list[int], kept: int) -> None:
+def test_frames_are_dropped_when_too_many_have_equal_weight(weights: list[int], kept: int) -> None:
     least = flamegraphs._least_weight(np.array(weights), 2)
     assert np.count_nonzero(np.array(weights) >= least) == kept

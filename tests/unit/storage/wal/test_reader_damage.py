@@ -250,7 +250,7 @@ def test_a_file_cut_at_any_byte_gives_the_records_that_are_whole_and_nothing_els
 
 
 @given(data=st.data())
-def test_no_damage_makes_up_a_record_or_stops_the_replay(
+def test_damage_never_fabricates_a_record_or_stops_the_replay(
     tmp_path_factory: pytest.TempPathFactory, data: st.DataObject
 ) -> None:
     directory = tmp_path_factory.mktemp("wal")

@@ -167,7 +167,7 @@ def test_cut_names_the_segment_of_the_next_record(tmp_path: Path) -> None:
     writer.close()
 
 
-def test_replay_starts_at_the_segment_it_is_told(tmp_path: Path) -> None:
+def test_replay_starts_at_the_given_segment(tmp_path: Path) -> None:
     writer = WalWriter(tmp_path)
     for payload in (b"1", b"2", b"3"):
         writer.append([(1, payload)])
@@ -253,7 +253,7 @@ def test_a_second_writer_on_the_same_directory_does_not_touch_the_segment_of_the
     assert read_all(tmp_path) == ([b"first"], ())
 
 
-def test_replay_can_be_left_early_and_reports_what_it_met(tmp_path: Path) -> None:
+def test_replay_can_stop_early_and_reports_its_findings(tmp_path: Path) -> None:
     offsets = write_log(tmp_path)
     path = segment_path(tmp_path)
     damaged = bytearray(path.read_bytes())

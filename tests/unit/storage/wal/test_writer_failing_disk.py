@@ -1,4 +1,4 @@
-"""A full or failing disk: what the writer says, what it still can do, and what a replay finds."""
+"""M The WAL writer on a full or failing disk: its errors, its recovery and the replayed records."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ def test_opening_a_log_on_a_full_disk_works_and_appending_says_that_it_is_full(t
         pytest.param(errno.EFBIG, WalWriteError, id="file too large"),
     ],
 )
-def test_the_error_tells_a_full_disk_from_a_failing_one(tmp_path: Path, number: int, kind: type[WalError]) -> None:
+def test_error_distinguishes_a_full_disk_from_a_failing_disk(tmp_path: Path, number: int, kind: type[WalError]) -> None:
     writer, files = opened(tmp_path)
     files.failing["writev"] = number
     with pytest.raises(kind) as caught:

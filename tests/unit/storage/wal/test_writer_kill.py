@@ -1,4 +1,4 @@
-"""A writer that is killed loses nothing that it called synced."""
+"""M A killed writer loses no record that it reported as synced."""
 
 from __future__ import annotations
 
