@@ -85,6 +85,6 @@ def test_a_request_need_not_have_templates(templates: str) -> None:
     assert parse_config(f"{templates}alertmanager_config: |\n    route: {{}}\n") == AlertmanagerConfig("route: {}\n")
 
 
-def test_a_configuration_sent_without_its_wrapping_is_refused_with_a_hint() -> None:
+def test_a_configuration_sent_without_its_wrapping_is_rejected_with_a_hint() -> None:
     with pytest.raises(InvalidConfigError, match="needs alertmanager_config"):
         parse_config("route: {receiver: a}")

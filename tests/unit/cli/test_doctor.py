@@ -25,7 +25,7 @@ from ingest.profiles.reasons import Reason
         (-86_400.0, CheckStatus.FAILED),
     ],
 )
-def test_clocks_that_differ_are_named_and_fail_where_profiles_are_refused(
+def test_clocks_that_differ_are_named_and_fail_where_profiles_are_rejected(
     offset_seconds: float | None, verdict: CheckStatus
 ):
     finding = judge_clock("phlareweb", offset_seconds)

@@ -93,7 +93,7 @@ def test_errors_are_reported_in_one_sentence(bucket: Path, tmp_path: Path) -> No
         assert "Traceback" not in refused.output
 
 
-def test_text_in_another_encoding_is_refused_by_every_command(bucket: Path) -> None:
+def test_text_in_another_encoding_is_rejected_by_every_command(bucket: Path) -> None:
     """As a terminal in Latin-1 sends it: Python keeps such bytes as surrogates."""
     refused = run(bucket, "--service=Gr\udcf6\udcdfe", "FROM profiles")
     assert (refused.exit_code, refused.output) == (1, "Error: Gr\\xf6\\xdfe is not encoded as UTF-8.\n")

@@ -94,7 +94,7 @@ def test_a_server_that_stays_busy_is_left_alone_in_the_end() -> None:
     assert len(script.requests) == MAX_ATTEMPTS
 
 
-def test_a_refusal_is_not_repeated() -> None:
+def test_a_rejection_is_not_repeated() -> None:
     with serving(ScriptedResponse(400, {"reason": "not_in_ingestion_window", "message": "too old"}), STORED) as script:
         verdict = pushed(script.url, Waits())
 

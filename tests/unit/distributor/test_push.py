@@ -115,7 +115,7 @@ def test_failed_series_are_named_by_index_and_the_others_are_stored(willing: Scr
     assert [item.series for item in result.items if item.outcome is Outcome.STORED] == [0, 1, 3, 4, 6, 7, 9]
 
 
-def test_a_profile_that_cannot_be_read_is_refused_alone(willing: ScriptedIngesters) -> None:
+def test_a_profile_that_cannot_be_read_is_rejected_alone(willing: ScriptedIngesters) -> None:
     junk = RawSeries((("__name__", "cpu"),), (b"\xff" * 50,))
     result = willing.push(one_series(0), junk, one_series(1))
     assert [item.outcome for item in result.items] == [Outcome.STORED, Outcome.REJECTED, Outcome.STORED]

@@ -62,7 +62,7 @@ def push(ingester: OneIngester, profiles: tuple[bytes, ...], limit_bytes: int) -
     return distributor.push("team-a", series, "push-1")
 
 
-def test_profiles_that_fill_the_bound_exactly_are_stored_and_one_byte_more_is_refused_whole(
+def test_profiles_that_fill_the_bound_exactly_are_stored_and_one_byte_more_is_rejected_whole(
     ingester: OneIngester,
 ) -> None:
     profiles = (profile(1), profile(2), profile(3))

@@ -29,7 +29,7 @@ def at(time_ns: int) -> RawSeries:
 
 
 @pytest.mark.parametrize("series", [(), (RawSeries(LABELS, ()),)], ids=["no series", "a series without profiles"])
-def test_a_push_without_profiles_is_refused_as_a_whole(
+def test_a_push_without_profiles_is_rejected_as_a_whole(
     ingesters: ScriptedIngesters, series: tuple[RawSeries, ...]
 ) -> None:
     refused = ingesters.push(*series).request_rejection
@@ -50,7 +50,7 @@ def test_a_push_without_profiles_is_refused_as_a_whole(
         pytest.param(at(NOW_NS + 10 * NS_PER_MINUTE), Reason.NOT_IN_INGESTION_WINDOW, id="ten minutes early"),
     ],
 )
-def test_a_profile_that_breaks_a_rule_is_refused_with_400(
+def test_a_profile_that_breaks_a_rule_is_rejected_with_400(
     ingesters: ScriptedIngesters, series: RawSeries, reason: Reason
 ) -> None:
     (item,) = ingesters.push(series).items
@@ -76,7 +76,7 @@ def test_a_profile_within_the_window_is_sent_with_its_time(
     assert [group.time_ns for group in record.groups] == [stored_ns]
 
 
-def test_a_refusal_names_the_series_it_is_about(ingesters: ScriptedIngesters) -> None:
+def test_a_rejection_names_the_series_it_is_about(ingesters: ScriptedIngesters) -> None:
     items = ingesters.push(at(NOW_NS), RawSeries((*LABELS, ("pod", "b")), (b"\xff no profile",))).items
     assert [item.outcome for item in items] == [Outcome.STORED, Outcome.REJECTED]
     assert '{__name__="cpu", pod="b", service_name="web"}' in items[1].message

@@ -35,7 +35,7 @@ def push(ingester: OneStore, request: bytes) -> PushResult:
 
 
 @pytest.mark.parametrize(("old", "new"), [(1, 0), (40, 0), (1, 1), (3, 2), (1, 300), (300, 1), (171, 130)])
-def test_samples_that_are_too_old_are_counted_as_refused_and_the_others_as_stored(
+def test_samples_that_are_too_old_are_counted_as_rejected_and_the_others_as_stored(
     ingester: OneStore, old: int, new: int
 ) -> None:
     push(ingester, series({"__name__": "newest"}, [(NOW_MS, 1.0)]))

@@ -70,7 +70,7 @@ def test_valid_samples_are_stored_and_each_rejection_reason_is_reported_once(ing
     assert sent(ingesters) == {"up;pod=a": [(NOW_MS, 1.0)]}
 
 
-def test_a_time_that_no_block_could_hold_is_refused_whatever_the_limits_are(ingesters: ScriptedIngesters) -> None:
+def test_a_time_that_no_block_could_hold_is_rejected_whatever_the_limits_are(ingesters: ScriptedIngesters) -> None:
     times_ms = [-1, 2**63 // 10**6 + 1, 2**62]
     result = push(
         ingesters, GOOD + series({"__name__": "lost"}, [(one, 1.0) for one in times_ms]), reject_newer_than_ns=0

@@ -58,7 +58,7 @@ def test_at_the_limit_new_series_are_rejected_and_existing_ones_accepted(tenant:
     assert tenant.registry.active("team-a") == 3
 
 
-def test_the_refusal_names_the_limit_the_number_and_the_series(tenant: Tenant) -> None:
+def test_the_rejection_names_the_limit_the_number_and_the_series(tenant: Tenant) -> None:
     for number in range(3):
         tenant.push(one_series(number))
     (item,) = tenant.push(one_series(7))
@@ -96,7 +96,7 @@ def test_idle_series_frees_its_slot_after_two_windows(tenant: Tenant) -> None:
     assert [tenant.outcome(number) for number in (0, 1, 3)] == [Outcome.STORED] * 3
 
 
-def test_a_lowered_limit_refuses_new_series_and_a_raised_one_takes_them(tenant: Tenant) -> None:
+def test_a_lowered_limit_rejects_new_series_and_a_raised_one_takes_them(tenant: Tenant) -> None:
     for number in range(3):
         tenant.push(one_series(number))
     tenant.limits = replace(tenant.limits, max_global_series_per_tenant=1)

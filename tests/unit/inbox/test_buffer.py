@@ -76,7 +76,7 @@ def test_verdict_of_a_rejected_push(outcome: Outcome, verdict: PushStatus) -> No
 
 
 @pytest.mark.parametrize("reason", [Reason.REDIS_FULL, Reason.INTERNAL, Reason.UNKNOWN, None])
-def test_a_refusal_through_no_fault_of_the_sender_is_a_failure(reason: Reason | None) -> None:
+def test_a_rejection_through_no_fault_of_the_sender_is_a_failure(reason: Reason | None) -> None:
     cause = only(outcome=Outcome.REJECTED, reason=reason)
     assert (cause.verdict, cause.reason) == (PushStatus.FAILED, reason or Reason.UNKNOWN)
 
@@ -108,7 +108,7 @@ def test_another_cause_is_another_row(other: ItemResult) -> None:
     assert len(noted(ItemResult(0, 0, Outcome.STORED), other, series=series)) == 2
 
 
-def test_a_request_that_was_refused_whole_is_one_row_of_its_first_series() -> None:
+def test_a_request_that_was_rejected_whole_is_one_row_of_its_first_series() -> None:
     buffer = InboxBuffer(lambda: 1)
     refused = PushResult("id", request_rejection=Rejection(Reason.REDIS_FULL, "nearly full"))
     buffer.note("team-a", "push", "", 5, SERIES, refused)

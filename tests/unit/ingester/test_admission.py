@@ -86,7 +86,7 @@ def test_times_are_learnt_from_heads_and_blocks(
 
 
 @given(st.lists(st.one_of(st.integers(0, 200), st.none()), max_size=60), st.integers(0, 40), st.integers(0, 80))
-def test_in_order_heads_follow_each_other_and_nothing_within_the_window_is_refused(
+def test_in_order_heads_follow_each_other_and_nothing_within_the_window_is_rejected(
     events: list[int | None], half_range_ns: int, window_ns: int
 ) -> None:
     """For any sequence of profiles and seals; ``None`` stands for a seal."""

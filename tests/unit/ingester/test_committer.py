@@ -91,7 +91,7 @@ def test_an_expired_payload_is_answered_as_gone_and_does_not_hold_up_the_others(
     assert ack.codes == {"gone": bytes([AckCode.PAYLOAD_GONE]), "here": STORED}
 
 
-def test_a_message_after_the_drain_is_refused_and_not_stored(committer: Committer, log: Log) -> None:
+def test_a_message_after_the_drain_is_rejected_and_not_stored(committer: Committer, log: Log) -> None:
     committer.drain()
     [(_, ack)] = committer.commit([message(0)])
     assert log.commits == []

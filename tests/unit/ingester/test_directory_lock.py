@@ -36,7 +36,7 @@ def end(holder: subprocess.Popen[str]) -> None:
     holder.communicate()
 
 
-def test_a_second_process_is_refused_by_path_and_holder_until_the_first_is_killed(tmp_path: Path) -> None:
+def test_a_second_process_is_rejected_by_path_and_holder_until_the_first_is_killed(tmp_path: Path) -> None:
     directory = tmp_path / "ingester-0"
     holder = start_holder(directory)
     lock = DirectoryLock(directory)

@@ -39,7 +39,7 @@ def test_the_oldest_of_heads_and_waiting_blocks_counts_until_it_is_uploaded(tmp_
 
 
 @pytest.mark.parametrize(("lookback_seconds", "problems"), [(3915.0, 0), (3914.0, 1)])
-def test_a_look_back_shorter_than_data_stays_on_ingesters_is_refused(
+def test_a_look_back_shorter_than_data_stays_on_ingesters_is_rejected(
     tmp_path: Path, lookback_seconds: float, problems: int
 ) -> None:
     config = IngestConfig(
@@ -55,7 +55,7 @@ def test_a_look_back_shorter_than_data_stays_on_ingesters_is_refused(
 
 
 @pytest.mark.parametrize(("delay_seconds", "problems"), [(90.0, 0), (89.0, 1), (0.0, 1)])
-def test_a_deletion_that_does_not_wait_for_queries_is_refused(
+def test_a_deletion_that_does_not_wait_for_queries_is_rejected(
     tmp_path: Path, delay_seconds: float, problems: int
 ) -> None:
     found = IngestConfig(

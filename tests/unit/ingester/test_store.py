@@ -127,7 +127,7 @@ def test_block_writer_is_notified_of_a_head_sealed_for_its_size(ingesters: Inges
     assert told == [2]
 
 
-def test_writes_are_refused_as_overload_while_sealed_heads_fill_the_memory(ingesters: Ingesters) -> None:
+def test_writes_are_rejected_as_overload_while_sealed_heads_fill_the_memory(ingesters: Ingesters) -> None:
     ingesters.config = {"head_max_bytes": 1, "heads_max_bytes": 1}
     store = ingesters.open()
     store.commit([payload(1)])

@@ -51,7 +51,7 @@ def test_acknowledged_samples_survive_a_kill_in_heads_and_blocks(ingesters: Inge
     assert not list((ingesters.directory / "wal").iterdir()), "who pushes no profiles has no log of them"
 
 
-def test_samples_beyond_the_window_are_refused_and_the_others_of_the_record_stored(ingesters: Ingesters) -> None:
+def test_samples_beyond_the_window_are_rejected_and_the_others_of_the_record_stored(ingesters: Ingesters) -> None:
     store = ingesters.open()
     store.commit([metrics({"up": [(NOW_MS, 1.0)]})])
     late, old = (NOW_MS - 9 * MINUTE_MS, 2.0), (NOW_MS - 11 * MINUTE_MS, 3.0)

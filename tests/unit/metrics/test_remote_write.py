@@ -91,7 +91,7 @@ def test_metadata_that_is_not_valid_text_is_dropped() -> None:
     assert (labels_of(found), found.metadata) == ([{"__name__": "a"}], [])
 
 
-def test_damage_is_refused_whatever_it_is() -> None:
+def test_damage_is_rejected_whatever_it_is() -> None:
     message = series({"__name__": "a", "pod": "b"}, [(1, 1.0), (2, 2.0)], exemplar("t", 1, 1.0))
     second = Request2()
     again = second.add({"__name__": "a"}, [(1, 1.0)], 1, "c", second.exemplar("t", 1, 1.0)).encoded()
@@ -120,7 +120,7 @@ def test_damage_is_refused_whatever_it_is() -> None:
     ],
     ids=["no texts", "a name alone", "no such text", "half a number", "no UTF-8", "more labels than memory"],
 )
-def test_labels_that_name_no_text_are_refused(message: bytes) -> None:
+def test_labels_that_name_no_text_are_rejected(message: bytes) -> None:
     found = read_version_2(message)
     assert isinstance(found, Rejection)
     assert found.reason is Reason.BAD_REQUEST
@@ -136,7 +136,7 @@ def test_labels_that_name_no_text_are_refused(message: bytes) -> None:
         (snappy(bytes(1001)), Reason.DECOMPRESSED_TOO_LARGE),
     ],
 )
-def test_a_body_that_is_no_snappy_or_too_large_is_refused(body: bytes, reason: Reason) -> None:
+def test_a_body_that_is_no_snappy_or_too_large_is_rejected(body: bytes, reason: Reason) -> None:
     found = unpack_snappy(body, 1000)
     assert isinstance(found, Rejection)
     assert found.reason is reason

@@ -46,7 +46,7 @@ def test_a_valid_id_is_returned(text: str, tenant: str) -> None:
         pytest.param("x" * (MAX_TENANT_BYTES + 1), Reason.BAD_TENANT, id="one too long"),
     ],
 )
-def test_an_invalid_id_is_refused_with_a_reason(text: str, reason: Reason) -> None:
+def test_an_invalid_id_is_rejected_with_a_reason(text: str, reason: Reason) -> None:
     found = validate_tenant(text)
     assert isinstance(found, Rejection)
     assert found.reason == reason

@@ -117,7 +117,7 @@ def test_inconsistent_flame_graph_is_rejected(graph: dict) -> None:
     assert refused.reason is Reason.MALFORMED_PROFILE
 
 
-def test_two_profiles_in_one_graph_are_refused() -> None:
+def test_two_profiles_in_one_graph_are_rejected() -> None:
     data = json.dumps({"flamebearer": GRAPH, "metadata": {"format": "double"}}).encode()
     refused = read_upload(data, DEFAULT_LIMITS, NOW_NS)
     assert isinstance(refused, Rejection)

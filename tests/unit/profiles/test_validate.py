@@ -57,7 +57,7 @@ def test_malformed_profile_is_rejected_with_a_reason(data: bytes, words: str) ->
     assert words in result.message
 
 
-def test_two_sample_types_that_are_the_same_are_refused() -> None:
+def test_two_sample_types_that_are_the_same_are_rejected() -> None:
     result = judge(Profile([Sample((MAIN,), (1, 2))], types=(("a-b", "x"), ("a_b", "x"))).encode())
     assert isinstance(result, Rejection)
     assert "occurs twice" in result.message
@@ -76,7 +76,7 @@ def test_two_sample_types_that_are_the_same_are_refused() -> None:
         ),
     ],
 )
-def test_a_limit_refuses_what_is_above_it_and_nothing_else(limits: dict[str, int], expected: Reason | None) -> None:
+def test_a_limit_rejects_what_is_above_it_and_nothing_else(limits: dict[str, int], expected: Reason | None) -> None:
     assert reason(GOOD.encode(), replace(ANY_TIME, **limits)) is expected
 
 

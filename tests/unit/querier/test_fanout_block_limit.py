@@ -68,7 +68,7 @@ def label_names(gatherer: QueryFanout) -> FanoutResult:
 
 
 @pytest.mark.parametrize("ask", [merge, label_names])
-def test_one_block_more_than_allowed_is_refused_and_the_bucket_is_not_asked(
+def test_one_block_more_than_allowed_is_rejected_and_the_bucket_is_not_asked(
     ask: Callable[[QueryFanout], FanoutResult],
 ) -> None:
     bucket = BlocksInABucket(4)

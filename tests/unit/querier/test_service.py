@@ -47,7 +47,7 @@ def sources() -> MemorySources:
         pytest.param(1, NOW_MS, Reason.QUERY_LIMIT, id="longer than a day after the start was moved up"),
     ],
 )
-def test_a_range_that_breaks_a_rule_is_refused(
+def test_a_range_that_breaks_a_rule_is_rejected(
     sources: MemorySources, start_ms: int, end_ms: int, reason: Reason
 ) -> None:
     with pytest.raises(QueryRejectedError) as refused:
@@ -104,7 +104,7 @@ def test_labels_without_a_range_are_those_of_the_last_hour(sources: MemorySource
         pytest.param(1_048_577, Reason.FLAMEGRAPH_LIMIT, id="more nodes than allowed"),
     ],
 )
-def test_a_number_of_nodes_that_breaks_a_rule_is_refused(
+def test_a_number_of_nodes_that_breaks_a_rule_is_rejected(
     sources: MemorySources, max_nodes: int, reason: Reason
 ) -> None:
     query = selection(NOW_MS - 2 * HOUR_MS, NOW_MS)
@@ -248,7 +248,7 @@ def test_groups_carry_only_the_labels_asked_for_and_the_largest_comes_first() ->
     assert [series.labels for series in ask(sources, ("region",), limit=1).value] == [(("region", "us"),)]
 
 
-def test_a_step_below_a_millisecond_is_refused() -> None:
+def test_a_step_below_a_millisecond_is_rejected() -> None:
     with pytest.raises(QueryRejectedError, match="millisecond"):
         MemorySources().querier().select_series(Selection((TENANT,), (), TYPE, 1, 2), 0, (), None, False)
 

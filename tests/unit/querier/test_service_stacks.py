@@ -46,7 +46,7 @@ def test_no_bound_at_all_differs_from_the_default() -> None:
     assert len(stacks(ALL, None, limits)) == 3
 
 
-def test_a_bound_above_the_limit_is_refused() -> None:
+def test_a_bound_above_the_limit_is_rejected() -> None:
     with pytest.raises(QueryRejectedError) as refused:
         stacks(ALL, 10_000_000, Limits(max_flamegraph_nodes_max=5))
     assert refused.value.rejection.reason is Reason.FLAMEGRAPH_LIMIT

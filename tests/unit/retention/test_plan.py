@@ -92,7 +92,7 @@ def test_only_the_newest_profile_counts() -> None:
 
 @pytest.mark.parametrize("state", BlockState)
 @pytest.mark.parametrize("action", RetentionAction)
-def test_every_move_that_is_not_in_the_table_is_refused(state: BlockState, action: RetentionAction) -> None:
+def test_every_move_that_is_not_in_the_table_is_rejected(state: BlockState, action: RetentionAction) -> None:
     if (state, action) in ALLOWED:
         assert step(state, action) == ALLOWED[(state, action)]
     else:

@@ -215,7 +215,7 @@ def test_samples_are_written_together_until_a_rule_reads_them() -> None:
     assert writes == [["a", "b", "ALERTS"], ["c"]]
 
 
-def test_refused_samples_are_the_error_of_their_rule_alone() -> None:
+def test_rejected_samples_are_the_error_of_their_rule_alone() -> None:
     def write(parts: Sequence[Series]) -> None:
         if "b" in names(parts):
             raise QueryError("too many series")

@@ -147,7 +147,7 @@ def test_a_limit_of_time_names_its_unit():
         (no_size("big"), "write 65536, 64KiB or 2GiB."),
     ],
 )
-def test_a_refusal_says_what_to_write(refusal: str, words: str):
+def test_a_rejection_says_what_to_write(refusal: str, words: str):
     assert refusal.endswith(words)
 
 

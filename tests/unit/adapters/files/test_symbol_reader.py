@@ -119,7 +119,7 @@ def test_split_and_cloned_functions_are_recognised_by_suffix(symbol: str, whole:
     assert whole_function(symbol) == whole
 
 
-def test_a_stripped_program_and_a_damaged_one_are_refused(tmp_path: Path) -> None:
+def test_a_stripped_program_and_a_damaged_one_are_rejected(tmp_path: Path) -> None:
     made = program("shop.cpp")
     refused = make_symbols(bytes(made.stripped))
     assert isinstance(refused, Rejection)

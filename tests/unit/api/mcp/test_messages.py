@@ -74,7 +74,7 @@ def test_stateless_request_gets_a_complete_response() -> None:
     assert (called["result"]["resultType"], called["result"]["content"]) == ("complete", [{"a": 1}])
 
 
-def test_headers_that_contradict_the_body_are_refused() -> None:
+def test_headers_that_contradict_the_body_are_rejected() -> None:
     assert error_of(ask_alone("tools/list", mcp_method="tools/call")) == -32020
     assert error_of(ask_alone("tools/call", {"name": "echo"}, mcp_name="other")) == -32020
     assert error_of(ask_alone("tools/list", mcp_protocol_version=HANDSHAKE[0])) == -32020
@@ -91,7 +91,7 @@ def test_unknown_version_error_lists_the_supported_versions() -> None:
         assert reply.document["error"]["data"]["supported"] == [*MODERN, *HANDSHAKE]
 
 
-def test_a_request_without_its_envelope_is_refused() -> None:
+def test_a_request_without_its_envelope_is_rejected() -> None:
     reply = ask("tools/list", mcp_protocol_version=MODERN[0], mcp_method="tools/list")
     assert (reply.status, error_of(reply)) == (400, -32602)
 

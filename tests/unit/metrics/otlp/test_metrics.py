@@ -155,7 +155,7 @@ def test_attributes_of_every_kind_are_labels_and_one_name_is_one_label() -> None
     }
 
 
-def test_damage_is_refused_or_read_as_something_else() -> None:
+def test_damage_is_rejected_or_read_as_something_else() -> None:
     assert isinstance(read_metrics(RECORDED.read_bytes()[:-1]), Rejection)
     chance = random.Random(5)
     for whole in [RECORDED.read_bytes(), illustrated()] * 200:

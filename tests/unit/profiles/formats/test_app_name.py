@@ -55,7 +55,7 @@ def test_names_that_are_read(text: str, app: str, labels: dict[str, str]):
         ("a" * (MAX_CHARS + 1), "characters"),
     ],
 )
-def test_names_that_are_refused(text: str, says: str | None):
+def test_names_that_are_rejected(text: str, says: str | None):
     answer = parse_app_name(text)
     if says is None:
         assert answer == AppName("app", {})
@@ -84,7 +84,7 @@ def test_the_labels_of_a_series(labels: dict[str, str], expected: tuple[tuple[st
 
 
 @given(st.text())
-def test_any_text_is_read_or_refused(text: str):
+def test_any_text_is_read_or_rejected(text: str):
     assert isinstance(parse_app_name(text), AppName | Rejection)
 
 

@@ -145,7 +145,7 @@ def test_a_count_becomes_a_time_by_the_sample_rate():
         (BodyFormat.TRIE, node(b"", 0, node(b"a", 1)) + b"x", "follow"),
     ],
 )
-def test_damaged_bodies_are_refused_with_the_place(body_format: BodyFormat, body: bytes, says: str):
+def test_damaged_bodies_are_rejected_with_the_place(body_format: BodyFormat, body: bytes, says: str):
     rejection = refusal(body_format, body)
     assert rejection.reason is Reason.MALFORMED_PROFILE
     assert says in rejection.message
@@ -200,7 +200,7 @@ def test_a_trie_of_many_parts_is_read_without_recursion():
     assert folded(converted(BodyFormat.TRIE, deep)) == Counter({";".join("a" * 1001): 1})
 
 
-def test_a_body_that_opens_nodes_without_end_is_refused():
+def test_a_body_that_opens_nodes_without_end_is_rejected():
     assert "levels deep" in refusal(BodyFormat.TREE, b"\x00\x00\x02" + b"\x01a\x00\x02" * 70_000).message
 
 

@@ -111,7 +111,7 @@ def test_versions_differ_in_where_things_stand(version: int) -> None:
     assert ("main", "app.py", 7) in frames_of(one)
 
 
-def test_a_later_version_with_other_tables_is_refused_by_name() -> None:
+def test_a_later_version_with_other_tables_is_rejected_by_name() -> None:
     message = rejection_of(of_version(900).replace(b"prefixOffset", b"callers")).message
     assert "version 900" in message
     assert "stacks differ in length" in message
@@ -170,7 +170,7 @@ MAIN: Stack = (("main", 1), ("work", 2))
         (b'{"meta": {}, "threads": [], "shared": {}}', "JSON"),
     ],
 )
-def test_damaged_tables_are_refused_with_the_place(data: bytes, says: str) -> None:
+def test_damaged_tables_are_rejected_with_the_place(data: bytes, says: str) -> None:
     rejection = rejection_of(data)
     assert rejection.reason is Reason.MALFORMED_PROFILE
     assert says in rejection.message

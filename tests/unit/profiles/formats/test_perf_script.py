@@ -89,13 +89,13 @@ def test_a_rate_makes_time_of_samples() -> None:
     assert (types_of(one), folded(one)) == ([("cpu", "nanoseconds")], {STACK: 10_000_000})
 
 
-def test_another_line_is_refused_with_its_number() -> None:
+def test_another_line_is_rejected_with_its_number() -> None:
     assert "line 3" in rejection_of(b"shop 1 5.25: cycles: \n\t1f f (/a)\nsomething else\n").message
 
 
 @pytest.mark.timeout(20)
 @pytest.mark.parametrize("unread", [b" (", b"\t "], ids=["brackets", "blanks"])
-def test_a_line_that_is_no_frame_is_refused_soon_however_long(unread: bytes) -> None:
+def test_a_line_that_is_no_frame_is_rejected_soon_however_long(unread: bytes) -> None:
     line = b"1f f" + unread * 100_000 + b"x\n"
     assert "line 3" in rejection_of(b"shop 1 5.25: cycles: \n\t1f f (/a)\n" + line).message
 

@@ -89,7 +89,7 @@ def test_a_table_of_memray_may_have_been_in_a_spreadsheet(data: bytes) -> None:
         (session(duration="x"), "JSON"),
     ],
 )
-def test_damaged_files_are_refused_with_the_place(data: bytes, says: str) -> None:
+def test_damaged_files_are_rejected_with_the_place(data: bytes, says: str) -> None:
     rejection = rejection_of(data)
     assert rejection.reason is Reason.MALFORMED_PROFILE
     assert says in rejection.message

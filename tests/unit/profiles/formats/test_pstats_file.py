@@ -54,7 +54,7 @@ def test_marshal_output_is_read(value: Any, version: int) -> None:
 
 
 @given(st.binary(max_size=60), st.sampled_from([b"{", b"\xfb)\x03", b"(", b"\xa9\x02r"]))
-def test_any_bytes_are_read_or_refused(data: bytes, begin: bytes) -> None:
+def test_any_bytes_are_read_or_rejected(data: bytes, begin: bytes) -> None:
     read = read_or_refusal(begin + data)
     assert not isinstance(read, Rejection) or read.reason is Reason.MALFORMED_PROFILE
 

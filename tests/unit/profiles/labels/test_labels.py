@@ -163,7 +163,7 @@ def test_names_with_dots_and_other_scripts_are_kept_as_they_are() -> None:
         pytest.param([("service_name", "")], DEFAULT_LIMITS, Reason.INVALID_LABELS, id="the name before the service"),
     ],
 )
-def test_labels_that_break_a_rule_are_refused(pairs: list[tuple[str, str]], limits: Limits, reason: Reason) -> None:
+def test_labels_that_break_a_rule_are_rejected(pairs: list[tuple[str, str]], limits: Limits, reason: Reason) -> None:
     assert refused(*pairs, limits=limits).reason == reason
 
 

@@ -50,7 +50,7 @@ def test_an_id_is_read(text: str, expected: ProfileType) -> None:
         pytest.param("a" * MAX_ID_BYTES + ":b:c:d:e", id="far too long"),
     ],
 )
-def test_anything_else_is_refused(text: str) -> None:
+def test_anything_else_is_rejected(text: str) -> None:
     found = parse_profile_type(text)
     assert isinstance(found, Rejection)
     assert found.reason == Reason.BAD_REQUEST

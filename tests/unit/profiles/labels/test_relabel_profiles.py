@@ -70,7 +70,7 @@ def test_labels_are_judged_as_rules_leave_them() -> None:
     assert [one.reason for one in unnamed.rejected_groups] == [Reason.INVALID_LABELS]
 
 
-def test_a_series_that_rules_mend_is_not_refused_before() -> None:
+def test_a_series_that_rules_mend_is_not_rejected_before() -> None:
     pairs: Labels = (("__name__", "cpu"), ("service_name", "x"), *((f"junk_{i}", "") for i in range(40)))
     prepared = prepare(Profile(PODS[2:]), with_rules("[{action: labeldrop, regex: 'junk_.*'}]"), pairs)
     assert prepared.groups[0].labels == (("__name__", "cpu"), ("service_name", "x"))
@@ -138,7 +138,7 @@ def test_a_profile_of_which_every_sample_type_is_dropped_is_accepted_and_empty()
     assert (prepared.groups, prepared.dropped) == ((), {"dropped_by_relabel_rules": 1})
 
 
-def test_rules_that_cannot_be_read_refuse_the_profile() -> None:
+def test_rules_that_cannot_be_read_reject_the_profile() -> None:
     result = prepare_profile(HEAP.encode(), "alice", SERIES, with_rules("["), NOW_NS)
     assert isinstance(result, Rejection)
     assert result.reason is Reason.INTERNAL

@@ -38,7 +38,7 @@ def test_a_plain_value_is_the_text_that_was_typed(typed: str) -> None:
     assert parse_rules(f"[{{target_label: a, replacement: {typed}, source_labels: [on]}}]") == (rule,)
 
 
-def test_a_value_that_was_left_out_is_refused() -> None:
+def test_a_value_that_was_left_out_is_rejected() -> None:
     assert isinstance(parse_rules("- target_label: a\n  replacement:\n"), Rejection)
 
 

@@ -115,7 +115,7 @@ def test_a_selector_is_read(text: str, expected: tuple[Matcher, ...]) -> None:
         pytest.param('{"x","y"}', 6, "metric name is given twice", id="two quoted names"),
     ],
 )
-def test_a_wrong_selector_is_refused_with_position_and_expectation(text: str, position: int, says: str) -> None:
+def test_a_wrong_selector_is_rejected_with_position_and_expectation(text: str, position: int, says: str) -> None:
     found = parse_selector(text)
     assert isinstance(found, Rejection)
     assert found.reason == Reason.BAD_SELECTOR
@@ -157,7 +157,7 @@ def test_selectors_round_trip(rows: list[tuple[str, str, str]]) -> None:
 
 
 @given(st.text(st.sampled_from("{}=\"'`\\,!~ aé0x_:\n.*()[]") | st.characters(), max_size=40))
-def test_any_text_is_either_read_or_refused(text: str) -> None:
+def test_any_text_is_either_read_or_rejected(text: str) -> None:
     found = parse_selector(text)
     if isinstance(found, Rejection):
         found.message.encode()
@@ -225,7 +225,7 @@ def test_an_expression_that_makes_backtracking_engines_hang_is_answered() -> Non
 @pytest.mark.parametrize(
     ("op", "value"), [("=~", "("), ("!~", "["), ("~", "x"), ("", "x"), ("=~", "x" * (MAX_REGEX_CHARS + 1))]
 )
-def test_a_matcher_that_cannot_be_made_is_a_refusal(op: str, value: str) -> None:
+def test_a_matcher_that_cannot_be_made_is_a_rejection(op: str, value: str) -> None:
     found = make_matcher("x", op, value)
     assert isinstance(found, Rejection)
     assert found.reason == Reason.BAD_SELECTOR

@@ -98,7 +98,7 @@ def test_mappings_come_back_with_their_flags(mappings: list[tuple[int, int, int,
         pytest.param(message(3, b"\x7d234"), id="four bytes cut off"),
     ],
 )
-def test_bytes_that_are_no_pprof_message_are_refused(data: bytes) -> None:
+def test_bytes_that_are_no_pprof_message_are_rejected(data: bytes) -> None:
     result = decode_pprof(data)
     assert isinstance(result, Rejection)
     assert result.reason is Reason.MALFORMED_PROFILE

@@ -48,11 +48,11 @@ def test_empty_gzip_is_empty() -> None:
         pytest.param(gzip.compress(b"") * 1100, id="members without end"),
     ],
 )
-def test_damaged_gzip_is_refused(data: bytes) -> None:
+def test_damaged_gzip_is_rejected(data: bytes) -> None:
     assert refused(data, 1 << 20) is Reason.BAD_GZIP
 
 
-def test_gzip_cut_at_any_byte_is_refused() -> None:
+def test_gzip_cut_at_any_byte_is_rejected() -> None:
     whole = gzip.compress(TEXT)
     for size in range(2, len(whole)):
         assert refused(whole[:size], 1 << 20) is Reason.BAD_GZIP, size

@@ -247,7 +247,7 @@ def test_an_invalid_label_set_is_reported_and_the_others_are_stored() -> None:
     assert [rejection.reason for rejection in prepared.rejected_groups] == [Reason.LABEL_VALUE_TOO_LONG]
 
 
-def test_too_many_label_sets_are_refused() -> None:
+def test_too_many_label_sets_are_rejected() -> None:
     samples = [Sample((MAIN,), (1,), (("pod", str(row)),)) for row in range(5)]
     limits = replace(ANY_TIME, max_label_groups_per_profile=4)
     result = prepare_profile(Profile(samples).encode(), "alice", SERIES, limits, NOW_NS)
@@ -266,7 +266,7 @@ def test_dashes_and_colons_in_types_become_underscores() -> None:
     "stacks",
     [pytest.param(((MAIN,), (MAIN,)), id="in one stack"), pytest.param(((MAIN,), (WORK,)), id="over two stacks")],
 )
-def test_values_that_add_up_to_more_than_64_bits_are_refused(
+def test_values_that_add_up_to_more_than_64_bits_are_rejected(
     stacks: tuple[tuple[tuple[str, str, int], ...], ...],
 ) -> None:
     samples = [Sample(stack, ((1 << 63) - 1,)) for stack in stacks]

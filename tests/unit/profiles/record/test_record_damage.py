@@ -42,7 +42,7 @@ RECORDS = [
 
 
 @pytest.mark.parametrize("record", RECORDS)
-def test_a_record_cut_anywhere_is_refused(record: bytes) -> None:
+def test_a_record_cut_anywhere_is_rejected(record: bytes) -> None:
     for size in range(len(record)):
         with pytest.raises(RecordError):
             decode_record(record[:size])
@@ -53,7 +53,7 @@ def test_a_record_cut_anywhere_is_refused(record: bytes) -> None:
 
 @pytest.mark.parametrize("record", RECORDS)
 @pytest.mark.parametrize("flip", [0x01, 0x80, 0xFF])
-def test_a_record_with_any_byte_changed_is_refused(record: bytes, flip: int) -> None:
+def test_a_record_with_any_byte_changed_is_rejected(record: bytes, flip: int) -> None:
     for at in range(len(record)):
         damaged = bytearray(record)
         damaged[at] ^= flip
@@ -62,7 +62,7 @@ def test_a_record_with_any_byte_changed_is_refused(record: bytes, flip: int) -> 
 
 
 @pytest.mark.parametrize("record", RECORDS)
-def test_a_changed_header_byte_under_a_right_checksum_is_refused_or_harmless(record: bytes) -> None:
+def test_a_changed_header_byte_under_a_right_checksum_is_rejected_or_harmless(record: bytes) -> None:
     whole = decode_record(record)
     received_at = range(16, 24)
     for at in range(HEADER_BYTES):
@@ -123,7 +123,7 @@ def test_random_damage_under_a_right_checksum_never_ends_in_another_error(data: 
 
 
 @given(st.binary(max_size=400), st.sampled_from([b"", PUSH_MAGIC, PUSH_MAGIC + b"\x01\0\0\0", STACK_PROFILE_MAGIC]))
-def test_random_bytes_are_refused(junk: bytes, start: bytes) -> None:
+def test_random_bytes_are_rejected(junk: bytes, start: bytes) -> None:
     for decode in (decode_record, decode_stack_profile):
         with pytest.raises(RecordError):
             decode(start + junk)
@@ -186,12 +186,12 @@ def test_a_record_that_is_taken_apart_and_put_together_is_the_same() -> None:
         pytest.param("text_bytes", 3, 0xFF, "UTF-8", id="a text that is not UTF-8"),
     ],
 )
-def test_a_column_that_contradicts_the_others_is_refused(column: str, at: int, value: int, says: str) -> None:
+def test_a_column_that_contradicts_the_others_is_rejected(column: str, at: int, value: int, says: str) -> None:
     with pytest.raises(RecordError, match=says):
         decode_record(change(column, at, value))
 
 
-def test_span_ids_for_some_samples_are_refused() -> None:
+def test_span_ids_for_some_samples_are_rejected() -> None:
     # Two span ids move from the group of two samples to the one of three; the sums stay what they were.
     record = small_record()
     counts = counts_of(record)
@@ -250,7 +250,7 @@ def test_unknown_record_features_are_rejected_by_name(at: int, value: int, says:
         decode_record(sealed(forged))
 
 
-def test_a_compressed_body_that_claims_to_be_plain_is_refused() -> None:
+def test_a_compressed_body_that_claims_to_be_plain_is_rejected() -> None:
     forged = bytearray(large_record())
     struct.pack_into("<H", forged, 6, 0)
     with pytest.raises(RecordError, match="the counts in the header require"):
@@ -258,7 +258,7 @@ def test_a_compressed_body_that_claims_to_be_plain_is_refused() -> None:
 
 
 @pytest.mark.parametrize("difference", [-8, -1, 1, 8, 2**31])
-def test_a_stored_size_that_is_not_the_size_is_refused(difference: int) -> None:
+def test_a_stored_size_that_is_not_the_size_is_rejected(difference: int) -> None:
     for record in (small_record(), large_record()):
         forged = bytearray(record)
         (stored,) = struct.unpack_from("<I", record, STORED_BYTES_AT)
@@ -276,7 +276,7 @@ def test_one_kind_of_record_is_not_read_as_the_other() -> None:
         decode_stack_profile(sealed(STACK_PROFILE_MAGIC + small_record()[4:]))
 
 
-def test_bytes_behind_a_record_are_refused() -> None:
+def test_bytes_behind_a_record_are_rejected() -> None:
     with pytest.raises(RecordError, match="follow"):
         decode_record(small_record() + bytes(8))
 

@@ -155,7 +155,7 @@ def test_columns_that_may_only_be_read_are_taken() -> None:
     assert node_path(store.columns(), 1) == (BASE,)
 
 
-def test_a_full_table_is_refused_and_what_was_there_stays_readable() -> None:
+def test_a_full_table_is_rejected_and_what_was_there_stays_readable() -> None:
     store = SymbolStore(max_rows=100)
     store.merge(build_profile([(plain(*(f"f{at}" for at in range(60))), 1)]).symbols)
     before, counts = store.columns(), store.counts

@@ -92,7 +92,7 @@ def test_the_period_of_a_rule_covers_it_too() -> None:
     assert 'the period of {env="staging"} (1h) is below 140m' in sentence
 
 
-def test_a_refused_retention_period_names_both_times() -> None:
+def test_a_rejected_retention_period_names_both_times() -> None:
     sentence = retention_contradiction(kept_for(NS_PER_HOUR), HELD_NS)
     assert sentence is not None
     assert "compactor_blocks_retention_period (1h) is below 140m" in sentence

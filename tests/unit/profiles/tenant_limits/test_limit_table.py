@@ -95,6 +95,6 @@ def test_formatted_limits_round_trip(info: LimitInfo, data: st.DataObject) -> No
 
 
 @given(st.sampled_from(NUMBERS), st.text(max_size=40))
-def test_any_text_is_a_limit_within_its_bounds_or_refused(info: LimitInfo, text: str) -> None:
+def test_any_text_is_a_limit_within_its_bounds_or_rejected(info: LimitInfo, text: str) -> None:
     found = parse_limit(info, text)
     assert isinstance(found, InvalidLimit) or limit_error(info, found) is None

@@ -60,7 +60,7 @@ def test_only_the_listed_state_transitions_are_allowed() -> None:
     assert set(ALLOWED) == set(InstanceState)
 
 
-def test_a_refused_change_names_both_states() -> None:
+def test_a_rejected_change_names_both_states() -> None:
     with pytest.raises(IllegalTransitionError, match="from ACTIVE to JOINING is not allowed"):
         step(InstanceState.ACTIVE, InstanceState.JOINING)
 

@@ -67,7 +67,7 @@ def refused_share(ring: Snapshot) -> float:
     zones=st.integers(1, 4),
     aware=st.booleans(),
 )
-def test_impossible_means_that_every_key_is_refused_and_nothing_else_does(
+def test_impossible_means_that_every_key_is_rejected_and_nothing_else_does(
     factor: int, count: int, zones: int, aware: bool
 ) -> None:
     members = random_ring(count, "abcd"[:zones], tokens=8)

@@ -92,6 +92,6 @@ def test_without_tolerance_the_first_error_decides() -> None:
 
 
 @pytest.mark.parametrize(("replicas", "max_errors"), [(3, 3), (0, 0), (1, -1)])
-def test_a_set_that_would_need_no_success_is_refused(replicas: int, max_errors: int) -> None:
+def test_a_set_that_would_need_no_success_is_rejected(replicas: int, max_errors: int) -> None:
     with pytest.raises(ValueError, match="cannot tolerate"):
         KeyTracker(replicas, max_errors)

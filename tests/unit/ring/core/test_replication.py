@@ -66,7 +66,9 @@ def test_a_majority_has_to_be_alive(factor: int, health: str, expected: tuple[in
         pytest.param(3, "+", 2, "only 1 found", id="a ring of one"),
     ],
 )
-def test_a_refusal_counts_what_was_needed_and_what_was_found(factor: int, health: str, needed: int, found: str) -> None:
+def test_a_rejection_counts_what_was_needed_and_what_was_found(
+    factor: int, health: str, needed: int, found: str
+) -> None:
     walked = [instance(f"i{n}") for n in range(len(health))]
     refusal = quorum_set(walked, [sign == "+" for sign in health], factor, False)
     assert isinstance(refusal, RingRejection)
@@ -127,7 +129,7 @@ def test_active_instance_without_heartbeat_is_in_the_set_but_not_contacted(
     assert (" ".join(found.ids), " ".join(one.id for one in found.absent)) == (asked, absent)
 
 
-def test_an_empty_ring_refuses_every_key_and_says_so() -> None:
+def test_an_empty_ring_rejects_every_key_and_says_so() -> None:
     for ring in (snapshot([]), snapshot([instance("a"), instance("b")])):
         assert ring.replica_sets(KEYS[:3], WRITE, NOW_MS) == [EMPTY_RING] * 3
         sets, which = ring.divide(KEYS[:3], WRITE, NOW_MS)

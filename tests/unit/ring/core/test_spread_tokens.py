@@ -34,7 +34,7 @@ def test_id_without_a_number_is_rejected(instance_id: str) -> None:
         pytest.param("z", ("a", "b"), id="the own zone is not among them"),
     ],
 )
-def test_zones_that_cannot_be_used_are_refused(zone: str, zones: tuple[str, ...]) -> None:
+def test_zones_that_cannot_be_used_are_rejected(zone: str, zones: tuple[str, ...]) -> None:
     with pytest.raises(ValueError, match="zone"):
         SpreadMinimizing(zone, zones)
 

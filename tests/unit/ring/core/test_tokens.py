@@ -107,7 +107,7 @@ def test_lists_of_the_same_tokens_are_equal_in_whatever_order(one: list[int], ot
 
 
 @pytest.mark.parametrize("token", [-1, RING_SIZE])
-def test_a_token_outside_the_circle_is_refused(token: int) -> None:
+def test_a_token_outside_the_circle_is_rejected(token: int) -> None:
     with pytest.raises(ValueError, match="outside"):
         normalised([5, token])
 

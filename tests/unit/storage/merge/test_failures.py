@@ -45,7 +45,7 @@ def blocks(tmp_path: Path) -> list[Block]:
         ("symbol_bytes", 2000, "bytes of symbols"),
     ],
 )
-def test_a_block_that_does_not_fit_is_refused_before_any_of_its_data_is_read(
+def test_a_block_that_does_not_fit_is_rejected_before_any_of_its_data_is_read(
     blocks: list[Block], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bound: str, most: int, why: str
 ) -> None:
     def read(*_: object) -> None:

@@ -83,7 +83,7 @@ def test_same_histogram_wins_a_timestamp_conflict_in_any_order() -> None:
     assert heads[0] in [{"wait": [(1, one)]} for one in twins]
 
 
-def test_only_records_and_blocks_with_histograms_have_versions_that_earlier_programs_refuse(tmp_path: Path) -> None:
+def test_only_records_and_blocks_with_histograms_have_versions_that_earlier_programs_reject(tmp_path: Path) -> None:
     parts: list[Samples[Any]] = [named(FLOATS), named_histograms(NATIVE)]
     assert [encode_samples("team-a", part)[4] for part in parts] == [1, 2]
     made = [block_of(number, tmp_path, part) for number, part in enumerate(parts)]

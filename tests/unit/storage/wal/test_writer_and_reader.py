@@ -98,7 +98,7 @@ def test_a_disk_that_takes_few_bytes_at_a_time_gets_all_of_them(tmp_path: Path, 
 
 
 @pytest.mark.parametrize("kind", [-1, 256])
-def test_a_kind_that_is_no_byte_is_refused_before_anything_is_written(tmp_path: Path, kind: int) -> None:
+def test_a_kind_that_is_no_byte_is_rejected_before_anything_is_written(tmp_path: Path, kind: int) -> None:
     writer = WalWriter(tmp_path)
     with pytest.raises(ValueError, match="cannot be written to the WAL"):
         writer.append([(1, b"fine"), (kind, b"")])

@@ -175,7 +175,7 @@ def test_times_in_ticks_follow_the_clock_of_the_recording() -> None:
     ],
     ids=["interval", "period"],
 )
-def test_times_beyond_64_bits_are_refused(events: list[Event]) -> None:
+def test_times_beyond_64_bits_are_rejected(events: list[Event]) -> None:
     data = bytearray(write_chunk(events, [STACK]))
     struct.pack_into(">q", data, 56, 1)
 
@@ -254,7 +254,7 @@ def test_explicit_time_is_used_for_the_profiles() -> None:
     assert {message_of(one.pprof).time_nanos for one in profiles} == {5 * 10**9}
 
 
-def test_a_damaged_file_is_refused() -> None:
+def test_a_damaged_file_is_rejected() -> None:
     result = import_file(write_chunk([])[:-1], ImportHints(), LIMITS)
 
     assert isinstance(result, Rejection)

@@ -95,7 +95,7 @@ DAMAGES = {
 
 
 @pytest.mark.parametrize("snapshot", DAMAGES.values(), ids=DAMAGES)
-def test_another_message_is_refused(snapshot: bytes) -> None:
+def test_another_message_is_rejected(snapshot: bytes) -> None:
     result = convert(write_chunk([Event("jdk.ExecutionSample")], [STACK]), snapshot)
 
     assert isinstance(result, Rejection)

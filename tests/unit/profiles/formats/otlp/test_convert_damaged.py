@@ -76,7 +76,7 @@ DANGLING: dict[str, Callable[[Request], object]] = {
 
 
 @pytest.mark.parametrize("name", DANGLING)
-def test_a_profile_with_a_wrong_number_is_refused_alone(name: str) -> None:
+def test_a_profile_with_a_wrong_number_is_rejected_alone(name: str) -> None:
     request = good()
     DANGLING[name](request)
 
@@ -163,7 +163,7 @@ def test_a_profile_without_samples_is_counted_as_empty() -> None:
     assert (made.empty, len(made.profiles), made.profile_count) == (1, 1, 2)
 
 
-def test_a_request_cut_anywhere_is_refused_or_says_what_it_lacks() -> None:
+def test_a_request_cut_anywhere_is_rejected_or_says_what_it_lacks() -> None:
     whole = good().encoded()
     for length in range(len(whole)):
         made = convert_otlp(whole[:length], MAX_BYTES)

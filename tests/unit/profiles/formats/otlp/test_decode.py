@@ -96,7 +96,7 @@ OLD = {
 
 
 @pytest.mark.parametrize("name", OLD)
-def test_releases_before_1_8_are_refused_by_name(name: str) -> None:
+def test_releases_before_1_8_are_rejected_by_name(name: str) -> None:
     profile = OLD[name]
     scope = b"\x12" + bytes([len(profile)]) + profile
     resource = b"\x12" + bytes([len(scope)]) + scope
@@ -114,7 +114,7 @@ def test_a_request_without_a_dictionary_is_older_still() -> None:
     assert "before 1.8" in told.message
 
 
-def test_samples_of_both_revisions_are_refused() -> None:
+def test_samples_of_both_revisions_are_rejected() -> None:
     made = Request("previous")
     made.profile().samples.add(values=[1], attribute_indices=[1])
     request_of_both = made.encoded() + request("current", [([5], 1, [], 0)])

@@ -161,7 +161,7 @@ def test_threads_of_a_recording_are_frames_when_there_are_several() -> None:
         (json.dumps([chunk([9], [1], TREE)]).encode(), "node 9"),
     ],
 )
-def test_damaged_profiles_are_refused_with_the_place(data: bytes, says: str) -> None:
+def test_damaged_profiles_are_rejected_with_the_place(data: bytes, says: str) -> None:
     rejection = rejection_of(data)
     assert rejection.reason is Reason.MALFORMED_PROFILE
     assert says in rejection.message
