@@ -1,4 +1,4 @@
-"""Fuzz targets for files in other formats: what is accepted must be profiles that pushing accepts as well."""
+"""M Fuzz targets for other file formats: every converted profile must also pass push validation."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def _body(body_format: BodyFormat) -> Run:
 
 
 def _pprof(data: bytes) -> bool:
-    """Whatever is mended, the profile is as good or as bad as it came."""
+    """Repairs must not change whether the profile is valid."""
     answer = convert_body(BodyFormat.PPROF, {"": data}, _PARAMETERS, ANY_TIME)
     if isinstance(answer, Rejection):
         return False

@@ -24,7 +24,9 @@ _POOL = 500
 
 
 def fuzz(name: str, target: Target, turns: Iterable[object], seed: int, keep: Path | None) -> int:
-    """Run one target with an input a turn; returns the number of inputs that failed, each written to ``keep``."""
+    """Run one target with one input per iteration; return the number of failed inputs, which are written to
+    ``keep``.
+    """
     rng = Random(seed)
     pool = list(target.seeds)
     for data in pool:

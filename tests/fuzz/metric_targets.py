@@ -1,4 +1,4 @@
-"""Fuzz targets: the requests in which metrics come."""
+"""M Fuzz targets for metric ingestion requests."""
 
 from __future__ import annotations
 

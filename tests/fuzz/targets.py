@@ -1,4 +1,4 @@
-"""What is fuzzed: for each parser its seeds, and a run that fails on anything but an orderly answer."""
+"""M Fuzz targets: each parser's seeds, and a run that fails on anything but a result or a clean rejection."""
 
 from __future__ import annotations
 

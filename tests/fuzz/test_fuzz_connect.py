@@ -1,4 +1,4 @@
-"""Whatever arrives at the Connect endpoints, the answer is one of the protocol and never a failure of the server."""
+"""M Any input to the Connect endpoints gets a valid protocol response, never a server error."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whatever bytes are pushed, the answer is a prepared profile or a refusal, soon and in bounded memory."""
+"""M Any pushed bytes give a prepared profile or a rejection, quickly and in bounded memory."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A short turn of the long run: every parser gives an orderly answer to whatever it is fed."""
+"""M A short fuzz run: every parser returns a result or a clean rejection for any input."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whatever happens to profiles after their push, queries answer what a dictionary of them would.
+"""Query results match a dictionary model after any sequence of storage operations.
 
 A failure prints its steps; ``replay`` takes them again. ``make fuzz`` looks for new ones.
 """
@@ -125,7 +125,7 @@ class Life:
         self.swept_ns = self.installation.now_ns
 
     def check(self) -> None:
-        """Ask everything, and compare with a model that has only what may be there and all that has to be."""
+        """Query everything and compare with the model: all required profiles are present, and only allowed profiles."""
         end_ms = self.installation.now_ns // 10**6
         querier = self.installation.querier()
         for tenant, pushed in self.pushed.items():

@@ -128,7 +128,7 @@ def _packed(message: bytes) -> tuple[bytes, Any]:
 def push_until(
     port: int, connections: int, following: Iterator[bytes], rate: float, counts: Counts, stop: Callable[[], bool]
 ) -> None:
-    """Push over persistent connections until ``stop``: ``rate`` a second, or as fast as answers come when it is 0."""
+    """Push over persistent connections until ``stop``: ``rate`` per second, or at full speed when it is 0."""
     selector = selectors.DefaultSelector()
     idle = [_Connection(port) for _ in range(connections)]
     for connection in idle:

@@ -90,7 +90,7 @@ def pushes(base: list[PushRecord]) -> Iterator[bytes]:
 
 
 def fill(directory: Path, run: Run) -> None:
-    """Fill the log, say what that took, and be killed."""
+    """Fill the WAL, report the cost, and get killed."""
     warm_up_all()
     store, _, _ = opened_store(directory, run)
     base = [decode_record(view) for view in iter_records((directory / "base.bin").read_bytes())]
@@ -118,7 +118,7 @@ def fill(directory: Path, run: Run) -> None:
 
 
 def take_up(directory: Path, run: Run) -> None:
-    """Open the store that was left behind, and say what that took and what is there."""
+    """Open the killed process's store, and report the cost and the store's content."""
     warm_up_all()
     store, seconds, opened = opened_store(directory, run)
     peak_bytes = memory_of(os.getpid()).peak_rss

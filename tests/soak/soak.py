@@ -37,7 +37,7 @@ GROWTH_ALLOWED = 1.10
 
 @dataclass(slots=True)
 class Watch:
-    """Looks at the cluster again and again."""
+    """Polls the cluster."""
 
     cluster: Cluster
     accepted: Callable[[], list[float]]
@@ -164,7 +164,7 @@ class Load:
 
     @contextmanager
     def pushing(self, rate: float) -> Any:
-        """Push at ``rate`` a second in all (0 = as fast as possible) inside the ``with`` block."""
+        """Push at ``rate`` per second in total (0 = as fast as possible) inside the ``with`` block."""
         stop = self._context.Event()
         processes = []
         count = self._arguments.processes
@@ -184,7 +184,7 @@ class Load:
 
 
 def _calibrated(pushing: Load, watch: Watch) -> float:
-    """Return how many pushes a second are taken at most."""
+    """Return the maximum accepted pushes per second."""
     with pushing.pushing(0):
         while not pushing.totals()[0]:
             time.sleep(0.1)
