@@ -21,6 +21,7 @@ from ingest.adapters.alerting.webhook import DeliveryResult, post
 from ingest.adapters.write_path.metrics import count_message
 from ingest.profiles.comparison.comparison import Comparison, ComparisonVerdict, SideSize
 from ingest.profiles.labels.profile_type import ProfileType
+from ingest.querier.release_status import ReleaseStatus
 from ingest.querier.release_watch import message_of
 from ingest.querier.releases import Release
 from ingest.querier.types import UnavailableError
@@ -115,7 +116,8 @@ class NotificationSender:
         summary = (Piece("Test by ", True), Piece(order.by, False), Piece(" from phlareweb; nothing is wrong.", True))
         if endpoint.named.kind is ReceiverKind.RELEASE_WEBHOOK:
             nothing = Comparison(SideSize(0, 0), SideSize(0, 0), ComparisonVerdict.EQUAL)
-            message = message_of(order.tenant, Release("test", "2", now_ms, "1"), nothing, _CPU, endpoint.escape)
+            release, status = Release("test", "2", now_ms, "1"), ReleaseStatus(is_withdrawn=False, is_rollback=False)
+            message = message_of(order.tenant, release, status, nothing, _CPU, endpoint.escape)
             return self.deliver(
                 endpoint,
                 NotificationSubject(order.tenant, "test"),

@@ -11,6 +11,7 @@ import numpy as np
 from ingest.profiles.comparison.comparison import ChangeKind, Comparison, ComparisonVerdict, FunctionChange, verdict_of
 from ingest.profiles.comparison.per_call import HandlerChange
 from ingest.profiles.comparison.permutation_test import F64
+from ingest.profiles.stacks.columns import I64
 
 
 class HandlerShares(NamedTuple):
@@ -22,11 +23,12 @@ class HandlerShares(NamedTuple):
     def possible(self, left_share: float) -> tuple[float, float]:
         """Return the lowest and highest share on the right side of an unchanged function of these handlers."""
         order = np.argsort(np.arctan2(self.right, self.left))
-        lowest, highest = (
-            float(np.interp(left_share, *([0.0, *np.cumsum(side[by_ratio]), 1.0] for side in self)))
-            for by_ratio in (order, order[::-1])
-        )
-        return lowest, highest
+
+        def filled(handlers: I64) -> float:
+            left, right = ([0.0, *np.cumsum(side[handlers]), 1.0] for side in self)
+            return float(np.interp(left_share, left, right))
+
+        return filled(order), filled(order[::-1])
 
 
 def with_handlers(

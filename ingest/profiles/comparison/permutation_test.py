@@ -40,7 +40,8 @@ class Ratios:
     @property
     def overall(self) -> F64:
         """Each ratio over all observations, as float64[m]; 0 without a denominator."""
-        return np.nan_to_num(self.merged(1).each[0])
+        ratios: F64 = np.nan_to_num(self.merged(1).each[0])
+        return ratios
 
     @property
     def each(self) -> F64:
