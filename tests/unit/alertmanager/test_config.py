@@ -42,7 +42,7 @@ time_intervals: [{name: work, time_intervals: [{times: [{start_time: 09:00, end_
         ("route: {match: &a {password_file: secret}}\nglobal: {basic_auth: {<<: *a}}", "password_file"),
         ('global: {"slack_api_url_fil\\x65": secret}', "slack_api_url_file"),
         ("global: {!!binary YQ==: secret}", "YAML tags"),
-        ("tracing: {}", "has 'tracing'; there are global"),
+        ("tracing: {}", "unknown section 'tracing'. Valid sections: global"),
         ("route: {}\nroute: {}", "duplicate key"),
         ("route: [", "is not valid YAML"),
         ("route: " + "[" * 100, "nested too deeply"),
