@@ -1,0 +1,140 @@
+"""Compares releases of a real Django and a real FastAPI application per call, under a changing traffic mix.
+
+All releases run side by side under ``phlare run`` and push to a real server. Each comparison takes a random interval of
+the base release and another random interval of the other release. The intervals overlap, so the comparisons are not
+independent.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import random
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+from collections import Counter
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlencode
+
+from tests.bench.bench_end_to_end import show
+from tests.integration.agent.receiver import PROGRAMS, environment
+from tests.support.cluster.cluster import Cluster, free_port, wait_for
+
+SECONDS = int(os.environ.get("PHLARE_BENCH_SECONDS", "300"))
+COMPARISONS = int(os.environ.get("PHLARE_BENCH_ROUNDS", "100"))
+COMPARED_SECONDS, MIX_SECONDS, REQUESTS_PER_SECOND = SECONDS // 3, 20, 12
+RELEASES = ("base", "equal", "slower", "queries")
+ROUTES = ("cart", "search", "listing")
+SERVERS = {
+    "django": ("gunicorn", "releases:django_app()", "--bind", "127.0.0.1:{port}"),
+    "fastapi": ("uvicorn", "--factory", "releases:fastapi_app", "--port", "{port}"),
+}
+CPU, CALLS = "process_cpu:cpu:nanoseconds:cpu:nanoseconds", "calls:calls:count::"
+
+
+def call(port: int, route: str) -> bool:
+    """Send one request. Return whether it was answered."""
+    with suppress(OSError), urllib.request.urlopen(f"http://127.0.0.1:{port}/{route}", timeout=60):
+        return True
+    return False
+
+
+@contextmanager
+def running(cluster: Cluster, service: str, release: str) -> Iterator[int]:
+    """Run one release, and yield its port."""
+    port, (program, *arguments) = free_port(), SERVERS[service]
+    phlare = [sys.executable, "-m", "ingest.cli", "run", "--url", f"http://127.0.0.1:{cluster.port}"]
+    command = [str(Path(sys.executable).with_name(program)), *(one.format(port=port) for one in arguments)]
+    with subprocess.Popen(
+        [*phlare, "--service", service, "--", *command],
+        cwd=PROGRAMS,
+        env=environment(PHLARE_AGENT_RELEASE=release, PHLARE_AGENT_UPLOAD_SECONDS="2"),
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+    ) as process:
+        try:
+            yield port
+        finally:
+            process.terminate()
+
+
+def send_traffic(port: int, seed: int) -> int:
+    """Send requests whose mix changes by up to a factor of three per route. Return how many were answered."""
+    rng, answered = random.Random(seed), 0
+    for _ in range(SECONDS // MIX_SECONDS):
+        weights, end = [rng.uniform(1, 3) for _ in ROUTES], time.monotonic() + MIX_SECONDS
+        while time.monotonic() < end:
+            answered += call(port, rng.choices(ROUTES, weights)[0])
+            time.sleep(rng.expovariate(REQUESTS_PER_SECOND))
+    return answered
+
+
+def get(cluster: Cluster, path: str, **parameters: object) -> Any:
+    """Return the JSON response of a query."""
+    status, body, _ = cluster.request("GET", f"/api/v1/{path}?{urlencode(parameters)}")
+    assert status == 200, body
+    return json.loads(body)
+
+
+def selector(service: str, release: str) -> str:
+    """Return the selector of one release."""
+    return f'{{service_name="{service}", version="{release}"}}'
+
+
+def compared(cluster: Cluster, service: str, release: str, start: int, rng: random.Random) -> Any:
+    """Compare a random interval of a release with a random interval of the base release."""
+    parameters: dict[str, object] = {"profile_type": CPU}
+    for side, version in (("left", "base"), ("right", release)):
+        begin = start + rng.randrange(SECONDS - COMPARED_SECONDS)
+        parameters |= {f"{side}_query": selector(service, version), f"{side}_from": begin}
+        parameters[f"{side}_until"] = begin + COMPARED_SECONDS
+    return get(cluster, "compare", **parameters)
+
+
+def is_right(release: str, result: Any) -> bool:
+    """Return whether a comparison reports exactly the change that the release contains."""
+    if release == "equal":
+        return result["per_call"] and result["verdict"] == "equal"
+    cart = next((one for one in result["handlers"] if one["name"] == "/cart"), None)
+    if cart is None or result["verdict"] != "slower":
+        return False
+    if release == "slower":
+        return cart["cpu_change"] == "grew"
+    return cart["query_change"] == "grew" and cart["query_source"].startswith("releases.py:")
+
+
+def main() -> None:
+    """Record the traffic, and print how often each kind of release is judged correctly."""
+    with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
+        cluster = Cluster(Path(folder), arguments=("--ingesters", "1", "--replication-factor", "1"))
+        stack.callback(cluster.kill_everything)
+        cluster.start()
+        with ExitStack() as programs, ThreadPoolExecutor(len(SERVERS) * len(RELEASES)) as pool:
+            names = [(service, release) for service in SERVERS for release in RELEASES]
+            ports = [programs.enter_context(running(cluster, *name)) for name in names]
+            for port in ports:
+                wait_for(lambda port=port: call(port, "search"), 120, "the application responds")
+            start = int(time.time())
+            sent = dict(zip(names, pool.map(send_traffic, ports, range(len(ports))), strict=True))
+        counted = {
+            name: get(cluster, "top", profile_type=CALLS, query=selector(*name), **{"from": start - 600})["total"]
+            for name in names
+        }
+        show("calls counted wrongly", sum(abs(counted[name] - 1 - sent[name]) for name in names), "calls", "<= 0")
+        for (service, release), rng in zip(names, map(random.Random, range(len(names))), strict=True):
+            if release != "base":
+                results = [compared(cluster, service, release, start, rng) for _ in range(COMPARISONS)]
+                right = 100 * sum(is_right(release, one) for one in results) / COMPARISONS
+                note = f"{dict(Counter(one['verdict'] for one in results))} {results[0]['sentence']}"
+                show(f"{service}, {release}: right", right, "%", ">= 99" if release == "equal" else ">= 90", note)
+
+
+if __name__ == "__main__":
+    main()
