@@ -118,7 +118,7 @@ export class TimeChart {
     const bottom = TOP + this.tall;
     for (const [value, y] of this.levels()) {
       this.box('--line', LEFT, Math.round(y), this.wide, 1);
-      this.write(quantity(value, this.unit, this.axis.step), LEFT - 6, y, 'right');
+      this.write(quantity(value, this.unit, this.axis?.step), LEFT - 6, y, 'right'); // a logarithmic scale has no step
     }
     const { step, ticks } = timeTicks(this.from, this.until, Math.max(2, Math.floor(this.wide / 80)));
     for (const tick of ticks) {
