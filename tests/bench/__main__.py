@@ -41,6 +41,7 @@ MODULES = (
     "access",
     "large_files",
     "compare",
+    "releases",
     "attention",
     "first_page",
     "accuracy",
