@@ -3,6 +3,7 @@
 import asyncio
 import multiprocessing
 import os
+import signal
 import sys
 import threading
 import time
@@ -43,10 +44,26 @@ def fork(seconds: float) -> None:
     os.waitpid(child, 0)
 
 
+def report_and_pause(pipe: int) -> None:
+    os.write(pipe, b".")
+    signal.pause()
+
+
+def is_asleep(pid: int) -> bool:
+    with open(f"/proc/{pid}/stat", encoding="utf-8") as file:
+        return file.read().rpartition(") ")[2].startswith("S")
+
+
 def terminated(seconds: float) -> None:
-    """A pool whose children are terminated."""
+    """A pool whose children are terminated while they wait. One that runs Python code dies without a last flush."""
+    reading, writing = os.pipe()
     with multiprocessing.get_context("fork").Pool(2) as pool:
         pool.map(burn, [seconds / PARTS] * PARTS)
+        for _ in range(2):
+            pool.apply_async(report_and_pause, [writing])
+            os.read(reading, 1)
+        while not all(is_asleep(child.pid) for child in multiprocessing.active_children()):
+            time.sleep(0.01)
 
 
 def tasks(seconds: float) -> None:
