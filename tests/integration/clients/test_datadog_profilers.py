@@ -78,7 +78,12 @@ CLIENTS = {
     ),
     "java": Client(
         java,
-        {"DD_PROFILING_START_DELAY": "0", "DD_PROFILING_START_FORCE_FIRST": "true"},
+        # One upload, however slowly the JVM starts. An upload at exit that followed another one had no CPU samples.
+        {
+            "DD_PROFILING_START_DELAY": "0",
+            "DD_PROFILING_START_FORCE_FIRST": "true",
+            "DD_PROFILING_UPLOAD_PERIOD": "600",
+        },
         {CPU: "Program.countTo", IN_USE: "Program.keep", MONITORS: "Program.waitInTurn", EXCEPTIONS: "Program.fail"},
     ),
     "go": Client(
