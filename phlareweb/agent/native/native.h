@@ -132,6 +132,7 @@ void threads_start(void);
 void threads_stop(void);
 void threads_reset_after_fork(void);
 clockid_t cpu_clock_of(pid_t tid);
+bool start_hidden_thread(void *(*function)(void *), int argument); /* detached, with all signals blocked */
 void register_this_thread(bool is_profiler);
 void register_python_threads(void); /* needs the GIL */
 void register_unknown_threads(void);

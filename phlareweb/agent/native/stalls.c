@@ -7,7 +7,6 @@
 #include "native.h"
 
 #include <pthread.h>
-#include <signal.h>
 
 #define MAX_LOOPS 256
 
@@ -123,16 +122,6 @@ static void *poll_until_stopped(void *argument) {
     return NULL;
 }
 
-static bool start_watchdog(void) {
-    pthread_t thread;
-    sigset_t all, previous;
-    sigfillset(&all); /* the program's signals must go to the program's threads */
-    pthread_sigmask(SIG_SETMASK, &all, &previous);
-    int error = pthread_create(&thread, NULL, poll_until_stopped, (void *)(intptr_t)++run);
-    pthread_sigmask(SIG_SETMASK, &previous, NULL);
-    return error == 0 && pthread_detach(thread) == 0;
-}
-
 static struct loop *find_loop(pid_t tid) {
     for (struct loop *loop = loops; loop < loops + loop_slots; loop++)
         if (loop->tid == tid) return loop;
@@ -155,7 +144,7 @@ bool watch_loop(int64_t poll_period_ns, bool is_caller_in_callback) {
     loop->idle_context = context;
     loop->tid = current_tid();
     period_ns = poll_period_ns;
-    return has_watchdog = has_watchdog || start_watchdog();
+    return has_watchdog = has_watchdog || start_hidden_thread(poll_until_stopped, ++run);
 }
 
 void unwatch_loop(pid_t tid) {

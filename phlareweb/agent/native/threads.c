@@ -4,6 +4,7 @@
 #include <dirent.h>
 #include <dlfcn.h>
 #include <pthread.h>
+#include <signal.h>
 
 struct thread *threads;
 int thread_slots;
@@ -95,6 +96,17 @@ void register_this_thread(bool is_profiler) {
     log_unlock();
     is_in_profiler = is_profiler;
     pthread_setspecific(exit_key, &exit_key);
+}
+
+bool start_hidden_thread(void *(*function)(void *), int argument) {
+    pthread_t thread;
+    sigset_t all, previous;
+    sigfillset(&all); /* the program's signals must go to the program's threads */
+    pthread_sigmask(SIG_SETMASK, &all, &previous);
+    int error = pthread_create(&thread, NULL, function, (void *)(intptr_t)argument);
+    pthread_sigmask(SIG_SETMASK, &previous, NULL);
+    if (error == 0) pthread_detach(thread);
+    return (errno = error) == 0;
 }
 
 /* Finds the threads that ran Python code before the start, and those that `threading` did not start. */

@@ -3,7 +3,6 @@
 #include "native.h"
 
 #include <pthread.h>
-#include <signal.h>
 
 /* The thread samples less often where it would use more than this share of a core. */
 #define MAX_CPU_SHARE 0.0015
@@ -105,15 +104,8 @@ static void *sample_until_stopped(void *argument) {
 }
 
 bool wall_start(int64_t period) {
-    pthread_t thread;
-    sigset_t all, previous;
     period_ns = period;
-    sigfillset(&all); /* the program's signals must go to the program's threads */
-    pthread_sigmask(SIG_SETMASK, &all, &previous);
-    int error = pthread_create(&thread, NULL, sample_until_stopped, (void *)(intptr_t)++run);
-    pthread_sigmask(SIG_SETMASK, &previous, NULL);
-    if (error == 0) pthread_detach(thread);
-    return (errno = error) == 0;
+    return start_hidden_thread(sample_until_stopped, ++run);
 }
 
 void wall_stop(void) {
