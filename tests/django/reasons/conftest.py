@@ -36,8 +36,8 @@ class Forwarding:
 @pytest.fixture
 def scene(settings, db: None) -> Iterator[Scene]:  # type: ignore[no-untyped-def]
     made = Scene(settings)
-    nobody: object = None  # a rejected query reaches no source
-    querier = Querier(nobody, made.limits_of, lambda: NOW_NS // 1_000_000)  # type: ignore[arg-type]
+    no_sources: object = None  # a rejected query reaches no source
+    querier = Querier(no_sources, made.limits_of, lambda: NOW_NS // 1_000_000)  # type: ignore[arg-type]
     with processes.override(
         distributor=Forwarding(made),
         querier=querier,

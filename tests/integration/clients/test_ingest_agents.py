@@ -89,7 +89,7 @@ def test_a_route_shows_only_its_own_work(program: Program, agent: str) -> None:
     fast, slow = FUNCTIONS[agent]
     for route, present, absent in (("/fast", fast, slow), ("/slow", slow, fast)):
         totals = program.totals(PROFILE_TYPE[agent], route=route)
-        # Changing a tag takes a moment, during which a sample may still have the previous tag.
+        # Changing a tag is not atomic, so a sample may still have the previous tag.
         assert value_of(totals, present) > 10 * value_of(totals, absent)
 
 

@@ -54,7 +54,7 @@ def test_functions_are_in_the_flame_graph(program: Program) -> None:
 def test_a_route_shows_only_its_own_work(program: Program, route: str, present: str, absent: str) -> None:
     totals = program.totals(CPU, route=route)
 
-    # Changing a tag takes a moment, during which a sample may still have the previous tag.
+    # Changing a tag is not atomic, so a sample may still have the previous tag.
     assert totals.get(present, 0) > 10 * totals.get(absent, 0)
     assert totals[present] > 0
 

@@ -50,7 +50,7 @@ def test_selector_without_matches_is_reported(selector: str, says: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("moment", "by", "expected"),
+    ("start", "by", "expected"),
     [
         ("now", "1h", "now-1h"),
         ("now-1h", "1d", "now-25h"),
@@ -60,14 +60,14 @@ def test_selector_without_matches_is_reported(selector: str, says: str) -> None:
         ("2026-01-31 08:00", "1 day", "1769760000000"),
     ],
 )
-def test_relative_times_are_parsed(moment: str, by: str, expected: str):
-    assert earlier(moment, by) == expected
+def test_relative_times_are_parsed(start: str, by: str, expected: str):
+    assert earlier(start, by) == expected
 
 
-@pytest.mark.parametrize(("moment", "by"), [("yesterday", "1h"), ("now-x", "1h"), ("now-1h", "h")])
-def test_invalid_time_or_duration_is_rejected(moment: str, by: str):
+@pytest.mark.parametrize(("start", "by"), [("yesterday", "1h"), ("now-x", "1h"), ("now-1h", "h")])
+def test_invalid_time_or_duration_is_rejected(start: str, by: str):
     with pytest.raises(click.UsageError, match="write"):
-        earlier(moment, by)
+        earlier(start, by)
 
 
 GRAPH: dict[str, Any] = {
