@@ -1,6 +1,6 @@
 // Additions to django-unfold: the theme of the other pages, keyboard access to menus, a copy button.
 
-/** Storage keys of the theme: that of the pages (theme.js) and that of django-unfold. */
+/** The keys under which the pages (theme.js) and django-unfold store the theme. */
 const PAGES = 'phlare-theme', ADMIN = 'adminTheme';
 const isChosen = (theme) => theme === 'dark' || theme === 'light';
 

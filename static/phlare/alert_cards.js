@@ -1,4 +1,4 @@
-// Cards for the groups of /api/v1/alerts/groups: what the alerts of a rule share, then a row for each alert.
+// Cards for the groups of /api/v1/alerts/groups: the labels that a rule's alerts share, then a row for each alert.
 import { counted, exact, quantity } from './format.js';
 import { labelList } from './label_list.js';
 import { address, cell, element, numberCell, tenant, withParameters } from './page.js';
@@ -19,7 +19,7 @@ const statusBadge = (status, text = status) => element('span', { class: `badge a
 const valueText = (value) => (Math.abs(value) < 1000 ? quantity(value) : exact(Math.round(value), ''));
 const actions = (...items) => element('span', { class: 'alert-actions' }, items.filter(Boolean));
 
-/** Annotations as paragraphs. The one that is linked as the runbook is omitted. */
+/** Annotations as paragraphs. The runbook annotation, which is shown as a link, is omitted. */
 function annotationTexts(annotations, runbookUrl) {
   const named = Object.entries(annotations).filter(([name, text]) => !PROSE.includes(name) && text.trim() && text.trim() !== runbookUrl);
   return [
@@ -29,7 +29,10 @@ function annotationTexts(annotations, runbookUrl) {
 }
 
 export class AlertCards {
-  /** `onsilence(labels)`: silence the alerts with these labels. `onexpire(silence)`: end it. `onexpand()`: draw again. */
+  /**
+   * `onsilence(labels)`: silence the alerts with these labels. `onexpire(silence)`: expire the silence. `onexpand()`:
+   * redraw.
+   */
   constructor(callbacks) { Object.assign(this, callbacks, { expanded: new Set() }); }
 
   /** The card of one group. It has buttons for silences only if `maySilence`. */

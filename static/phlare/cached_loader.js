@@ -3,7 +3,7 @@ import { Loader } from './loader.js';
 import { getPartial, tenant, withParameters } from './page.js';
 
 export class CachedLoader extends Loader {
-  /** Load data, or return the cached result if the request is the same as the last. Undefined if it was cancelled. */
+  /** Load data, or return the cached result if the request is unchanged. Returns undefined if loading was cancelled. */
   load(path, parameters) {
     const key = `${tenant()} ${withParameters(path, parameters)}`;
     if (key !== this.key) {

@@ -23,8 +23,9 @@ export class ChangeTable {
   }
 
   /**
-   * @param options some of mode, only, q, runtimes, unit, totals, count, judgement (of diff_cause.js), and `rows` of the API: name,
-   *   left_self, left_total, right_self, right_total
+   *
+   * @param options any of mode, only, q, runtimes, unit, totals, count, judgement (from diff_cause.js), and `rows` of
+   * the API: name, left_self, left_total, right_self, right_total
    */
   set({ rows = this.rows, ...options }) {
     Object.assign(this.options, options);

@@ -1,4 +1,4 @@
-// Copies text. Over plain HTTP browsers deny clipboard access, but copy the selection.
+// Copies text. Over plain HTTP, browsers deny clipboard access but still allow copying the selection.
 import { element } from './page.js';
 
 /** @returns {Promise<boolean>} whether it was copied */

@@ -1,5 +1,5 @@
-// The default comparison of the diff page: two halves of the recent data of the service and profile type that the
-// explore page also opens with.
+// The default comparison of the diff page: the two halves of the recent data. The service and profile type are chosen
+// as on the explore page.
 import { pointsAfter, preferredType, queryOf, serviceOf, servicesOf, typesOf } from './explore_data.js';
 import { getPartial } from './page.js';
 import { moment, rangeText, resolve } from './time_range.js';

@@ -28,9 +28,9 @@ const FAR_MS = 12 * 3600_000;
 const DEFAULTS = {
   type: '', left_query: '{}', left_from: 'now-1h', left_until: 'now-30m', right_query: '{}', right_from: 'now-30m', right_until: 'now',
   from: 'now-1h', until: 'now', sync: '', ...VIEW_DEFAULTS, ...ALL_ORIGINS,
-  query: '', // set by links from the explore page: the halves of its range are compared
+  query: '', // set by links from the explore page, to compare the halves of their range
 };
-/** Parameters of which at least one is set if the URL defines a comparison. */
+/** A URL defines a comparison if it sets at least one of these parameters. */
 const COMPARED = ['type', ...FIELDS];
 
 const form = $('sides');
@@ -93,7 +93,7 @@ function setNotices(part, list) {
   showNotices(Object.values(notices).flat());
 }
 
-/** `shown`: the state that "Open A" and "Open B" lead to. */
+/** `shown` is the state that the "Open A" and "Open B" links open. */
 function fillForm(shown = state.values) {
   const { values } = state;
   for (const side of SIDES) {
@@ -105,7 +105,7 @@ function fillForm(shown = state.values) {
   view.set(Object.fromEntries(Object.keys(VIEW_DEFAULTS).map((name) => [name, values[name]])));
 }
 
-/** The change of both sides that a preset button makes. */
+/** The state change that a preset button applies to both sides. */
 const before = (button) => PRESETS[button.dataset.preset](state.values, Date.now());
 
 /** Do not offer presets that exceed the tenant's maximum lookback. */

@@ -32,7 +32,7 @@ export function ago(milliseconds) {
   return `now-${whole / UNITS[unit]}${unit}`;
 }
 
-/** A time `milliseconds` before another; relative ones stay relative. */
+/** Subtract `milliseconds` from a time. A relative time stays relative. */
 export function earlier(text, milliseconds, nowMs) {
   const ms = momentMs(text, nowMs);
   return moves(text) ? ago(nowMs - ms + milliseconds) : String(ms - milliseconds);
@@ -70,7 +70,7 @@ export function swapped(state) {
 /** A selector that requires this value of a label. A profile type in front of the braces is dropped. */
 export const withLabel = (query, name, value) => formatSelector(including(parseSelector(query.slice(query.indexOf('{'))) ?? [], name, value));
 
-/** The same label with another value on either side. */
+/** The state change that compares two values of one label. */
 export const compareLabelValues = (state, name, left, right) => ({
   left_query: withLabel(state.left_query, name, left),
   right_query: withLabel(state.right_query, name, right),
@@ -78,8 +78,8 @@ export const compareLabelValues = (state, name, left, right) => ({
 });
 
 /**
- * Apply a change of one side to the other too: it gets the same labels, and its range is shifted by the same amount and
- * gets the same length. Changes of both sides, or of neither, are returned as they are.
+ * Apply a change of one side to the other side too. The other side gets the same labels and the same length, and its
+ * range is shifted by the same amount. A change of both sides, or of neither, is returned unchanged.
  */
 export function linked(state, changes, nowMs) {
   const touched = SIDES.filter((side) => Object.keys(changes).some((name) => name.startsWith(`${side}_`)));
@@ -118,7 +118,7 @@ export function comparedAs({ type, ...state }, nowMs) {
   return { query: state.right_query, type, from: times[0], until: times.at(-1) };
 }
 
-/** The error of an invalid time range; empty if both are valid. */
+/** The error message for an invalid time range; empty if both ranges are valid. */
 export function rangeError(state, nowMs) {
   for (const side of SIDES) {
     const [from, until] = ['from', 'until'].map((edge) => momentMs(state[`${side}_${edge}`], nowMs));

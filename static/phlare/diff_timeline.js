@@ -1,4 +1,5 @@
-// The timeline of a diff: two lines, the two ranges as bands. Drag to choose a range, click to cut it into before and after.
+// The timeline of a diff: two lines, the two ranges as bands. Drag to choose a range, click to split it into before and
+// after.
 import { valueAxis } from './chart_scale.js';
 import { LEFT, TOP, TimeChart } from './time_chart.js';
 import { dateTime } from './time_range.js';

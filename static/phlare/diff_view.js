@@ -34,9 +34,11 @@ export function searchBySlash() {
 
 export class DiffView {
   /**
+   *
    * @param host contains the markup of templates/ingest/diff_view.html
-   * @param callbacks `onset(changes)`: the user changed some of VIEW_DEFAULTS; `onneed()`: the table is visible and
-   * needs rows; `onlink(q)`: the user requested a link to this search; `onfunction(name)`: its sandwich is shown
+   * @param callbacks `onset(changes)`: the user
+   * changed some of VIEW_DEFAULTS; `onneed()`: the table is visible and needs rows; `onlink(q)`: the user requested a
+   * link to this search; `onfunction(name)`: that function's sandwich is shown
    */
   constructor(host, { onset, onneed = () => {}, onlink = () => {}, onfunction = () => {} }) {
     Object.assign(this, { host, onset, onneed, onlink, onfunction, options: { ...VIEW_DEFAULTS }, shown: null, rows: null, graphs: {} });
@@ -56,7 +58,7 @@ export class DiffView {
     this.set({});
   }
 
-  /** Change options from here, and notify the page. */
+  /** Change view options, and notify the page. */
   change(changes) {
     this.set(changes);
     this.onset(changes);
@@ -74,7 +76,7 @@ export class DiffView {
     this.fill(rows, count);
   }
 
-  /** Give the table its rows; null while there are none. */
+  /** Set the table's rows; null until they are loaded. */
   fill(rows, count) {
     this.rows = rows;
     this.table.set({ rows: rows ?? [], unit: this.shown.unit, totals: this.shown.totals, count });

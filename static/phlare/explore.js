@@ -59,7 +59,7 @@ const loaders = Object.fromEntries(Object.entries(PARTS).map(([part, [id, of, wh
 let nowMs = serverNow();
 state.set(aroundSelection(state.values, nowMs), { replace: true });
 const isComplete = () => Boolean(state.values.query && state.values.type);
-// Requested before the page is built, which takes as long as the response. load() uses the results and reports errors.
+// Requested early, because building the page takes as long as the response. load() uses the results and reports errors.
 if (!refreshSeconds(state.values) && !rangeError(state.values, nowMs)) {
   if (isComplete()) loaders.graph.load('/api/v1/flamegraph', graphParameters(state.values, nowMs)).catch(() => {});
   loaders.services.load('/api/v1/series', servicesParameters(state.values, nowMs)).catch(() => {});
@@ -141,7 +141,8 @@ function setNotices(part, list) {
 
 /**
  * Load and show one part. Errors become notices with a retry.
- * @param {Function} [script] from on_demand.js; `show` receives its view after the response @returns the data, undefined when there is none
+ * @param {Function} [script] from on_demand.js; `show`
+ * receives its view after the response @returns the data, or undefined if there is none
  */
 async function loadPart(part, path, parameters, show, script) {
   const turn = turns.set(part, (turns.get(part) ?? 0) + 1).get(part);
@@ -164,7 +165,7 @@ async function loadPart(part, path, parameters, show, script) {
   } finally { setNotices('missing', [missingNotice([...answers.values()], refresh)]); }
 }
 
-/** Use the default number of frames if the tenant's limit is below that of the page. */
+/** Use the default number of frames if the tenant's limit is below the page's default. */
 async function fetchPart(loader, path, parameters) {
   try { return await loader.load(path, parameters); } catch (error) {
     if (error.reason !== 'flamegraph_limit') throw error;
@@ -178,7 +179,7 @@ function retry() {
   load();
 }
 
-/** Bring the page to the state of its URL. Parts whose parameters did not change are not loaded again. */
+/** Update the page from the state in its URL. A part is reloaded only if its parameters changed. */
 async function load() {
   const { values } = state;
   controls();
@@ -191,7 +192,7 @@ async function load() {
   }
   showStatus('loading');
   const loadGraph = () => loadPart('graph', '/api/v1/flamegraph', graphParameters(state.values, nowMs), showGraph);
-  let graph = isComplete() ? loadGraph() : null; // before the list of services, which it does not need
+  let graph = isComplete() ? loadGraph() : null; // does not depend on the list of services, so it starts first
   const listed = loadPart('services', '/api/v1/series', servicesParameters(values, nowMs), showServices);
   if (!graph) {
     if (!await listed) return;
@@ -228,8 +229,8 @@ function chooseInitial() {
 }
 
 /**
- * If the first service has no data, open one that has. Searches the last day if the URL has no range.
- * @returns whether the page state changed
+ * If the first service has no data, open a service with data. Searches the last day if the URL has no range. @returns
+ * whether the page state changed
  */
 async function openRecent({ type, from, until }) {
   const { values } = state;
@@ -424,7 +425,7 @@ async function act(action, frame) {
   else if (action === 'help') $('keys').showModal();
 }
 
-/** Select a value, which is added if the list no longer has it. */
+/** Select a value, and add it to the list if it is missing. */
 function choose(select, value) {
   select.value = value;
   if (select.value !== value) select.append(new Option(value, value, true, true));

@@ -32,7 +32,7 @@ export function typesOf(services, query) {
   return [...new Set(own ?? [...services.values()].flatMap((types) => [...types]))].sort();
 }
 
-/** Sort profile types with the most commonly used first, and counts of calls, queries and stalls last. */
+/** Sort profile types with the most commonly used first, and the counts of calls, queries and stalls last. */
 export const byPreference = (types) => [...new Set([...PREFERRED_TYPES.flatMap((start) => types.filter((id) => id.startsWith(start))), ...types.filter((id) => !COUNT_TYPES.test(id)), ...types])];
 
 /** The initial profile type. */
@@ -67,7 +67,11 @@ export function missingNotice(responses, again) {
     : ['warn', `Partial result: ${names} did not respond.`, again];
 }
 
-/** Messages for parts that could not be loaded; parts with the same error share one. @param failures and @returns [[text, error], ...] */
+/**
+ * Messages for parts that could not be loaded; parts with the same error share a message.
+ * @param failures and @returns
+ * [[text, error], ...]
+ */
 export function failureTexts(failures) {
   const alike = new Map(); // grouped by error message
   for (const one of failures) alike.set(one[1].message, [...alike.get(one[1].message) ?? [], one]);
@@ -76,7 +80,7 @@ export function failureTexts(failures) {
   });
 }
 
-/** A note on small frames that the graph leaves out; empty if it has all. */
+/** A note on small frames that the graph leaves out; empty if the graph is complete. */
 export function hiddenText({ hidden_nodes: nodes, hidden, total }) {
   return nodes ? `${counted(nodes, 'small frame')} (${percent(total ? hidden / total : 0)} of total) grouped as "other".` : '';
 }

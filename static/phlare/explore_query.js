@@ -28,7 +28,8 @@ export const rangeOf = (values, nowMs) => resolve(values, nowMs);
 export const countedRange = (values, nowMs) => selectedRange(values.sel) ?? rangeOf(values, nowMs);
 
 /**
- * A page state whose outer range contains the selection. If it does not, the range is moved there and keeps its length.
+ * A page state whose outer range contains the selection. If necessary, the range is shifted without changing its
+ * length.
  */
 export function aroundSelection(values, nowMs) {
   const selected = selectedRange(values.sel), { from, until } = rangeOf(values, nowMs);
@@ -70,10 +71,10 @@ export function graphParameters(values, nowMs) {
   };
 }
 
-/** Parameters of the table of functions of the same profiles. */
+/** Parameters of the function table, for the same profiles as the graph. */
 export const topParameters = (values, nowMs) => ({ ...graphParameters(values, nowMs), max_nodes: '', limit: MOST_FUNCTIONS });
 
-/** Parameters of the lines of a function in the same profiles. */
+/** Parameters of a function's source lines, for the same profiles as the graph. */
 export const functionParameters = (values, nowMs, name) => ({ ...graphParameters(values, nowMs), ...ALL_ORIGINS, max_nodes: '', limit: MOST_LINES, function: name });
 
 /**
@@ -89,8 +90,8 @@ export function placesParameters(values, nowMs) {
 export const servicesParameters = (values, nowMs) => ({ ...rangeOf(values, nowMs), labels: 'service_name,__profile_type__' });
 
 /**
- * Parameters of a function's history, stable for an hour. Null unless one service is selected, since that would be
- * slow.
+ * Parameters of a function's history, stable for an hour. Null unless one service is selected, since a wider query
+ * would be slow.
  */
 export function historyParameters({ query, type }, nowMs, name) {
   const service = serviceOf(query);

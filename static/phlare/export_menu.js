@@ -1,4 +1,5 @@
-// The export menu: formats of the server, and a PNG of the canvas. The formats are in templates/ingest/export_menu.html.
+// The export menu: the formats that the server exports, and a PNG of the canvas. The formats are in
+// templates/ingest/export_menu.html.
 import { opens } from './menu.js';
 import { $, request, element } from './page.js';
 

@@ -25,8 +25,8 @@ export function tabsOf({ profiles }) {
 }
 
 /**
- * @returns a tab for each profile that two files have in common: of one type, else of one kind and unit. Several profiles of
- *   one type are paired in their order.
+ * @returns a tab for each profile that two files have in common: the same type, or else the same kind and unit. Several
+ * profiles of one type are paired in their order.
  */
 export function pairsOf(a, b) {
   const left = tabsOf(a), right = tabsOf(b), taken = new Set(), pairs = [];

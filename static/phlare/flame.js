@@ -84,7 +84,7 @@ export class FlameGraph {
     return true;
   }
 
-  /** The steps so far as [{label, transform}], for a breadcrumb; `back(n)` goes to just after the n-th. */
+  /** The steps so far as [{label, transform}], for a breadcrumb; `back(n)` returns to the state after step n. */
   get trail() { return this.steps.steps.map(({ transform }) => ({ label: labelOf(transform), transform })); }
 
   /** The steps as plain values. */
@@ -247,7 +247,7 @@ export class FlameGraph {
     return this.found;
   }
 
-  /** Point at the next frame that matches (-1: the one before), in the order of rows; returns it. */
+  /** Move to the next matching frame in row order (-1: the previous one), and return that frame. */
   nextMatch(step = 1) {
     if (!this.matched) return null;
     const { count, name } = this.graph;
@@ -312,7 +312,7 @@ export class FlameGraph {
 
   runAt(x, y) { return runAt(this.scene, this.runs, x, y); }
 
-  /** Bring a frame reached by keys into view: scroll to its row, and leave the zoom when it lies outside. */
+  /** Scroll to a frame that was selected by keyboard, and reset the zoom if the frame is outside it. */
   reveal(node) {
     const y = rowTop(this.scene, depthOf(this.graph, node));
     if (y < 0) this.host.scrollTop += y;

@@ -70,7 +70,7 @@ export function colouring(graph, { scheme = 'package', change = 'blueOrange', mo
 
 const packageIndex = (name) => hash(packageOf(name)) % HUES.length;
 
-/** Colour of a function in a list, as the graph has it by package. */
+/** The colour of a function in a list, which matches its package colour in the graph. */
 export const swatchOf = (name) => PALETTES.package[packageIndex(name)];
 
 /** The scale of changes from less to more, for a legend. */

@@ -181,7 +181,9 @@ export function functions(graph) {
   return rows.sort((a, b) => b.self - a.self || b.total - a.total || (a.name < b.name ? -1 : 1));
 }
 
-/** A predicate for names: `text` is a case-insensitive regular expression, or a literal if it is not a valid one. */
+/**
+ * A predicate for names: `text` is a case-insensitive regular expression, or a literal if the expression is invalid.
+ */
 export function matcher(text) {
   const lower = text.toLowerCase();
   const isIn = (name) => name.toLowerCase().includes(lower); // also match literally, for names copied from a graph such as Foo::bar(int)

@@ -146,7 +146,7 @@ function outline(context, scene) {
 
 let pattern = null;
 
-/** Diagonal lines: frames that only one of two profiles has are marked by more than their colour. */
+/** Diagonal lines, so that colour is not the only cue for frames that exist in just one of two profiles. */
 function hatching(context) {
   if (pattern) return pattern;
   const tile = new OffscreenCanvas(8, 8);

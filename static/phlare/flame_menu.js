@@ -7,8 +7,10 @@ import { $, element } from './page.js';
 /**
  * Open the menu at a point of the window.
  * @param {string} values values of the frame as text
- * @param {(action: string) => void} onaction receives the selected action, after the focus is restored
- * @param {{compared: boolean}} of whether the graph is of two profiles
+ * @param {(action: string)
+ * => void} onaction receives the selected action, after the focus is restored
+ * @param {{compared: boolean}} of whether
+ * the graph compares two profiles
  */
 export function openFrameMenu({ name }, values, [x, y], onaction, { compared }) {
   const menu = $('frame-menu');

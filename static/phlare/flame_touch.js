@@ -42,7 +42,7 @@ export function ontouch(flame, hand) {
     fingers.delete(event.pointerId);
     if (resting?.isLong) {
       const { node, place: { x, y } } = resting;
-      if (hand.press) hand.press.moved = true; // the click of this finger does not zoom
+      if (hand.press) hand.press.moved = true; // suppresses the zoom on this finger's click
       setTimeout(() => flame.openMenu(node, x, y)); // after the browser's light dismiss, which would close the menu
     }
     move();

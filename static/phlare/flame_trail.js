@@ -32,7 +32,7 @@ export function extended(trail, transform) {
   return { base: trail.base, steps: [...trail.steps, { transform, profile, drawn, zoomed: zoomAfter(before.zoomed, drawn, transform), within: before.within }] };
 }
 
-/** @returns {Trail} the first `length` steps of it */
+/** @returns {Trail} the trail's first `length` steps */
 export const cutTo = ({ base, steps }, length) => ({ base, steps: steps.slice(0, Math.max(0, length)) });
 
 /** @returns {Trail} with the direction reversed; undoes the last step if that was an inversion */

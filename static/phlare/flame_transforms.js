@@ -116,7 +116,11 @@ export function remap(graph, root, placeOf, more = () => {}) {
   return tree.layOut();
 }
 
-/** Only the stacks that end at some nodes, from their entry point on. @param {Uint8Array} ends 1 for each of these nodes */
+/**
+ * Keep only the stacks that end at the given nodes, starting from their entry point.
+ * @param {Uint8Array} ends 1 for
+ * each of these nodes
+ */
 function withStacks(graph, ends) {
   const { count, parent, name } = graph;
   const isNeeded = ends.slice();
@@ -130,14 +134,14 @@ function withStacks(graph, ends) {
   return tree.layOut();
 }
 
-/** The nodes of a function and of all it calls. */
+/** The nodes of a function and of all its callees. */
 function under({ count, parent, name, names }, functionName) {
   const found = new Uint8Array(count);
   for (let node = 1; node < count; node++) found[node] = found[parent[node]] || names[name[node]] === functionName ? 1 : 0;
   return found;
 }
 
-/** The nodes at which stacks end whose last frames are these, the innermost first. */
+/** The leaf nodes of the stacks that end with the given frames, which are listed innermost first. */
 function endingWith({ count, parent, name, names, self }, path) {
   const found = new Uint8Array(count);
   for (let node = 1; node < count; node++) {

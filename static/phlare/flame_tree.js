@@ -73,7 +73,10 @@ export class TreeBuilder {
     }
   }
 
-  /** @returns {import('./flame_data.js').Graph} the tree laid out as servers do: self at the left, children by name. */
+  /**
+   * @returns {import('./flame_data.js').Graph} the tree laid out as the server does: self value on the left, children
+   * by name.
+   */
   layOut() {
     const { order, offsets } = this.byLevel();
     const { like, sums } = this;
@@ -123,7 +126,7 @@ export class TreeBuilder {
   }
 }
 
-/** The columns of self values: of both sides together, and of each where there are two. */
+/** The columns of self values: the sum of both sides and, for a diff, each side. */
 export const selvesOf = ({ self, sides }) => (sides ? [self, sides.leftSelf, sides.rightSelf] : [self]);
 export const totalsOf = ({ total, sides }) => (sides ? [total, sides.left, sides.right] : [total]);
 
@@ -147,7 +150,7 @@ export function numbering(names) {
   };
 }
 
-/** Fill in `x`, which is zero so far: a frame's own value is at its left, then come its children. */
+/** Fill in `x`, which is initially zero. A frame's self value is on the left, followed by its children. */
 export function positioned(graph) {
   const { count, x, total, self, first } = graph;
   for (let node = 0; node < count; node++) {
@@ -157,7 +160,7 @@ export function positioned(graph) {
   return graph;
 }
 
-const ranks = new WeakMap(); // graphs made from each other share their names
+const ranks = new WeakMap(); // derived graphs share their name table
 
 function ranksOf(names) {
   let made = ranks.get(names);

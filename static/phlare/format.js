@@ -28,7 +28,7 @@ export function age(seconds) {
   return `${Math.floor(seconds / 86400)} d`;
 }
 
-/** Seconds that have passed. */
+/** Format an elapsed time given in seconds. */
 export const ago = (seconds) => `${age(Math.max(0, seconds))} ago`;
 
 /** The unrounded value, for a title attribute. */

@@ -17,9 +17,9 @@ export const NO_NAME = '(no name)';
 export const visible = (name) => name.replace(name.trim() ? UNSEEN : /./gsu, codePoint) || NO_NAME;
 
 /**
- * Where the parts of a name begin, outside of brackets and before arguments: after / and ! and " - ", which end a path or a
- * library, and after . and : and # between names.
- * @returns {{at: number, path: boolean}[]} from left to right, without the first part
+ * Find where the parts of a name begin, ignoring brackets and arguments. The separators / and ! and " - " end a path or
+ * a library; the separators . and : and # divide names. @returns {{at: number, path: boolean}[]} from left to right,
+ * without the first part
  */
 function borders(name) {
   const found = [];

@@ -23,7 +23,7 @@ export function valuesOf(graph, node, functionOf) {
   return graph.sides ? values : values.map((one) => ({ ...one, sides: null }));
 }
 
-/** The values of a node, named as those of a function. */
+/** The values of a node, with the field names of a function row. */
 function columnsOf({ total, self, sides }, node) {
   return { total: total[node], self: self[node], ...(sides && Object.fromEntries(Object.entries(sides).map(([side, column]) => [side, column[node]]))) };
 }

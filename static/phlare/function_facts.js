@@ -53,7 +53,10 @@ export function releaseTable(response) {
     : null;
 }
 
-/** The services and releases in a response of /api/v1/occurrences, most recent first. `link` returns the URL of one. */
+/**
+ * The services and releases in a response of /api/v1/occurrences, most recent first. `link` returns the URL of an
+ * entry.
+ */
 export function serviceTable({ occurrences }, link) {
   const latest = [...occurrences].sort((a, b) => b.until_ms - a.until_ms).slice(0, MOST_SERVICES);
   return table(latest.length ? 'Services that ran this function in the last year' : 'No compacted profiles contain this function yet', ['Service', 'Since', 'Until'], latest.map((one) => (

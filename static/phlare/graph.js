@@ -37,7 +37,7 @@ function change(changes) {
   load();
 }
 
-/** Bring the page to the state of its URL. */
+/** Update the page from the state in its URL. */
 async function load() {
   const { values } = state, nowMs = serverNow(), wrong = rangeError(values, nowMs);
   range = resolve(values, nowMs);

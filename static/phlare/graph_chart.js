@@ -32,7 +32,7 @@ export class GraphChart extends MetricStrip {
     return values[times.indexOf(time)];
   }
 
-  /** Show the values of a point in the legend; for -1, those at the end of the range. */
+  /** Show the values of a point in the legend; for -1, the values at the end of the range. */
   showValues(index) {
     this.legend.querySelectorAll('.number').forEach((host, line) => {
       const value = this.valueAt(line, this.times[index] ?? this.until);

@@ -45,8 +45,8 @@ export function splitAtError(query, { start, end }) {
 }
 
 /**
- * The profiles that belong to a metric's series: those of its process, or else those of its service.
- * `profiled` has the label sets of the profiles. @returns {?{query: string, name: string}} null if none match
+ * The profiles that belong to a metric's series: the profiles of its process, or else of its service. `profiled` has
+ * the label sets of the profiles. @returns {?{query: string, name: string}} null if none match
  */
 export function profilesOf(labels, profiled) {
   const named = SERVICE_LABELS.flatMap((name) => (labels[name] ? [labels[name], labels[name].split('/').at(-1)] : [])); // OTLP's job is namespace/service

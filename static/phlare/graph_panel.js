@@ -17,9 +17,12 @@ const MOST_STEPS_CHARS = 6000; // of steps in a link; proxies limit the length o
 
 export class GraphPanel {
   /**
+   *
    * @param state the PageState; this panel owns view, q, fn, steps, direction and colour
-   * @param callbacks {onsteps(flame): the steps changed, onfunction(name): its sandwich is shown, onaction(action, frame): diff, link, help, wantsTop(): rows of the table that the server
-   *   summed up, null while there are none, onacross(): values of a label are to be shown side by side}
+   * @param callbacks
+   * {onsteps(flame): the steps changed, onfunction(name): that function's sandwich is shown, onaction(action, frame):
+   * diff, link, help, wantsTop(): rows of the table that the server summed up, null while there are none, onacross():
+   * values of a label are to be shown side by side}
    */
   constructor(state, { onsteps, onfunction, onaction, onacross, wantsTop = () => null }) {
     Object.assign(this, { state, onsteps, onfunction, onacross, wantsTop, answer: null, ready: false, restoring: false });
@@ -37,7 +40,7 @@ export class GraphPanel {
     this.controls();
   }
 
-  /** One more flame graph, with the menu of the others. */
+  /** Create another flame graph that shares the frame menu. */
   graphIn(host, onframe) { return new FlameGraph(host, { onframe, onmenu: this.menu }); }
 
   controls() {
@@ -88,7 +91,7 @@ export class GraphPanel {
     this.search();
   }
 
-  /** The transforms in the URL, without those that are invalid or of a later version. */
+  /** The transforms in the URL. Invalid transforms, and those added by a later version, are dropped. */
   steps() {
     try {
       const found = JSON.parse(this.state.values.steps || '[]');
@@ -146,7 +149,7 @@ export class GraphPanel {
   /** Whether a zoom or transforms restrict the table, tree and sandwich to part of the data. */
   get isPart() { return this.flame.part.profile !== this.flame.steps.base; }
 
-  /** The function of the sandwich: the one that was chosen, or the first of the table. */
+  /** The function to show in the sandwich: the selected function, or else the first row of the table. */
   sandwichFunction(graph) {
     const { fn } = this.state.values;
     return fn ? functionIn(graph, fn) : this.rows(graph)[0]?.name ?? '';

@@ -88,7 +88,7 @@ export class Heatmap extends TimeChart {
     return true;
   }
 
-  /** The upper edge of a bucket; the lower one of a bucket is the upper one of the bucket before it. */
+  /** The upper edge of a bucket, which is also the lower edge of the next bucket. */
   edge(bucket) { return TOP + (1 - (bucket + 1) / this.floors.length) * this.tall; }
 
   levels() { return this.floors.flatMap((floor, bucket) => (bucket % NAMED ? [] : [[floor, this.edge(bucket - 1) - 1]])); }

@@ -16,7 +16,8 @@ function show([limits, hours]) {
 }
 
 /**
- * The limits, with the rate of the last day's busiest hour as usage: pushes come in bursts, so one second says little.
+ * The limits, with the rate of the last day's busiest hour as usage: pushes come in bursts, so the current rate is not
+ * representative.
  */
 function withRate({ tenant, limits }, { now_ms: now, counts }) {
   const rates = Object.entries(Object.groupBy(counts, (one) => one.hour_ms))

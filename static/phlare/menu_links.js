@@ -21,7 +21,7 @@ export function linkMenu() {
   }
 }
 
-/** Store a query with its profile type and range for the navigation links. */
+/** Store a query with its profile type and range for use in the navigation links. */
 export function keepInMenu({ query, type, from, until }) {
   looked = { query, type, from, until };
   linkMenu();

@@ -20,7 +20,11 @@ export function toggled({ hide, focus }, action, origin) {
 }
 
 export class OriginsMenu {
-  /** @param page `state`: its PageState; `change(changes)`; `question()`: path and parameters of its table of functions */
+  /**
+   *
+   * @param page `state`: the page's PageState; `change(changes)`; `question()`: path and parameters of the page's table
+   * of functions
+   */
   constructor(host, page) {
     host.append($('origins-menu').content.cloneNode(true));
     const [kind, grouping, filter] = host.querySelectorAll('select, input');

@@ -16,7 +16,8 @@ function filter() {
 }
 
 /**
- * Reload the page, unless the user is working in it or the server is unreachable: the browser's error page would stay.
+ * Reload the page, unless the user is working in it or the server is unreachable: a failed reload would leave the
+ * browser's error page.
  */
 function refresh() {
   if (document.hidden || document.activeElement.matches('input, a')) return;

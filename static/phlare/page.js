@@ -82,8 +82,9 @@ export const kept = (name) => { try { return JSON.parse(localStorage.getItem(nam
 export const keep = (name, value) => { try { localStorage.setItem(name, JSON.stringify(value)); } catch { /* until the page is closed */ } };
 
 /**
- * A failed request, with the message of the server if it sent one. `status` is 0 without a response. `reason` is that of the
- * server, or 'timeout', 'unreachable', 'incomplete', 'not_json' or 'proxy'. `body` is the JSON of the response.
+ * A failed request, with the message of the server if it sent one. `status` is 0 without a response. `reason` is the
+ * server's reason, or 'timeout', 'unreachable', 'incomplete', 'not_json' or 'proxy'. `body` is the JSON of the
+ * response.
  */
 export class RequestError extends Error {
   constructor(message, { status = 0, reason = '', requestId = '', retryAfterSeconds = 0, body = {} } = {}) {
@@ -126,7 +127,7 @@ async function withRetry({ method = 'GET', signal, attempts = method === 'GET' ?
       return await attempt();
     } catch (error) {
       if (error.name === 'AbortError') throw error;
-      // If the retry runs into the timeout, the first error says more.
+      // If the retry times out, the first error is more informative.
       if (error instanceof RequestError) last = error;
       else if (error.name === 'TimeoutError') last ??= new RequestError('The server did not respond.', { reason: 'timeout' });
       else last ??= new RequestError('The server is unreachable.', { reason: 'unreachable' });

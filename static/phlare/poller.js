@@ -32,10 +32,10 @@ export function poll(refresh, seconds) {
 /** Loads the data of a page every `seconds`. */
 export class Poller {
   /**
-   * `what`: what is loaded, as "the ring". `host`: the element that the first response fills.
-   * `request(signal)` loads the data, `show(data, signal)` draws it and may load more, `notices(data)` are additional notices.
-   * `isPaused()`: refresh only by `now()`. `tick()` is called every second.
-   * Data that was old when it was sent has its age in `stale_seconds`.
+   * `what`: what is loaded, for example "the ring". `host`: the element that the first response fills.
+   * `request(signal)` loads the data, `show(data, signal)` draws it and may load more, `notices(data)` are additional
+   * notices. `isPaused()`: refresh only by `now()`. `tick()` is called every second. Data that was old when it was sent
+   * has its age in `stale_seconds`.
    */
   constructor({ what, host, seconds, request, show, notices = () => [], isPaused = () => false, tick = () => {} }) {
     Object.assign(this, { what, seconds, request, show, notices, isPaused, tick, data: null, error: null });

@@ -1,4 +1,4 @@
-// Releases below the timeline: each with a link that compares it with the one before.
+// The releases below the timeline. Each has a link that compares it with the previous release.
 import { tickText } from './chart_scale.js';
 import { serviceOf } from './explore_data.js';
 import { comparison, groupQuery, rangeOf } from './explore_query.js';
@@ -27,7 +27,7 @@ export function divided(releases, query) {
   return [releases.filter(isOwn), releases.filter((one) => !isOwn(one))];
 }
 
-/** State of the diff page that compares a release with the one before over the whole range. */
+/** State of the diff page that compares a release with the previous release over the whole range. */
 export function releaseComparison(values, nowMs, label, { service_name: service, value, before }) {
   const asked = serviceOf(values.query);
   const around = typeof asked === 'string' ? '{}' : values.query; // matchers that apply to all services

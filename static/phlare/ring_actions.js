@@ -4,7 +4,7 @@ import { quantity } from './format.js';
 import { healthNotices } from './health.js';
 import { $, act, failure, getJson, showNotices } from './page.js';
 
-/** Whether the user may manage ingesters: only then the page has the dialog. */
+/** Whether the user may manage ingesters. The page includes the dialog only for such users. */
 export const mayAct = () => Boolean($('confirm'));
 
 /** The buttons of one ingester; `node` is null for users without permission. */

@@ -15,7 +15,7 @@ function lastUpload({ last_upload_seconds: at, is_upload_failing: fails, phase }
   return `${ago(now - at)} ${fails ? '✗ failing since then' : '✓'}`;
 }
 
-/** Level of a heartbeat's age: late from half the timeout on, lost after it. */
+/** The severity of a heartbeat's age: late after half the timeout, lost after the full timeout. */
 const heartbeatLevel = (seconds, timeout) => (seconds > timeout ? 'lost' : seconds > timeout / 2 ? 'late' : 'fine');
 
 /** The texts of an ingester's card or row. Each is a string, [text, class], or null for none. */

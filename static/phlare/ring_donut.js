@@ -34,7 +34,10 @@ export class Donut {
     this.key = '';
   }
 
-  /** Draw a ring if it looks different from the last one. `highlighted`: a set of ids to show and fade the others; null = all. */
+  /**
+   * Draw a ring if it looks different from the last one. `highlighted`: the set of ids to show while the others fade;
+   * null = all.
+   */
   show(ring, highlighted = null) {
     const key = JSON.stringify([ring.instances.map((one) => [one.id, one.zone, one.ownership, one.healthy]), highlighted && [...highlighted]]);
     if (key === this.key) return;

@@ -1,12 +1,13 @@
 // The current time of the server, for time ranges and ages: the clock of the browser may be wrong.
 import { ago } from './format.js';
 
-const LEAST_MS = 10_000; // smaller offsets are ignored: a slow response looks like one
+const LEAST_MS = 10_000; // smaller offsets are ignored, because a slow response looks like an offset
 
 /**
  * By how much the server's clock is ahead of the browser's, in milliseconds.
- * @param serverMs when the server wrote the page; 0 = not known
- * @param receivedMs when the page came, by the browser's clock
+ * @param serverMs when the server wrote the
+ * page; 0 = not known
+ * @param receivedMs when the page was received, by the browser's clock
  */
 export function aheadBy(serverMs, receivedMs) {
   const ahead = serverMs - receivedMs;

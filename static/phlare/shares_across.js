@@ -8,7 +8,7 @@ const PREFERRED = ['version', 'release', 'pod', 'instance'];
 /** Natural sort order: 1.9.0 before 1.10.0. */
 export const inOrder = (values) => [...values].sort((a, b) => a.localeCompare(b, 'en', { numeric: true }));
 
-/** The labels of some series that have several values, those of releases and instances first. */
+/** The labels that have several values among the series. Release and instance labels come first. */
 export function labelsToCompare(series) {
   const names = new Set(series.flatMap(Object.keys).filter((name) => !name.startsWith('__')));
   const several = [...names].filter((name) => new Set(series.map((one) => one[name]).filter(Boolean)).size > 1).sort();
@@ -25,10 +25,12 @@ export function narrowed(query, name, value) {
 export const columnsOf = (chosen, largestFirst) => inOrder(chosen.length ? [...new Set(chosen)].slice(0, MOST_COLUMNS) : largestFirst.slice(0, FIRST_COLUMNS));
 
 /**
- * The share of each function in each column, those that differ most first. A share is null where it is not known: the column
- * has no profiles, or more functions than were listed.
- * @param {{total: number, rows: {name: string, self: number, total: number}[], isCut: boolean}[]} columns @param {'self' | 'total'} measure
- * @returns {{name: string, values: ?number[], shares: ?number[], spread: number}[]}
+ * The share of each function in each column, sorted by descending spread. A share is null where it is not known: the
+ * column has no profiles, or more functions than were listed.
+ * @param {{total: number, rows: {name: string, self:
+ * number, total: number}[], isCut: boolean}[]} columns
+ * @param {'self' | 'total'} measure @returns {{name: string,
+ * values: ?number[], shares: ?number[], spread: number}[]}
  */
 export function sharesAcross(columns, measure) {
   const byName = columns.map(({ rows }) => new Map(rows.map((row) => [row.name, row[measure]])));

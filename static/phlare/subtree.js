@@ -5,7 +5,7 @@ import { numbering } from './flame_tree.js';
 
 /** @typedef {import('./flame_data.js').Graph} Graph */
 
-/** Whether something under a frame was too small to be sent. */
+/** Whether the server omitted small frames below a frame. */
 export function hasHidden({ names, name, first, total }, node) {
   const other = names.indexOf('other');
   if (other < 0) return false;

@@ -77,7 +77,7 @@ export function moment(text, nowMs, zoned = () => 0) {
   return Math.min(Math.max(Math.floor(nowMs + (sign === '+' ? span : -span)), 0), LAST_MS);
 }
 
-/** The same for form input, where a date without a time zone is in that of the browser. */
+/** Parse a time from a form, where a date without a time zone is in the browser's zone. */
 export const localMoment = (text, nowMs) => moment(text, nowMs, (ms) => ms - fromField(new Date(ms).toISOString().slice(0, -1)));
 
 /** All possible ISO readings of a date such as 01/02/2027 or 31.1.27. */
@@ -102,7 +102,7 @@ export function resolve({ from, until }, nowMs) {
   return range.from < range.until ? range : { from: nowMs - UNITS.h, until: nowMs };
 }
 
-/** The error of an invalid time range; empty for a valid one. */
+/** The error message for an invalid time range; empty if the range is valid. */
 export function rangeError(range, nowMs) {
   const wrong = ['from', 'until'].find((edge) => Number.isNaN(moment(range[edge], nowMs)));
   if (wrong) return noTime(range[wrong], wrong);
@@ -140,6 +140,6 @@ export const clock = (ms) => new Date(ms).toLocaleTimeString([], CLOCK);
 /** A range as text with its time zone, without repeating what both ends have in common. */
 export const rangeText = ({ from, until }) => new Intl.DateTimeFormat([], { ...style(from), timeZoneName: 'short' }).formatRange(from, until);
 
-/** The text of a datetime-local field, and back; both in the browser's time zone. */
+/** Convert to and from the value of a datetime-local field, in the browser's time zone. */
 export const toField = (ms) => new Date(ms - new Date(ms).getTimezoneOffset() * 60_000).toISOString().slice(0, 19);
 export const fromField = (text) => (text ? new Date(text).getTime() : NaN);
