@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Mapping
+from itertools import product
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -23,6 +24,8 @@ HOURS_OF_WEEK: Final = 168
 _HOURS_OF_DAY: Final = 24
 #: Converts a median absolute deviation to the standard deviation of normally distributed noise.
 _DEVIATION: Final = 1.4826
+#: Two windows are similar if their numbers of busy hours differ by at most this factor.
+_SIMILAR: Final = 1.5
 #: Maximum services whose full history is read per check. Those furthest above their usual cores are chosen.
 _MOST_READ: Final = 50
 
@@ -41,24 +44,30 @@ def unusual(cores: Hours) -> UnusualLoad | None:
 
     ``cores`` covers the current week and the ``WEEKS`` preceding weeks. The baseline for each hour of the week is the
     median of the preceding weeks. The more those weeks deviate from the baseline, the larger an increase must be to
-    count.
+    count. Hours are weighted by their baseline, so that the idle hours around a nightly job do not dilute its increase.
     """
-    weeks = np.log(np.maximum(cores, LEAST_CORES)).reshape(WEEKS + 1, HOURS_OF_WEEK)
+    weeks = cores.reshape(WEEKS + 1, HOURS_OF_WEEK)
     is_known = (~np.isnan(weeks[:-1])).sum(axis=0) >= LEAST_WEEKS
     usual = np.full(HOURS_OF_WEEK, np.nan)
     if is_known.any():
         usual[is_known] = np.nanmedian(weeks[:-1, is_known], axis=0)
-    differences = weeks - usual
+    weights = np.maximum(usual, LEAST_CORES)
+    weighted = np.log(np.maximum(weeks, LEAST_CORES) / weights) * weights
     for hours, clear in CLEAR_HOURS.items():
-        last = differences[-1, -hours:]
-        stretches = differences[:-1].reshape(-1, hours)
-        stretches = stretches[~np.isnan(stretches).any(axis=1)].mean(axis=1)
-        if np.isnan(last).any() or len(stretches) < LEAST_WEEKS * HOURS_OF_WEEK // hours // 2:
+        of_window = weights.reshape(-1, hours)
+        increases = weighted.reshape(WEEKS + 1, -1, hours).sum(axis=2) / of_window.sum(axis=1)
+        if np.isnan(increases[-1, -1]) or (~np.isnan(increases[:-1])).sum() < LEAST_WEEKS * len(of_window) // 2:
             continue
+        # A window whose load is concentrated in a few hours is noisier, so it is compared only with similar windows.
+        busy_hours = of_window.sum(axis=1) ** 2 / (of_window**2).sum(axis=1)
+        earlier = increases[:-1, busy_hours <= _SIMILAR * busy_hours[-1]]
+        earlier = earlier[~np.isnan(earlier)]
         # Correct the spread: each earlier week contributes to its own baseline, and the baseline is itself an estimate.
-        spread = _DEVIATION * np.median(np.abs(stretches)) * math.sqrt((WEEKS + 1) / (WEEKS - 1))
-        found = UnusualLoad(hours, float(cores[-hours:].mean()), float(np.exp(usual[-hours:]).mean()))
-        is_more = last.mean() > max(math.log1p(MORE_THAN_USUAL), clear * spread)
+        spread = (
+            _DEVIATION * np.median(np.abs(earlier)) * math.sqrt((WEEKS + 1) / (WEEKS - 1)) if len(earlier) else np.inf
+        )
+        found = UnusualLoad(hours, float(cores[-hours:].mean()), float(usual[-hours:].mean()))
+        is_more = increases[-1, -1] > max(math.log1p(MORE_THAN_USUAL), clear * spread)
         if is_more and found.cores - found.usually >= LEAST_CORES:
             return found
     return None
@@ -77,16 +86,18 @@ def judge_load(profiles: HourlyProfiles, one: ProfileType, cores: Mapping[str, H
 
 def _to_read(profiles: HourlyProfiles, one: ProfileType, cores: Mapping[str, Hours]) -> list[str]:
     """Preselect the services whose recent load clearly exceeds the median of earlier weeks."""
-    hours = min(CLEAR_HOURS)
-    ends = [(week * HOURS_OF_WEEK + hours, week * HOURS_OF_WEEK) for week in range(1, WEEKS + 1)]
+    ends = [(week * HOURS_OF_WEEK + max(CLEAR_HOURS), week * HOURS_OF_WEEK) for week in range(1, WEEKS + 1)]
     weeks = [profiles.earlier(one, first, last) for first, last in ends]
     more: dict[str, float] = {}
-    for service, of_day in cores.items():
-        earlier = np.array([week[service].mean() for week in weeks if service in week])
+    for (service, of_day), hours in product(cores.items(), CLEAR_HOURS):
+        earlier = np.array([week[service][-hours:].mean() for week in weeks if service in week])
         earlier = earlier[~np.isnan(earlier)]
         now = of_day[-hours:].mean()
-        if len(earlier) >= LEAST_WEEKS and now > np.median(earlier) * (1 + MORE_THAN_USUAL / 2) + LEAST_CORES:
-            more[service] = now - np.median(earlier)
+        if (
+            len(earlier) >= LEAST_WEEKS
+            and now > (usual := np.median(earlier)) * (1 + MORE_THAN_USUAL / 2) + LEAST_CORES
+        ):
+            more[service] = max(more.get(service, 0), now - usual)
     return sorted(more, key=lambda service: -more[service])[:_MOST_READ]
 
 
