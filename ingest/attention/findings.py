@@ -22,6 +22,7 @@ class FindingKind(StrEnum):
     ALERT = "alert"  #: an alert is firing
     RELEASE = "release"  #: a release got slower
     MEMORY = "memory"  #: memory in use grows steadily
+    STALL = "stall"  #: an event loop is blocked again and again
     LOAD = "load"  #: CPU usage is unusually high
     REFUSED = "refused"  #: a sender's profiles are rejected
     SILENT = "silent"  #: a sender has stopped

@@ -1,9 +1,10 @@
-"""Detects services that sent profiles every hour and then stopped."""
+"""Detects services that sent profiles every hour and then stopped, other than for their usual pause."""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from functools import cache
 from typing import Final
 from urllib.parse import urlencode
 
@@ -11,11 +12,18 @@ import numpy as np
 
 from ingest.attention.findings import Finding, FindingKind, Sparkline
 from ingest.attention.hours import Hours, drawn
-from ingest.attention.thresholds import SENT_HOURS
+from ingest.attention.thresholds import SENT_HOURS, STOPPED_HOURS
 from ingest.time_units import MS_PER_HOUR
 
 #: If more services than this stop in the same hour, they share one finding, since the cause is probably the same.
 _MOST_ALONE: Final = 3
+_HOURS_OF_DAY: Final = 24
+_DAYS_OF_WEEK: Final = 7
+#: Hours by which a usual pause may begin earlier or later than on another day, and by which it may end later.
+_STOP_TOLERANCE: Final = 2
+_START_TOLERANCE: Final = 1
+#: Hours of history that are needed to recognize a weekly pause.
+HISTORY_HOURS: Final = _DAYS_OF_WEEK * _HOURS_OF_DAY + STOPPED_HOURS + _STOP_TOLERANCE + 1
 
 
 def hours_since_stopped(sent: Hours) -> int:
@@ -31,19 +39,46 @@ def hours_since_stopped(sent: Hours) -> int:
     return len(sent) - 1 - int(last[-1]) if len(before) == SENT_HOURS and before.all() else 0
 
 
+def is_usual_pause(cores: Hours, silent_hours: int) -> bool:
+    """Return whether a service that has been silent for ``silent_hours`` paused like this on earlier days.
+
+    ``cores`` is 0 for hours without profiles and NaN for unknown hours. An earlier pause matches if it began at about
+    the same time of day and lasted at least until about the current time of day. One match is enough if it was a day or
+    a week ago. On other days two are needed, since a single one may have been a weekend or an outage.
+    """
+    # A pause begins after an hour with profiles, and ends at the next hour that is not known to be without any.
+    is_silent = cores == 0
+    starts = np.flatnonzero((cores[:-1] > 0) & is_silent[1:]) + 1
+    others = np.append(np.flatnonzero(~is_silent), len(cores))
+    ends = others[others.searchsorted(starts)]
+    matches = set()
+    for days in range(1, _DAYS_OF_WEEK + 1):
+        now = len(cores) - days * _HOURS_OF_DAY
+        if ((abs(starts - (now - silent_hours)) <= _STOP_TOLERANCE) & (ends >= now - _START_TOLERANCE)).any():
+            matches.add(days)
+    return len(matches) > 1 or bool(matches & {1, _DAYS_OF_WEEK})
+
+
 def judge_senders(
-    sent: Mapping[str, Hours], resting: Collection[str], last_push_ms: Mapping[str, int], until_ms: int
+    sent: Mapping[str, Hours],
+    history: Callable[[], Mapping[str, Hours]],
+    last_push_ms: Mapping[str, int],
+    until_ms: int,
 ) -> Iterator[Finding]:
     """Yield findings for the services that stopped sending profiles. ``sent`` is NaN for hours without profiles.
 
-    Two kinds of service are skipped. The services in ``resting`` also had no profiles at this hour a week ago. Services
-    that still push according to ``last_push_ms`` are merely idle, and send empty profiles.
+    Two kinds of service are skipped: those in a usual pause, and those that still push according to ``last_push_ms``,
+    which are merely idle and send empty profiles. ``history`` returns the cores in the hours before ``sent``, back to
+    ``HISTORY_HOURS`` ago. It is called at most once, and only if ``sent`` does not explain a stop.
     """
     stopped: dict[int, list[str]] = defaultdict(list)
+    earlier = cache(history)
     for service, hours in sent.items():
-        count = hours_since_stopped(hours)
+        count, recent = hours_since_stopped(hours), np.nan_to_num(hours)
         since_ms = until_ms - count * MS_PER_HOUR
-        if count and service not in resting and last_push_ms.get(service, 0) < since_ms:
+        if not count or last_push_ms.get(service, 0) >= since_ms or is_usual_pause(recent, count):
+            continue
+        if service not in earlier() or not is_usual_pause(np.concatenate((earlier()[service], recent)), count):
             stopped[since_ms].append(service)
     for since_ms, services in stopped.items():
         groups = [services] if len(services) > _MOST_ALONE else [[service] for service in services]

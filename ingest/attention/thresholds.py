@@ -24,6 +24,11 @@ LEAST_GROWTH: Final = 0.08
 LEAST_GROWN_BYTES: Final = 8 << 20
 TIMES_ERROR: Final = 6.0
 
+#: The period in which event-loop stalls are counted, their minimum number, and their minimum fraction of the time.
+STALL_MINUTES: Final = 60
+LEAST_STALLS: Final = 5
+LEAST_STALLED: Final = 0.001
+
 #: Ages at which a release is first and last compared with its predecessor. In between, it is compared again whenever
 #: its number of profiles has doubled.
 RELEASE_MINUTES: Final = 10
@@ -37,7 +42,7 @@ STOPPED_HOURS: Final = 36
 #: Minimum fraction of a sender's profiles that are rejected, and how long after the last rejection that is reported.
 REJECTED_SHARE: Final = 0.01
 REJECTED_MINUTES: Final = 60
-#: The problem counts as fixed if the sender's profiles are accepted this long after the last rejection.
+#: A problem counts as fixed if profiles arrive this long after the last rejection or stall.
 RECOVERED_MINUTES: Final = 10
 
 #: A dismissed finding reappears when its severity grows by this factor.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -11,12 +11,15 @@ import numpy as np
 
 from ingest.attention.findings import Finding, Sparkline
 from ingest.attention.hours import HourlyProfiles, Hours
-from ingest.attention.load import HOURS_OF_WEEK, judge_load
+from ingest.attention.load import judge_load
 from ingest.attention.memory import judge_memory
 from ingest.attention.releases import Draw, ReleaseAssessment, judge_releases
-from ingest.attention.senders import judge_senders
+from ingest.attention.senders import HISTORY_HOURS, judge_senders
+from ingest.attention.stalls import StallCheck
 from ingest.attention.thresholds import SENT_HOURS, STOPPED_HOURS
+from ingest.profiles.calls import STALLS
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
+from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.comparer import Comparer
 from ingest.querier.history import History
 from ingest.querier.releases import Releases
@@ -28,6 +31,8 @@ from ingest.time_units import MS_PER_HOUR
 _LATE_MS: Final = 5 * 60_000
 #: The pause between checks is at least this many times the duration of the last check.
 _PAUSE_FACTOR: Final = 100
+#: Hours of CPU usage that are read from profiles. Earlier hours are read from roll-ups.
+_RECENT_HOURS: Final = SENT_HOURS + STOPPED_HOURS
 
 
 class AttentionState(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -37,7 +42,9 @@ class AttentionState(msgspec.Struct, frozen=True, omit_defaults=True):
     tried_ms: int = 0  #: start of the last check, even if it failed
     took_ms: int = 0
     problem: str = ""  #: error message if the last check failed
-    hourly: tuple[Finding, ...] = ()
+    hourly: tuple[Finding, ...] = ()  #: about load, memory and silent services
+    #: Separate from ``hourly``, which earlier versions could not decode with this kind of finding in it.
+    stalls: tuple[Finding, ...] = ()
     releases: dict[str, ReleaseAssessment] = {}
     charts: dict[str, Sparkline] = {}  #: alert charts, keyed by finding subject
 
@@ -52,8 +59,9 @@ class AttentionState(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def findings(self) -> list[Finding]:
-        """All hourly and release findings."""
-        return [*self.hourly, *(one.finding for one in self.releases.values() if one.finding and not one.is_withdrawn)]
+        """All findings of the last check."""
+        releases = (one.finding for one in self.releases.values() if one.finding and not one.is_withdrawn)
+        return [*self.hourly, *self.stalls, *releases]
 
 
 def _last_hour(now_ms: int) -> int:
@@ -80,34 +88,53 @@ class AttentionWatch:
             judged = judge_releases(
                 self.querier, self.comparer, self.releases, self.draw, tenant, release_label, now_ms, judged
             )
-        found = self._hourly(HourlyProfiles(self.querier, self.history, tenant, _last_hour(now_ms)), last_push_ms)
-        # An ongoing finding retains its original start time.
-        since_ms = {one.id: one.since_ms for one in state.hourly}
-        hourly = [
-            msgspec.structs.replace(one, since_ms=min(one.since_ms, since_ms.get(one.id, one.since_ms)))
-            for one in found
-        ]
-        return msgspec.structs.replace(state, releases=judged, hourly=tuple(hourly))
-
-    def _hourly(self, profiles: HourlyProfiles, last_push_ms: Mapping[str, int]) -> list[Finding]:
-        hours = SENT_HOURS + STOPPED_HOURS
-        start_ms = profiles.until_ms - hours * MS_PER_HOUR
-        types = whole(self.querier.profile_types((profiles.tenant,), start_ms, profiles.until_ms))
+        hourly = HourlyProfiles(self.querier, self.history, tenant, _last_hour(now_ms))
+        types = whole(self.querier.profile_types((tenant,), hourly.until_ms - _RECENT_HOURS * MS_PER_HOUR, now_ms))
         cpu = [one for one in types if one.is_cpu_time]
-        found: list[Finding] = []
-        sent: dict[str, Hours] = {}
-        week_ago: dict[str, Hours] = {}
-        for one in cpu:
-            lines = profiles.recent(one, hours, (LABEL_SERVICE_NAME,))
-            cores = {label_value(labels, LABEL_SERVICE_NAME): line for labels, line in lines.items()}
-            found += judge_load(profiles, one, {service: np.nan_to_num(line) for service, line in cores.items()})
-            sent |= {service: np.fmax(line, sent.get(service, line)) for service, line in cores.items()}
-            week_ago |= profiles.earlier(one, HOURS_OF_WEEK + 1, HOURS_OF_WEEK)
-        # If there is no data at all for that hour a week ago, no service counts as resting.
-        resting = sent.keys() - week_ago.keys() if any(hour[0] > 0 for hour in week_ago.values()) else ()
-        found += judge_senders(sent, resting, last_push_ms, profiles.until_ms)
+        found = _of_services(hourly, cpu, last_push_ms)
         for one in types:
             if one.is_gauge and one.sample_unit == "bytes":
-                found += judge_memory(profiles, one, cpu)
-        # Two profilers may produce the same finding.
-        return list({finding.id: finding for finding in found}.values())
+                found += judge_memory(hourly, one, cpu)
+        stalls = StallCheck(self.querier, tenant, release_label, cpu, now_ms).findings() if STALLS in types else ()
+        return msgspec.structs.replace(
+            state, releases=judged, hourly=_continued(found, state.hourly), stalls=_continued(stalls, state.stalls)
+        )
+
+
+def _of_services(
+    profiles: HourlyProfiles, cpu: Sequence[ProfileType], last_push_ms: Mapping[str, int]
+) -> list[Finding]:
+    """Return the findings about unusual load and silent services."""
+    found: list[Finding] = []
+    sent: dict[str, Hours] = {}
+    for one in cpu:
+        lines = profiles.recent(one, _RECENT_HOURS, (LABEL_SERVICE_NAME,))
+        cores = {label_value(labels, LABEL_SERVICE_NAME): line for labels, line in lines.items()}
+        found += judge_load(profiles, one, {service: np.nan_to_num(line) for service, line in cores.items()})
+        _merge_into(sent, cores)
+
+    def history() -> dict[str, Hours]:
+        earlier: dict[str, Hours] = {}
+        for one in cpu:
+            _merge_into(earlier, profiles.earlier(one, HISTORY_HOURS, _RECENT_HOURS))
+        return earlier
+
+    return [*found, *judge_senders(sent, history, last_push_ms, profiles.until_ms)]
+
+
+def _merge_into(known: dict[str, Hours], cores: Mapping[str, Hours]) -> None:
+    """Add the cores of one profiler. If several profilers report an hour of a service, the largest value counts."""
+    known |= {service: np.fmax(line, known.get(service, line)) for service, line in cores.items()}
+
+
+def _continued(found: Iterable[Finding], known: Iterable[Finding]) -> tuple[Finding, ...]:
+    """Return the distinct findings, with the original start time of those that are ongoing.
+
+    If several profile types produce the same finding, the most severe one is returned.
+    """
+    since_ms = {one.id: one.since_ms for one in known}
+    distinct = {one.id: one for one in sorted(found, key=lambda one: one.size)}
+    return tuple(
+        msgspec.structs.replace(one, since_ms=min(one.since_ms, since_ms.get(key, one.since_ms)))
+        for key, one in distinct.items()
+    )

@@ -31,6 +31,7 @@ _NAMES: Final = {
     FindingKind.ALERT: "alert",
     FindingKind.RELEASE: "slower",
     FindingKind.MEMORY: "memory",
+    FindingKind.STALL: "stall",
     FindingKind.LOAD: "load",
     FindingKind.REFUSED: "refused",
     FindingKind.SILENT: "silent",
