@@ -1,11 +1,8 @@
 """An ingester's WALs, heads and local blocks, as one unit that survives kill -9.
 
-ingest.ingester.head_log.HeadLog` with the write-ahead log, out-of-order profiles to one with the write-behind log, and
-metric samples to a third. :mod:`ingest.ingester.admission` decides which.~There are three instances of
-:class:`~ingest.ingester.head_log.HeadLog`: the write-ahead log for in-order profiles, the write-behind log for
-out-of-order profiles, and a log for metric samples. :mod:`ingest.ingester.admission` decides which log gets a
-record.~ingest.ingester.head_log.HeadLog` with the write-ahead log, out-of-order profiles to one with the write-behind
-log, and metric samples to a third. :mod:`ingest.ingester.admission` decides which.
+There are three instances of :class:`~ingest.ingester.head_log.HeadLog`: the write-ahead log for in-order profiles, the
+write-behind log for out-of-order profiles, and a log for metric samples. :mod:`ingest.ingester.admission` decides which
+log gets a record.
 
 Threads: the committer serialises ``commit``, ``seal`` and ``truncate_log``. The maintenance thread writes blocks.
 Readers may access heads and blocks from any thread.
@@ -114,6 +111,7 @@ class IngesterStore:
         self._sizes = HeadSizes()
         self.blocks = LocalBlocks(config.directory / "blocks")
         self._read_only = ReadOnly(now_ns)
+        self._has_directory = False  # a readiness probe may call ``status`` before the directory is created
         #: Called by the committer after a head was sealed for its size, so that its memory is freed soon.
         self.on_sealed_for_size: Callable[[], None] = _nothing
         #: Called during a commit with each tenant's earliest sample time, once the samples are readable.
@@ -126,6 +124,8 @@ class IngesterStore:
         blocks. ``progress(done_bytes, total_bytes)`` is called for each record. Until this method returns, only
         ``status`` may be called.
         """
+        self._config.directory.mkdir(parents=True, exist_ok=True)
+        self._has_directory = True
         remove_leftovers(self._config.directory, files=self._files)
         damaged = self.blocks.open()
         total_bytes = sum([head_log.prepare() for head_log in self._head_logs.values()])
@@ -279,7 +279,8 @@ class IngesterStore:
 
     def status(self) -> StoreStatus:
         """Return the size and state of the store."""
-        self._is_disk_full()  # detect a full disk before the next push does
+        if self._has_directory:
+            self._is_disk_full()  # detect a full disk before the next push does
         wal, wbl, metrics = self._head_logs.values()
         late = wbl.heads()
         every = wal.heads() + late + metrics.heads()

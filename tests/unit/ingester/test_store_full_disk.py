@@ -1,6 +1,4 @@
-"""M On a full disk, pushes are rejected, reads continue and acknowledged data stays. Writes resume when
-space is free.
-"""
+"""On a full disk, pushes are rejected, reads continue and acknowledged data stays. Writes resume when space is free."""
 
 from __future__ import annotations
 
@@ -27,7 +25,7 @@ STORED, LOG_FAILED = bytes([AckCode.STORED]), bytes([AckCode.LOG_FAILED])
 ROOT = Path(__file__).resolve().parents[3]
 
 
-def open_store(directory: Path, files: FaultyFiles, **config: int) -> IngesterStore:
+def new_store(directory: Path, files: FaultyFiles, **config: int) -> IngesterStore:
     numbers = itertools.count()
     bounds = {
         "head_max_bytes": 64 * MIB,
@@ -38,7 +36,7 @@ def open_store(directory: Path, files: FaultyFiles, **config: int) -> IngesterSt
         "min_free_disk_bytes": 0,
         **config,
     }
-    store = IngesterStore(
+    return IngesterStore(
         StoreConfig(instance="ingester-1", directory=directory, **bounds),
         lambda: 10**9,
         lambda: f"01{next(numbers) + 1000 * len(list(directory.glob('wal/*'))):024d}",
@@ -46,6 +44,10 @@ def open_store(directory: Path, files: FaultyFiles, **config: int) -> IngesterSt
         window_ns_of=lambda tenant: 10**9,
         files=files,
     )
+
+
+def open_store(directory: Path, files: FaultyFiles, **config: int) -> IngesterStore:
+    store = new_store(directory, files, **config)
     store.open()
     return store
 
@@ -120,6 +122,13 @@ def test_restart_finds_the_acknowledged_profiles_wherever_the_disk_filled_up(tmp
     mend(files)
     assert store.commit([payload(9)]) == [STORED]
     assert held(open_store(tmp_path, FaultyFiles())) == once(*acknowledged, 9)
+
+
+def test_status_is_available_before_the_data_directory_exists(tmp_path: Path) -> None:
+    store = new_store(tmp_path / "new", FaultyFiles(), min_free_disk_bytes=1 << 62)
+    assert not store.status().read_only
+    store.open()
+    assert store.status().read_only
 
 
 def test_tested_disk_sizes_cover_zero_and_several_profiles(tmp_path: Path) -> None:
