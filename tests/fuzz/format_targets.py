@@ -1,4 +1,4 @@
-"""M Fuzz targets for other file formats: every converted profile must also pass push validation."""
+"""Fuzz targets for other file formats: every converted profile must also pass push validation."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Fuzz targets for metric ingestion requests."""
+"""Fuzz targets for metric ingestion requests."""
 
 from __future__ import annotations
 

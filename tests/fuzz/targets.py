@@ -1,4 +1,4 @@
-"""M Fuzz targets: each parser's seeds, and a run that fails on anything but a result or a clean rejection."""
+"""Fuzz targets: each parser's seeds, and a run that fails on anything but a result or a clean rejection."""
 
 from __future__ import annotations
 

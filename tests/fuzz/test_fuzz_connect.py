@@ -1,4 +1,4 @@
-"""M Any input to the Connect endpoints gets a valid protocol response, never a server error."""
+"""Any input to the Connect endpoints gets a valid protocol response, never a server error."""
 
 from __future__ import annotations
 

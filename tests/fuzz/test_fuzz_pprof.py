@@ -1,4 +1,4 @@
-"""M Any pushed bytes give a prepared profile or a rejection, quickly and in bounded memory."""
+"""Any pushed bytes give a prepared profile or a rejection, quickly and in bounded memory."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M A short fuzz run: every parser returns a result or a clean rejection for any input."""
+"""A short fuzz run: every parser returns a result or a clean rejection for any input."""
 
 from __future__ import annotations
 

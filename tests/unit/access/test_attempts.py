@@ -1,4 +1,4 @@
-"""M Failed logins and audit log lines are rate-limited per source and overall, in bounded memory."""
+"""Failed logins and audit log lines are rate-limited per source and overall, in bounded memory."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M An unknown tenant name is distinguished from an existing tenant and from a typo."""
+"""An unknown tenant name is distinguished from an existing tenant and from a typo."""
 
 from __future__ import annotations
 

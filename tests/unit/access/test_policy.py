@@ -1,4 +1,4 @@
-"""M A request's tenants depend on the caller and the named tenants, never on the requested scope."""
+"""A request's tenants depend on the caller and the named tenants, never on the requested scope."""
 
 from __future__ import annotations
 

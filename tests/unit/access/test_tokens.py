@@ -1,4 +1,4 @@
-"""M A token is 256 random bits. Its stored form does not reveal the token and matches no other string."""
+"""A token is 256 random bits. Its stored form does not reveal the token and matches no other string."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M The effect, message and audit log entry of each action, on the first call and when repeated."""
+"""The effect, message and audit log entry of each action, on the first call and when repeated."""
 
 from __future__ import annotations
 

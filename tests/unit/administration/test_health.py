@@ -1,4 +1,4 @@
-"""M Components are probed concurrently. A hanging component is down after the timeout and occupies one thread."""
+"""Components are probed concurrently. A hanging component is down after the timeout and occupies one thread."""
 
 from __future__ import annotations
 

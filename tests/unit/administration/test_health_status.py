@@ -1,4 +1,4 @@
-"""M The health status for each fault: what still works, since when, the cause and the remedy."""
+"""The health status for each fault: what still works, since when, the cause and the remedy."""
 
 from __future__ import annotations
 

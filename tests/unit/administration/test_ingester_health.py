@@ -1,4 +1,4 @@
-"""M An ingester's health is the worst of its heartbeat, its own report and its response to a read."""
+"""An ingester's health is the worst of its heartbeat, its own report and its response to a read."""
 
 from __future__ import annotations
 

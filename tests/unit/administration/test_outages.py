@@ -1,4 +1,4 @@
-"""M A service is unavailable after two failed checks. A healthy service is checked rarely."""
+"""A service is unavailable after two failed checks. A healthy service is checked rarely."""
 
 from __future__ import annotations
 

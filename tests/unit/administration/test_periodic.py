@@ -1,4 +1,4 @@
-"""M Queued messages of a periodic task collapse into one run, and a blocked run does not block a worker."""
+"""Queued messages of a periodic task collapse into one run, and a blocked run does not block a worker."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Changes of the health status are logged, and nothing else is."""
+"""Changes of the health status are logged, and nothing else is."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Healthy weeks produce no findings, and injected problems are reported within a day."""
+"""Healthy weeks produce no findings, and injected problems are reported within a day."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M A dismissed finding stays hidden until it changes, and the worst finding comes first."""
+"""A dismissed finding stays hidden until it changes, and the worst finding comes first."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Profiles are analysed while new profiles arrive, and less often if the analysis is slow."""
+"""Profiles are analysed while new profiles arrive, and less often if the analysis is slow."""
 
 from __future__ import annotations
 

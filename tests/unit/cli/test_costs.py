@@ -1,4 +1,4 @@
-"""M ``phlare costs`` prints a table for each list in the response, and the basis of the averages."""
+"""``phlare costs`` prints a table for each list in the response, and the basis of the averages."""
 
 from __future__ import annotations
 

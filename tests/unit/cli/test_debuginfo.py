@@ -1,4 +1,4 @@
-"""M ``phlare debuginfo upload`` handles each file separately; the exit code shows whether all were uploaded."""
+"""``phlare debuginfo upload`` handles each file separately; the exit code shows whether all were uploaded."""
 
 from __future__ import annotations
 

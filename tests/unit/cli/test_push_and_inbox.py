@@ -1,4 +1,4 @@
-"""M Table tests of the output for each response, without a server."""
+"""Table tests of the output for each response, without a server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Compaction planning: a table of due jobs, and simulated histories in which a model runs the planned jobs."""
+"""Compaction planning: a table of due jobs, and simulated histories in which a model runs the planned jobs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Addresses are looked up once, grouped by binary. Unreadable symbols do not fail a query."""
+"""Addresses are looked up once, grouped by binary. Unreadable symbols do not fail a query."""
 
 from __future__ import annotations
 

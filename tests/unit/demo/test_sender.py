@@ -1,4 +1,4 @@
-"""M Concurrent pushes and the count of their outcomes."""
+"""Concurrent pushes and the count of their outcomes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M The batcher: the messages that it sends, the results that it reports and the state that it retains."""
+"""The batcher: the messages that it sends, the results that it reports and the state that it retains."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Hinted handoff: a message is queued for an unavailable ingester, its ack does not count, and its state is small."""
+"""Hinted handoff: a message is queued for an unavailable ingester, its ack does not count, and its state is small."""
 
 from __future__ import annotations
 

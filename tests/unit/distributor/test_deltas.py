@@ -1,4 +1,4 @@
-"""M OpenTelemetry deltas become counters. Each delta counts once, regardless of retries and receiving process."""
+"""OpenTelemetry deltas become counters. Each delta counts once, regardless of retries and receiving process."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Which pushes a distributor forwards, which it rejects, and what happens after the client's deadline."""
+"""Which pushes a distributor forwards, which it rejects, and what happens after the client's deadline."""
 
 from __future__ import annotations
 

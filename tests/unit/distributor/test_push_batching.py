@@ -1,4 +1,4 @@
-"""M One thread prepares concurrent pushes as a batch; otherwise the pushes do not affect each other."""
+"""One thread prepares concurrent pushes as a batch; otherwise the pushes do not affect each other."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M A write is a client error only if a quorum of replicas rejects it; any other failure is retryable."""
+"""A write is a client error only if a quorum of replicas rejects it; any other failure is retryable."""
 
 from __future__ import annotations
 

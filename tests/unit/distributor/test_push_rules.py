@@ -1,4 +1,4 @@
-"""M A push is validated before placement: an invalid push gets a 400 and reaches no ingester."""
+"""A push is validated before placement: an invalid push gets a 400 and reaches no ingester."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M A tenant's rate limit across distributors: usage exceeds burst and rate by at most the tokens borrowed in advance.
+"""A tenant's rate limit across distributors: usage exceeds burst and rate by at most the tokens borrowed in advance.
 A rejected client gets a retry delay.
 """
 

@@ -1,4 +1,4 @@
-"""M Rerouting removes a message from the queue only after it is stored elsewhere, so nothing is lost."""
+"""Rerouting removes a message from the queue only after it is stored elsewhere, so nothing is lost."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M The client gets the exact numbers of floats and histograms that ingesters accepted."""
+"""The client gets the exact numbers of floats and histograms that ingesters accepted."""
 
 from __future__ import annotations
 

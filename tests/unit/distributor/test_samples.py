@@ -1,4 +1,4 @@
-"""M Metric samples reach a quorum through the same queues as profiles. Invalid samples do not affect valid ones."""
+"""Metric samples reach a quorum through the same queues as profiles. Invalid samples do not affect valid ones."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M The series limit is checked before storing: existing series are accepted, new series over the limit are
+"""The series limit is checked before storing: existing series are accepted, new series over the limit are
 rejected.
 """
 

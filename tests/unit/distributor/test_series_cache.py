@@ -1,4 +1,4 @@
-"""M A series cache entry belongs to one tenant and one version of the tenant's limits."""
+"""A series cache entry belongs to one tenant and one version of the tenant's limits."""
 
 from __future__ import annotations
 

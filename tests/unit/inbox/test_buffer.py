@@ -1,4 +1,4 @@
-"""M A process buffers push outcomes until they are flushed: one row per cause, in bounded memory."""
+"""A process buffers push outcomes until they are flushed: one row per cause, in bounded memory."""
 
 from __future__ import annotations
 

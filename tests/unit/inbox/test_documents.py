@@ -1,4 +1,4 @@
-"""M The stored form of an inbox row and its user-facing messages."""
+"""The stored form of an inbox row and its user-facing messages."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Findings about an agent whose pushes were accepted state only known facts."""
+"""Findings about an agent whose pushes were accepted state only known facts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Admission by timestamp: a table of cases, and invariants over any sequence of profiles."""
+"""Admission by timestamp: a table of cases, and invariants over any sequence of profiles."""
 
 from __future__ import annotations
 

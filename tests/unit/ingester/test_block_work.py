@@ -1,4 +1,4 @@
-"""M Small blocks are processed concurrently and large blocks alone. An error or the deadline skips the rest."""
+"""Small blocks are processed concurrently and large blocks alone. An error or the deadline skips the rest."""
 
 from __future__ import annotations
 

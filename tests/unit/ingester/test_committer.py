@@ -1,4 +1,4 @@
-"""M An ack is sent only after the WAL is on disk. Concurrent messages share a flush."""
+"""An ack is sent only after the WAL is on disk. Concurrent messages share a flush."""
 
 from __future__ import annotations
 

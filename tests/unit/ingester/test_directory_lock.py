@@ -1,4 +1,4 @@
-"""M The data directory lock between real processes: one holder at a time, released when the holder dies."""
+"""The data directory lock between real processes: one holder at a time, released when the holder dies."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Uploaded blocks are evicted after local retention, or earlier when disk space is low. Other blocks stay."""
+"""Uploaded blocks are evicted after local retention, or earlier when disk space is low. Other blocks stay."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M At startup, the ingester's own leftover files are removed and foreign files are ignored. Damaged blocks are
+"""At startup, the ingester's own leftover files are removed and foreign files are ignored. Damaged blocks are
 quarantined, up to a limit.
 """
 

@@ -1,4 +1,4 @@
-"""M An ingester's status: how many profiles it stored, and whether its last upload succeeded."""
+"""An ingester's status: how many profiles it stored, and whether its last upload succeeded."""
 
 from __future__ import annotations
 

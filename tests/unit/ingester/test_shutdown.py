@@ -1,4 +1,4 @@
-"""M Ingester shutdown, and the prepared-shutdown marker, which survives restarts."""
+"""Ingester shutdown, and the prepared-shutdown marker, which survives restarts."""
 
 from __future__ import annotations
 

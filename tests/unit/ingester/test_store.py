@@ -1,4 +1,4 @@
-"""M Acknowledged data is in the store exactly once after a crash at any stage."""
+"""Acknowledged data is in the store exactly once after a crash at any stage."""
 
 from __future__ import annotations
 

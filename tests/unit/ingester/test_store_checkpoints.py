@@ -1,4 +1,4 @@
-"""M A quiet tenant's young head would prevent WAL truncation. A checkpoint frees the WAL without losing data."""
+"""A quiet tenant's young head would prevent WAL truncation. A checkpoint frees the WAL without losing data."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M A WAL that was truncated or damaged anywhere replays the remaining records exactly once."""
+"""A WAL that was truncated or damaged anywhere replays the remaining records exactly once."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Out-of-order profiles have their own write-behind log and head, which a replay restores."""
+"""Out-of-order profiles have their own write-behind log and head, which a replay restores."""
 
 from __future__ import annotations
 

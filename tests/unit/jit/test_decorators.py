@@ -1,4 +1,4 @@
-"""M Which kernels load at startup, which load on first use, and how little is compiled."""
+"""Which kernels load at startup, which load on first use, and how little is compiled."""
 
 from __future__ import annotations
 

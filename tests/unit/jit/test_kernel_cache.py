@@ -1,4 +1,4 @@
-"""M A kernel is recompiled when its own code or code that it imports changes."""
+"""A kernel is recompiled when its own code or code that it imports changes."""
 
 from __future__ import annotations
 

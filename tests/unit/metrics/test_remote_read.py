@@ -1,4 +1,4 @@
-"""M Remote read requests are decoded, and samples are encoded so that clients can read them."""
+"""Remote read requests are decoded, and samples are encoded so that clients can read them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Prometheus remote write requests are decoded into columns; other input is rejected with a message."""
+"""Prometheus remote write requests are decoded into columns; other input is rejected with a message."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M How each reader parses the value of an environment variable."""
+"""How each reader parses the value of an environment variable."""
 
 import pytest
 

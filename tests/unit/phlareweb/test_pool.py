@@ -1,4 +1,4 @@
-"""M Threads share a bounded connection pool, and no thread waits for an unavailable server."""
+"""Threads share a bounded connection pool, and no thread waits for an unavailable server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Which Redis an ingester uses for its queue, and the errors for invalid settings."""
+"""Which Redis an ingester uses for its queue, and the errors for invalid settings."""
 
 from __future__ import annotations
 

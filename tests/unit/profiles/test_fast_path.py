@@ -1,4 +1,4 @@
-"""M The fast path for ordinary profiles produces the same records as the slow path."""
+"""The fast path for ordinary profiles produces the same records as the slow path."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Warnings about profiles that are valid but useless."""
+"""Warnings about profiles that are valid but useless."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Evaluation annotates likely mistakes, and splits long ranges into parts."""
+"""Evaluation annotates likely mistakes, and splits long ranges into parts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Results match Prometheus' own test scripts, which are stored beside the project."""
+"""Results match Prometheus' own test scripts, which are stored beside the project."""
 
 from __future__ import annotations
 

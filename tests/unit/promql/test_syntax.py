@@ -1,4 +1,4 @@
-"""M Invalid queries that would crash or stall the parser are rejected before parsing."""
+"""Invalid queries that would crash or stall the parser are rejected before parsing."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M A profile counts once although it is in compacted blocks, ingester blocks and heads."""
+"""A profile counts once although it is in compacted blocks, ingester blocks and heads."""
 
 from __future__ import annotations
 

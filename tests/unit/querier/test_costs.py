@@ -1,4 +1,4 @@
-"""M Each sample counts once per library, function and caller, for any stack and any replica."""
+"""Each sample counts once per library, function and caller, for any stack and any replica."""
 
 from __future__ import annotations
 

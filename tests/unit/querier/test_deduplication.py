@@ -1,4 +1,4 @@
-"""M Copies of a profile in replicas, retries and blocks are deduplicated; distinct profiles are not."""
+"""Copies of a profile in replicas, retries and blocks are deduplicated; distinct profiles are not."""
 
 from __future__ import annotations
 

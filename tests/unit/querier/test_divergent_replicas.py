@@ -1,4 +1,4 @@
-"""M Ingesters may disagree on which profiles are out of order; the querier still reads each profile once.
+"""Ingesters may disagree on which profiles are out of order; the querier still reads each profile once.
 
 The tests use a real querier and the real stores of three ingesters.
 """

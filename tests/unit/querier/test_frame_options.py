@@ -1,4 +1,4 @@
-"""M Frames are hidden, focused on and grouped by origin, even if functions have the same name."""
+"""Frames are hidden, focused on and grouped by origin, even if functions have the same name."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M The ranges of a history that may lack profiles are few, sorted and within the requested range."""
+"""The ranges of a history that may lack profiles are few, sorted and within the requested range."""
 
 from __future__ import annotations
 

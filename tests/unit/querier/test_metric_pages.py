@@ -1,4 +1,4 @@
-"""M Paging does not change a query's result, and bounds the number of samples in memory."""
+"""Paging does not change a query's result, and bounds the number of samples in memory."""
 
 from __future__ import annotations
 

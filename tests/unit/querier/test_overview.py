@@ -1,4 +1,4 @@
-"""M Each service's usage compared with the previous period, and which services to inspect first."""
+"""Each service's usage compared with the previous period, and which services to inspect first."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M A read plan reads each distinct identity once, and fetches no identities from replicas that agree."""
+"""A read plan reads each distinct identity once, and fetches no identities from replicas that agree."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Which sources a quorum read queries and when, in simulated time, and the resulting response."""
+"""Which sources a quorum read queries and when, in simulated time, and the resulting response."""
 
 from __future__ import annotations
 

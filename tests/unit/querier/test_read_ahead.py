@@ -1,4 +1,4 @@
-"""M A query takes one round trip if replicas agree, and read-ahead never changes its result."""
+"""A query takes one round trip if replicas agree, and read-ahead never changes its result."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M A release begins only where a label value replaces another value."""
+"""A release begins only where a label value replaces another value."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Cached steps never differ from freshly evaluated steps."""
+"""Cached steps never differ from freshly evaluated steps."""
 
 from __future__ import annotations
 

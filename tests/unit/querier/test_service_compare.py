@@ -1,4 +1,4 @@
-"""M A comparison reads both sides per step and instance, from any replica, counting each profile once."""
+"""A comparison reads both sides per step and instance, from any replica, counting each profile once."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M A diff merges two selections, each with its own range and type, and reports the sources of both."""
+"""A diff merges two selections, each with its own range and type, and reports the sources of both."""
 
 from __future__ import annotations
 

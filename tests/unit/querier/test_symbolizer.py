@@ -1,4 +1,4 @@
-"""M Flame graphs, exports and call sites symbolize native code with a known binary, for profiles from any source."""
+"""Flame graphs, exports and call sites symbolize native code with a known binary, for profiles from any source."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M The parts of a query are read one at a time."""
+"""The parts of a query are read one at a time."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M A long query reports its progress; a short query has no overhead."""
+"""A long query reports its progress; a short query has no overhead."""
 
 from __future__ import annotations
 

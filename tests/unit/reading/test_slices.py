@@ -1,4 +1,4 @@
-"""M Slicing a query does not change its result."""
+"""Slicing a query does not change its result."""
 
 from __future__ import annotations
 

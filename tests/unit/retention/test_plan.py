@@ -1,4 +1,4 @@
-"""M Retention planning: due actions, allowed state transitions, and a naive model."""
+"""Retention planning: due actions, allowed state transitions, and a naive model."""
 
 from __future__ import annotations
 

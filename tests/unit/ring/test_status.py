@@ -1,4 +1,4 @@
-"""M The content of the ring page: rows, shares and notices."""
+"""The content of the ring page: rows, shares and notices."""
 
 from __future__ import annotations
 

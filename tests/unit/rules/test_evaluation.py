@@ -1,4 +1,4 @@
-"""M Rule evaluation over explicit samples: firing, catch-up, recorded samples and notifications."""
+"""Rule evaluation over explicit samples: firing, catch-up, recorded samples and notifications."""
 
 from __future__ import annotations
 

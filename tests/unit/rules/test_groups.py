@@ -1,4 +1,4 @@
-"""M Prometheus rule files are parsed, and errors are reported with their location."""
+"""Prometheus rule files are parsed, and errors are reported with their location."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Each receiver gets the notifications that it has not received yet. A hanging receiver blocks no other."""
+"""Each receiver gets the notifications that it has not received yet. A hanging receiver blocks no other."""
 
 from __future__ import annotations
 

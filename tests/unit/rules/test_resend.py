@@ -1,4 +1,4 @@
-"""M Alerts are resent to receivers that expire them, however long rule evaluation takes."""
+"""Alerts are resent to receivers that expire them, however long rule evaluation takes."""
 
 from __future__ import annotations
 

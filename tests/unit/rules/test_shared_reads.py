@@ -1,4 +1,4 @@
-"""M Sharing reads between the rules of a run reduces reads without changing results."""
+"""Sharing reads between the rules of a run reduces reads without changing results."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M A worker evaluates due groups, and sends notifications only for groups that it still owns."""
+"""A worker evaluates due groups, and sends notifications only for groups that it still owns."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Whitespace and other characters that editors and shells leave around a token are ignored. Tokens are
+"""Whitespace and other characters that editors and shells leave around a token are ignored. Tokens are
 never printed.
 """
 

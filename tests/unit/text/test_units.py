@@ -1,4 +1,4 @@
-"""M Times, durations and sizes are parsed the same way everywhere, and invalid input is detected."""
+"""Times, durations and sizes are parsed the same way everywhere, and invalid input is detected."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M URLs of other servers are split into a printable part, credentials and hidden parts."""
+"""URLs of other servers are split into a printable part, credentials and hidden parts."""
 
 from __future__ import annotations
 

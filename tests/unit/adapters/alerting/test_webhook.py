@@ -1,4 +1,4 @@
-"""M Messages are posted to the URL as JSON, and the sender gets the outcome."""
+"""Messages are posted to the URL as JSON, and the sender gets the outcome."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Amazon-only S3 options, and which key a session token belongs to."""
+"""Amazon-only S3 options, and which key a session token belongs to."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Which component is blamed when periodic runs stop, and after how long."""
+"""Which component is blamed when periodic runs stop, and after how long."""
 
 from __future__ import annotations
 

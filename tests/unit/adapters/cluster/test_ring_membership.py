@@ -1,4 +1,4 @@
-"""M The distributor's and querier's view of the ring: tenant shards, unavailable ingesters and look-back."""
+"""The distributor's and querier's view of the ring: tenant shards, unavailable ingesters and look-back."""
 
 from __future__ import annotations
 

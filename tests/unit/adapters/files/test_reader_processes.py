@@ -1,4 +1,4 @@
-"""M Files are read in worker processes, which exit when idle."""
+"""Files are read in worker processes, which exit when idle."""
 
 from __future__ import annotations
 

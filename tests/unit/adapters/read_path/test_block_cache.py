@@ -1,4 +1,4 @@
-"""M A worker reads blocks one at a time, in a cache folder that belongs to a single live process."""
+"""A worker reads blocks one at a time, in a cache folder that belongs to a single live process."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M An ingester takes pushes in order, and retries fetching their payloads while Redis is unavailable."""
+"""An ingester takes pushes in order, and retries fetching their payloads while Redis is unavailable."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Hand-encoded responses match what the protobuf runtime writes and reads."""
+"""Hand-encoded responses match what the protobuf runtime writes and reads."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Messages of both protocol generations, and invalid messages."""
+"""Messages of both protocol generations, and invalid messages."""
 
 from __future__ import annotations
 

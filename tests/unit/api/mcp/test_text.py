@@ -1,4 +1,4 @@
-"""M Responses to models respect the requested size, report omissions, and keep user-supplied names on one line."""
+"""Responses to models respect the requested size, report omissions, and keep user-supplied names on one line."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Range query results in Prometheus' format."""
+"""Range query results in Prometheus' format."""
 
 from __future__ import annotations
 

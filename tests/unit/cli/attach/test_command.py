@@ -1,4 +1,4 @@
-"""M ``phlare attach`` on a real process: the pushed profile has the time that the process spent, by function."""
+"""``phlare attach`` on a real process: the pushed profile has the time that the process spent, by function."""
 
 from __future__ import annotations
 

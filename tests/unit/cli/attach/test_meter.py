@@ -1,4 +1,4 @@
-"""M CPU time is measured per interval while threads and processes start and exit."""
+"""CPU time is measured per interval while threads and processes start and exit."""
 
 from __future__ import annotations
 

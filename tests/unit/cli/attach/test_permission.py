@@ -1,4 +1,4 @@
-"""M A user who may not inspect a process gets the reason and a remedy."""
+"""A user who may not inspect a process gets the reason and a remedy."""
 
 from __future__ import annotations
 

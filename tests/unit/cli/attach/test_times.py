@@ -1,4 +1,4 @@
-"""M The kernel gives the total time; samples distribute it over stacks."""
+"""The kernel gives the total time; samples distribute it over stacks."""
 
 from __future__ import annotations
 

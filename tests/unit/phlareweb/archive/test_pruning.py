@@ -1,4 +1,4 @@
-"""M The arguments of ``phlareweb.open`` decide which files it reads; other files may be missing or damaged."""
+"""The arguments of ``phlareweb.open`` decide which files it reads; other files may be missing or damaged."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M A file's format is detected from its content. An unknown format is rejected with the list of known formats."""
+"""A file's format is detected from its content. An unknown format is rejected with the list of known formats."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Rules are written as YAML or JSON; errors are reported when the rules are saved."""
+"""Rules are written as YAML or JSON; errors are reported when the rules are saved."""
 
 from __future__ import annotations
 

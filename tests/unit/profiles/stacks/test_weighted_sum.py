@@ -1,4 +1,4 @@
-"""M A weighted sum of profiles; rounding preserves the totals."""
+"""A weighted sum of profiles; rounding preserves the totals."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M A cache bounded by size in bytes."""
+"""A cache bounded by size in bytes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Each mismatch of replication factor, instances and zones is reported with its consequence."""
+"""Each mismatch of replication factor, instances and zones is reported with its consequence."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Instance lifecycle: how an instance reacts to the ring's state, and the invariants that it keeps."""
+"""Instance lifecycle: how an instance reacts to the ring's state, and the invariants that it keeps."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Quorum counting: acks are counted until the outcome is decided."""
+"""Quorum counting: acks are counted until the outcome is decided."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M A tenant's shard report lists the members that writers use and explains the choice."""
+"""A tenant's shard report lists the members that writers use and explains the choice."""
 
 from __future__ import annotations
 

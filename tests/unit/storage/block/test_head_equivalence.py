@@ -1,4 +1,4 @@
-"""M A block has the same content as the head that it was written from."""
+"""A block has the same content as the head that it was written from."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Open blocks stay within their memory limit, and one tenant's queries do not affect other tenants."""
+"""Open blocks stay within their memory limit, and one tenant's queries do not affect other tenants."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M A block serves repeated queries from its result cache, but never for a different query or after a deletion."""
+"""A block serves repeated queries from its result cache, but never for a different query or after a deletion."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M A block in the bucket is complete before it becomes visible, whichever step fails."""
+"""A block in the bucket is complete before it becomes visible, whichever step fails."""
 
 from __future__ import annotations
 

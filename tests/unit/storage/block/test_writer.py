@@ -1,4 +1,4 @@
-"""M A block's row groups have a bounded size and are sorted by series, time and identity."""
+"""A block's row groups have a bounded size and are sorted by series, time and identity."""
 
 from __future__ import annotations
 

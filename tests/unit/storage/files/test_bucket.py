@@ -1,4 +1,4 @@
-"""M The contract of all buckets, and the extra behaviour of the folder bucket."""
+"""The contract of all buckets, and the extra behaviour of the folder bucket."""
 
 from __future__ import annotations
 

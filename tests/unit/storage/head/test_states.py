@@ -1,4 +1,4 @@
-"""M A head follows its state machine; an illegal transition reports the head's history."""
+"""A head follows its state machine; an illegal transition reports the head's history."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M A compaction's output has every profile except the deleted profiles."""
+"""A compaction's output has every profile except the deleted profiles."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Unmergeable input is rejected by name before reading, and a failed merge leaves no files."""
+"""Unmergeable input is rejected by name before reading, and a failed merge leaves no files."""
 
 from __future__ import annotations
 

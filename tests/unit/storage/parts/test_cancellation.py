@@ -1,4 +1,4 @@
-"""M A cancelled query stops reading."""
+"""A cancelled query stops reading."""
 
 from __future__ import annotations
 

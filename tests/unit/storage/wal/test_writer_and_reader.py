@@ -1,4 +1,4 @@
-"""M Appended records are replayed: order, kinds, positions, segments and truncation."""
+"""Appended records are replayed: order, kinds, positions, segments and truncation."""
 
 from __future__ import annotations
 

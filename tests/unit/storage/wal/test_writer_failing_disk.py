@@ -1,4 +1,4 @@
-"""M The WAL writer on a full or failing disk: its errors, its recovery and the replayed records."""
+"""The WAL writer on a full or failing disk: its errors, its recovery and the replayed records."""
 
 from __future__ import annotations
 

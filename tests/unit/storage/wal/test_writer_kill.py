@@ -1,4 +1,4 @@
-"""M A killed writer loses no record that it reported as synced."""
+"""A killed writer loses no record that it reported as synced."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M The default service name is the name that the program's developers would use."""
+"""The default service name is the name that the program's developers would use."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M An uploaded recording is stored at its own time, with the sampling interval that its profiler recorded."""
+"""An uploaded recording is stored at its own time, with the sampling interval that its profiler recorded."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M A message beside the recording maps the numbers in events to labels."""
+"""A message beside the recording maps the numbers in events to labels."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""M Any damaged request gives an error message, loses no undamaged profile, and uses memory proportional to
+"""Any damaged request gives an error message, loses no undamaged profile, and uses memory proportional to
 its size.
 """
 
