@@ -165,7 +165,7 @@ class StallCheck:
         selection = Selection((self.tenant,), tuple(matchers), STALL_TIME, since_ms + 1, self.now_ms)
         cause, selection = self._cause(stalls, selection) if is_explained else ("", selection)
         count = round(stalls.count.sum())
-        period = counted(-((since_ms - self.now_ms) // MS_PER_MINUTE), "minute")
+        period = counted((self.now_ms - since_ms) // MS_PER_MINUTE, "minute")
         average = quantity(round(stalls.time_ns.sum() / count), STALL_TIME.sample_unit)
         name = f"{service} {version}".strip()
         return Finding(
