@@ -1,4 +1,4 @@
-"""M pprof via ``/ingest``: profile naming, and repairs of profiles from old agents."""
+"""pprof via ``/ingest``: profile naming, and repairs of profiles from old agents."""
 
 from __future__ import annotations
 
