@@ -66,7 +66,7 @@ def _holds(value: float, comparison: str, limit: str) -> bool:
     return value >= float(limit) if comparison.startswith(">") else value <= float(limit)
 
 
-def asked(words: Sequence[str]) -> list[tuple[str, list[str]]]:
+def selected(words: Sequence[str]) -> list[tuple[str, list[str]]]:
     """Return the modules that a command line names, each with the arguments behind it; all modules for none."""
     known = {path.stem.removeprefix("bench_") for path in Path(__file__).parent.glob("bench_*.py")}
     found: list[tuple[str, list[str]]] = []
@@ -100,7 +100,7 @@ def run(module: str, arguments: Sequence[str]) -> tuple[list[dict[str, Any]], in
 def main() -> int:
     """Run the modules named on the command line, or all; returns 1 when one of them could not be run to its end."""
     failed, with_goal = [], []
-    for module, arguments in asked(sys.argv[1:]):
+    for module, arguments in selected(sys.argv[1:]):
         figures, code = run(module, arguments)
         with_goal += [figure for figure in figures if "met" in figure]
         failed += [module] if code else []

@@ -144,23 +144,23 @@ class Server:
             for thread in [0, *(thread.id for pid in self.pids for thread in psutil.Process(pid).threads())]:
                 os.sched_setaffinity(thread, [CORES[(first_core + turn) % 2]])
             began = time.monotonic()
-            answered = self.ask(path, start + (turn + 1) * TURN_SECONDS)
-            turns.append(answered / (time.monotonic() - began))
+            completed = self.load(path, start + (turn + 1) * TURN_SECONDS)
+            turns.append(completed / (time.monotonic() - began))
         return [(one + other) / 2 for one, other in zip(turns[::2], turns[1::2], strict=True)][WARMING:]
 
-    def ask(self, path: str, until: float) -> int:
+    def load(self, path: str, until: float) -> int:
         """Send at least one request; return the number of responses."""
         request = f"GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode()
-        answered = 0
-        while not answered or time.monotonic() < until:
+        completed = 0
+        while not completed or time.monotonic() < until:
             self.connection.sendall(request)
-            answer = self.connection.recv(65536)
-            while not answer.endswith(b"]}"):
-                answer += (more := self.connection.recv(65536))
-                assert more, answer
-            assert answer.startswith(b"HTTP/1.1 200"), answer
-            answered += 1
-        return answered
+            reply = self.connection.recv(65536)
+            while not reply.endswith(b"]}"):
+                reply += (more := self.connection.recv(65536))
+                assert more, reply
+            assert reply.startswith(b"HTTP/1.1 200"), reply
+            completed += 1
+        return completed
 
 
 class _Accept(BaseHTTPRequestHandler):
@@ -187,7 +187,7 @@ def served(name: str, folder: Path, profiles_to: str) -> Iterator[Server]:
     with subprocess.Popen(command, cwd=folder, env=environment) as process, ExitStack() as ending:
         ending.callback(process.terminate)
         connection, parent = ending.enter_context(_connected(port)), psutil.Process(process.pid)
-        Server([], connection).ask(PATHS["list"], 0)  # so its workers are there
+        Server([], connection).load(PATHS["list"], 0)  # so its workers are there
         yield Server([one.pid for one in (parent, *parent.children(recursive=True))], connection)
 
 

@@ -46,7 +46,7 @@ class Watch:
         self.is_rising = True
         self.rises: list[float] = []  #: by the number of the gauge
         #: After how many seconds an alert was there, and in which phase; by sender and gauge.
-        self.heard: dict[tuple[str, int], tuple[float, str]] = {}
+        self.received: dict[tuple[str, int], tuple[float, str]] = {}
         self.lost: set[tuple[str, int]] = set()  #: alerts that were gone while their gauge was high
         self._gauge = Gauge("heat", "High for a while.", ["number"], registry=registry)
         self._address = f"{alertmanager}/api/v2/alerts?filter=alertname%3DHot"
@@ -56,19 +56,19 @@ class Watch:
         while not stop.wait(0.5):
             if self.is_rising and time.monotonic() - max(self.rises, default=0) >= BETWEEN_RISES_SECONDS:
                 self.rises.append(time.monotonic())
-            with urlopen(self._address, timeout=30) as answer:
-                there = {(one["labels"].get("by", OWN), int(one["labels"]["number"])) for one in json.load(answer)}
+            with urlopen(self._address, timeout=30) as body:
+                there = {(one["labels"].get("by", OWN), int(one["labels"]["number"])) for one in json.load(body)}
             now = time.monotonic()
             are_high = [now - since < HIGH_SECONDS for since in self.rises]
-            self.heard = {alert: (now - self.rises[alert[1]], self.phase) for alert in there} | self.heard
-            self.lost |= {alert for alert in self.heard.keys() - there if are_high[alert[1]]}
+            self.received = {alert: (now - self.rises[alert[1]], self.phase) for alert in there} | self.received
+            self.lost |= {alert for alert in self.received.keys() - there if are_high[alert[1]]}
             for number, is_high in enumerate(are_high):
                 self._gauge.labels(number).set(is_high)
 
     def slowest_seconds(self, sender: str) -> dict[str, float]:
         """Return the longest time from a rise to its alert, for each phase in which alerts came."""
         found: dict[str, float] = {}
-        for (its, _), (seconds, phase) in self.heard.items():
+        for (its, _), (seconds, phase) in self.received.items():
             if its == sender:
                 found[phase] = max(seconds, found.get(phase, 0))
         return found
@@ -116,12 +116,12 @@ def cause_troubles(cluster: Cluster, watch: Watch) -> None:
         cluster.start()
         show("a restart takes", time.monotonic() - began, "s")
 
-    def ask_heavily(stop: threading.Event) -> None:
+    def query_heavily(stop: threading.Event) -> None:
         while not stop.is_set():
             query = urlencode({"query": HEAVY, "start": time.time() - 1500, "end": time.time(), "step": 5})
             path = f"/prometheus/api/v1/query_range?{query}"
-            status, answer, _ = cluster.request("GET", path, headers={"Cache-Control": "no-store"})
-            assert status == 200, answer
+            status, body, _ = cluster.request("GET", path, headers={"Cache-Control": "no-store"})
+            assert status == 200, body
 
     lasts("no trouble", INTERVAL_SECONDS + PHASE_SECONDS)  # the first round has not a whole interval behind it
     cluster.kill("ingester-1")
@@ -131,26 +131,26 @@ def cause_troubles(cluster: Cluster, watch: Watch) -> None:
     with meanwhile(restart):
         lasts("a restart")
     cluster.manage("flush")  # so that queries are work for the worker, which also evaluates the rules
-    with meanwhile(*[ask_heavily] * 4):
+    with meanwhile(*[query_heavily] * 4):
         lasts("heavy queries")
         watch.is_rising = False
-        wait_for(lambda: len(watch.heard) == 2 * len(watch.rises), HIGH_SECONDS, "all alerts have come")
+        wait_for(lambda: len(watch.received) == 2 * len(watch.rises), HIGH_SECONDS, "all alerts have come")
 
 
 def bench(folder: Path, count: int) -> None:
     """Measure with the given number of other rules."""
     with ExitStack() as running:
-        told, registry, port = running.enter_context(alertmanager(folder)), CollectorRegistry(), free_port()
-        cluster = Cluster(folder / "cluster", environment={"PHLARE_ALERTMANAGER_URL": told})
+        received, registry, port = running.enter_context(alertmanager(folder)), CollectorRegistry(), free_port()
+        cluster = Cluster(folder / "cluster", environment={"PHLARE_ALERTMANAGER_URL": received})
         cluster.start()
         running.callback(cluster.kill_everything)
         cluster.wait_until_whole(3)
         stock(cluster, seconds_ahead=540)
         load_rules(cluster, count, GROUP)
-        watch = Watch(registry, told)
+        watch = Watch(registry, received)
         running.callback(start_http_server(port, "127.0.0.1", registry)[0].shutdown)
         push = f"http://127.0.0.1:{cluster.port}/api/v1/push"
-        running.enter_context(alerting_prometheus(folder, port, GROUP, told, push, {"by": OTHER}))
+        running.enter_context(alerting_prometheus(folder, port, GROUP, received, push, {"by": OTHER}))
         with meanwhile(watch.run):
             cause_troubles(cluster, watch)
     other = max(watch.slowest_seconds(OTHER).values())

@@ -123,8 +123,8 @@ def measure(folder: Path, tenants: int) -> None:
     with running(folder / "restored") as cluster, ThreadPoolExecutor(4) as threads:
         end_ms = time.time_ns() // 1_000_000
         names = sorted({tenant for tenant, _ in promised})
-        answers = threads.map(lambda one: counted_marks(Tenant(cluster, one), "shop", started_ms, end_ms)[0], names)
-        found = dict(zip(names, answers, strict=True))
+        responses = threads.map(lambda one: counted_marks(Tenant(cluster, one), "shop", started_ms, end_ms)[0], names)
+        found = dict(zip(names, responses, strict=True))
     show(f"{name}: acknowledged when the backup began", len(promised), "profiles")
     show(f"{name}: lost", sum(mark not in found[tenant] for tenant, mark in promised), "profiles", "<= 0")
     doubled = sum(count != 1 for marks in found.values() for count in marks.values())

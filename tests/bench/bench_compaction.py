@@ -56,11 +56,11 @@ def pushes() -> list[PushRecord]:
             labels = (("__name__", "process_cpu"), ("pod", f"{service}-{pod}"), ("service_name", f"service-{service}"))
             for number in range(PROFILES):
                 counts = rng.poisson(means)
-                kept = np.flatnonzero(counts)[:500]
-                values = np.stack((counts[kept], counts[kept] * 10_000_000)).astype(np.int64)
+                nonzero = np.flatnonzero(counts)[:500]
+                values = np.stack((counts[nonzero], counts[nonzero] * 10_000_000)).astype(np.int64)
                 group = ProfileGroup(
                     labels, rng.bytes(16), number * STEP_NS, STEP_NS, 10_000_000, (SampleType("samples", "count"), CPU),
-                    CPU, stacks[kept], values, np.zeros(0, np.uint64),
+                    CPU, stacks[nonzero], values, np.zeros(0, np.uint64),
                 )  # fmt: skip
                 found.append(PushRecord("bench", 0, symbols, (group,)))
     return found

@@ -67,7 +67,7 @@ def _cpu_seconds(processes: list[psutil.Process]) -> float:
     return total
 
 
-def _tell(name: str, value: float, unit: str, goal: float | None, **more: float) -> None:
+def _report(name: str, value: float, unit: str, goal: float | None, **more: float) -> None:
     print(json.dumps({"name": name, "value": round(value, 1), "unit": unit, "goal": goal, **more}), flush=True)
 
 
@@ -85,15 +85,15 @@ def _measure(up: subprocess.Popen[bytes], server: Cluster, started: float, which
             return not any("compile_kernels" in one.cmdline() for one in _everybody(up))
         return False
 
-    moments: dict[str, Callable[[], bool]] = {
+    milestones: dict[str, Callable[[], bool]] = {
         f"{which}_page": lambda: b"<main" in server.request("GET", "/", headers={"Accept": "text/html"})[1],
         f"{which}_push": lambda: push(server, marked_profile(f"mark-{which}"), {"service_name": which}) == 200,
         f"{which}_flame_graph": is_shown,
         f"{which}_all_compiled": is_compiled,
     }
-    for name, holds in moments.items():
+    for name, holds in milestones.items():
         seconds = _seconds_until(holds, up, started)
-        _tell(name, seconds, "s", GOALS.get(name), cpu_seconds=round(_cpu_seconds(_everybody(up)), 1))
+        _report(name, seconds, "s", GOALS.get(name), cpu_seconds=round(_cpu_seconds(_everybody(up)), 1))
     time.sleep(REST_SECONDS)
     processes = _everybody(up)
     before = _cpu_seconds(processes)
@@ -103,7 +103,7 @@ def _measure(up: subprocess.Popen[bytes], server: Cluster, started: float, which
         "idle_memory": (sum(one.memory_full_info().pss for one in processes) / (1 << 20), "MiB"),
     }
     for name, (value, unit) in idle.items():
-        _tell(f"{which}_{name}", value, unit, IDLE_GOALS[unit])
+        _report(f"{which}_{name}", value, unit, IDLE_GOALS[unit])
 
 
 def main() -> None:

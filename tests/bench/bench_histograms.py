@@ -36,7 +36,7 @@ from tests.support.writing.remote_write import field, series
 STEP_MS = 15_000
 STEPS = 240
 BUCKETS = 40
-QUESTIONS = {
+QUERIES = {
     "native": "histogram_quantile(0.9, sum by (job) (rate(wait[5m])))",
     "classic": "histogram_quantile(0.9, sum by (job, le) (rate(wait_bucket[5m])))",
 }
@@ -108,14 +108,14 @@ def measure(kind: str, pods: int, folder: Path) -> None:
     show(f"{kind} histogram: request to head", 1e3 * cpu_ms(filled) / count, "us")
     show(f"{kind} histogram: in a head", head.memory_bytes / count, "B")
     show(f"{kind} histogram: in a block", meta.size_bytes / count, "B")
-    show(f"{kind} histograms: quantile of an hour", cpu_ms(lambda: evaluator.evaluate(parse(QUESTIONS[kind]))), "ms")
+    show(f"{kind} histograms: quantile of an hour", cpu_ms(lambda: evaluator.evaluate(parse(QUERIES[kind]))), "ms")
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--pods", type=int, default=200)
     pods = parser.parse_args().pods
-    for kind in QUESTIONS:
+    for kind in QUERIES:
         with tempfile.TemporaryDirectory() as folder:
             measure(kind, pods, Path(folder))
 

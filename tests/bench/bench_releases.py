@@ -67,13 +67,13 @@ def running(cluster: Cluster, service: str, release: str) -> Iterator[int]:
 
 def send_traffic(port: int, seed: int) -> int:
     """Send requests whose mix changes by up to a factor of three per route. Return how many were answered."""
-    rng, answered = random.Random(seed), 0
+    rng, completed = random.Random(seed), 0
     for _ in range(SECONDS // MIX_SECONDS):
         weights, end = [rng.uniform(1, 3) for _ in ROUTES], time.monotonic() + MIX_SECONDS
         while time.monotonic() < end:
-            answered += call(port, rng.choices(ROUTES, weights)[0])
+            completed += call(port, rng.choices(ROUTES, weights)[0])
             time.sleep(rng.expovariate(REQUESTS_PER_SECOND))
-    return answered
+    return completed
 
 
 def get(cluster: Cluster, path: str, **parameters: object) -> Any:

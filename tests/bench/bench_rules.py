@@ -90,8 +90,8 @@ def stock(cluster: Cluster, seconds_ahead: int) -> None:
             for job in range(JOBS)
             for pod in range(PODS)
         )
-        status, answer, _ = cluster.request("POST", "/api/v1/push", snappy(body))
-        assert status == 200, answer
+        status, content, _ = cluster.request("POST", "/api/v1/push", snappy(body))
+        assert status == 200, content
 
 
 def load_rules(cluster: Cluster, count: int, *more: dict[str, Any]) -> None:

@@ -44,7 +44,7 @@ Placed = list[I32]  #: of each tenant int32[its series, 3]: numbers of the insta
 class Load:
     """What is placed, by tenant from the largest on."""
 
-    asked: list[tuple[str, int]]  #: tenant and size of its shard
+    shards: list[tuple[str, int]]  #: tenant and size of its shard
     keys: list[U32]  #: of its series
 
 
@@ -93,7 +93,7 @@ def place(ring: Snapshot, load: Load) -> Placed:
     """Return where all series of all tenants go. Raises AssertionError for one that has no place."""
     number_of = {one.id: int(one.id.removeprefix("i-")) for one in ring.instances}
     placed = []
-    for (tenant, size), own in zip(load.asked, load.keys, strict=True):
+    for (tenant, size), own in zip(load.shards, load.keys, strict=True):
         sets = ring.shuffle_shard(tenant, size).replica_sets(own, WRITE, NOW_MS)
         rows = {}
         for key, found in {id(found): found for found in sets}.items():
@@ -115,9 +115,9 @@ def moved_copies(before: Placed, after: Placed) -> int:
     return int((now[:, :, None] != was[:, None, :]).all(axis=2).sum())
 
 
-def members(ring: Snapshot, asked: list[tuple[str, int]]) -> list[set[str]]:
+def members(ring: Snapshot, shards: list[tuple[str, int]]) -> list[set[str]]:
     """Return the ids of each tenant's shard."""
-    return [set(ring.shuffle_shard(tenant, size).topology.ids) for tenant, size in asked]
+    return [set(ring.shuffle_shard(tenant, size).topology.ids) for tenant, size in shards]
 
 
 def measure_a_change(name: str, before: Snapshot, ring: RingDesc, placed: Placed, load: Load) -> None:
@@ -125,7 +125,7 @@ def measure_a_change(name: str, before: Snapshot, ring: RingDesc, placed: Placed
     after = before.updated(ring)
     moved = moved_copies(placed, place(after, load))
     report(f"{name}: copies moved, of all", moved / (COPIES * sum(map(len, placed))) * 100, "%")
-    own = [one for one in load.asked if one[1]]
+    own = [one for one in load.shards if one[1]]
     pairs = list(zip(members(before, own), members(after, own), strict=True))
     report(
         f"{name}: shards changed, of those below the whole ring", sum(a != b for a, b in pairs) / len(own) * 100, "%"
@@ -138,23 +138,23 @@ def measure_a_change(name: str, before: Snapshot, ring: RingDesc, placed: Placed
 
 def rejected_tenants(ring: Snapshot, lost: set[str], load: Load) -> int:
     """Return how many tenants have a series that cannot be written while the instances in ``lost`` are silent."""
-    silent = NOW_MS - RULES.heartbeat_timeout_ms - 1
+    expired_ms = NOW_MS - RULES.heartbeat_timeout_ms - 1
     after = ring.updated(
-        RingDesc.of(replace(one, heartbeat_ms=silent) if one.id in lost else one for one in ring.instances)
+        RingDesc.of(replace(one, heartbeat_ms=expired_ms) if one.id in lost else one for one in ring.instances)
     )
-    refused = 0
-    for (tenant, size), own in zip(load.asked, load.keys, strict=True):
+    rejected = 0
+    for (tenant, size), own in zip(load.shards, load.keys, strict=True):
         shard = after.shuffle_shard(tenant, size)
         if lost.isdisjoint(shard.ring.instances):
             continue  # all of its members are as healthy as before
         sets = shard.replica_sets(own, WRITE, NOW_MS)
-        refused += any(isinstance(found, RingRejection) for found in set(sets))
-    return refused
+        rejected += any(isinstance(found, RingRejection) for found in set(sets))
+    return rejected
 
 
 def measure_losses(ring: Snapshot, load: Load) -> None:
     """Report which tenants have a lost instance in their shard, and which can no longer write all their series."""
-    shards = members(ring, load.asked)
+    shards = members(ring, load.shards)
     touched = Counter(name for shard in shards for name in shard)
     report("tenants with an instance in their shard: mean", sum(touched.values()) / INSTANCES, "tenants")
     report("tenants with an instance in their shard: most", max(touched.values()), "tenants")
@@ -183,17 +183,17 @@ def measure_cached_shards(load: Load) -> None:
     for name, weights in (("in proportion to their series", by_series), ("evenly", evenly)):
         ring = Snapshot(make_ring(), RULES)
         chosen = rng.choice(TENANTS, PUSHES, p=weights).tolist()
-        hits = asked = 0
+        hits = shards = 0
         for number, rank in enumerate(chosen):
             if number % PUSHES_A_POLL == 0:
                 ring = ring.updated(beaten(ring.ring, number // PUSHES_A_POLL))
-            tenant, size = load.asked[rank]
+            tenant, size = load.shards[rank]
             if size and number >= PUSHES // 2:
-                asked += 1
+                shards += 1
                 hits += ring._shards.get((tenant, size)) is not None
             own = load.keys[rank]
             ring.shuffle_shard(tenant, size).replica_sets(own[number % len(own)][None], WRITE, NOW_MS)
-        report(f"shards remembered, tenants push {name}", hits / asked * 100, "% of pushes")
+        report(f"shards remembered, tenants push {name}", hits / shards * 100, "% of pushes")
         report(f"shards held in {SHARDS_MAX_BYTES >> 20} MiB, tenants push {name}", len(ring._shards), "shards")
 
 

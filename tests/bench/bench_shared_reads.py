@@ -20,7 +20,7 @@ import psutil
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.cluster.stored_blocks import OF_TENANTS, PROFILE_TYPE, put_hours
 
-LONG_QUESTIONS = 10
+LONG_QUERIES = 10
 GIVEN_UP = 5
 #: How long the askers of the second part wait. Their questions take longer.
 PATIENCE_SECONDS = 1
@@ -63,16 +63,16 @@ def bench_sharing() -> None:
     """Run a small query alone, then during another tenant's long queries."""
     with cluster_with_blocks() as cluster:
         alone = min(run_query(cluster, "small", 2)[0] for _ in range(3))
-        with ThreadPoolExecutor(LONG_QUESTIONS) as pool:
-            long = [pool.submit(run_query, cluster, "large", 25) for _ in range(LONG_QUESTIONS)]
+        with ThreadPoolExecutor(LONG_QUERIES) as pool:
+            long = [pool.submit(run_query, cluster, "large", 25) for _ in range(LONG_QUERIES)]
             time.sleep(2)
             beside = [run_query(cluster, "small", 2) for _ in range(3)]
-            answered = sum(one.result()[1] > 0 for one in long)
+            completed = sum(one.result()[1] > 0 for one in long)
         show("shared_reads.small_alone", alone, "s")
         show("shared_reads.small_beside_long_ones", beside[0][0], "s")
         show("shared_reads.small_unanswered", sum(total == 0 for _, total in beside), "questions", "<= 0")
         show("shared_reads.times_as_long", sorted(one for one, _ in beside)[1] / alone, "", "<= 3")
-        show("shared_reads.long_answered", answered, "questions")
+        show("shared_reads.long_answered", completed, "questions")
 
 
 def bench_cancellation() -> None:

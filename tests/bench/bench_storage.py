@@ -171,9 +171,9 @@ def flame_graph(cluster: Cluster, start_ns: int, end_ns: int, service: int = 0) 
     return run_query(cluster, "flamegraph", start_ns, end_ns, query=selector, profile_type=CPU)
 
 
-def medians(*questions: Callable[[], float]) -> list[float]:
+def medians(*queries: Callable[[], float]) -> list[float]:
     """Run the queries in turn; return each query's median duration after one warm-up."""
-    took = [[question() for question in questions] for _ in range(REPEATS + 1)]
+    took = [[query() for query in queries] for _ in range(REPEATS + 1)]
     return [statistics.median(one) for one in zip(*took[1:], strict=True)]
 
 

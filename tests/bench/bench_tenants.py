@@ -49,7 +49,7 @@ class Cost:
     """What one number of tenants costs."""
 
     cpu_us_a_push: float
-    refused: int
+    rejected: int
     open_files: int
     memory_mib: float
     stop_seconds: float
@@ -106,7 +106,7 @@ def measure(tenants: int) -> Cost:
     warm_up_core()
     like = cpu_push(0, NODES, SAMPLES)
     with tempfile.TemporaryDirectory() as folder:
-        catalogue, refused = Catalogue(), 0
+        catalogue, rejected = Catalogue(), 0
         ingester = ingester_in(Path(folder), catalogue)
         ingester.lock()
         ingester.open()
@@ -119,14 +119,14 @@ def measure(tenants: int) -> Cost:
             began = time.process_time()
             [(_, ack)] = ingester.write([message])
             cpu_seconds += time.process_time() - began if number >= 0 else 0.0
-            refused += ack.codes["payload"] != bytes([AckCode.STORED])
+            rejected += ack.codes["payload"] != bytes([AckCode.STORED])
         used_mib, files = memory_mib() - before_mib, len(os.listdir("/proc/self/fd"))
         began = time.monotonic()
         ingester.leave(flush=True)
         ingester.close()
         stop_seconds = time.monotonic() - began
         return Cost(
-            cpu_seconds / PUSHES * 1e6, refused, files, used_mib, stop_seconds, catalogue.uploaded
+            cpu_seconds / PUSHES * 1e6, rejected, files, used_mib, stop_seconds, catalogue.uploaded
         )  # fmt: skip
 
 
@@ -144,7 +144,7 @@ def main() -> None:
         first = first or cost
         show(f"{tenants} tenants: CPU a push", cost.cpu_us_a_push, "us")
         show(f"{tenants} tenants: CPU a push / with the fewest", cost.cpu_us_a_push / first.cpu_us_a_push, "", "<= 1.3")
-        show(f"{tenants} tenants: pushes refused", cost.refused, "", "<= 0")
+        show(f"{tenants} tenants: pushes refused", cost.rejected, "", "<= 0")
         show(f"{tenants} tenants: open files", cost.open_files, "")
         show(f"{tenants} tenants: memory of the ingester's data", cost.memory_mib, "MiB")
         # PHLARE_LEAVE_TIMEOUT_SECONDS, and the 15 s that a service manager allows beside it.

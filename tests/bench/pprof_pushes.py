@@ -31,12 +31,12 @@ class Recorded:
     def push(self, number: int, time_ns: int, labels: Labels, values: Any = None) -> PushRecord:
         """Return the push of this profile, with other values when some are given."""
         values = self.sample_values if values is None else values
-        kept = np.flatnonzero(values.any(axis=0))
+        nonzero = np.flatnonzero(values.any(axis=0))
         identity = number.to_bytes(8, "little") * 2
         digest = blake2b(identity, digest_size=16).digest()
         group = ProfileGroup(
             labels, digest, time_ns, 10_000_000_000, self.period, self.sample_types, self.period_type,
-            self.sample_node[kept], np.ascontiguousarray(values[:, kept]), np.zeros(0, np.uint64),
+            self.sample_node[nonzero], np.ascontiguousarray(values[:, nonzero]), np.zeros(0, np.uint64),
         )  # fmt: skip
         return PushRecord("bench", time_ns, self.symbols, (group,))
 

@@ -83,10 +83,10 @@ REQUESTS: tuple[Callable[[random.Random], None], ...] = (
 
 def drift(rng: random.Random, minutes: int, spread: float, memory_minutes: float) -> list[float]:
     """Return a factor a minute that wanders around 1 and forgets where it was."""
-    keep = math.exp(-1 / memory_minutes)
+    decay = math.exp(-1 / memory_minutes)
     at, found = rng.gauss(0, spread), []
     for _ in range(minutes):
-        at = keep * at + math.sqrt(1 - keep * keep) * rng.gauss(0, spread)
+        at = decay * at + math.sqrt(1 - decay * decay) * rng.gauss(0, spread)
         found.append(math.exp(at))
     return found
 

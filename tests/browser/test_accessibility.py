@@ -20,7 +20,7 @@ from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
 
 PATIENCE_MS = 60_000
-AWAY = '{"message": "No ingester answers.", "reason": "ingester_unavailable"}'
+UNAVAILABLE = '{"message": "No ingester answers.", "reason": "ingester_unavailable"}'
 LOADED = re.compile("^loaded")
 STACKS = {
     "one.folded": "main;work 30\nmain;rest 5\n",
@@ -37,10 +37,10 @@ def files(tmp_path: Path) -> dict[str, Path]:
 
 
 @pytest.fixture(scope="module", autouse=True)
-def _refusal(cluster: Cluster) -> None:
+def _reject_a_push(cluster: Cluster) -> None:
     """A rejected push, so that pages have a problem to show."""
-    answer = cluster.request("POST", "/api/v1/profiles?__name__=process_cpu&service_name=broken", b"no profile")
-    assert answer[0] == 400
+    body = cluster.request("POST", "/api/v1/profiles?__name__=process_cpu&service_name=broken", b"no profile")
+    assert body[0] == 400
 
 
 def diff(page: Page, **state: str) -> None:
@@ -66,7 +66,7 @@ def diff_of_nothing(page: Page, _files: dict[str, Path]) -> None:
 
 
 def diff_that_failed(page: Page, _files: dict[str, Path]) -> None:
-    answer_with(page, "**/api/v1/diff?**", 503, AWAY)
+    answer_with(page, "**/api/v1/diff?**", 503, UNAVAILABLE)
     page.goto("/diff")
     expect(page.locator("#notices")).to_contain_text("No ingester answers.", timeout=PATIENCE_MS)
 
@@ -83,7 +83,7 @@ def upload(page: Page, *paths: Path) -> None:
     has_status(page, "loaded", "failed")
 
 
-def upload_being_kept(page: Page, files: dict[str, Path]) -> None:
+def upload_being_saved(page: Page, files: dict[str, Path]) -> None:
     upload(page, files["one.folded"])
     page.get_by_role("button", name=controls.SAVE_FILE).click()
     expect(page.get_by_role("dialog")).to_be_visible()
@@ -102,7 +102,7 @@ def inbox_without_matches(page: Page, _files: dict[str, Path]) -> None:
 
 def failing(path: str, api: str) -> Callable[[Page, dict[str, Path]], None]:
     def show(page: Page, _files: dict[str, Path]) -> None:
-        answer_with(page, f"**{api}**", 503, AWAY)
+        answer_with(page, f"**{api}**", 503, UNAVAILABLE)
         page.goto(path)
         expect(page.locator("#notices")).to_contain_text("No ingester answers.", timeout=PATIENCE_MS)
         expect(page.locator("#notices code")).to_have_text("feedc0de")
@@ -121,7 +121,7 @@ STATES: dict[str, Callable[[Page, dict[str, Path]], None]] = {
     "upload of a file": lambda page, files: upload(page, files["one.folded"]),
     "upload of two files": lambda page, files: upload(page, files["one.folded"], files["two.folded"]),
     "upload, refused": lambda page, files: upload(page, files["bad.folded"]),
-    "upload, to be kept": upload_being_kept,
+    "upload, to be kept": upload_being_saved,
     "inbox with details": inbox_with_details,
     "inbox without matches": inbox_without_matches,
     "inbox that failed": failing("/inbox", "/api/v1/inbox?"),

@@ -33,8 +33,8 @@ def test_a_phone_has_no_horizontal_scrolling(open_page: OpenPage) -> None:
 
 def test_the_inbox_shows_a_rejection_with_its_reason_and_filters_find_it(page: Page, cluster: Cluster) -> None:
     # Unique to this test, because other tests leave their own rejections.
-    refused = cluster.request("POST", "/api/v1/profiles?__name__=process_cpu&service_name=refused-here", b"no profile")
-    assert refused[0] == 400
+    rejected = cluster.request("POST", "/api/v1/profiles?__name__=process_cpu&service_name=refused-here", b"no profile")
+    assert rejected[0] == 400
     page.goto(f"http://127.0.0.1:{cluster.port}/inbox")
     expect(page.locator("#inbox")).to_contain_text("not a pprof message")
     expect(page.locator("#inbox")).to_contain_text("checkout")

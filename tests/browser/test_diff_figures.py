@@ -63,15 +63,15 @@ def pair(request: pytest.FixtureRequest) -> Pair:
 def state(cluster: Cluster, pair: Pair) -> dict[str, str]:
     """Store each file as its own service, and return the query parameters for the page and the API."""
     now_ms = int(time.time() * 1000)
-    asked = {}
+    parameters = {}
     for side, name in (("left", pair.left), ("right", pair.right)):
         service = f"{side}-of-{re.sub('[^a-z0-9]+', '-', pair.left)}"
         query = urlencode({"service_name": service, "time": "now"})
         status, body, _ = cluster.request("POST", f"/api/v1/upload?{query}", (RECORDINGS / name).read_bytes())
         assert status == 200, body
-        asked |= {f"{side}_query": f'{{service_name="{service}"}}'}
-        asked |= {f"{side}_from": str(now_ms - 600_000), f"{side}_until": str(now_ms + 600_000)}
-    return asked
+        parameters |= {f"{side}_query": f'{{service_name="{service}"}}'}
+        parameters |= {f"{side}_from": str(now_ms - 600_000), f"{side}_until": str(now_ms + 600_000)}
+    return parameters
 
 
 @pytest.fixture(scope="module")

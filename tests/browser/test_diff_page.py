@@ -41,7 +41,7 @@ def visit(page: Page, state: dict[str, str] | None = None) -> None:
     has_status(page, "loaded")
 
 
-def asked(page: Page) -> dict[str, str]:
+def url_parameters(page: Page) -> dict[str, str]:
     """Return the state in the page's URL."""
     return {name: values[0] for name, values in parse_qs(urlsplit(page.url).query).items()}
 
@@ -60,11 +60,11 @@ def test_the_page_opens_with_a_labelled_comparison_that_has_data_on_both_sides(p
     for side in ("left", "right"):
         title = page.locator(f"#{side}-total").get_attribute("title") or ""
         assert int(title.split(" ")[0].replace(",", "")) > 0
-    chosen = asked(page)
+    chosen = url_parameters(page)
     assert chosen["left_query"] == chosen["right_query"]
     page.reload()
     has_status(page, "loaded")
-    assert asked(page) == chosen
+    assert url_parameters(page) == chosen
     expect(page.locator("#view canvas").first).to_be_visible()
     expect(page.locator("#view")).to_have_attribute("data-mode", "share")
     expect(page.locator("#profiles")).to_have_text(re.compile(r"^[1-9].* profiles?$"))
@@ -110,7 +110,7 @@ def test_shares_are_relative_to_each_side_and_the_page_shows_the_mode(page: Page
     expect(share_text).to_be_visible()
     page.get_by_role("button", name=controls.ABSOLUTE, exact=True).click()
     expect(share_text.get_by_text("percent")).to_be_hidden()
-    assert asked(page)["mode"] == "absolute"
+    assert url_parameters(page)["mode"] == "absolute"
     expect(cells.nth(1)).to_have_text(re.compile(r" (ns|µs|ms|s|min|h)$"))
 
 
@@ -123,9 +123,9 @@ def test_graph_table_and_search_use_the_same_comparison_mode(page: Page) -> None
         graph = page.locator(".diff-overlay")
         for _ in range(5):  # to the only frame of this function
             graph.press("ArrowDown")
-        told = graph.locator(".flame-live")
-        expect(told).to_contain_text(f"serve: total A {a}, B {b}, ")
-        assert change.startswith(told.inner_text().split("; ")[0].split(", ")[2])
+        live_text = graph.locator(".flame-live")
+        expect(live_text).to_contain_text(f"serve: total A {a}, B {b}, ")
+        assert change.startswith(live_text.inner_text().split("; ")[0].split(", ")[2])
         expect(page.locator("#view output")).to_have_text(f"1 function, A {a}, B {b}")
         assert a.endswith("%") == is_shares
 
@@ -134,8 +134,8 @@ def test_a_function_is_shown_between_its_callers_and_callees_on_both_sides(page:
     visit(page, sides(left_query=CHECKOUT, right_query=CHECKOUT, view="overlay", q="^show_cart$"))
     page.locator(".diff-overlay canvas").click(button="right", position={"x": 300, "y": 90})
     page.get_by_role("menuitem", name="Sandwich view").click()
-    assert asked(page)["view"] == "sandwich"
-    name = asked(page)["fn"]
+    assert url_parameters(page)["view"] == "sandwich"
+    name = url_parameters(page)["fn"]
     expect(page.locator(".sandwich-heading")).to_have_text(
         re.compile(rf"callers · {name} · A .* %, B .* %, .* · callees")
     )
@@ -179,7 +179,7 @@ def test_presets_swap_and_halves_change_both_sides_and_back_undoes_them(page: Pa
     visit(page, {"right_from": "now-25m", "right_until": "now", "right_query": CHECKOUT})
     page.get_by_role("button", name=controls.PREVIOUS_PERIOD).click()
     expect(page).to_have_url(re.compile("left_from=now-50m"))
-    assert (asked(page)["left_until"], asked(page)["left_query"]) == ("now-25m", CHECKOUT)
+    assert (url_parameters(page)["left_until"], url_parameters(page)["left_query"]) == ("now-25m", CHECKOUT)
     page.get_by_role("button", name=controls.SWAP).click()
     expect(page).to_have_url(re.compile("right_from=now-50m"))
     page.go_back()
@@ -187,7 +187,7 @@ def test_presets_swap_and_halves_change_both_sides_and_back_undoes_them(page: Pa
     expect(page.locator("input[name=left_from]")).to_have_value("now-50m")
     page.get_by_role("button", name=controls.HALVES).click()
     has_status(page, "loaded")
-    state = asked(page)
+    state = url_parameters(page)
     assert int(state["right_from"]) == int(state["left_until"]) + 1
     page.get_by_role("button", name=controls.DAY_EARLIER).click()
     expect(page.locator("#notices .notice.warn")).to_have_count(1)
@@ -201,7 +201,7 @@ def test_a_click_splits_the_timeline_and_a_drag_selects_a_range(page: Page) -> N
     middle = box["y"] + box["height"] / 2
     page.mouse.click(box["x"] + box["width"] * 0.8, middle)
     has_status(page, "loaded")
-    cut = asked(page)
+    cut = url_parameters(page)
     assert int(cut["left_until"]) + 1 == int(cut["right_from"])
     page.get_by_role("radio", name="A", exact=True).check()
     page.mouse.move(box["x"] + box["width"] * 0.5, middle)
@@ -209,7 +209,7 @@ def test_a_click_splits_the_timeline_and_a_drag_selects_a_range(page: Page) -> N
     page.mouse.move(box["x"] + box["width"] * 0.6, middle, steps=4)
     page.mouse.up()
     expect(page).not_to_have_url(re.compile(f"left_until={cut['left_until']}"))
-    dragged = asked(page)
+    dragged = url_parameters(page)
     assert int(cut["left_from"]) < int(dragged["left_from"]) < int(dragged["left_until"]) < int(cut["left_until"])
     assert dragged["right_from"] == cut["right_from"]
 
@@ -224,7 +224,7 @@ def test_two_values_of_a_label_are_compared(page: Page) -> None:
     details.get_by_role("button", name=controls.COMPARE_VALUES).click()
     expect(page).to_have_url(re.compile("billing.*catalog"))
     has_status(page, "loaded")
-    assert asked(page)["left_query"] == '{service_name="billing"}'
+    assert url_parameters(page)["left_query"] == '{service_name="billing"}'
 
 
 def test_both_sides_can_be_changed_together(page: Page) -> None:
@@ -233,7 +233,7 @@ def test_both_sides_can_be_changed_together(page: Page) -> None:
     page.locator("input[name=left_from]").fill("now-50m")
     page.get_by_role("button", name=controls.COMPARE, exact=True).click()
     expect(page).to_have_url(re.compile("now-50m"))
-    state = asked(page)
+    state = url_parameters(page)
     assert (state["left_query"], state["right_query"]) == (CATALOG, CATALOG)
     assert (state["right_from"], state.get("right_until", "now")) == ("now-20m", "now")
 
@@ -258,7 +258,7 @@ def test_an_empty_side_is_reported_with_suggestions(page: Page) -> None:
     page.get_by_role("button", name=controls.USE_LABELS_OF_B).click()
     has_status(page, "loaded")
     expect(page.locator("#notices .notice.warn")).to_have_count(0)
-    assert asked(page)["left_query"] == CATALOG
+    assert url_parameters(page)["left_query"] == CATALOG
 
 
 def test_an_empty_database_links_to_the_setup_page(page: Page) -> None:
@@ -333,15 +333,15 @@ def test_a_newer_query_cancels_the_previous_query(page: Page) -> None:
     with page.expect_event("requestfailed", lambda request: "/api/v1/diff?" in request.url):
         page.get_by_role("button", name=controls.SWAP).click()
     has_status(page, "loaded")
-    assert asked(page)["left_query"] == CATALOG
+    assert url_parameters(page)["left_query"] == CATALOG
 
 
 def test_a_partial_result_is_labelled(page: Page) -> None:
     def without_one(route: Route) -> None:
-        answer = route.fetch()
-        document = answer.json()
+        response = route.fetch()
+        document = response.json()
         document["sources"] |= {"complete": False, "missing": [{"name": "ingester-2", "reason": "deadline"}]}
-        route.fulfill(response=answer, json=document)
+        route.fulfill(response=response, json=document)
 
     page.route("**/api/v1/diff?**", without_one)
     visit(page)
@@ -357,12 +357,12 @@ def test_every_control_is_reachable_by_keyboard(page: Page) -> None:
     page.keyboard.press("Enter")
     expect(page).to_have_url(re.compile("left_until"))
     has_status(page, "loaded")
-    assert int(asked(page)["left_until"]) + 1 == int(asked(page)["right_from"])
+    assert int(url_parameters(page)["left_until"]) + 1 == int(url_parameters(page)["right_from"])
     page.locator("h1").evaluate("() => document.activeElement.blur()")
     page.keyboard.press("/")
     page.keyboard.type("place_order")
     expect(page.locator("#view output")).to_have_text(re.compile(r"^\d+ functions?, .* %$"))
-    assert asked(page)["q"] == "place_order"
+    assert url_parameters(page)["q"] == "place_order"
     page.locator(".diff-overlay").focus()
     page.keyboard.press("ArrowDown")
     page.keyboard.press("ArrowDown")

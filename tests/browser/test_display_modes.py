@@ -29,14 +29,14 @@ def background(page: Page, selector: str) -> str:
 
 def test_without_javascript_a_page_points_to_an_alternative(scriptless: BrowserContext) -> None:
     page = scriptless.new_page()
-    told = page.locator("noscript .notice")
+    notice = page.locator("noscript .notice")
     for path in PAGES:
         page.goto(f"/{path}")
-        expect(told, path).to_be_visible()
-        expect(told.get_by_role("link"), path).to_have_attribute("href", "/api/docs")
-    told.get_by_role("link").click()
+        expect(notice, path).to_be_visible()
+        expect(notice.get_by_role("link"), path).to_have_attribute("href", "/api/docs")
+    notice.get_by_role("link").click()
     expect(page.get_by_role("heading", level=1, name="API")).to_be_visible()
-    expect(told).to_have_count(0)
+    expect(notice).to_have_count(0)
 
 
 def test_the_selection_is_visible_in_forced_colours_mode(page: Page) -> None:

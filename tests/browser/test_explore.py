@@ -14,7 +14,7 @@ from tests.support.browser import controls
 from tests.support.browser.explore_page import CHECKOUT, CPU, api_path, explore, has_state, loaded
 
 
-def asked(page: Page) -> list[str]:
+def record_requests(page: Page) -> list[str]:
     """Return the list to which every path that the page asks of the API is added from now on."""
     paths: list[str] = []
 
@@ -91,7 +91,7 @@ def test_a_part_of_the_timeline_is_drawn_and_only_the_graph_is_asked_for_again(p
     explore(page, query=CHECKOUT, type=CPU)
     whole = page.locator("#facts").inner_text()
     expect(page.locator("#services .total").nth(1)).to_have_text(re.compile(r"(s|min)$"))
-    paths = asked(page)
+    paths = record_requests(page)
     drag(page, page.locator("#timeline canvas"), 0.7, 0.9)
     expect(page).to_have_url(re.compile(r"sel=\d{13}-\d{13}"))
     expect(page.locator("#facts")).not_to_have_text(whole)
@@ -181,7 +181,7 @@ def test_names_of_functions_have_room_beside_the_graph_on_a_laptop(open_page: Op
 def test_groups_have_a_table_from_which_one_is_opened_or_two_are_compared(page: Page) -> None:
     explore(page, query=CHECKOUT, type=CPU)
     expect(page.locator("#group option")).to_contain_text(["", "namespace", "region"])
-    paths = asked(page)
+    paths = record_requests(page)
     page.locator("#group").select_option("region")
     rows = page.locator("#legend tbody tr")
     expect(rows).to_have_count(2)
@@ -228,7 +228,7 @@ def test_a_menu_that_is_open_stays_open_over_a_refresh(page: Page) -> None:
 
 def test_a_selector_is_written_with_the_labels_and_values_there_are(page: Page) -> None:
     explore(page)
-    paths = asked(page)
+    paths = record_requests(page)
     field = page.locator("#query-text")
     field.fill("")
     field.press_sequentially("{reg")
@@ -407,14 +407,14 @@ def test_the_page_refreshes_itself_until_it_is_told_not_to(open_page: OpenPage) 
     page = open_page(is_own=True)
     page.clock.install()
     explore(page, query=CHECKOUT, type=CPU, refresh="30")
-    first = asked(page)
+    first = record_requests(page)
     with page.expect_response(lambda response: "/api/v1/flamegraph" in response.url):
         page.clock.fast_forward(31_000)
     loaded(page)
     assert first.count("flamegraph") == 1
     page.locator("#refresh-every").select_option("")
     expect(page).not_to_have_url(re.compile("refresh="))
-    later = asked(page)
+    later = record_requests(page)
     page.clock.fast_forward(120_000)
     with page.expect_response(lambda response: "/api/v1/flamegraph" in response.url):
         page.locator("#services .pick", has_text="catalog").click()

@@ -37,25 +37,29 @@ def test_self_and_total_of_the_ten_largest_functions_match_the_api(
     query = f'{{service_name="{service}"}}'
     end = api(cluster, "timeline", query=query, profile_type=profile_type)["series"][0]["timestamps_ms"][-1]
     # The newest profile of a gauge is valid until now, so the range ends before it.
-    asked = {"query": query, "from": end - 1_800_000, "until": end - 300_000}
-    explore(page, view="table", type=profile_type, **{name: str(value) for name, value in asked.items()})
-    top = api(cluster, "top", profile_type=profile_type, limit=10, **asked)
+    parameters = {"query": query, "from": end - 1_800_000, "until": end - 300_000}
+    explore(page, view="table", type=profile_type, **{name: str(value) for name, value in parameters.items()})
+    top = api(cluster, "top", profile_type=profile_type, limit=10, **parameters)
     expect_functions(page, top, tmp_path)
 
 
 def test_timeline_groups_match_the_api(page: Page, cluster: Cluster, tmp_path: Path) -> None:
     end = api(cluster, "timeline", query=CHECKOUT, profile_type=CPU)["series"][0]["timestamps_ms"][-1]
-    asked: dict[str, Any] = {"query": CHECKOUT, "from": end - 1_800_000, "until": end}
-    explore(page, type=CPU, group="region", **{name: str(value) for name, value in asked.items()})
-    answer = api(cluster, "timeline", profile_type=CPU, group_by="region", **asked)
+    parameters: dict[str, Any] = {"query": CHECKOUT, "from": end - 1_800_000, "until": end}
+    explore(page, type=CPU, group="region", **{name: str(value) for name, value in parameters.items()})
+    response = api(cluster, "timeline", profile_type=CPU, group_by="region", **parameters)
     groups = {
         line["labels"]["region"]: [
-            value for time, value in zip(line["timestamps_ms"], line["values"], strict=True) if time > asked["from"]
+            value
+            for time, value in zip(line["timestamps_ms"], line["values"], strict=True)
+            if time > parameters["from"]
         ]
-        for line in answer["series"]
+        for line in response["series"]
     }
     whole = sum(sum(values) for values in groups.values())
-    assert whole == api(cluster, "flamegraph", profile_type=CPU, **{**asked, "from": asked["from"] + 1})["total"]
+    assert (
+        whole == api(cluster, "flamegraph", profile_type=CPU, **{**parameters, "from": parameters["from"] + 1})["total"]
+    )
     for region, values in groups.items():
         texts = formatted(
             tmp_path,
@@ -72,8 +76,8 @@ def test_timeline_groups_match_the_api(page: Page, cluster: Cluster, tmp_path: P
 def test_a_zoom_fetches_all_frames_of_the_subtree(page: Page, cluster: Cluster) -> None:
     """The server sends few frames at first. After a zoom, it sends all frames below the zoomed frame."""
     end = api(cluster, "timeline", query=CHECKOUT, profile_type=CPU)["series"][0]["timestamps_ms"][-1]
-    asked: dict[str, Any] = {"query": CHECKOUT, "profile_type": CPU, "from": end - 1_800_000, "until": end}
-    whole = api(cluster, "flamegraph", max_nodes=0, **asked)
+    parameters: dict[str, Any] = {"query": CHECKOUT, "profile_type": CPU, "from": end - 1_800_000, "until": end}
+    whole = api(cluster, "flamegraph", max_nodes=0, **parameters)
     assert whole["hidden_nodes"] == 0
 
     def fewer(url: str) -> str:
@@ -85,7 +89,7 @@ def test_a_zoom_fetches_all_frames_of_the_subtree(page: Page, cluster: Cluster) 
             route.continue_() if "call_site" in route.request.url else route.continue_(url=fewer(route.request.url))
         ),
     )
-    explore(page, view="flame", type=CPU, query=CHECKOUT, **{"from": str(asked["from"]), "until": str(end)})
+    explore(page, view="flame", type=CPU, query=CHECKOUT, **{"from": str(parameters["from"]), "until": str(end)})
     expect(page.locator("#notices")).to_contain_text(re.compile(r"[\d,]+ small frames? .*[\d.]+ %"))
     page.locator("#search").fill("^other$")
     expect(page.locator("#search-result")).to_contain_text("1 function ·")

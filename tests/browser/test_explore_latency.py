@@ -28,13 +28,13 @@ def test_the_first_graph_appears_quickly(open_page: OpenPage) -> None:
 
 
 def test_the_first_queries_are_sent_once_each_before_the_page_has_loaded(page: Page) -> None:
-    asked: list[str] = []
-    page.on("request", lambda one: asked.append(one.url))
+    requested: list[str] = []
+    page.on("request", lambda one: requested.append(one.url))
     with page.expect_response(lambda response: "/api/v1/timeline" in response.url and "group_by" in response.url):
         explore(page)
-    questions = [url for url in asked if api_path(url)]
-    assert max(Counter(questions).values()) == 1
-    assert Counter(map(api_path, questions)) == {
+    api_requests = [url for url in requested if api_path(url)]
+    assert max(Counter(api_requests).values()) == 1
+    assert Counter(map(api_path, api_requests)) == {
         "series": 2,
         "flamegraph": 1,
         "timeline": 2,
@@ -58,13 +58,13 @@ DIFF = {"type": CPU, "left_query": CHECKOUT, "right_query": CHECKOUT}
 def test_a_complete_link_requests_its_graph_immediately(
     page: Page, path: str, state: dict[str, str], graph: str, lists: str
 ) -> None:
-    asked: list[str] = []
-    page.on("request", lambda one: asked.append(api_path(one.url)))
+    requested: list[str] = []
+    page.on("request", lambda one: requested.append(api_path(one.url)))
     held: list[Route] = []
     page.route(lists, lambda route: held.append(route))
     page.goto(f"/{path}?{urlencode(state)}")
     expect(page.locator("#facts, #profiles").first).to_contain_text("profile")
     assert held, "the lists are still waited for"
-    assert next(filter(None, asked)) == graph
+    assert next(filter(None, requested)) == graph
     for one in held:
         one.continue_()

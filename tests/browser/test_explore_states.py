@@ -108,30 +108,30 @@ def test_a_superseded_response_is_not_shown(page: Page) -> None:
 
 
 def test_an_unnamed_function_has_a_sandwich_and_is_searchable(page: Page) -> None:
-    answer = {
+    payload = {
         "unit": "nanoseconds", "total": 4, "max_self": 3, "profiles": 1, "hidden": 0, "hidden_nodes": 0,
         "names": ["total", "main", ""], "levels": [[0, 4, 0, 0], [0, 4, 3, 1], [3, 1, 1, 2]],
         "sources": {"asked": [], "missing": [], "complete": True},
     }  # fmt: skip
-    answer_with(page, "**/api/v1/flamegraph**", 200, json.dumps(answer))
+    answer_with(page, "**/api/v1/flamegraph**", 200, json.dumps(payload))
     explore(page, query=CHECKOUT, type=CPU, view="table")
     page.locator("#functions .function-grid").get_by_role("row").filter(has_text="(no name)").click()
-    told = re.compile(r"callers · \(no name\) · 1 ns, 25\.0 %")
-    expect(page.locator(".sandwich-heading")).to_have_text(told)
+    announcement = re.compile(r"callers · \(no name\) · 1 ns, 25\.0 %")
+    expect(page.locator(".sandwich-heading")).to_have_text(announcement)
     page.reload()
     loaded(page)
-    expect(page.locator(".sandwich-heading")).to_have_text(told)
+    expect(page.locator(".sandwich-heading")).to_have_text(announcement)
     page.locator("#search").fill("^$")
     expect(page.locator("#search-result")).to_have_text("1 function · 25.0 %")
 
 
 def test_a_name_from_a_profile_is_escaped(page: Page, cluster: Cluster) -> None:
-    answer = {
+    payload = {
         "unit": "nanoseconds", "total": 4, "max_self": 4, "profiles": 1, "hidden": 0, "hidden_nodes": 0,
         "names": ["total", "<img src=x onerror=alert(1)>"], "levels": [[0, 4, 0, 0], [0, 4, 4, 1]],
         "sources": {"asked": [], "missing": [], "complete": True},
     }  # fmt: skip
-    answer_with(page, "**/api/v1/flamegraph**", 200, json.dumps(answer))
+    answer_with(page, "**/api/v1/flamegraph**", 200, json.dumps(payload))
     for view in ("both", "sandwich", "tree"):
         explore(page, query=CHECKOUT, type=CPU, view=view)
         expect(page.locator("#graph-views")).to_contain_text("<img src=x" if view != "sandwich" else "onerror")

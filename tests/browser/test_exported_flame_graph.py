@@ -24,7 +24,7 @@ def page(browser: Browser) -> Iterator[Page]:
     opened.on("console", lambda message: wrong.append(message.text) if message.type == "error" else None)
     opened.on("pageerror", lambda error: wrong.append(str(error)))
     opened.on("dialog", lambda dialog: (wrong.append(dialog.message), dialog.dismiss()))
-    opened.on("request", lambda ask: wrong.append(ask.url) if not ask.url.startswith("file:") else None)
+    opened.on("request", lambda request: wrong.append(request.url) if not request.url.startswith("file:") else None)
     yield opened
     assert wrong == []
     opened.close()
@@ -39,15 +39,15 @@ def show(page: Page, folder: Path, name: str, text: str) -> None:
 
 def test_the_page_has_tooltips_zoom_and_search(page: Page, tmp_path: Path) -> None:
     show(page, tmp_path, "page.html", flame_page(build_flamegraph(build_profile(STACKS), 0), CAPTION))
-    canvas, told, found = page.locator("#canvas"), page.locator("#told"), page.locator("#found")
+    canvas, live_text, found = page.locator("#canvas"), page.locator("#told"), page.locator("#found")
     canvas.hover(position={"x": 900, "y": 70})
-    expect(told).to_have_text("app.handle: 2 s (57.1 %), self 2 s (57.1 %)")
+    expect(live_text).to_have_text("app.handle: 2 s (57.1 %), self 2 s (57.1 %)")
     canvas.click(position={"x": 900, "y": 70})
     canvas.hover(position={"x": 5, "y": 70})
-    expect(told).to_contain_text("app.handle: 2 s")
+    expect(live_text).to_contain_text("app.handle: 2 s")
     page.get_by_role("button", name="Reset zoom").click()
     canvas.hover(position={"x": 30, "y": 50})
-    expect(told).to_contain_text("app.idle: 1 s")
+    expect(live_text).to_contain_text("app.idle: 1 s")
     page.get_by_role("searchbox").fill("APP.")
     expect(found).to_have_text("2 functions, 85.6 %")
     picture(page, "export-page-search")

@@ -31,9 +31,9 @@ def history(shares: list[int]) -> str:
 
 def test_the_share_of_a_function_is_stated_and_charted(page: Page) -> None:
     answer_with(page, "**/api/v1/history?**", 200, history([2] * 20 + [44] * 5))
-    with page.expect_request("**/api/v1/history?**") as asked:
+    with page.expect_request("**/api/v1/history?**") as requested:
         explore(page, query=CHECKOUT, type=CPU, view="sandwich", fn="show_cart")
-    assert "function=show_cart" in asked.value.url
+    assert "function=show_cart" in requested.value.url
     caption = page.locator("#history figcaption")
     expect(caption).to_have_text(re.compile(r"show_cart.*\b2\.0 %.*\b44\.0 %"))
     picture(page, "explore-function-history")
@@ -84,9 +84,10 @@ def test_lines_link_to_the_repository_and_releases_show_when_the_share_changed(o
 
 def test_a_retry_reloads_the_history_but_a_refresh_does_not(open_page: OpenPage) -> None:
     page = open_page(expected=("500",))
-    asked: list[str] = []
+    requested: list[str] = []
     page.on(
-        "request", lambda one: asked.append(one.url) if re.search(r"/api/v1/history\?(?!.*group_by)", one.url) else None
+        "request",
+        lambda one: requested.append(one.url) if re.search(r"/api/v1/history\?(?!.*group_by)", one.url) else None,
     )
     answer_with(page, "**/api/v1/history?**", 500, "{}")
     explore(page, query=CHECKOUT, type=CPU, view="sandwich", fn="show_cart")
@@ -95,17 +96,17 @@ def test_a_retry_reloads_the_history_but_a_refresh_does_not(open_page: OpenPage)
     page.get_by_role("button", name=controls.RETRY).click()
     expect(page.locator("#history figcaption")).to_contain_text("3.0 %")
     expect(page.locator("#notices")).to_be_empty()
-    assert len(asked) == 2
+    assert len(requested) == 2
     page.get_by_role("button", name=controls.REFRESH).click()
     loaded(page)
     expect(page.locator("#history figcaption")).to_be_visible()
-    assert len(asked) == 2
+    assert len(requested) == 2
 
 
 def test_no_history_is_shown_before_anything_is_stored(page: Page) -> None:
-    with page.expect_response("**/api/v1/history?**") as answered:
+    with page.expect_response("**/api/v1/history?**") as response_info:
         explore(page, query=CHECKOUT, type=CPU, view="sandwich", fn="show_cart")
-    assert answered.value.status == 200
-    assert answered.value.json()["series"] == [], "profiles of the last hour are not summed up yet"
+    assert response_info.value.status == 200
+    assert response_info.value.json()["series"] == [], "profiles of the last hour are not summed up yet"
     expect(page.locator("#history figure")).to_be_hidden()
     expect(page.locator(".sandwich-heading")).to_contain_text("show_cart")

@@ -10,7 +10,7 @@ from playwright.sync_api import Browser, Route, expect
 
 ROOT = Path(__file__).resolve().parents[2]
 SCRIPT = '<p id="status"></p><script type="module" src="/static/phlare/inbox.js"></script>'
-ANSWERS = {
+RESPONSES = {
     "/api/v1/inbox": {"rows": [], "cursor": 0, "enabled": True},
     "/api/v1/binaries": {
         "binaries": [
@@ -45,8 +45,8 @@ def serve(route: Route) -> None:
         main = re.search(r"{% block main %}(.*){% endblock %}", template, re.DOTALL)
         assert main is not None
         route.fulfill(body=main[1] + SCRIPT, content_type="text/html; charset=utf-8")
-    elif path in ANSWERS:
-        route.fulfill(json=ANSWERS[path])
+    elif path in RESPONSES:
+        route.fulfill(json=RESPONSES[path])
     else:
         route.fulfill(path=ROOT / path.lstrip("/"))
 

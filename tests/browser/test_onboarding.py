@@ -54,8 +54,8 @@ def test_the_limits_page_counts_stored_and_rejected_profiles(open_page: OpenPage
     row = page.locator("#refusals tbody tr", has_text="malformed_profile")
     expect(row).to_be_visible(timeout=20_000)
     counts = page.request.get("/api/v1/inbox/hours").json()["counts"]
-    refused = sum(one["count"] for one in counts if one["reason"] == "malformed_profile")
-    expect(row.locator("td").last).to_have_text(str(refused))
+    rejected = sum(one["count"] for one in counts if one["reason"] == "malformed_profile")
+    expect(row.locator("td").last).to_have_text(str(rejected))
     limits = page.request.get("/api/v1/limits").json()["limits"]
     expect(page.locator("table.limits tbody tr")).to_have_count(len(limits))
     picture(page, "limits")

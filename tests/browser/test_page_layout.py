@@ -53,8 +53,8 @@ FOUR_TIMES: ViewportSize = {"width": 320, "height": 256}
 @pytest.fixture(scope="module", autouse=True)
 def _trouble(cluster: Cluster) -> None:
     """Something to show where trouble is shown."""
-    answer = cluster.request("POST", "/api/v1/profiles?__name__=process_cpu&service_name=broken", b"no profile")
-    assert answer[0] == 400
+    body = cluster.request("POST", "/api/v1/profiles?__name__=process_cpu&service_name=broken", b"no profile")
+    assert body[0] == 400
 
 
 def settled(page: Page, path: str) -> None:
@@ -107,12 +107,14 @@ def test_on_a_phone_no_cell_is_cut_off_or_squeezed(open_page: OpenPage, path: st
     assert fits_its_width(page)
 
 
-@pytest.mark.parametrize(("path", "told"), [("ring", "#pointed"), ("status", ".own-metric output")])
-def test_what_is_pointed_at_is_told_in_a_place_that_is_kept_for_it(open_page: OpenPage, path: str, told: str) -> None:
+@pytest.mark.parametrize(("path", "announcement"), [("ring", "#pointed"), ("status", ".own-metric output")])
+def test_what_is_pointed_at_is_told_in_a_place_that_is_kept_for_it(
+    open_page: OpenPage, path: str, announcement: str
+) -> None:
     page = open_page(size=SCREENS[0])
     settled(page, path)
     expect(page.locator("canvas").first).to_be_visible()
-    before, after = page.locator(told).first.evaluate(HEIGHTS)
+    before, after = page.locator(announcement).first.evaluate(HEIGHTS)
     assert before == after
 
 

@@ -82,14 +82,14 @@ def test_self_and_total_of_the_ten_largest_functions_are_correct(
     page: Page, cluster: Cluster, reader: dict[str, Any], tmp_path: Path, file: str
 ) -> None:
     profile_type, value_type = FILES[file]
-    asked = {"query": query_of(file), **ALL_TIME}
-    top = api(cluster, "top", profile_type=profile_type, limit=10_000, **asked)
+    parameters = {"query": query_of(file), **ALL_TIME}
+    top = api(cluster, "top", profile_type=profile_type, limit=10_000, **parameters)
     by_name = {row["name"]: row for row in top["functions"]}
     said = next(one for one in reader[file]["types"] if one["type"] == value_type)
     assert top["total"] == said["total"] > 0
     for column in ("self",) if file in REPAIRED else ("self", "total"):
         assert {name: by_name[name][column] for name, _ in said[f"top_{column}"]} == dict(said[f"top_{column}"])
-    explore(page, view="table", type=profile_type, **{name: str(value) for name, value in asked.items()})
+    explore(page, view="table", type=profile_type, **{name: str(value) for name, value in parameters.items()})
     expect_functions(page, {**top, "functions": top["functions"][:10]}, tmp_path)
 
 

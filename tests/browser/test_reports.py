@@ -18,11 +18,11 @@ from tests.support.browser.explore_page import CHECKOUT, CPU, explore
 def offline(browser: Browser) -> Iterator[Page]:
     """A phone without network and without JavaScript, on which a page must request no other resource."""
     page = browser.new_page(offline=True, java_script_enabled=False, viewport={"width": 390, "height": 844})
-    asked: list[str] = []
-    page.on("request", lambda one: asked.append(one.url))
-    page.on("console", lambda one: asked.append(one.text))
+    requested: list[str] = []
+    page.on("request", lambda one: requested.append(one.url))
+    page.on("console", lambda one: requested.append(one.text))
     yield page
-    assert asked == [page.url]
+    assert requested == [page.url]
     page.close()
 
 

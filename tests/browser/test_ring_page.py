@@ -182,10 +182,10 @@ def test_a_server_failure_leaves_the_last_ring_with_its_age_and_a_retry_button(o
     assert not greyed(page)
     page.unroute("**/api/v1/ring")
 
-    def refuse(route: Route) -> None:
+    def reject(route: Route) -> None:
         route.fulfill(status=503, json={"message": "Not now."}, headers={"X-Request-ID": "feedc0de"})
 
-    page.route("**/api/v1/ring", refuse)
+    page.route("**/api/v1/ring", reject)
     expect(page.get_by_role("alert")).to_contain_text("Not now.", timeout=20_000)
     expect(page.get_by_role("alert")).to_contain_text("feedc0de")
     has_status(page, "stale")
@@ -212,8 +212,8 @@ def test_a_failed_first_request_is_reported(open_page: OpenPage) -> None:
 
 def test_a_hidden_page_sends_no_requests(open_page: OpenPage) -> None:
     page = open_page()
-    asked: list[str] = []
-    page.on("request", lambda one: asked.append(one.url) if one.url.endswith("/api/v1/ring") else None)
+    requested: list[str] = []
+    page.on("request", lambda one: requested.append(one.url) if one.url.endswith("/api/v1/ring") else None)
     open_ring(page, ring_document(snapshot(random_ring(3))))
     hide = """hidden => {
         Object.defineProperty(document, 'hidden', { value: hidden, configurable: true });
@@ -222,9 +222,9 @@ def test_a_hidden_page_sends_no_requests(open_page: OpenPage) -> None:
     page.evaluate(hide, True)
     has_status(page, "stale")
     assert greyed(page), "what is old looks old, whether or not anybody said why"
-    seen = len(asked)
+    seen = len(requested)
     expect(page.locator("#status")).to_contain_text(re.compile(r"\b(1[3-9]|[2-9]\d)\.\d s\b"), timeout=30_000)
-    assert len(asked) == seen, "three periods went by without a request"
+    assert len(requested) == seen, "three periods went by without a request"
     with page.expect_request("**/api/v1/ring"):
         page.evaluate(hide, False)
     has_status(page, "live")

@@ -14,7 +14,7 @@ from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster, wait_for
 
 PATIENCE_MS = 60_000
-AWAY = '{"message": "Redis cannot be reached.", "reason": "unavailable"}'
+UNAVAILABLE = '{"message": "Redis cannot be reached.", "reason": "unavailable"}'
 FRESH = re.compile("^(refreshed|live)")
 #: Each page's path, the endpoint that it polls, and an element that it has once it has loaded.
 PAGES = {
@@ -25,24 +25,24 @@ PAGES = {
 
 
 @pytest.fixture(scope="module", autouse=True)
-def _refusal(cluster: Cluster) -> None:
-    answer = cluster.request("POST", "/api/v1/profiles?__name__=process_cpu&service_name=broken", b"no profile")
-    assert answer[0] == 400
+def _reject_a_push(cluster: Cluster) -> None:
+    body = cluster.request("POST", "/api/v1/profiles?__name__=process_cpu&service_name=broken", b"no profile")
+    assert body[0] == 400
 
 
 @pytest.mark.parametrize("path", PAGES)
 def test_loaded_data_is_marked_stale_until_it_is_refreshed(open_page: OpenPage, path: str) -> None:
-    asked, rows = PAGES[path]
+    endpoint, rows = PAGES[path]
     page = open_page(expected=("503",))
     page.goto(f"/{path}")
     has_status(page, "live")
-    answer_with(page, asked, 503, AWAY)
+    answer_with(page, endpoint, 503, UNAVAILABLE)
     has_status(page, "stale")
     expect(page.locator("#notices")).to_contain_text("Redis cannot be reached.")
     expect(page.locator("#notices code")).to_have_text("feedc0de")
     expect(page.locator(rows).first).to_be_visible()
     picture(page, f"{path}-stale")
-    page.unroute(asked)
+    page.unroute(endpoint)
     page.get_by_role("button", name=controls.RETRY).click()
     has_status(page, "live")
     expect(page.locator("#notices")).to_be_empty()
@@ -50,13 +50,13 @@ def test_loaded_data_is_marked_stale_until_it_is_refreshed(open_page: OpenPage, 
 
 @pytest.mark.parametrize("path", PAGES)
 def test_a_long_first_wait_is_shown_and_can_be_cancelled(page: Page, path: str) -> None:
-    asked, rows = PAGES[path]
+    endpoint, rows = PAGES[path]
     held: list[Route] = []
-    page.route(asked, lambda route: held.append(route))
+    page.route(endpoint, lambda route: held.append(route))
     page.goto(f"/{path}")
     page.locator(".waiting").get_by_role("button", name=controls.CANCEL).click(timeout=PATIENCE_MS)
     has_status(page, "cancelled")
-    page.unroute(asked)
+    page.unroute(endpoint)
     page.get_by_role("button", name=controls.RETRY).click()
     expect(page.locator(rows).first).to_be_visible(timeout=PATIENCE_MS)
 

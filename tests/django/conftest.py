@@ -26,12 +26,12 @@ def _all_is_well() -> Iterator[None]:
 
 
 @pytest.fixture(autouse=True)
-def _answers_are_as_described(monkeypatch: pytest.MonkeyPatch) -> None:
+def _responses_match_the_schema(monkeypatch: pytest.MonkeyPatch) -> None:
     """Validate every response in a test against the OpenAPI document."""
-    ask = Client.request
+    original_request = Client.request
 
     def request(client: Client, **environ: Any) -> HttpResponse:
-        response = ask(client, **environ)
+        response = original_request(client, **environ)
         problems = problems_of(environ["REQUEST_METHOD"], response)
         assert not problems, f"{environ['REQUEST_METHOD']} {environ['PATH_INFO']} {response.status_code}: {problems}"
         return response

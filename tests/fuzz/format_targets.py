@@ -52,7 +52,7 @@ _CHUNK = {"nodes": [{"id": 1, "callFrame": _CALL}, {"id": 2, "parent": 1, "callF
 _TRACE = [{"name": "ProfileChunk", "ph": "P", "args": {"data": {"cpuProfile": _CHUNK, "timeDeltas": [1, 2, 3]}}}]
 _PERF = b"shop 4711 [002] 81.25: 250000 cycles:u: \n\t1f main+0x21 (/srv/shop)\n\t2f [unknown] (/lib/libc.so.6)\n"
 #: A recording that is known and not read, and those that are no files of profiles.
-_REFUSED = ("memray.stats.json", "opentelemetry-metrics.pb", "prometheus.snappy", "varying_load.parquet")
+_REJECTED = ("memray.stats.json", "opentelemetry-metrics.pb", "prometheus.snappy", "varying_load.parquet")
 _FLAMEBEARER = (
     b'{"version":1,"flamebearer":{"names":["total","a","b"],"levels":[[0,3,0,0],[0,3,1,1],[1,2,2,2]],"numTicks":3},'
     b'"metadata":{"format":"single","units":"samples","name":"cpu"}}'
@@ -71,26 +71,26 @@ def holds(converted: list[ConvertedProfile]) -> bool:
 
 def _body(body_format: BodyFormat) -> Run:
     def run(data: bytes) -> bool:
-        answer = convert_body(body_format, {"": data}, _PARAMETERS, ANY_TIME)
-        return not isinstance(answer, Rejection) and holds(answer)
+        result = convert_body(body_format, {"": data}, _PARAMETERS, ANY_TIME)
+        return not isinstance(result, Rejection) and holds(result)
 
     return run
 
 
 def _pprof(data: bytes) -> bool:
     """Repairs must not change whether the profile is valid."""
-    answer = convert_body(BodyFormat.PPROF, {"": data}, _PARAMETERS, ANY_TIME)
-    if isinstance(answer, Rejection):
+    result = convert_body(BodyFormat.PPROF, {"": data}, _PARAMETERS, ANY_TIME)
+    if isinstance(result, Rejection):
         return False
-    (one,) = answer
+    (one,) = result
     return isinstance(prepare_profile(one.pprof, "alice", SERIES, ANY_TIME, NOW_NS), PreparedProfile)
 
 
 def _file(data: bytes) -> bool:
-    answer = import_file(data, ImportHints(now_ns=NOW_NS), ANY_TIME)
-    if isinstance(answer, Rejection):
+    result = import_file(data, ImportHints(now_ns=NOW_NS), ANY_TIME)
+    if isinstance(result, Rejection):
         return False
-    return answer.format is FileFormat.PPROF or holds(answer.profiles)
+    return result.format is FileFormat.PPROF or holds(result.profiles)
 
 
 def _form(data: bytes) -> bool:
@@ -102,7 +102,7 @@ def _upload(data: bytes) -> bool:
 
 
 def _recordings() -> list[bytes]:
-    return [path.read_bytes() for path in sorted(RECORDINGS.glob("*.*")) if path.name not in _REFUSED]
+    return [path.read_bytes() for path in sorted(RECORDINGS.glob("*.*")) if path.name not in _REJECTED]
 
 
 def format_targets() -> dict[str, Target]:

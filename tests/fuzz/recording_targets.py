@@ -28,8 +28,8 @@ def _chunk(encoding: Encoding) -> bytes:
 
 
 def _run(parts: Parts) -> bool:
-    answer = convert_body(BodyFormat.JFR, parts, _PARAMETERS, ANY_TIME)
-    return not isinstance(answer, Rejection) and holds(answer)
+    result = convert_body(BodyFormat.JFR, parts, _PARAMETERS, ANY_TIME)
+    return not isinstance(result, Rejection) and holds(result)
 
 
 def recording_targets() -> dict[str, Target]:

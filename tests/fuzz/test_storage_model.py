@@ -132,7 +132,7 @@ class Life:
             every = Selection((tenant,), (), None, end_ms - 90 * DAY_MS, end_ms)
             stacks = read_names(querier.merge_by_name(every, None).value)
             found = {int(names[-1][1:]) for names in stacks if names[-1].startswith("p")}
-            assert self._kept(tenant) <= found <= self._not_gone(tenant)
+            assert self._retained(tenant) <= found <= self._not_gone(tenant)
 
             model = Model()
             model.append(pushed[number] for number in sorted(found))
@@ -148,7 +148,7 @@ class Life:
             rows = model.select(some.conditions, some.start_ms * 10**6, (some.end_ms + 1) * 10**6)
             assert read_names(querier.merge_by_name(some, None).value) == by_names(model.stacks(rows))
 
-    def _kept(self, tenant: str) -> set[int]:
+    def _retained(self, tenant: str) -> set[int]:
         """Return the profiles that have to be there."""
         return self._younger(tenant, lambda group: group.time_ns, self.installation.now_ns)
 

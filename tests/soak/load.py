@@ -28,8 +28,8 @@ RECORDINGS = ROOT / "ingest" / "demo" / "recordings"
 SERVICES = 20
 VARIANTS = 6
 SAMPLES = 300
-_PAUSE_AFTER_REFUSAL_SECONDS = 0.1
-_ANSWER_SECONDS = 60.0
+_PAUSE_AFTER_REJECTION_SECONDS = 0.1
+_RESPONSE_SECONDS = 60.0
 
 
 @dataclass(slots=True)
@@ -51,7 +51,7 @@ class _Connection:
     free_at: float = 0.0
 
     def open(self) -> None:
-        self.socket = socket.create_connection(("127.0.0.1", self.port), timeout=_ANSWER_SECONDS)
+        self.socket = socket.create_connection(("127.0.0.1", self.port), timeout=_RESPONSE_SECONDS)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
     def send(self, request: bytes) -> None:
@@ -147,11 +147,11 @@ def push_until(
             selector.register(connection.socket, selectors.EVENT_READ, connection)
         wait = min(max(due - now, 0.001), 0.2) if rate or not selector.get_map() else 0.2
         for key, _ in selector.select(wait):
-            if _take_answer(key.data, selector, counts):
+            if _read_response(key.data, selector, counts):
                 idle.append(key.data)
 
 
-def _take_answer(connection: _Connection, selector: selectors.BaseSelector, counts: Counts) -> bool:
+def _read_response(connection: _Connection, selector: selectors.BaseSelector, counts: Counts) -> bool:
     """Read what came; returns whether the connection can take another request."""
     try:
         status = connection.receive()
@@ -172,5 +172,5 @@ def _take_answer(connection: _Connection, selector: selectors.BaseSelector, coun
         counts.add(3, time.monotonic() - connection.sent_at)
     else:
         counts.add(1)
-        connection.free_at = time.monotonic() + _PAUSE_AFTER_REFUSAL_SECONDS
+        connection.free_at = time.monotonic() + _PAUSE_AFTER_REJECTION_SECONDS
     return True

@@ -67,12 +67,12 @@ class Watch:
         metrics = self._metrics()
         if self.first_block_at is None and metrics.get("phlare_uploaded_blocks_total", 0) > 0:
             self.first_block_at = seconds
-        accepted, refused, lost, waited = self.accepted()
+        accepted, rejected, lost, waited = self.accepted()
         line = {
             "seconds": round(seconds),
             "phase": phase,
             "pushes": int(accepted),
-            "refused": int(refused),
+            "refused": int(rejected),
             "lost": int(lost),
             "mean_ms": round(1000 * waited / max(accepted, 1), 1),
             "blocks": metrics.get("phlare_uploaded_blocks_total", 0),

@@ -25,8 +25,8 @@ WRITTEN = """() => {
 
 @pytest.mark.parametrize(("name", "written"), [(TURNED, "[U+202E]gnp.exe"), ("", "(no name)"), ("a\tb", "a[U+0009]b")])
 def test_invisible_characters_are_escaped_in_every_view(page: Page, name: str, written: str) -> None:
-    answer = json.dumps({"names": ["total", name, "x"], "levels": [[0, 5, 0, 0], [0, 5, 3, 1], [3, 2, 2, 2]]})
-    page.evaluate("(text) => stage.paint(text)", answer)
+    payload = json.dumps({"names": ["total", name, "x"], "levels": [[0, 5, 0, 0], [0, 5, 3, 1], [3, 2, 2, 2]]})
+    page.evaluate("(text) => stage.paint(text)", payload)
     assert written in page.evaluate(WRITTEN)
     for place in ("#functions", "#tree"):
         cell = page.locator(f"{place} [role=gridcell][title]").filter(has_text=written)

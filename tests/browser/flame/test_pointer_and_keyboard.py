@@ -96,8 +96,8 @@ def test_actions_that_the_page_handles_are_passed_to_the_page(flame: Page) -> No
     for item in ("search", "diff", "link", "sandwich"):
         click(flame, "main.withRoute", button="right")
         flame.locator(f"#frame-menu [value={item}]").click()
-    told = flame.evaluate("stage.actions")
-    assert told == [[action, "main.withRoute"] for action in ("search", "diff", "link", "sandwich")]
+    actions = flame.evaluate("stage.actions")
+    assert actions == [[action, "main.withRoute"] for action in ("search", "diff", "link", "sandwich")]
 
 
 @pytest.mark.parametrize("opener", ["ContextMenu", "Shift+F10"])

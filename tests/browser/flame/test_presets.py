@@ -34,15 +34,15 @@ def names(page: Page) -> set[str]:
 def test_runtime_frames_are_merged_into_their_callers_and_program_frames_stay(
     page: Page, address: str, language: str
 ) -> None:
-    preset, gone, kept = LANGUAGES[language]
+    preset, gone, remaining = LANGUAGES[language]
     show(page, address, language)
     before = names(page)
-    assert gone | kept <= before
+    assert gone | remaining <= before
     page.evaluate("(preset) => stage.flame.apply({ kind: 'preset', preset })", preset)
     after = names(page)
     assert not gone & after
-    assert kept <= after
+    assert remaining <= after
     assert page.evaluate("stage.flame.graph.total[0]") == sum(value for _, value in graphs.stacks_of(graph(language)))
     for other in set(PRESETS) - {preset}:
         page.evaluate("(preset) => stage.flame.apply({ kind: 'preset', preset })", other)
-    assert kept <= names(page), "presets of other languages take nothing of the program"
+    assert remaining <= names(page), "presets of other languages take nothing of the program"

@@ -33,7 +33,7 @@ from tests.support.site.fakes import (
     NoProgress,
     default_settings,
 )
-from tests.support.site.ring_admin import SILENT, RingAdminSetup, office
+from tests.support.site.ring_admin import UNRESPONSIVE, RingAdminSetup, office
 from tests.support.site.routes import Persona
 
 ADMIN_TOKEN = "the token of the administration, for tests"
@@ -108,7 +108,7 @@ def site(db: None, settings, monkeypatch: pytest.MonkeyPatch) -> Iterator[Site]:
     now_ms = time.time_ns() // 1_000_000
     distributor = MemoryDistributor(now_ms)
     querier = MemoryQuerier(distributor.rows, now_ms)
-    found = Site(tokens, table, distributor, querier, office(silent=SILENT), InboxBuffer(lambda: now_ms))
+    found = Site(tokens, table, distributor, querier, office(silent=UNRESPONSIVE), InboxBuffer(lambda: now_ms))
     with processes.override(
         distributor=distributor,
         querier=querier,

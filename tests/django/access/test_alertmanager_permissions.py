@@ -19,13 +19,13 @@ def test_members_get_the_status_without_the_configuration(site: Site, settings) 
         AlertmanagerRecord.objects.create(tenant="ours", address=alertmanager.url)
         assert site.call(Persona.ADMIN, "GET", STATUS).json()["config"] == {"original": "url: secret"}
         for persona in (Persona.MEMBER, Persona.QUERY_TOKEN):
-            answer = site.call(persona, "GET", STATUS)
-            assert (answer.json()["uptime"], b"secret" in answer.content) == ("long", False)
+            response = site.call(persona, "GET", STATUS)
+            assert (response.json()["uptime"], b"secret" in response.content) == ("long", False)
 
 
 def test_without_the_setting_the_answer_names_it(site: Site) -> None:
-    answer = site.call(Persona.ADMIN, "POST", "/api/v1/alerts", "alertmanager_config: x")
-    assert (answer.status_code, "PHLARE_ALERTMANAGER_PROGRAM" in answer.json()["error"]) == (412, True)
+    response = site.call(Persona.ADMIN, "POST", "/api/v1/alerts", "alertmanager_config: x")
+    assert (response.status_code, "PHLARE_ALERTMANAGER_PROGRAM" in response.json()["error"]) == (412, True)
 
 
 def test_alert_groups_say_what_silences_need(site: Site, settings) -> None:

@@ -25,7 +25,7 @@ START_MS = NOW_MS - HOUR_MS // 2
 #: Appears in the names, values and stacks of all data of ``ours``, and nowhere else.
 SECRET = "coelacanth"
 #: Routes whose response to a tenant member contains the secret. Other routes would prove nothing.
-TELLING = {
+REVEALING = {
     "querier.v1.QuerierService/LabelNames",
     "querier.v1.QuerierService/LabelValues",
     "querier.v1.QuerierService/Series",
@@ -107,7 +107,7 @@ def message_for(route: str) -> dict[str, object]:
     return {name: value for name, value in MESSAGE.items() if name in known}
 
 
-def ask(site: Site, persona: Persona, row: Row, tenant: str) -> HttpResponse:
+def send(site: Site, persona: Persona, row: Row, tenant: str) -> HttpResponse:
     """Request all data of a route, with or without naming the tenant."""
     path = row.path.replace("/labels/x/", "/labels/asked/")
     if row.body:
@@ -125,28 +125,30 @@ def everything(response: HttpResponse) -> str:
     return f"{headers} {re.sub(r'(?<=name=.phlare-now. content=.)[0-9]+', '', body)}"
 
 
-ASKED = [row for row in ROWS if row.kind is not Kind.STAFF or row.method == "GET"]
+TESTED = [row for row in ROWS if row.kind is not Kind.STAFF or row.method == "GET"]
 
 
 def test_no_response_leaks_tenant_data(stored: Site) -> None:
     callers = [(Persona.STRANGER, tenant) for tenant in ("ours", "ours|theirs", "", "theirs")]
     callers += [(other, "ours") for other in (Persona.ANONYMOUS, Persona.EXPIRED_TOKEN, Persona.PUSH_TOKEN)]
-    telling = [row for row in ASKED if row.route in TELLING]
-    silent = [row.path for row in telling if SECRET not in everything(ask(stored, Persona.QUERY_TOKEN, row, "ours"))]
-    assert silent == [], "these would prove nothing"
-    told = [
-        (row.method, row.path, persona, tenant)
-        for row in ASKED
-        for persona, tenant in callers
-        if SECRET in everything(ask(stored, persona, row, tenant))
+    revealing = [row for row in TESTED if row.route in REVEALING]
+    without_secret = [
+        row.path for row in revealing if SECRET not in everything(send(stored, Persona.QUERY_TOKEN, row, "ours"))
     ]
-    assert told == []
+    assert without_secret == [], "these would prove nothing"
+    leaked = [
+        (row.method, row.path, persona, tenant)
+        for row in TESTED
+        for persona, tenant in callers
+        if SECRET in everything(send(stored, persona, row, tenant))
+    ]
+    assert leaked == []
 
 
 def test_an_existing_tenant_is_rejected_like_an_unknown_tenant(stored: Site) -> None:
-    for row in ASKED:
-        real = ask(stored, Persona.STRANGER, row, "ours")
-        invented = ask(stored, Persona.STRANGER, row, "none")
+    for row in TESTED:
+        real = send(stored, Persona.STRANGER, row, "ours")
+        invented = send(stored, Persona.STRANGER, row, "none")
         assert real.status_code == invented.status_code, row
         if real.status_code == 403:
             assert re.sub(r"\bours\b", "none", everything(real)) == everything(invented), row
@@ -156,34 +158,34 @@ def test_a_repeated_query_returns_only_the_data_of_its_caller(stored: Site) -> N
     """This would expose a cache that the two callers share."""
     row = next(row for row in ROWS if row.route == "api/v1/flamegraph")
     for _ in range(2):
-        assert SECRET in everything(ask(stored, Persona.QUERY_TOKEN, row, ""))
-        theirs = everything(ask(stored, Persona.STRANGER, row, ""))
+        assert SECRET in everything(send(stored, Persona.QUERY_TOKEN, row, ""))
+        theirs = everything(send(stored, Persona.STRANGER, row, ""))
         assert SECRET not in theirs
         assert "herring" in theirs
 
 
 def test_a_push_token_cannot_read_back_what_it_pushed(stored: Site) -> None:
     rows = [row for row in ROWS if row.kind is Kind.QUERY]
-    assert {ask(stored, Persona.PUSH_TOKEN, row, "ours").status_code for row in rows} == {403}
+    assert {send(stored, Persona.PUSH_TOKEN, row, "ours").status_code for row in rows} == {403}
 
 
 def test_responses_forbid_caching_by_proxies(stored: Site, settings) -> None:  # type: ignore[no-untyped-def]
     row = next(row for row in ROWS if row.route == "api/v1/flamegraph")
-    assert ask(stored, Persona.QUERY_TOKEN, row, "")["Cache-Control"] == "private, no-store"
-    assert ask(stored, Persona.STRANGER, row, "ours")["Cache-Control"] == "private, no-store"
+    assert send(stored, Persona.QUERY_TOKEN, row, "")["Cache-Control"] == "private, no-store"
+    assert send(stored, Persona.STRANGER, row, "ours")["Cache-Control"] == "private, no-store"
     settings.ACCESS_ENABLED = False
-    assert "Cache-Control" not in ask(stored, Persona.ANONYMOUS, row, "ours")
+    assert "Cache-Control" not in send(stored, Persona.ANONYMOUS, row, "ours")
 
 
 @pytest.mark.parametrize("tool", [tool.name for tool in TOOLS])
 def test_no_mcp_tool_reveals_another_tenant(stored: Site, tool: str) -> None:
-    asked = {"service": "{}", "function": f"main__{SECRET}", **_RANGE}
+    parameters = {"service": "{}", "function": f"main__{SECRET}", **_RANGE}
     known = {field.encode_name for one in TOOLS if one.name == tool for field in fields(one.question)}
-    arguments = {name: value for name, value in asked.items() if name in known}
+    arguments = {name: value for name, value in parameters.items() if name in known}
     message = {**TOOL_CALL, "params": {"name": tool, "arguments": arguments}}
     with processes.override(shared_limits=UnusedLimits()):
-        told = stored.call(Persona.STRANGER, "POST", "/mcp", json.dumps(message), tenant="theirs")
-    assert told.status_code == 200
-    [content] = told.json()["result"]["content"]
+        leaked = stored.call(Persona.STRANGER, "POST", "/mcp", json.dumps(message), tenant="theirs")
+    assert leaked.status_code == 200
+    [content] = leaked.json()["result"]["content"]
     assert content["text"]
     assert SECRET not in content["text"].replace(arguments.get("function", " "), "")

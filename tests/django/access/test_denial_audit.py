@@ -94,7 +94,7 @@ def bearer(scope: Scope) -> dict[str, str]:
     return {"Authorization": f"Bearer {make_token('ours', scope)}"}
 
 
-def everything_kept() -> str:
+def everything_stored() -> str:
     """Return all rows of all tables, and the admin pages and API responses that show them."""
     rows = [list(model.objects.values()) for model in apps.get_models()]
     client = Client()
@@ -122,11 +122,11 @@ def test_no_submitted_credential_is_stored_or_logged(site: Site, log: io.StringI
     sent.append(("GET", LABELS, {**bearer(Scope.QUERY), "X-Scope-OrgID": token}, ""))
     sent.append(("DELETE", f"/api/v1/tokens/{token}", bearer(Scope.ADMIN), ""))
     site.table.refresh()
-    answers = [send(one, f"192.0.2.{number}").content.decode() for number, one in enumerate(sent)]
-    kept = everything_kept() + repr((site.inbox_buffer.take(), site.distributor.pushes))
-    assert "login-failed" in kept
+    responses = [send(one, f"192.0.2.{number}").content.decode() for number, one in enumerate(sent)]
+    stored = everything_stored() + repr((site.inbox_buffer.take(), site.distributor.pushes))
+    assert "login-failed" in stored
     assert "login-failed" in log.getvalue()
-    for place in (*answers, kept, log.getvalue()):
+    for place in (*responses, stored, log.getvalue()):
         assert token not in place
         assert password not in place
 
@@ -134,8 +134,8 @@ def test_no_submitted_credential_is_stored_or_logged(site: Site, log: io.StringI
 def test_a_failed_sign_in_records_the_name_only_of_an_existing_user(site: Site) -> None:
     for number, name in enumerate(("member", "nobody")):
         send(sign_in(name, "x"), f"192.0.2.{number}")
-    told = AuditEntry.objects.filter(action="login-failed").order_by("id").values_list("actor", flat=True)
-    assert list(told) == ["member", "unknown"]
+    entries = AuditEntry.objects.filter(action="login-failed").order_by("id").values_list("actor", flat=True)
+    assert list(entries) == ["member", "unknown"]
 
 
 def test_an_upgrade_removes_credentials_from_older_audit_entries(site: Site) -> None:
@@ -144,14 +144,14 @@ def test_an_upgrade_removes_credentials_from_older_audit_entries(site: Site) -> 
         AuditEntry.objects.create(actor=name, action="login-failed", detail="Wrong user name or password.")
     AuditEntry.objects.create(actor="member", action="denied", tenant=token.text, detail=f"not tenant {token.text}.")
     import_module("ingest.migrations.0024_no_credentials_in_the_audit_log").forget_credentials(apps, None)
-    told = AuditEntry.objects.filter(action__in=["login-failed", "denied"]).order_by("id")
-    assert list(told.values_list("actor", "tenant")) == [
+    entries = AuditEntry.objects.filter(action__in=["login-failed", "denied"]).order_by("id")
+    assert list(entries.values_list("actor", "tenant")) == [
         ("unknown", ""),
         ("unknown", ""),
         ("member", ""),
         ("member", f"{token.prefix}_(hidden)"),
     ]
-    assert token.text not in repr(told.values())
+    assert token.text not in repr(entries.values())
 
 
 def test_requests_without_credentials_are_counted_but_not_audited(site: Site) -> None:
@@ -174,9 +174,9 @@ def test_anonymous_entries_evict_only_anonymous_entries(db: None, monkeypatch: p
     record_access(BY, AccessAction.CREATE_TOKEN, "ours", "x")
     for count in range(20):
         record_access(STRANGER, AccessAction.DENIED if count % 2 else AccessAction.LOGIN_FAILED, "", str(count))
-    kept = AuditEntry.objects.order_by("id").values_list("action", "detail")
-    assert list(kept[:2]) == [("flush", ""), ("create-token", "x")]
-    assert [detail for _, detail in kept[2:]] == ["15", "16", "17", "18", "19"]
+    stored = AuditEntry.objects.order_by("id").values_list("action", "detail")
+    assert list(stored[:2]) == [("flush", ""), ("create-token", "x")]
+    assert [detail for _, detail in stored[2:]] == ["15", "16", "17", "18", "19"]
     assert AuditEntry.objects.get(id=number).instance == "ingester-0"
     assert MAX_UNAUTHENTICATED_ENTRIES == 1000
 
@@ -187,8 +187,8 @@ def test_system_entries_evict_only_system_entries(db: None, monkeypatch: pytest.
     record_access(STRANGER, AccessAction.DENIED, "ours", "no role")
     for number in range(10):
         record_access(Actor("retention", "worker"), AccessAction.DELETE_BLOCKS, "ours", f"round {number}")
-    kept = list(AuditEntry.objects.order_by("id").values_list("detail", flat=True))
-    assert kept == ["by hand", "no role", "round 7", "round 8", "round 9"]
+    stored = list(AuditEntry.objects.order_by("id").values_list("detail", flat=True))
+    assert stored == ["by hand", "no role", "round 7", "round 8", "round 9"]
 
 
 def test_operator_entries_are_bounded_too(db: None) -> None:
@@ -196,8 +196,8 @@ def test_operator_entries_are_bounded_too(db: None) -> None:
     log = OrmAuditLog(max_entries=3)
     for number in range(6):
         log.begin(BY, RingAction.FLUSH, f"ingester-{number}")
-    kept = AuditEntry.objects.order_by("id").values_list("action", "instance")
-    assert list(kept) == [("denied", ""), *(("flush", f"ingester-{number}") for number in (3, 4, 5))]
+    stored = AuditEntry.objects.order_by("id").values_list("action", "instance")
+    assert list(stored) == [("denied", ""), *(("flush", f"ingester-{number}") for number in (3, 4, 5))]
 
 
 def test_an_unavailable_database_changes_no_response(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

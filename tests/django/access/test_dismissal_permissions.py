@@ -30,6 +30,6 @@ def test_a_member_dismisses_for_themselves_and_an_administrator_for_all(site: Si
 
 def test_the_page_of_another_tenant_reveals_nothing_of_this_tenant(site: Site) -> None:
     attention_records.write_state("ours", AttentionState(judged_ms=1, hourly=(ONE,)))
-    answer = site.call(Persona.STRANGER, "GET", "/?tenant=ours")
-    assert "may not query tenant ours" in answer.content.decode()
-    assert ONE.text not in answer.content.decode()
+    response = site.call(Persona.STRANGER, "GET", "/?tenant=ours")
+    assert "may not query tenant ours" in response.content.decode()
+    assert ONE.text not in response.content.decode()

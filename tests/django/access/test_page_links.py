@@ -38,8 +38,8 @@ def test_staff_has_all_links() -> None:
 
 @pytest.mark.usefixtures("site")
 def test_the_admin_explains_a_repeated_sign_in_only_to_a_member() -> None:
-    told = client_of().get("/admin/", follow=True)
-    assert "somebody is not a staff user" in told.content.decode()
+    response = client_of().get("/admin/", follow=True)
+    assert "somebody is not a staff user" in response.content.decode()
     assert "not a staff user" not in Client().get("/admin/login/", follow=True).content.decode()
 
 

@@ -77,8 +77,8 @@ def test_a_token_pushes_to_its_tenant_without_a_database_query(site: Site, djang
 def test_a_push_beyond_the_rights_of_a_token_is_rejected(
     site: Site, persona: Persona, tenant: str, status: int, code: bytes
 ) -> None:
-    answer = push(AUTHORIZATION=f"Bearer {site.tokens[persona]}", X_SCOPE_ORGID=tenant)
-    assert (answer[0], code in answer[2]) == (status, True)
+    response = push(AUTHORIZATION=f"Bearer {site.tokens[persona]}", X_SCOPE_ORGID=tenant)
+    assert (response[0], code in response[2]) == (status, True)
     assert site.distributor.pushes == []
 
 
@@ -143,9 +143,9 @@ def test_a_session_cannot_be_checked_without_the_database(site: Site, monkeypatc
 
     client, _ = site.as_(Persona.MEMBER)
     monkeypatch.setattr(membership_records.Membership.objects, "filter", fail)
-    answer = client.get("/api/v1/labels", headers={"X-Scope-OrgID": "ours"})
-    assert (answer.status_code, answer.json()["reason"]) == (503, "database_unavailable")
-    assert answer["Retry-After"]
+    response = client.get("/api/v1/labels", headers={"X-Scope-OrgID": "ours"})
+    assert (response.status_code, response.json()["reason"]) == (503, "database_unavailable")
+    assert response["Retry-After"]
 
 
 @pytest.mark.parametrize(

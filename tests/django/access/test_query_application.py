@@ -18,10 +18,12 @@ from tests.support.site.routes import Persona
 MAY_DIFFER = {"X-Request-ID", "X-Frame-Options"}
 
 
-def answer(application: Any, method: str, path: str, query: str, **meta: str) -> tuple[str, dict[str, str], bytes]:
+def call_application(
+    application: Any, method: str, path: str, query: str, **meta: str
+) -> tuple[str, dict[str, str], bytes]:
     environ = getattr(RequestFactory(), method)(path, {"query": query, "time": 60, "start": 60, "end": 120}).environ
     started = []
-    content = b"".join(application({**environ, **meta}, lambda *told: started.append(told)))
+    content = b"".join(application({**environ, **meta}, lambda *arguments: started.append(arguments)))
     [(status, headers)] = started
     assert "X-Request-ID" in dict(headers)
     # Without a session, the site reports that it looked for one.
@@ -41,12 +43,14 @@ def test_status_headers_and_body_match_the_site(site: Site, settings: Any, metho
     statuses = set()
     for meta in [*tokens, {**reader, "HTTP_X_SCOPE_ORGID": "nobody"}]:
         for query in ("1 + 1", "1 +"):
-            found = answer(QueryApplication(no_site), method, path, query, **meta)
-            assert found == answer(WSGIHandler(), method, path, query, **meta)
+            found = call_application(QueryApplication(no_site), method, path, query, **meta)
+            assert found == call_application(WSGIHandler(), method, path, query, **meta)
             statuses.add(int(found[0].split()[0]))
     assert statuses == {200, 400, 401, 403}
-    assert answer(QueryApplication(no_site), method, path, "1")[0].startswith("401")
-    assert answer(QueryApplication(no_site), method, path, "1", **reader, HTTP_HOST="other")[0].startswith("400")
+    assert call_application(QueryApplication(no_site), method, path, "1")[0].startswith("401")
+    assert call_application(QueryApplication(no_site), method, path, "1", **reader, HTTP_HOST="other")[0].startswith(
+        "400"
+    )
 
 
 @pytest.mark.parametrize(
@@ -54,12 +58,12 @@ def test_status_headers_and_body_match_the_site(site: Site, settings: Any, metho
 )
 def test_a_request_that_may_have_a_session_takes_the_slow_path(meta: dict[str, str]) -> None:
     with pytest.raises(AssertionError, match="through the site"):
-        answer(QueryApplication(no_site), "get", PATHS[0], "1", **meta)
+        call_application(QueryApplication(no_site), "get", PATHS[0], "1", **meta)
 
 
 def test_a_pooled_connection_is_returned_after_each_query(monkeypatch: pytest.MonkeyPatch) -> None:
     given_back = []
     monkeypatch.setitem(connection.settings_dict, "MAX_CONNECTIONS", 1)
     monkeypatch.setattr("ingest.adapters.db.database.renew", lambda: given_back.append(True))
-    answer(QueryApplication(no_site), "get", PATHS[0], "1")
+    call_application(QueryApplication(no_site), "get", PATHS[0], "1")
     assert given_back == [True]

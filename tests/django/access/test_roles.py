@@ -79,11 +79,11 @@ def test_two_tenants_are_read_together_only_with_a_role_in_each(site: Site) -> N
     client = signed_in(user("ada", ours=Role.MEMBER, theirs=Role.MEMBER))
     assert status(client, "GET", LABELS, **both) == 200
     assert site.querier.asked[-1][1].tenants == ("ours", "theirs")
-    asked = len(site.querier.asked)
+    queries_before = len(site.querier.asked)
     assert status(signed_in(user("joe", ours=Role.ADMIN)), "GET", LABELS, **both) == 403
     for persona in (Persona.QUERY_TOKEN, Persona.STRANGER):
         assert site.call(persona, "GET", LABELS, tenant="ours|theirs").status_code == 403
-    assert len(site.querier.asked) == asked
+    assert len(site.querier.asked) == queries_before
 
 
 @pytest.mark.parametrize(
@@ -99,8 +99,8 @@ def test_two_tenants_are_read_together_only_with_a_role_in_each(site: Site) -> N
 )
 def test_single_tenant_endpoints_reject_several_tenants(site: Site, method: str, path: str, body: str) -> None:
     client = signed_in(user("ada", ours=Role.ADMIN, theirs=Role.ADMIN))
-    answer = client.generic(method, path, body, "application/json", headers={"X-Scope-OrgID": "ours|theirs"})
-    assert (answer.status_code, answer.json()["code"]) == (400, "invalid_argument")
+    response = client.generic(method, path, body, "application/json", headers={"X-Scope-OrgID": "ours|theirs"})
+    assert (response.status_code, response.json()["code"]) == (400, "invalid_argument")
     assert site.distributor.pushes == []
 
 
@@ -174,9 +174,9 @@ def test_a_session_needs_the_csrf_token_for_anything_but_a_plain_read(site: Site
         ("POST", "/api/v1/tokens?name=x&scopes=push"),
         ("POST", "/api/v1/whoami/tenant?tenant=ours"),
     ):
-        answer = client.generic(method, path, pprof())
-        assert (answer.status_code, answer.json()["reason"]) == (403, "forbidden")
-        assert "CSRF" in answer.json()["message"]
+        response = client.generic(method, path, pprof())
+        assert (response.status_code, response.json()["reason"]) == (403, "forbidden")
+        assert "CSRF" in response.json()["message"]
     assert site.distributor.pushes == []
     page = client.get("/").content.decode()
     token = page.partition('name="csrfmiddlewaretoken" value="')[2].partition('"')[0]

@@ -35,13 +35,15 @@ def test_each_caller_gets_the_outcome_in_the_table(site: Site, kind: Kind) -> No
 
 
 #: Administration routes, and routes that could create credentials, authenticate even while access control is off.
-ALWAYS_ASKED = {"accounts/logout/", "api/v1/tokens", "api/v1/tokens/<str:prefix>", "api/v1/deletions"}
-ASKED_ONLY_WHILE_ON = [row for row in ROWS if not row.kind.is_administration and row.route not in ALWAYS_ASKED]
+ALWAYS_AUTHENTICATED = {"accounts/logout/", "api/v1/tokens", "api/v1/tokens/<str:prefix>", "api/v1/deletions"}
+AUTHENTICATED_ONLY_WHILE_ON = [
+    row for row in ROWS if not row.kind.is_administration and row.route not in ALWAYS_AUTHENTICATED
+]
 
 
 def test_no_authentication_is_required_while_access_control_is_off(site: Site, settings) -> None:  # type: ignore[no-untyped-def]
     settings.ACCESS_ENABLED = False
-    for row in ASKED_ONLY_WHILE_ON:
+    for row in AUTHENTICATED_ONLY_WHILE_ON:
         response = site.call(Persona.ANONYMOUS, row.method, row.path, row.body, row.content_type)
         assert verdict(response) == IN, row
 

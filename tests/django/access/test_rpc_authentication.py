@@ -68,6 +68,6 @@ def test_a_denied_call_never_reads_the_message(site: Site, rpc: Any) -> None:
         raise AssertionError("read")
 
     for meta in ({}, {"HTTP_AUTHORIZATION": "Bearer wrong"}):
-        with pytest.raises(ConnectError) as refused:
+        with pytest.raises(ConnectError) as raised:
             perform(rpc, IncomingCall(Metadata(meta), 0, read, Codec.PROTO))
-        assert refused.value.code is ConnectCode.UNAUTHENTICATED
+        assert raised.value.code is ConnectCode.UNAUTHENTICATED

@@ -84,9 +84,9 @@ def test_a_file_of_rules_is_read_by_its_mark(site: Site, tmp_path: Path, encodin
 
 def test_rules_in_an_unknown_encoding_are_refused_with_line_and_byte(site: Site, tmp_path: Path) -> None:
     body, file = GROUP.replace("Three", "Größe").encode("cp1252"), tmp_path / "shop.yaml"
-    refused = site.call(Persona.ADMIN, "POST", f"/{RULES}/shop", body)
-    assert refused.status_code == 400
-    assert "not UTF-8 (line 4 has the byte F6)" in refused.json()["error"]
+    rejected = site.call(Persona.ADMIN, "POST", f"/{RULES}/shop", body)
+    assert rejected.status_code == 400
+    assert "not UTF-8 (line 4 has the byte F6)" in rejected.json()["error"]
     file.write_bytes(body)
     with pytest.raises(CommandError, match=r"not UTF-8 \(line 4 has the byte F6\)"):
         call_command("rules", "load", str(file))

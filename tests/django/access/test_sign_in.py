@@ -48,15 +48,15 @@ def test_sign_in_never_redirects_to_another_site(site: Site) -> None:
 
 
 def test_an_api_client_gets_json_from_a_page_url(site: Site) -> None:
-    answer = Client().get("/ring", headers={"Accept": "application/json"})
-    assert (answer.status_code, answer.json()["reason"]) == (401, "unauthenticated")
-    assert answer["WWW-Authenticate"].startswith("Bearer")
+    response = Client().get("/ring", headers={"Accept": "application/json"})
+    assert (response.status_code, response.json()["reason"]) == (401, "unauthenticated")
+    assert response["WWW-Authenticate"].startswith("Bearer")
 
 
 def test_a_forbidden_page_explains_the_denial(site: Site) -> None:
-    answer = site.call(Persona.MEMBER, "GET", "/ring")
-    assert answer.status_code == 403
-    assert "member is not a staff user" in answer.content.decode()
+    response = site.call(Persona.MEMBER, "GET", "/ring")
+    assert response.status_code == 403
+    assert "member is not a staff user" in response.content.decode()
 
 
 def test_a_token_works_as_the_password_with_any_user_name(site: Site) -> None:

@@ -106,7 +106,7 @@ class World:
         found["pushes"] = tenants.count("theirs") + [cause.tenant for cause in self.noted].count("theirs")
         found["tests of receivers"] = [tenant for tenant, _ in self.site.receivers.tests].count("theirs")
         found["calls of its Alertmanager"] = len(self.alertmanager.requests)
-        found["questions"] = [asked for asked in self.site.querier.asked if "theirs" in repr(asked)]
+        found["questions"] = [call for call in self.site.querier.asked if "theirs" in repr(call)]
         return found
 
 
@@ -240,7 +240,7 @@ def test_no_other_route_changes_a_tenant_or_queries_another_tenant(world: World)
 
 
 def test_all_routes_of_the_openapi_document_are_covered() -> None:
-    asked = {(row.method, "/" + re.sub(r"<(?:\w+:)?(\w+)>", r"{\1}", row.route)) for row in ROWS}
+    call = {(row.method, "/" + re.sub(r"<(?:\w+:)?(\w+)>", r"{\1}", row.route)) for row in ROWS}
     documented = {(method.upper(), path) for path, methods in document()["paths"].items() for method in methods}
     assert documented
-    assert documented <= asked
+    assert documented <= call

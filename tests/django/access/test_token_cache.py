@@ -24,7 +24,7 @@ class Database:
 
     tokens: dict[str, KnownToken] = field(default_factory=dict)
     now_ms: int = 1000
-    away: bool = False
+    is_down: bool = False
     changes: int = 0
     loads: int = 0
     used: list[set[int]] = field(default_factory=list)
@@ -47,7 +47,7 @@ class Database:
         self.used.append(set(ids))
 
     def _check(self) -> None:
-        if self.away:
+        if self.is_down:
             raise DatabaseError("the server closed the connection")
 
     def table(self) -> TokenTable:
@@ -102,12 +102,12 @@ def test_a_token_expires_on_time_without_another_poll(database: Database) -> Non
 def test_during_a_database_outage_cached_tokens_stay_and_one_line_is_logged(database: Database) -> None:
     table = database.table()
     table.refresh()
-    database.away = True
+    database.is_down = True
     with capture_logs() as lines:
         assert [table.refresh() for _ in range(3)] == [False, False, False]
     assert [line["event"] for line in lines] == ["tokens_kept"]
     assert table.find(ONE.text) is not None
-    database.away = False
+    database.is_down = False
     with capture_logs() as lines:
         assert table.refresh()
     assert [line["event"] for line in lines] == ["tokens_read_again"]
@@ -128,9 +128,9 @@ def test_usage_that_could_not_be_written_is_written_later(database: Database) ->
     table = database.table()
     table.refresh()
     table.find(ONE.text)
-    database.away = True
+    database.is_down = True
     with pytest.raises(DatabaseError):
         table.note_use()
-    database.away = False
+    database.is_down = False
     table.note_use()
     assert database.used == [{1}]

@@ -31,8 +31,8 @@ def run(*arguments: str) -> str:
 
 def works(site: Site, text: str) -> bool:
     site.table.refresh()
-    answer = Client().get("/api/v1/whoami", headers={"Authorization": f"Bearer {text}"})
-    return answer.status_code == 200
+    response = Client().get("/api/v1/whoami", headers={"Authorization": f"Bearer {text}"})
+    return response.status_code == 200
 
 
 def test_the_command_prints_a_token_that_works_until_it_is_revoked(site: Site) -> None:
@@ -108,10 +108,10 @@ def test_the_admin_asks_whether_a_new_tenant_is_meant(site: Site) -> None:
             {"user": User.objects.get(username="member").pk, "tenant": "thiers", "role": "admin"},
         ),
     ):
-        asked = client.post(path, form).content.decode()
-        assert re.search(r"Tenant \w+ is new: .* Did you mean (ours|theirs)\?", asked)
+        confirmation = client.post(path, form).content.decode()
+        assert re.search(r"Tenant \w+ is new: .* Did you mean (ours|theirs)\?", confirmation)
         assert form["tenant"] not in repr([*ApiToken.objects.values(), *Membership.objects.values()])
-        again = dict(re.findall(r'<input type="hidden" name="(\w+)" value="([^"]*)">', asked))
+        again = dict(re.findall(r'<input type="hidden" name="(\w+)" value="([^"]*)">', confirmation))
         assert again["tenant"] == form["tenant"]
         client.post(path, {name: unescape(value) for name, value in again.items()})
     assert ApiToken.objects.get(tenant="ouurs").name == "<b>"
@@ -143,9 +143,9 @@ def test_a_tenant_administrator_creates_tokens_only_for_that_tenant(site: Site) 
 
 def test_a_token_of_another_tenant_looks_like_an_unknown_token(site: Site) -> None:
     theirs = site.tokens[Persona.STRANGER][:12]
-    answers = [site.call(Persona.ADMIN, "DELETE", f"/api/v1/tokens/{prefix}") for prefix in (theirs, NEVER)]
-    assert [answer.status_code for answer in answers] == [404, 404]
-    assert answers[0].json()["message"].replace(theirs, NEVER) == answers[1].json()["message"]
+    responses = [site.call(Persona.ADMIN, "DELETE", f"/api/v1/tokens/{prefix}") for prefix in (theirs, NEVER)]
+    assert [response.status_code for response in responses] == [404, 404]
+    assert responses[0].json()["message"].replace(theirs, NEVER) == responses[1].json()["message"]
     assert works(site, site.tokens[Persona.STRANGER])
     for odd in ("phl_%00", "x" * 400, "%F0%9F%90%9F"):
         assert site.call(Persona.ADMIN, "DELETE", f"/api/v1/tokens/{odd}").status_code == 404
@@ -157,15 +157,15 @@ def test_a_token_of_another_tenant_looks_like_an_unknown_token(site: Site) -> No
      "name=x&scopes=push&expires=90d", "name=x&scopes=push&expires_in=0s", "name=x&scopes=push&expires_in=999999999w"],
 )  # fmt: skip
 def test_invalid_input_over_rest_is_a_bad_request(site: Site, query: str) -> None:
-    answer = site.call(Persona.ADMIN, "POST", f"/api/v1/tokens?{query}")
-    assert (answer.status_code, answer.json()["reason"]) == (400, "bad_request")
+    response = site.call(Persona.ADMIN, "POST", f"/api/v1/tokens?{query}")
+    assert (response.status_code, response.json()["reason"]) == (400, "bad_request")
 
 
 def test_a_tenant_at_its_token_limit_gets_an_error(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(models.access, "MAX_TOKENS", 1)
-    answer = site.call(Persona.ADMIN, "POST", "/api/v1/tokens?name=x&scopes=push")
-    assert (answer.status_code, answer.json()["reason"]) == (400, "bad_request")
-    assert "limit of 1 active tokens" in answer.json()["message"]
+    response = site.call(Persona.ADMIN, "POST", "/api/v1/tokens?name=x&scopes=push")
+    assert (response.status_code, response.json()["reason"]) == (400, "bad_request")
+    assert "limit of 1 active tokens" in response.json()["message"]
     with pytest.raises(CommandError, match="limit of 1 active tokens"):
         run("create", "ours", "--name", "x", "--scope", "push")
     client = Client()

@@ -125,9 +125,9 @@ def test_the_number_of_tokens_of_a_tenant_is_bounded(monkeypatch: pytest.MonkeyP
         token, _ = made()
         revoke_token(token, ADA)
     made()
-    kept = ApiToken.objects.filter(tenant="ours")
-    assert (kept.filter(revoked_at=None).count(), kept.exclude(revoked_at=None).count()) == (1, 3)
-    assert not kept.filter(id__in=[token.id for token in tokens]).exists()
+    stored = ApiToken.objects.filter(tenant="ours")
+    assert (stored.filter(revoked_at=None).count(), stored.exclude(revoked_at=None).count()) == (1, 3)
+    assert not stored.filter(id__in=[token.id for token in tokens]).exists()
 
 
 @pytest.mark.parametrize(

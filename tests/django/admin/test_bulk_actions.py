@@ -23,9 +23,9 @@ def test_tokens_are_revoked_after_confirmation(site: Admin) -> None:
     tokens = [site.token, make_token("two", "theirs")]
     form = {"action": "revoke", "_selected_action": [token.pk for token in tokens]}
     before = last_entry()
-    asked = unescape(site.superuser.post(TOKENS, form).content.decode())
-    assert "2 tokens" in asked
-    assert all(str(token) in asked for token in tokens)
+    confirmation = unescape(site.superuser.post(TOKENS, form).content.decode())
+    assert "2 tokens" in confirmation
+    assert all(str(token) in confirmation for token in tokens)
     assert ApiToken.objects.filter(revoked_at=None).count() == 2
     done = site.superuser.post(TOKENS, {**form, "confirmed": "yes"}, follow=True)
     assert "2 tokens" in done.content.decode()
@@ -38,8 +38,8 @@ def test_tokens_are_revoked_after_confirmation(site: Admin) -> None:
 def test_limits_are_reset_to_the_defaults_after_confirmation(site: Admin) -> None:
     form = {"action": "reset_to_defaults", "_selected_action": [site.tenant.pk]}
     before = last_entry()
-    asked = unescape(site.superuser.post(TENANTS, form).content.decode())
-    assert "1 tenant " in asked
+    confirmation = unescape(site.superuser.post(TENANTS, form).content.decode())
+    assert "1 tenant " in confirmation
     assert Tenant.objects.get(name="ours").own_limits() == {"max_profile_size_bytes": 8 << 20}
     site.superuser.post(TENANTS, {**form, "confirmed": "yes"})
     assert Tenant.objects.get(name="ours").own_limits() == {}

@@ -52,9 +52,9 @@ def deletes(page: str) -> bool:
 def test_the_preview_counts_deleted_and_retained_blocks(site_with_blocks: Admin) -> None:
     page = preview(site_with_blocks, "30d")
     assert deletes(page)
-    deleted, kept = result(page)
+    deleted, stored = result(page)
     assert "1 block of 2 KiB" in deleted
-    assert "1 block of 1 KiB" in kept
+    assert "1 block of 1 KiB" in stored
     times = re.findall(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d", deleted)
     assert {"2023-11-14 22:13:20", "2023-11-14 23:13:20"} < set(times), "the range of the profiles"
     (deleted_at,) = set(times) - {"2023-11-14 22:13:20", "2023-11-14 23:13:20"}
@@ -66,8 +66,8 @@ def test_the_preview_counts_deleted_and_retained_blocks(site_with_blocks: Admin)
 def test_the_preview_says_when_nothing_would_be_deleted(site_with_blocks: Admin, period: str) -> None:
     page = preview(site_with_blocks, period)
     assert not deletes(page)
-    (kept,) = result(page)
-    assert "2 blocks of 3 KiB" in kept
+    (stored,) = result(page)
+    assert "2 blocks of 3 KiB" in stored
 
 
 def test_already_hidden_blocks_are_reported_with_their_time(site_with_blocks: Admin) -> None:
@@ -78,9 +78,9 @@ def test_already_hidden_blocks_are_reported_with_their_time(site_with_blocks: Ad
     assert "1 block of 2 KiB" in result(page)[0]
     page = preview(site_with_blocks, "0")
     assert not deletes(page)
-    restored, kept = result(page)
+    restored, stored = result(page)
     assert "1 block of 2 KiB" in restored
-    assert "1 block of 1 KiB" in kept
+    assert "1 block of 1 KiB" in stored
 
 
 @pytest.mark.parametrize(
@@ -125,13 +125,13 @@ def test_saving_a_period_reports_the_deletions_and_is_in_history_and_audit_log(s
 
 def test_a_preview_needs_the_permission_to_view_tenants(site_with_blocks: Admin) -> None:
     address = f"/admin/ingest/tenant/{site_with_blocks.tenant.pk}/preview-retention/"
-    answers = {
+    responses = {
         "viewer": staff_with("viewer", "view_tenant").post(address, {"period": "30d"}).status_code,
         "staff": site_with_blocks.staff.post(address, {"period": "30d"}).status_code,
         "member": site_with_blocks.member.post(address, {"period": "30d"}).status_code,
         "stranger": site_with_blocks.stranger.post(address, {"period": "30d"}).status_code,
     }
-    assert answers == {"viewer": 200, "staff": 403, "member": 302, "stranger": 302}
+    assert responses == {"viewer": 200, "staff": 403, "member": 302, "stranger": 302}
     assert site_with_blocks.superuser.get("/admin/ingest/tenant/9999/preview-retention/").status_code == 302
 
 
@@ -166,19 +166,19 @@ def test_metric_blocks_are_previewed_along_with_profile_blocks(site_with_blocks:
     assert deletes(page)
     (deleted,) = result(page)
     assert "1 block of 3 KiB, with metrics from 1970-01-01 00:00:00 to 2001-09-09 01:46:40 UTC" in deleted
-    (kept,) = result(preview(site_with_blocks, "0"))
-    assert kept.startswith("Retained: 1 block of 3 KiB, with metrics from ")
+    (stored,) = result(preview(site_with_blocks, "0"))
+    assert stored.startswith("Retained: 1 block of 3 KiB, with metrics from ")
 
 
 def test_the_command_previews_one_tenant_or_all(site_with_blocks: Admin, capsys: pytest.CaptureFixture[str]) -> None:
     call_command("retention", "preview")
-    told = capsys.readouterr().out
-    assert "ours: retained indefinitely\n  Retained: 2 blocks of 3 KiB together" in told
-    assert "theirs: retained indefinitely\n  Retained: 1 block of 1 GiB, " in told
+    output = capsys.readouterr().out
+    assert "ours: retained indefinitely\n  Retained: 2 blocks of 3 KiB together" in output
+    assert "theirs: retained indefinitely\n  Retained: 1 block of 1 GiB, " in output
     call_command("retention", "preview", "--tenant", "ours", "--period", "30d")
-    told = capsys.readouterr().out
-    assert "ours: retained for 30d\n  The next run hides 1 block of 2 KiB" in told
-    assert "theirs" not in told
+    output = capsys.readouterr().out
+    assert "ours: retained for 30d\n  The next run hides 1 block of 2 KiB" in output
+    assert "theirs" not in output
     with pytest.raises(CommandError, match="before they are uploaded to the bucket"):
         call_command("retention", "preview", "--period", "1h")
     with pytest.raises(CommandError, match="is not a duration"):
@@ -191,10 +191,10 @@ def test_the_command_previews_one_tenant_or_all(site_with_blocks: Admin, capsys:
 
 def test_falling_back_to_the_defaults_warns_if_they_delete_data(site: Admin) -> None:
     deleting = f"/admin/ingest/tenant/{site.tenant.pk}/delete/"
-    asking = {"action": "reset_to_defaults", "_selected_action": [site.tenant.pk]}
+    form = {"action": "reset_to_defaults", "_selected_action": [site.tenant.pk]}
     note = "retention period is 30d"
     assert note not in site.text(deleting)
-    assert note not in site.superuser.post("/admin/ingest/tenant/", asking).content.decode()
+    assert note not in site.superuser.post("/admin/ingest/tenant/", form).content.decode()
     with override_settings(LIMITS=replace(settings.LIMITS, compactor_blocks_retention_period_ns=30 * DAY_MS * 10**6)):
         assert note in site.text(deleting)
-        assert note in site.superuser.post("/admin/ingest/tenant/", asking).content.decode()
+        assert note in site.superuser.post("/admin/ingest/tenant/", form).content.decode()

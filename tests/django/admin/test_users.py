@@ -40,7 +40,7 @@ def change(client: Client, user: User, **changed: object) -> int:
     return client.post(f"{USERS}{user.pk}/change/", form_of(user, **changed)).status_code
 
 
-def told() -> list[tuple[str, str]]:
+def audit_entries() -> list[tuple[str, str]]:
     """Return the audit entries about roles, users and groups, oldest first."""
     entries = AuditEntry.objects.filter(actor="root").order_by("id")
     return list(entries.values_list("action", "detail"))
@@ -59,16 +59,16 @@ def test_roles_are_granted_changed_and_revoked_on_the_user_page(site: Admin, mem
         "memberships-1-user": member.pk,
         "memberships-0-role": "member",
     }
-    asked = site.superuser.post(f"{USERS}{member.pk}/change/", form_of(member, **more)).content.decode()
-    assert "Create tenant theirs?" in asked
-    assert "Tenant theirs is new" in asked
+    confirmation = site.superuser.post(f"{USERS}{member.pk}/change/", form_of(member, **more)).content.decode()
+    assert "Create tenant theirs?" in confirmation
+    assert "Tenant theirs is new" in confirmation
     assert Membership.objects.filter(user=member).count() == 1
     assert change(site.superuser, member, **more, confirmed="yes") == 302
     roles = Membership.objects.filter(user=member).values_list("tenant", "role")
     assert set(roles) == {("ours", "member"), ("theirs", "pusher")}
     assert change(site.superuser, member, **{"memberships-1-DELETE": "on"}) == 302
     assert Membership.objects.filter(user=member).count() == 1
-    actions = [action for action, _ in told() if "role" in action]
+    actions = [action for action, _ in audit_entries() if "role" in action]
     assert sorted(actions) == ["change-role", "grant-role", "remove-role"]
 
 
@@ -77,7 +77,8 @@ def test_privilege_changes_are_audited(site: Admin, member: User) -> None:
     member.refresh_from_db()
     assert member.is_superuser
     assert any(
-        action == "change-user" and detail.startswith("member: superuser, staff (changed:") for action, detail in told()
+        action == "change-user" and detail.startswith("member: superuser, staff (changed:")
+        for action, detail in audit_entries()
     )
 
 
@@ -87,7 +88,7 @@ def test_new_users_new_passwords_and_deletions_are_in_the_audit_log(site: Admin,
     assert site.superuser.post(f"{USERS}{member.pk}/password/", password).status_code == 302
     assert site.superuser.post(f"{USERS}{member.pk}/delete/", {"post": "yes"}).status_code == 302
     assert not User.objects.filter(username="member").exists()
-    actions = [action for action, _ in told()]
+    actions = [action for action, _ in audit_entries()]
     assert actions == ["create-user", "change-user", "delete-user"]
 
 
@@ -122,7 +123,7 @@ def test_groups_are_for_superusers(site: Admin) -> None:
     assert helper.post(path, {"name": "operators", "permissions": everything}).status_code == 403
     assert site.superuser.post(path, {"name": "operators", "permissions": everything[:2]}).status_code == 302
     assert group.permissions.count() == 2
-    assert ("change-group", "operators (changed: Permissions)") in told()
+    assert ("change-group", "operators (changed: Permissions)") in audit_entries()
 
 
 def test_permissions_without_effect_are_not_offered(site: Admin) -> None:

@@ -35,11 +35,11 @@ def shop(site: Site) -> Site:
     return site
 
 
-def ask(tool: str, **arguments: Any) -> str:
+def call_tool(tool: str, **arguments: Any) -> str:
     return run_against_site(lambda client: text_of(client, tool, **arguments))
 
 
-def refused(tool: str, **arguments: Any) -> str:
+def rejected(tool: str, **arguments: Any) -> str:
     """Return the error text that a model gets for an invalid call."""
 
     async def script(client: Client) -> str:
@@ -65,20 +65,20 @@ def test_the_client_of_the_sdk_lists_and_calls_tools(shop: Site, mode: str) -> N
 
 
 def test_services_are_listed_with_their_query_options(shop: Site) -> None:
-    assert ask("list_services", **{"from": "now-2h"}).splitlines()[1:3] == [
+    assert call_tool("list_services", **{"from": "now-2h"}).splitlines()[1:3] == [
         f"- checkout: process_cpu:cpu; last data {format_time(shop.now_ms)}",
         "  labels: version=1.4.0, 1.5.0",
     ]
 
 
 def test_a_service_that_stopped_is_listed_with_its_last_data(shop: Site) -> None:
-    lines = ask("list_services", **{"from": "now-2h", "until": "now-30m"}).splitlines()
+    lines = call_tool("list_services", **{"from": "now-2h", "until": "now-30m"}).splitlines()
     stopped_ms = shop.now_ms - 90 * 60_000
     assert lines[1] in {f"- checkout: process_cpu:cpu; last data {format_time(stopped_ms + ms)}" for ms in (0, 90_000)}
 
 
 def test_functions_are_listed_by_their_shares(shop: Site) -> None:
-    lines = ask("top_functions", service="checkout").splitlines()
+    lines = call_tool("top_functions", service="checkout").splitlines()
     assert lines[1:6] == [
         "5 functions: self, total, name",
         " 50.0%  50.0%  load_tax_rate",
@@ -87,11 +87,11 @@ def test_functions_are_listed_by_their_shares(shop: Site) -> None:
         "  0.0% 100.0%  main",
     ]
     assert lines[-1].startswith("Page for people: http://testserver/explore?query=%7Bservice_name%3D%22checkout%22%7D&")
-    assert "load_tax_rate" in ask("top_functions", service="checkout", contains="TAX", sort="total")
+    assert "load_tax_rate" in call_tool("top_functions", service="checkout", contains="TAX", sort="total")
 
 
 def test_a_function_is_shown_between_its_callers_and_callees(shop: Site) -> None:
-    text = ask("function_neighbors", service="checkout", function="price_items")
+    text = call_tool("function_neighbors", service="checkout", function="price_items")
     assert "price_items: self 30.0%, total 80.0% of all" in text
     assert "main > cart > price_items" in text
     assert "100.0%  cart" in text
@@ -99,7 +99,7 @@ def test_a_function_is_shown_between_its_callers_and_callees(shop: Site) -> None
 
 
 def test_two_releases_are_compared_with_the_significance_of_the_change(shop: Site) -> None:
-    text = ask("compare", service="checkout{version=1.5.0}", base="version=1.4.0", **{"from": "now-2h"})
+    text = call_tool("compare", service="checkout{version=1.5.0}", base="version=1.4.0", **{"from": "now-2h"})
     assert "Verdict: unsure. The two sides have profiles in 1 and 1 time intervals" in text
     assert 'Before: {service_name="checkout", version="1.4.0"}, process_cpu:cpu' in text
     assert "  0.0%  50.0%  may be chance: load_tax_rate (new), called by price_items" in text
@@ -107,17 +107,17 @@ def test_two_releases_are_compared_with_the_significance_of_the_change(shop: Sit
 
 
 def test_a_service_is_compared_with_the_previous_period_by_default(shop: Site) -> None:
-    text = ask("compare", service="checkout")
+    text = call_tool("compare", service="checkout")
     before_ms, after_ms = (shop.now_ms - hours * 3_600_000 for hours in (2, 1))
     lines = [line for line in text.splitlines() if line.startswith(("Before", "After"))]
     assert [line.rpartition('checkout"}, process_cpu:cpu, ')[2][:16] for line in lines] in (
         [format_time(before_ms + ms), format_time(after_ms + ms)] for ms in (0, 60_000)
     )
-    assert "Services with data in this range" in refused("compare", service="checkout", base="version=1.3.0")
+    assert "Services with data in this range" in rejected("compare", service="checkout", base="version=1.3.0")
 
 
 def test_a_history_says_when_a_function_became_slow(shop: Site) -> None:
-    text = ask("function_history", service="checkout", function="load_tax", **{"from": "now-2h"})
+    text = call_tool("function_history", service="checkout", function="load_tax", **{"from": "now-2h"})
     assert "Largest change of its total: 0.0% to 50.0% at" in text
 
 
@@ -133,13 +133,13 @@ def test_a_history_says_when_a_function_became_slow(shop: Site) -> None:
     ],
 )
 def test_a_service_may_be_a_name_or_a_selector(shop: Site, service: str) -> None:
-    assert "load_tax_rate" in ask("top_functions", service=service)
+    assert "load_tax_rate" in call_tool("top_functions", service=service)
 
 
 def test_numbers_may_be_strings_and_null_means_absent(shop: Site) -> None:
     since_ms = shop.now_ms - 120_000
     for more in ({"from": since_ms, "max_bytes": "2000"}, {"from": str(since_ms), "until": None, "max_bytes": 1e9}):
-        assert "load_tax_rate" in ask("top_functions", service="checkout", **more)
+        assert "load_tax_rate" in call_tool("top_functions", service="checkout", **more)
 
 
 @pytest.mark.parametrize(
@@ -158,27 +158,27 @@ def test_numbers_may_be_strings_and_null_means_absent(shop: Site) -> None:
     ],
 )
 def test_an_invalid_call_gets_usage_advice(shop: Site, tool: str, arguments: dict[str, Any], said: str) -> None:
-    assert said in refused(tool, **arguments)
+    assert said in rejected(tool, **arguments)
 
 
 def test_a_partial_result_is_an_error_that_suggests_a_retry(shop: Site) -> None:
     shop.querier.sources = SourceReport(("a", "b"), (MissingSource("b", "timeout"),), complete=False)
-    assert "b (timeout)" in refused("top_functions", service="checkout")
+    assert "b (timeout)" in rejected("top_functions", service="checkout")
 
 
 def test_missing_data_is_explained_by_rejected_pushes(shop: Site) -> None:
     inbox = FixedInbox()
     labels = (("service_name", "cart"),)
-    refusal = ItemResult(0, 0, Outcome.REJECTED, Reason.SAMPLES_LIMIT, "It has 17 000 samples, 16 000 are allowed.")
+    rejection = ItemResult(0, 0, Outcome.REJECTED, Reason.SAMPLES_LIMIT, "It has 17 000 samples, 16 000 are allowed.")
     inbox.add(
-        Cause("anonymous", "/ingest", "agent/1", labels, PushStatus.REJECTED, Reason.SAMPLES_LIMIT, (), ()), refusal
+        Cause("anonymous", "/ingest", "agent/1", labels, PushStatus.REJECTED, Reason.SAMPLES_LIMIT, (), ()), rejection
     )
     with processes.override(inbox=inbox, shared_limits=UnusedLimits()):
-        text = ask("why_no_data", service="cart")
+        text = call_tool("why_no_data", service="cart")
         assert "It has 17 000 samples, 16 000 are allowed. Limit: max_profile_stacktrace_samples." in text
         assert "Services with data at any time: checkout" in text
         assert "None" not in text
-        assert "17 000" not in ask("why_no_data", service="checkout")
+        assert "17 000" not in call_tool("why_no_data", service="checkout")
 
 
 def test_only_post_is_allowed(site: Site) -> None:

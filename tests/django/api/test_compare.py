@@ -23,26 +23,26 @@ def released(site: Site) -> Site:
 
 
 def test_the_cause_comes_first_with_its_shares(released: Site) -> None:
-    answer = released.get("compare", **SIDES).json()
-    assert answer["sentence"] == "load_tax_rate is new: 44 % of CPU, called from price_items."
-    assert answer["named"] == ["load_tax_rate", "price_items"]
-    assert (answer["verdict"], answer["why_unsure"], answer["unit"]) == ("slower", "", "nanoseconds")
-    assert (answer["left"], answer["right"]["profiles"]) == ({"profiles": 8, "total": 8028}, 8)
-    first = answer["findings"][0]
+    response = released.get("compare", **SIDES).json()
+    assert response["sentence"] == "load_tax_rate is new: 44 % of CPU, called from price_items."
+    assert response["named"] == ["load_tax_rate", "price_items"]
+    assert (response["verdict"], response["why_unsure"], response["unit"]) == ("slower", "", "nanoseconds")
+    assert (response["left"], response["right"]["profiles"]) == ({"profiles": 8, "total": 8028}, 8)
+    first = response["findings"][0]
     assert first["points"] == pytest.approx(100 * first["right_share"])
-    told = {name: first[name] for name in ("function", "change", "left_share", "callers", "is_certain", "is_cause")}
-    assert told == {
+    reported = {name: first[name] for name in ("function", "change", "left_share", "callers", "is_certain", "is_cause")}
+    assert reported == {
         "function": "load_tax_rate", "change": "new", "left_share": 0.0, "callers": ["price_items"],
         "is_certain": True, "is_cause": True,
     }  # fmt: skip
 
 
 def test_the_smallest_change_is_a_choice(released: Site) -> None:
-    answer = released.get("compare", **SIDES, smallest_change=60).json()
-    assert (answer["verdict"], answer["findings"], answer["smallest_change_points"]) == ("equal", [], 60)
+    response = released.get("compare", **SIDES, smallest_change=60).json()
+    assert (response["verdict"], response["findings"], response["smallest_change_points"]) == ("equal", [], 60)
     assert released.get("compare", **SIDES, smallest_change=0).status_code == 400
 
 
 def test_a_side_without_profiles_is_no_equal(released: Site) -> None:
-    answer = released.get("compare", **SIDES | {"right_query": CPU + '{version="3"}'}).json()
-    assert (answer["verdict"], answer["why_unsure"]) == ("unsure", "The second selection has no profiles.")
+    response = released.get("compare", **SIDES | {"right_query": CPU + '{version="3"}'}).json()
+    assert (response["verdict"], response["why_unsure"]) == ("unsure", "The second selection has no profiles.")

@@ -68,7 +68,7 @@ def test_an_unsupported_content_type_lists_the_supported_types(site: Site, conte
 
 
 @pytest.mark.parametrize(
-    ("content_type", "body", "answered"),
+    ("content_type", "body", "response_type"),
     [
         ("application/proto", b"", "application/proto"),
         ("application/json", b"{}", "application/json"),
@@ -78,10 +78,10 @@ def test_an_unsupported_content_type_lists_the_supported_types(site: Site, conte
     ],
 )
 def test_a_response_has_the_content_type_of_the_request(
-    site: Site, content_type: str, body: bytes, answered: str
+    site: Site, content_type: str, body: bytes, response_type: str
 ) -> None:
     response = site.post(TYPES, body, content_type)
-    assert (response.status_code, response["Content-Type"]) == (200, answered)
+    assert (response.status_code, response["Content-Type"]) == (200, response_type)
 
 
 DEEP = b'{"series":' + b"[" * 100_000 + b"]" * 100_000 + b"}"
@@ -237,9 +237,9 @@ def test_responses_are_compressed_only_when_accepted_and_worthwhile(site: Site) 
     path = "querier.v1.QuerierService/LabelNames"
     plain = site.call(path, {})
     packed = site.call(path, {}, **{"Accept-Encoding": "deflate, gzip;q=0.5"})
-    refused = site.call(path, {}, **{"Accept-Encoding": "gzip;q=0"})
+    rejected = site.call(path, {}, **{"Accept-Encoding": "gzip;q=0"})
     small = site.call(TYPES, {}, **{"Accept-Encoding": "gzip"})
     assert packed["Content-Encoding"] == "gzip"
-    assert zlib.decompress(packed.content, 31) == plain.content == refused.content
+    assert zlib.decompress(packed.content, 31) == plain.content == rejected.content
     assert "Content-Encoding" not in plain
     assert "Content-Encoding" not in small

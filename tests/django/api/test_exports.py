@@ -32,8 +32,8 @@ def filled(site: Site) -> Site:
 
 
 def export(site: Site, form: str, **parameters: object) -> HttpResponse:
-    asked = {"query": '{service_name="web"}', "profile_type": CPU, "format": form, **parameters}
-    return site.get("export", **asked)
+    params = {"query": '{service_name="web"}', "profile_type": CPU, "format": form, **parameters}
+    return site.get("export", **params)
 
 
 def content(site: Site, form: str, **parameters: object) -> bytes:
@@ -134,8 +134,8 @@ def test_an_empty_selection_gives_a_file_without_stacks(filled: Site, form: Expo
 def test_the_number_of_nodes_reaches_the_querier(filled: Site, form: str) -> None:
     export(filled, form)
     export(filled, form, max_nodes=2)
-    asked = [call[2] for call in filled.querier.asked[-2:]]
-    assert asked == ([0, 2] if form in ("svg", "html") else [None, 2])
+    parameters = [call[2] for call in filled.querier.asked[-2:]]
+    assert parameters == ([0, 2] if form in ("svg", "html") else [None, 2])
 
 
 def test_a_call_graph_is_drawn_from_the_untruncated_profile(filled: Site) -> None:
@@ -164,27 +164,27 @@ def test_text_is_compressed_if_the_client_accepts_it(site: Site, form: str) -> N
 
 
 def test_functions_are_listed_with_self_and_total(filled: Site) -> None:
-    answer = filled.get("top", query='{service_name="web"}', profile_type=CPU, limit=2).json()
-    assert answer["functions"] == [
+    response = filled.get("top", query='{service_name="web"}', profile_type=CPU, limit=2).json()
+    assert response["functions"] == [
         {"name": "<script>", "self": 7, "total": 7}, {"name": "a;b", "self": 5, "total": 5}
     ]  # fmt: skip
-    assert (answer["total"], answer["count"], answer["unit"], answer["profiles"]) == (13, 4, "nanoseconds", 1)
+    assert (response["total"], response["count"], response["unit"], response["profiles"]) == (13, 4, "nanoseconds", 1)
 
 
 SIDES = {"left_query": CPU + '{service_name="web"}', "right_query": CPU + '{service_name="cart"}'}
 
 
 def test_two_selections_give_one_diff_flame_graph(filled: Site) -> None:
-    answer = filled.get("diff", **SIDES).json()
-    assert (answer["left_total"], answer["right_total"], answer["unit"]) == (13, 3, "nanoseconds")
-    assert answer["levels"][0] == [0, 13, 0, 0, 3, 0, 0]
-    assert answer["names"][0] == "total"
+    response = filled.get("diff", **SIDES).json()
+    assert (response["left_total"], response["right_total"], response["unit"]) == (13, 3, "nanoseconds")
+    assert response["levels"][0] == [0, 13, 0, 0, 3, 0, 0]
+    assert response["names"][0] == "total"
 
 
 def test_two_selections_give_one_diff_table(filled: Site) -> None:
-    answer = filled.get("diff/top", limit=1, **SIDES).json()
-    assert answer["functions"] == [{"name": "b", "left_self": 0, "left_total": 0, "right_self": 3, "right_total": 3}]
-    assert (answer["count"], answer["left_total"], answer["right_total"], answer["profiles"]) == (5, 13, 3, 2)
+    response = filled.get("diff/top", limit=1, **SIDES).json()
+    assert response["functions"] == [{"name": "b", "left_self": 0, "left_total": 0, "right_self": 3, "right_total": 3}]
+    assert (response["count"], response["left_total"], response["right_total"], response["profiles"]) == (5, 13, 3, 2)
 
 
 @pytest.mark.parametrize("route", ["diff", "diff/top", "compare"])

@@ -39,10 +39,15 @@ def two_releases(site: Site) -> Site:
 
 
 def test_lines_lead_to_the_revision_that_was_profiled_last(two_releases: Site) -> None:
-    answer = two_releases.get("function", profile_type=CPU, function="price").json()
-    assert (answer["self_value"], answer["total_value"], answer["whole"], answer["revision"]) == (10, 10, 10, "new")
+    response = two_releases.get("function", profile_type=CPU, function="price").json()
+    assert (response["self_value"], response["total_value"], response["whole"], response["revision"]) == (
+        10,
+        10,
+        10,
+        "new",
+    )
     page = "https://github.com/acme/shop/blob/new/cart.py"
-    assert answer["lines"] == [
+    assert response["lines"] == [
         {"file": "/app/cart.py", "line": line, "self_value": 5, "total_value": 5, "url": f"{page}#L{line}"}
         for line in (12, 14)
     ]
@@ -50,10 +55,10 @@ def test_lines_lead_to_the_revision_that_was_profiled_last(two_releases: Site) -
 
 def test_functions_in_several_repositories_have_no_links(two_releases: Site) -> None:
     push(two_releases, time_ms=two_releases.now_ms - 1000, line=12, labels="service_name=other")
-    answer = two_releases.get("function", profile_type=CPU, function="price").json()
-    assert [line["url"] for line in answer["lines"]] == [None, None]
-    answer = two_releases.get("function", profile_type=CPU, function="price", query='{service_name="shop"}').json()
-    assert None not in [line["url"] for line in answer["lines"]]
+    response = two_releases.get("function", profile_type=CPU, function="price").json()
+    assert [line["url"] for line in response["lines"]] == [None, None]
+    response = two_releases.get("function", profile_type=CPU, function="price", query='{service_name="shop"}').json()
+    assert None not in [line["url"] for line in response["lines"]]
 
 
 def test_the_tenant_setting_applies_if_profiles_name_no_repository(site: Site) -> None:
@@ -66,10 +71,10 @@ def test_the_tenant_setting_applies_if_profiles_name_no_repository(site: Site) -
 
 
 def test_an_unknown_function_has_the_value_zero(two_releases: Site) -> None:
-    answer = two_releases.get("function", profile_type=CPU, function="tax").json()
-    assert (answer["total_value"], answer["whole"], answer["lines"]) == (0, 10, [])
+    response = two_releases.get("function", profile_type=CPU, function="tax").json()
+    assert (response["total_value"], response["whole"], response["lines"]) == (0, 10, [])
 
 
 def test_functions_are_listed_with_file_and_line(two_releases: Site) -> None:
-    answer = two_releases.get("functions", profile_type=CPU).json()
-    assert (answer["files"], answer["functions"]) == (["/app/cart.py"], [["price", 0, 12]])
+    response = two_releases.get("functions", profile_type=CPU).json()
+    assert (response["files"], response["functions"]) == (["/app/cart.py"], [["price", 0, 12]])

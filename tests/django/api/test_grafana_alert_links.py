@@ -73,12 +73,12 @@ def grafana(db: None, monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
 
 def test_every_call_gets_its_golden_response(grafana: Client) -> None:
     cases = {file.stem: json.loads(file.read_bytes()) for file in FILES}
-    answers = {}
+    responses = {}
     for name, case in cases.items():
         call = grafana.post if case["method"] == "POST" else grafana.get
-        answers[name] = call(f"/prometheus/api/v1/{case['path']}", case["form"]).json(object_hook=_without_durations)
-    assert len(answers) == 12
-    assert answers == {name: case["answer"] for name, case in cases.items()}
+        responses[name] = call(f"/prometheus/api/v1/{case['path']}", case["form"]).json(object_hook=_without_durations)
+    assert len(responses) == 12
+    assert responses == {name: case["answer"] for name, case in cases.items()}
 
 
 def _without_durations(found: dict[str, Any]) -> dict[str, Any]:

@@ -29,7 +29,7 @@ from tests.support.storage.pushes import Group, Sample, plain
 
 GOLDEN = Path(__file__).parents[2] / "golden" / "grafana"
 FILES = sorted(GOLDEN.glob("*.json"))
-ANSWERS: dict[str, type[Message]] = {
+RESPONSE_TYPES: dict[str, type[Message]] = {
     "ProfileTypes": querier_pb2.ProfileTypesResponse,
     "LabelNames": types_pb2.LabelNamesResponse,
     "LabelValues": types_pb2.LabelValuesResponse,
@@ -98,9 +98,9 @@ def test_the_protobuf_response_matches_the_golden_file(grafana: Client, file: Pa
     case = json.loads(file.read_bytes())
     request = json_format.ParseDict(case["request"], REQUESTS[case["method"]]())
     response = _send(grafana, case, request.SerializeToString(), "application/proto")
-    answer = ANSWERS[case["method"]].FromString(response.content)
-    assert json_format.MessageToDict(answer) == case["answer"]
+    reply = RESPONSE_TYPES[case["method"]].FromString(response.content)
+    assert json_format.MessageToDict(reply) == case["answer"]
 
 
 def test_every_method_that_grafana_calls_has_a_file() -> None:
-    assert {json.loads(file.read_bytes())["method"] for file in FILES} == set(ANSWERS)
+    assert {json.loads(file.read_bytes())["method"] for file in FILES} == set(RESPONSE_TYPES)

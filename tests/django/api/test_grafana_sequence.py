@@ -114,11 +114,11 @@ def filled(site: Site) -> Site:
     return site
 
 
-@pytest.mark.parametrize(("method", "request_bytes", "answer_bytes"), STEPS)
+@pytest.mark.parametrize(("method", "request_bytes", "response_bytes"), STEPS)
 def test_a_grafana_request_gets_the_expected_bytes(
-    filled: Site, method: str, request_bytes: bytes, answer_bytes: bytes
+    filled: Site, method: str, request_bytes: bytes, response_bytes: bytes
 ) -> None:
     headers = {"Connect-Protocol-Version": "1", "Accept-Encoding": "gzip", "User-Agent": "connect-go/1.19.2 (go1.24)"}
     response = filled.call(f"querier.v1.QuerierService/{method}", request_bytes, "proto", **headers)
     assert (response.status_code, response["Content-Type"]) == (200, "application/proto")
-    assert response.content == answer_bytes
+    assert response.content == response_bytes

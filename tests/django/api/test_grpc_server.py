@@ -87,10 +87,10 @@ def trailers(error: grpc.RpcError) -> dict[str, object]:
 
 @pytest.mark.parametrize("compression", [grpc.Compression.NoCompression, grpc.Compression.Gzip])
 def test_a_push_is_stored(served: Served, compression: grpc.Compression) -> None:
-    answer, call = served.channel.unary_unary(f"/{PUSH}").with_call(
+    response, call = served.channel.unary_unary(f"/{PUSH}").with_call(
         push_request(pprof()).SerializeToString(), timeout=20, compression=compression
     )
-    assert answer == b""
+    assert response == b""
     assert len(served.site.distributor.rows) == 1
     assert "phlare-push-id" in {one.key for one in call.trailing_metadata()}
 
@@ -98,11 +98,11 @@ def test_a_push_is_stored(served: Served, compression: grpc.Compression) -> None
 def test_queries_succeed_and_name_missing_sources(served: Served) -> None:
     served.site.querier.sources = SourceReport(("a", "b"), (MissingSource("b", "no answer"),), True)
     served.call(PUSH, push_request(pprof()))
-    asked = querier_pb2.ProfileTypesRequest(start=1, end=served.site.now_ms + 1000)
+    request = querier_pb2.ProfileTypesRequest(start=1, end=served.site.now_ms + 1000)
 
-    answer, call = served.channel.unary_unary(f"/{TYPES}").with_call(asked.SerializeToString(), timeout=20)
+    response, call = served.channel.unary_unary(f"/{TYPES}").with_call(request.SerializeToString(), timeout=20)
 
-    types = querier_pb2.ProfileTypesResponse.FromString(answer).profile_types
+    types = querier_pb2.ProfileTypesResponse.FromString(response).profile_types
     assert [one.ID for one in types] == ["process_cpu:cpu:nanoseconds:cpu:nanoseconds"]
     said = {one.key: one.value for one in call.trailing_metadata()}
     assert (said["phlare-complete"], said["phlare-sources-missing"]) == ("true", "b=no_answer")

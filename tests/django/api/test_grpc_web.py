@@ -45,7 +45,7 @@ def opened(response: HttpResponse) -> tuple[list[bytes], dict[str, str]]:
     return messages, trailers
 
 
-def refused(response: HttpResponse) -> tuple[int, str]:
+def rejected(response: HttpResponse) -> tuple[int, str]:
     """Return the status and the message of a failed call."""
     messages, trailers = opened(response)
     assert (response.status_code, messages) == (200, [])
@@ -115,7 +115,7 @@ DAMAGED = {
 def test_damaged_framing_returns_200_with_the_status_in_the_trailers(site: Site, name: str) -> None:
     body, headers, expected, says = DAMAGED[name]
 
-    status, message = refused(site.post(TYPES, body, WEB, **headers))
+    status, message = rejected(site.post(TYPES, body, WEB, **headers))
 
     assert (status, says in message) == (expected, True), message
     assert site.querier.asked == []
@@ -123,12 +123,12 @@ def test_damaged_framing_returns_200_with_the_status_in_the_trailers(site: Site,
 
 @pytest.mark.parametrize("body", [b"%%%", b"AAAA AAAA", b"A", b"AAA", b"=", b"AAAA====", "ä".encode()])
 def test_text_that_is_not_base64_is_rejected(site: Site, body: bytes) -> None:
-    status, message = refused(site.post(TYPES, body, "application/grpc-web-text"))
+    status, message = rejected(site.post(TYPES, body, "application/grpc-web-text"))
     assert (status, "base64" in message) == (3, True), message
 
 
 def test_a_text_body_is_bounded_before_it_is_decoded(site: Site) -> None:
-    status, message = refused(site.post(TYPES, b"AAAA" * (1 << 19), "application/grpc-web-text+proto"))
+    status, message = rejected(site.post(TYPES, b"AAAA" * (1 << 19), "application/grpc-web-text+proto"))
     assert (status, "larger than" in message) == (8, True), message
 
 
@@ -161,7 +161,7 @@ def test_trailers_stay_below_client_limits(site: Site) -> None:
     response = site.post(PUSH, frame(push_request(pprof()).SerializeToString()), WEB)
 
     assert len(response.content) < 8 << 10
-    assert refused(response)[1].endswith("…")
+    assert rejected(response)[1].endswith("…")
 
 
 @pytest.mark.parametrize("kind", ["application/grpc", "application/grpc+proto"])
@@ -174,7 +174,7 @@ def test_a_grpc_client_is_pointed_to_the_grpc_port(site: Site, kind: str) -> Non
 
 
 def test_an_unknown_method_is_unimplemented(site: Site) -> None:
-    status, message = refused(site.post("vcs.v1.VCSService/GetFile", frame(b""), WEB))
+    status, message = rejected(site.post("vcs.v1.VCSService/GetFile", frame(b""), WEB))
     assert (status, message) == (12, "vcs.v1.VCSService/GetFile is not implemented.")
 
 

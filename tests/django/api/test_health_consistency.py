@@ -32,15 +32,15 @@ def test_the_health_status_is_the_same_everywhere(client: Client, health: FixedH
     verdict = health.verdict
     parts = {"health_checks": HealthChecks([], lambda: 0.0), "source_probe": lambda source: ""}
     with processes.override(health_watch=health, ring_view=FixedRingView(health.facts.ring), **parts):
-        answer = client.get("/ready")
-        told, status, ring = (client.get(f"/api/v1/{name}").json() for name in ("health", "status", "ring"))
+        response = client.get("/ready")
+        reported, status, ring = (client.get(f"/api/v1/{name}").json() for name in ("health", "status", "ring"))
         terminal = client.get("/status", headers={"Accept": "text/plain"}).content.decode().splitlines()
-    first, *lines = answer.content.decode().splitlines()
-    assert answer.status_code == ready
+    first, *lines = response.content.decode().splitlines()
+    assert response.status_code == ready
     assert lines == verdict.problems if ready == 200 else [first, *lines] == verdict.problems
     assert (first == "ready") == (ready == 200)
     assert verdict.state == state
-    assert told == status["verdict"] == ring["verdict"] == json.loads(json.dumps(verdict.as_json()))
+    assert reported == status["verdict"] == ring["verdict"] == json.loads(json.dumps(verdict.as_json()))
     assert terminal[1 : 1 + len(verdict.lines)] == list(verdict.lines)
     assert ring["problems"] == verdict.problems
     assert (status["health"] == "ok") == (state == "ok")

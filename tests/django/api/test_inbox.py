@@ -26,18 +26,18 @@ def inbox(site: Site) -> Iterator[FixedInbox]:
     good = Cause("anonymous", "push", "agent/1.0", LABELS, PushStatus.ACCEPTED, None, (), ())
     made.add(good, ItemResult(0, 0, Outcome.STORED, samples=7, series_count=1))
     made.add(good._replace(suspects=(Suspect.NO_SYMBOLS,)), ItemResult(0, 0, Outcome.STORED))
-    refused = good._replace(
+    rejected = good._replace(
         verdict=PushStatus.REJECTED, reason=Reason.SAMPLES_LIMIT, labels=(("service_name", "cart"),)
     )
-    made.add(refused, ItemResult(0, 0, Outcome.REJECTED, Reason.SAMPLES_LIMIT, "the profile has too many samples"))
+    made.add(rejected, ItemResult(0, 0, Outcome.REJECTED, Reason.SAMPLES_LIMIT, "the profile has too many samples"))
     with processes.override(inbox=made):
         yield made
 
 
 def shown(site: Site, **parameters: object) -> list[int]:
-    answer = site.get("inbox", **parameters)
-    assert answer.status_code == 200, answer.content
-    return [row["sequence"] for row in answer.json()["rows"]]
+    response = site.get("inbox", **parameters)
+    assert response.status_code == 200, response.content
+    return [row["sequence"] for row in response.json()["rows"]]
 
 
 def noted(site: Site) -> list[tuple[Cause, int]]:
@@ -45,9 +45,9 @@ def noted(site: Site) -> list[tuple[Cause, int]]:
 
 
 def test_a_row_has_all_recorded_fields(site: Site, inbox: FixedInbox) -> None:
-    answer = site.get("inbox").json()
-    assert (answer["cursor"], answer["enabled"]) == (3, True)
-    row = answer["rows"][0]
+    response = site.get("inbox").json()
+    assert (response["cursor"], response["enabled"]) == (3, True)
+    row = response["rows"][0]
     expected: dict[str, Any] = {
         "sequence": 3,
         "count": 3,
@@ -101,15 +101,15 @@ def test_an_empty_inbox_keeps_the_cursor(site: Site, inbox: FixedInbox) -> None:
     "parameters", [{"verdict": "lost"}, {"after": "-1"}, {"after": "x"}, {"limit": "0"}, {"limit": "1001"}]
 )
 def test_an_invalid_query_is_rejected(site: Site, inbox: FixedInbox, parameters: dict[str, str]) -> None:
-    answer = site.get("inbox", **parameters)
-    assert (answer.status_code, answer.json()["reason"]) == (400, "bad_request")
+    response = site.get("inbox", **parameters)
+    assert (response.status_code, response.json()["reason"]) == (400, "bad_request")
 
 
 def test_without_redis_the_response_reports_the_outage(site: Site, inbox: FixedInbox) -> None:
     inbox.is_away = True
-    answer = site.get("inbox")
-    assert answer.status_code == 503
-    assert "Redis cannot be reached" in answer.json()["message"]
+    response = site.get("inbox")
+    assert response.status_code == 503
+    assert "Redis cannot be reached" in response.json()["message"]
 
 
 def test_a_tenant_reads_only_its_own_inbox(site: Site, inbox: FixedInbox, settings: Any) -> None:

@@ -40,49 +40,49 @@ CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 MINUTE_MS = 60_000
 
 
-def written(moment_ms: int) -> dict[str, str]:
+def written(time_ms: int) -> dict[str, str]:
     """A whole-minute timestamp from 90 minutes ago, in every notation."""
-    moment = datetime.datetime.fromtimestamp(moment_ms / 1000, datetime.UTC)
-    there = moment.astimezone(datetime.timezone(datetime.timedelta(hours=5, minutes=30)))
+    timestamp = datetime.datetime.fromtimestamp(time_ms / 1000, datetime.UTC)
+    there = timestamp.astimezone(datetime.timezone(datetime.timedelta(hours=5, minutes=30)))
     return {
         "relative": "now-1h30m",
         "in words": "90 min ago",
         "a span": "90 min",
-        "ISO in UTC": f"{moment:%Y-%m-%dT%H:%MZ}",
-        "ISO without a zone": f"{moment:%Y-%m-%d %H:%M}",
+        "ISO in UTC": f"{timestamp:%Y-%m-%dT%H:%MZ}",
+        "ISO without a zone": f"{timestamp:%Y-%m-%d %H:%M}",
         "ISO of another zone": there.isoformat(),
-        "seconds": str(moment_ms // 1000),
-        "seconds with a fraction": f"{moment_ms // 1000}.000000001",
-        "milliseconds": str(moment_ms),
-        "microseconds": str(moment_ms * 1000),
-        "nanoseconds": str(moment_ms * 10**6),
+        "seconds": str(time_ms // 1000),
+        "seconds with a fraction": f"{time_ms // 1000}.000000001",
+        "milliseconds": str(time_ms),
+        "microseconds": str(time_ms * 1000),
+        "nanoseconds": str(time_ms * 10**6),
     }
 
 
 @pytest.mark.parametrize("form", list(written(0)))
 def test_a_timestamp_is_the_same_in_every_notation_and_endpoint(site: Site, form: str) -> None:
-    moment_ms = (site.now_ms - 90 * MINUTE_MS) // MINUTE_MS * MINUTE_MS
-    text = written(moment_ms)[form]
+    time_ms = (site.now_ms - 90 * MINUTE_MS) // MINUTE_MS * MINUTE_MS
+    text = written(time_ms)[form]
     assert site.get("series", **{"from": text}).status_code == 200
     assert site.client.get("/pyroscope/render", {"query": CPU + "{}", "from": text}).status_code == 200
-    starts = [asked[1].start_ms for asked in site.querier.asked if asked[0] in ("series", "merge_stacktraces")]
+    starts = [call[1].start_ms for call in site.querier.asked if call[0] in ("series", "merge_stacktraces")]
     uploaded = site.client.post("/api/v1/upload", pprof(), content_type="x/y", query_params={"time": text})
     assert uploaded.status_code == 200, uploaded.content
     assert ingest(site, b"a;b 3\n", **{"from": text}).status_code == 200
     starts += [row.time_ms for row in site.distributor.rows]
     assert len(starts) == 4
-    assert all(abs(start - moment_ms) <= MINUTE_MS for start in starts), (text, starts)
+    assert all(abs(start - time_ms) <= MINUTE_MS for start in starts), (text, starts)
 
 
 @pytest.mark.parametrize("text", ["yesterday", "now-1fortnight", "2026-02-30", "1e9", "01/02/2027", "now-1.000h"])
 def test_an_invalid_time_is_rejected_by_name_at_every_endpoint(site: Site, text: str) -> None:
-    refused: dict[str, HttpResponse] = {
+    rejected: dict[str, HttpResponse] = {
         "from": site.get("flamegraph", query=CPU + "{}", **{"from": text}),
         "until": site.client.get("/pyroscope/render", {"query": CPU + "{}", "until": text}),
         "time": site.client.post("/api/v1/upload", pprof(), content_type="x/y", query_params={"time": text}),
         "from ": ingest(site, b"a;b 3\n", **{"from": text}),
     }
-    for name, response in refused.items():
+    for name, response in rejected.items():
         message = response.json()["message"]
         assert (response.status_code, text in message, message.startswith(name.strip())) == (400, True, True), message
     assert not site.distributor.rows
@@ -190,10 +190,10 @@ def token_lifetime(site: Site, text: str) -> Any:
     """A token's lifetime, over REST."""
     query = urlencode({"name": "x", "scopes": "push", "expires_in": text})
     headers = {"Authorization": f"Bearer {settings.ADMIN_TOKEN}"}
-    answer = site.client.post(f"/api/v1/tokens?{query}", headers=headers).json()
-    if "message" in answer:
-        return answer["message"]
-    made, ends = (datetime.datetime.fromisoformat(answer[name]).timestamp() for name in ("created_at", "expires_at"))
+    response = site.client.post(f"/api/v1/tokens?{query}", headers=headers).json()
+    if "message" in response:
+        return response["message"]
+    made, ends = (datetime.datetime.fromisoformat(response[name]).timestamp() for name in ("created_at", "expires_at"))
     return round((ends - made) / 60) * 60 * 10**9
 
 
@@ -294,7 +294,7 @@ def sql_option(_site: Site, text: str) -> Any:
         return error.message
 
 
-def asked_by_an_agent(site: Site, text: str) -> Any:
+def request_as_an_agent(site: Site, text: str) -> Any:
     """An argument of a tool for coding agents."""
     try:
         return range_ms(text, "now", site.now_ms * 10**6)[0] * 10**6
@@ -304,8 +304,8 @@ def asked_by_an_agent(site: Site, text: str) -> Any:
 
 def prometheus(site: Site, text: str) -> Any:
     """A time over the API of Prometheus."""
-    answer = site.client.get("/prometheus/api/v1/query", {"query": "time()", "time": text}).json()
-    return answer.get("error") or round(float(answer["data"]["result"][1]) * 10**9)
+    response = site.client.get("/prometheus/api/v1/query", {"query": "time()", "time": text}).json()
+    return response.get("error") or round(float(response["data"]["result"][1]) * 10**9)
 
 
 def deletion(_site: Site, text: str) -> Any:
@@ -323,7 +323,7 @@ TIMES: dict[str, Place] = {
     "expiry in the admin": lambda _, text: _ns(cleaned(SplitTimestampField(), [text, ""]), 10**9),
     "manage.py deletions --from": deletion,
     "phlare sql --from": sql_option,
-    "coding agent": asked_by_an_agent,
+    "coding agent": request_as_an_agent,
     "prometheus": prometheus,
 }
 
@@ -383,9 +383,9 @@ def test_a_value_is_parsed_or_rejected_the_same_way_by_every_input(
 
 def test_a_prometheus_step_accepts_seconds_as_programs_print_them(site: Site) -> None:
     """The only endpoint with different rules, because it follows Prometheus."""
-    asked = {"query": "1", "start": "1769846400.000", "end": "1769846460.000", "step": "15.000"}
-    (line,) = site.client.get("/prometheus/api/v1/query_range", asked).json()["data"]["result"]
-    assert [moment for moment, _ in line["values"]] == [1_769_846_400 + 15 * number for number in range(5)]
+    call = {"query": "1", "start": "1769846400.000", "end": "1769846460.000", "step": "15.000"}
+    (line,) = site.client.get("/prometheus/api/v1/query_range", call).json()["data"]["result"]
+    assert [timestamp for timestamp, _ in line["values"]] == [1_769_846_400 + 15 * number for number in range(5)]
 
 
 def test_a_period_in_seconds_is_read_as_programs_write_it() -> None:

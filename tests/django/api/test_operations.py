@@ -25,10 +25,10 @@ def test_healthz_succeeds_in_every_state(site: Site) -> None:
 
 
 def test_buildinfo_has_the_keys_clients_read(site: Site) -> None:
-    answer = site.client.get("/api/v1/status/buildinfo").json()
-    assert answer["status"] == "success"
-    assert {"version", "revision", "branch", "buildUser", "buildDate", "goVersion"} <= set(answer["data"])
-    assert re.match(r"\d", answer["data"]["version"])
+    response = site.client.get("/api/v1/status/buildinfo").json()
+    assert response["status"] == "success"
+    assert {"version", "revision", "branch", "buildUser", "buildDate", "goVersion"} <= set(response["data"])
+    assert re.match(r"\d", response["data"]["version"])
 
 
 def test_metrics_count_requests_by_route_and_status(site: Site) -> None:

@@ -50,7 +50,7 @@ def spoil(made: Request, number: int) -> None:
     made.message.resource_profiles[number].scope_profiles[0].profiles[0].samples[0].stack_index = 99
 
 
-def answer(response: HttpResponse) -> otlp_pb2.ExportProfilesPartialSuccess:
+def partial_success(response: HttpResponse) -> otlp_pb2.ExportProfilesPartialSuccess:
     assert (response.status_code, response["Content-Type"]) == (200, PROTOBUF), response.content
     return otlp_pb2.ExportProfilesServiceResponse.FromString(response.content).partial_success
 
@@ -79,21 +79,21 @@ def as_json(made: Request) -> dict[str, Any]:
 def test_a_request_is_stored_and_gets_an_empty_response(site: Site, revision: str, content_type: str) -> None:
     response = site.post(PATH, request(2, revision).encoded(), content_type)
 
-    assert (answer(response), response.content) == (otlp_pb2.ExportProfilesPartialSuccess(), b"")
+    assert (partial_success(response), response.content) == (otlp_pb2.ExportProfilesPartialSuccess(), b"")
     rows = site.distributor.rows
     assert [dict(row.labels)["service_name"] for row in rows] == ["s0", "s1"]
     assert {tuple(row.stacks.items()) for row in rows} == {((("root", "leaf"), 5),)}
 
 
 def test_a_compressed_body_is_read(site: Site) -> None:
-    answer(site.post(PATH, gzip.compress(request().encoded()), PROTOBUF, content_encoding="gzip"))
+    partial_success(site.post(PATH, gzip.compress(request().encoded()), PROTOBUF, content_encoding="gzip"))
     assert len(site.distributor.rows) == 1
 
 
 def test_a_json_request_is_equivalent_to_protobuf(site: Site) -> None:
     made = request(2)
-    answer(site.post(PATH, json.dumps(as_json(made)), JSON))
-    answer(site.post(PATH, made.encoded(), PROTOBUF))
+    partial_success(site.post(PATH, json.dumps(as_json(made)), JSON))
+    partial_success(site.post(PATH, made.encoded(), PROTOBUF))
     (_, from_json), (_, from_protobuf) = site.distributor.pushes
     assert from_json == from_protobuf
 
@@ -106,7 +106,7 @@ def test_field_names_of_otlp_1_8_are_read_in_json(site: Site) -> None:
     for location in document["dictionary"]["locationTable"]:
         if "lines" in location:
             location["line"] = location.pop("lines")
-    answer(site.post(PATH, json.dumps(document), JSON))
+    partial_success(site.post(PATH, json.dumps(document), JSON))
     assert [row.stacks for row in site.distributor.rows] == [{("root", "leaf"): 5}]
 
 
@@ -191,7 +191,7 @@ def test_damaged_gzip_is_400(site: Site) -> None:
 def test_a_request_without_a_tenant_is_401(site: Site) -> None:
     with override_settings(INGEST=replace(settings.INGEST, multitenancy_enabled=True)):
         missing = site.post(PATH, request().encoded(), PROTOBUF)
-        answer(site.post(PATH, request().encoded(), PROTOBUF, x_scope_orgid="team"))
+        partial_success(site.post(PATH, request().encoded(), PROTOBUF, x_scope_orgid="team"))
     assert error(missing)[:2] == (401, 16)
     assert [tenant for tenant, _ in site.distributor.pushes] == ["team"]
 
@@ -215,7 +215,7 @@ def test_an_otlp_release_that_is_too_old_is_rejected_with_a_message(site: Site) 
 
 def test_an_empty_request_is_accepted_and_flagged(site: Site) -> None:
     """The protocol requires a success. The flag explains why there is no data."""
-    partial = answer(site.post(PATH, b"", PROTOBUF))
+    partial = partial_success(site.post(PATH, b"", PROTOBUF))
     assert (partial.rejected_profiles, partial.error_message) == (0, "The request contains no profile.")
 
 
@@ -223,7 +223,7 @@ def test_profiles_without_samples_are_flagged(site: Site) -> None:
     made = request(2)
     for one in made.message.resource_profiles:
         one.scope_profiles[0].profiles[0].ClearField("samples")
-    partial = answer(site.post(PATH, made.encoded(), PROTOBUF))
+    partial = partial_success(site.post(PATH, made.encoded(), PROTOBUF))
     assert partial.rejected_profiles == 0
     assert partial.error_message.startswith("None of the 2 profiles has a sample")
     assert site.distributor.pushes == []
@@ -231,7 +231,7 @@ def test_profiles_without_samples_are_flagged(site: Site) -> None:
 
 def test_all_zero_samples_are_flagged(site: Site) -> None:
     site.distributor.script = [ItemResult(0, 0, Outcome.EMPTY)]
-    partial = answer(site.post(PATH, request().encoded(), PROTOBUF))
+    partial = partial_success(site.post(PATH, request().encoded(), PROTOBUF))
     assert (partial.rejected_profiles, "all their values are zero" in partial.error_message) == (0, True)
 
 
@@ -243,7 +243,7 @@ def test_a_permanent_rejection_of_some_profiles_is_a_partial_success(site: Site)
         ItemResult(1, 0, Outcome.REJECTED, Reason.SERIES_LIMIT, "too many series"),
     ]
 
-    partial = answer(site.post(PATH, made.encoded(), PROTOBUF))
+    partial = partial_success(site.post(PATH, made.encoded(), PROTOBUF))
 
     assert partial.rejected_profiles == 2
     assert partial.error_message == (
@@ -260,7 +260,7 @@ def test_one_profile_of_two_services_is_rejected_once(site: Site) -> None:
         ItemResult(0, 0, Outcome.STORED),
         ItemResult(1, 0, Outcome.REJECTED, Reason.INVALID_LABELS, "why"),
     ]
-    assert answer(site.post(PATH, made.encoded(), PROTOBUF)).rejected_profiles == 1
+    assert partial_success(site.post(PATH, made.encoded(), PROTOBUF)).rejected_profiles == 1
 
 
 @pytest.mark.parametrize("unread", [True, False])
@@ -310,15 +310,15 @@ def test_the_rpc_is_the_same_endpoint(site: Site, revision: str) -> None:
     assert len(site.distributor.rows) == 2
 
 
-REFUSED: dict[str, Callable[[], tuple[bytes, str]]] = {
+REJECTED: dict[str, Callable[[], tuple[bytes, str]]] = {
     "not a request": lambda: (b"\x0a\xff", "3"),
     "too old": lambda: (b"\x0a\x04\x12\x02\x12\x00", "3"),
 }
 
 
-@pytest.mark.parametrize("name", REFUSED)
+@pytest.mark.parametrize("name", REJECTED)
 def test_the_rpc_rejects_with_a_status(site: Site, name: str) -> None:
-    body, expected = REFUSED[name]()
+    body, expected = REJECTED[name]()
     messages, trailers = opened(site.post(RPC, frame(body), GRPC_WEB))
     assert (messages, trailers["grpc-status"]) == ([], expected)
 

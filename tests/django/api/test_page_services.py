@@ -29,8 +29,8 @@ def test_feature_flags_list_the_available_features(site: Site) -> None:
 
 @pytest.mark.parametrize("path", UNIMPLEMENTED)
 def test_unsupported_methods_are_unimplemented_and_not_unknown(site: Site, path: str) -> None:
-    answer = site.call(path, {})
-    assert (answer.status_code, answer.json()["code"]) == (501, "unimplemented")
+    response = site.call(path, {})
+    assert (response.status_code, response.json()["code"]) == (501, "unimplemented")
 
 
 def test_recording_rules_have_no_route(site: Site) -> None:

@@ -23,8 +23,8 @@ ALWAYS_NEW = {"Phlare-Push-Id"}
 
 
 def seen(response: HttpResponse) -> tuple[int, bytes, dict[str, str]]:
-    kept = {k: v for k, v in response.items() if k not in ADDED | ALWAYS_NEW}
-    return response.status_code, response.content, kept
+    remaining = {k: v for k, v in response.items() if k not in ADDED | ALWAYS_NEW}
+    return response.status_code, response.content, remaining
 
 
 def short_way(
@@ -73,9 +73,9 @@ def test_a_push_gets_the_same_response_on_both_paths(site: Site, body: Any) -> N
 @pytest.mark.parametrize("path", [PUSH, "ingest", "v1development/profiles"])
 def test_a_server_url_with_a_trailing_slash_reaches_the_same_endpoint(site: Site, path: str) -> None:
     """Older .NET agents append their path to the server URL without normalizing it."""
-    answer = short_way("POST", f"//{path}", b"", "application/proto")
-    assert answer == short_way("POST", f"/{path}", b"", "application/proto")
-    assert answer[0] != 404
+    response = short_way("POST", f"//{path}", b"", "application/proto")
+    assert response == short_way("POST", f"/{path}", b"", "application/proto")
+    assert response[0] != 404
 
 
 def test_another_method_is_rejected_the_same_way_on_both_paths(site: Site) -> None:

@@ -238,9 +238,9 @@ def test_a_diff_is_the_same_in_both_codecs(filled: Site) -> None:
     for side, service in ((request.left, "api"), (request.right, "web")):
         side.profile_typeID, side.label_selector = CPU, f'{{service_name="{service}"}}'
         side.start, side.end = filled.now_ms - 3_600_000, filled.now_ms + 60_000
-    answer = querier_pb2.DiffResponse.FromString(filled.query("Diff", request).content).flamegraph
-    assert [list(map(str, level.values)) for level in answer.levels] == [level["values"] for level in graph["levels"]]
-    assert (list(answer.names), answer.leftTicks, answer.rightTicks) == (graph["names"], 4, 8)
+    response = querier_pb2.DiffResponse.FromString(filled.query("Diff", request).content).flamegraph
+    assert [list(map(str, level.values)) for level in response.levels] == [level["values"] for level in graph["levels"]]
+    assert (list(response.names), response.leftTicks, response.rightTicks) == (graph["names"], 4, 8)
 
 
 @pytest.mark.parametrize("missing", ["left", "right"])
@@ -256,8 +256,8 @@ def test_a_diff_needs_both_sides(filled: Site, missing: str) -> None:
 
 def test_an_asynchronous_query_is_rejected(filled: Site) -> None:
     body = over_the_hour(filled, profileTypeID=CPU, labelSelector="{}")
-    for asked in ({"type": 1}, {"requestId": "x"}):
-        response = filled.query("SelectMergeStacktraces", body | {"async": asked})
+    for request in ({"type": 1}, {"requestId": "x"}):
+        response = filled.query("SelectMergeStacktraces", body | {"async": request})
         assert (response.status_code, response.json()["code"]) == (501, "unimplemented")
     assert filled.query("SelectMergeStacktraces", body | {"async": {"type": 0}}).status_code == 200
 
@@ -265,22 +265,22 @@ def test_an_asynchronous_query_is_rejected(filled: Site) -> None:
 def test_each_format_has_its_own_response_field(filled: Site) -> None:
     body = over_the_hour(filled, profileTypeID=CPU, labelSelector='{service_name="web"}')
 
-    def answer(**more: object) -> dict[str, object]:
+    def reply(**more: object) -> dict[str, object]:
         response = filled.query("SelectMergeStacktraces", body | more)
         assert response.status_code == 200
         return response.json()
 
-    assert answer() == answer(format="PROFILE_FORMAT_FLAMEGRAPH") == answer(format=1)
-    tree = answer(format="PROFILE_FORMAT_TREE", maxNodes=100)
+    assert reply() == reply(format="PROFILE_FORMAT_FLAMEGRAPH") == reply(format=1)
+    tree = reply(format="PROFILE_FORMAT_TREE", maxNodes=100)
     assert list(tree) == ["tree"]
     assert filled.querier.asked[-1][0:3:2] == ("merge_tree", 100)
     assert sum(stacks_of_tree(base64.b64decode(str(tree["tree"]))).values()) == 4
-    dot = answer(format="PROFILE_FORMAT_DOT")
+    dot = reply(format="PROFILE_FORMAT_DOT")
     assert list(dot) == ["dot"]
     assert str(dot["dot"]).startswith("digraph")
-    pprof_answer = answer(format="PROFILE_FORMAT_PPROF", max_nodes=7)
+    pprof_response = reply(format="PROFILE_FORMAT_PPROF", max_nodes=7)
     assert filled.querier.asked[-1][0:3:2] == ("merge_profile", 7)
-    assert pprof_answer == {"pprof": {"profile": filled.query("SelectMergeProfile", body).json()}}
+    assert pprof_response == {"pprof": {"profile": filled.query("SelectMergeProfile", body).json()}}
 
 
 def test_formats_are_the_same_in_binary(filled: Site) -> None:
@@ -291,19 +291,19 @@ def test_formats_are_the_same_in_binary(filled: Site) -> None:
     )
     for number, field in ((2, "tree"), (3, "dot"), (4, "pprof")):
         request.format = number
-        answer = querier_pb2.SelectMergeStacktracesResponse.FromString(
+        response = querier_pb2.SelectMergeStacktracesResponse.FromString(
             filled.query("SelectMergeStacktraces", request).content
         )
-        assert [one.name for one, _ in answer.ListFields()] == [field]
+        assert [one.name for one, _ in response.ListFields()] == [field]
         as_json = filled.query("SelectMergeStacktraces", body | {"format": number}).json()
-        assert json_format.MessageToDict(answer) == as_json
+        assert json_format.MessageToDict(response) == as_json
 
 
 @pytest.mark.parametrize("number", [2, 3, 4])
 def test_no_data_gives_an_empty_result_in_every_format(site: Site, number: int) -> None:
     body = over_the_hour(site, profileTypeID=CPU, labelSelector="{}", format=number)
-    answer = site.query("SelectMergeStacktraces", body).json()
-    assert answer == ({"pprof": {"profile": {}}} if number == 4 else {})
+    response = site.query("SelectMergeStacktraces", body).json()
+    assert response == ({"pprof": {"profile": {}}} if number == 4 else {})
 
 
 ZEROS = "0" * 32
@@ -397,8 +397,8 @@ def test_a_step_counts_whole_milliseconds(filled: Site, step: float, millisecond
 
 
 def test_statistics_say_whether_there_is_any_profile(site: Site, filled: Site) -> None:
-    answer = filled.query("GetProfileStats", {}).json()
-    assert answer == {
+    response = filled.query("GetProfileStats", {}).json()
+    assert response == {
         "dataIngested": True,
         "oldestProfileTime": str(filled.now_ms),
         "newestProfileTime": str(filled.now_ms),
@@ -416,12 +416,12 @@ def test_statistics_say_whether_there_is_any_profile(site: Site, filled: Site) -
     ],
 )
 def test_query_cost_is_reported_by_scope(filled: Site, query: str, name: str | None, value: str | None) -> None:
-    answer = filled.query("AnalyzeQuery", over_the_hour(filled, query=query)).json()
-    short, long = answer["queryScopes"]
+    response = filled.query("AnalyzeQuery", over_the_hour(filled, query=query)).json()
+    short, long = response["queryScopes"]
     assert (short["componentType"], short["blockCount"], short["sampleCount"]) == ("Short term storage", "1", "4")
     assert (long["componentType"], long["profileBytes"]) == ("Long term storage", "6")
     impact = {"totalBytesInTimeRange": "11", "totalQueriedSeries": "2", "deduplicationNeeded": True}
-    assert answer["queryImpact"] == impact
+    assert response["queryImpact"] == impact
     selection = filled.querier.asked[-1][1]
     assert isinstance(selection, Selection)
     assert [(one.name, one.value) for one in selection.matchers][:1] == ([(name, value)] if name else [])

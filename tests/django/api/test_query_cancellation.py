@@ -20,16 +20,16 @@ class Keys:
     """A fake of the Redis commands that cancellation uses."""
 
     def __init__(self) -> None:
-        self.kept: dict[str, bytes] = {}
+        self.stored: dict[str, bytes] = {}
 
     def set(self, name: str, value: bytes, ex: int) -> None:
-        self.kept[name] = value
+        self.stored[name] = value
 
     def get(self, name: str) -> bytes | None:
-        return self.kept.get(name)
+        return self.stored.get(name)
 
     def exists(self, name: str) -> int:
-        return name in self.kept
+        return name in self.stored
 
 
 def read_until_nobody_waits() -> None:
@@ -51,8 +51,8 @@ def test_the_query_with_the_given_id_is_cancelled(site: Site, monkeypatch: pytes
         raise UnavailableError("The client has stopped waiting.")
 
     monkeypatch.setattr(site.querier, "label_names", label_names)
-    answer = site.client.get("/api/v1/labels", headers={"Phlare-Query-Id": QUERY})
-    assert (answer.status_code, answer.json()["message"]) == (503, "The client has stopped waiting.")
+    response = site.client.get("/api/v1/labels", headers={"Phlare-Query-Id": QUERY})
+    assert (response.status_code, response.json()["message"]) == (503, "The client has stopped waiting.")
 
 
 def test_progress_reports_the_blocks_read(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

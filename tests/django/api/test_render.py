@@ -19,10 +19,10 @@ HOUR_MS = 3_600_000
 
 @pytest.fixture
 def filled(site: Site) -> Site:
-    moment_ms = site.now_ms - HOUR_MS // 2
+    time_ms = site.now_ms - HOUR_MS // 2
     for service, factor in (("web", 1), ("cart", 10)):
         stacks = {stack: value * factor for stack, value in STACKS.items()}
-        body = pprof(stacks, time_ns=moment_ms * 1_000_000)
+        body = pprof(stacks, time_ns=time_ms * 1_000_000)
         site.client.post(f"/api/v1/profiles?service_name={service}", body, content_type="application/x")
     return site
 
@@ -71,18 +71,22 @@ def test_series_without_the_label_are_grouped_under_an_asterisk(filled: Site) ->
 
 
 @pytest.mark.parametrize(
-    ("asked", "average"), [({"aggregation": "avg"}, True), ({"aggregation": "sum"}, False), ({}, False)]
+    ("parameters", "average"), [({"aggregation": "avg"}, True), ({"aggregation": "sum"}, False), ({}, False)]
 )
-def test_the_default_aggregation_is_the_sum(filled: Site, asked: dict, average: bool) -> None:
-    render(filled, query=CPU + "{}", **asked, **range_of(filled))
+def test_the_default_aggregation_is_the_sum(filled: Site, parameters: dict, average: bool) -> None:
+    render(filled, query=CPU + "{}", **parameters, **range_of(filled))
     assert filled.querier.asked[-1][-1] is average
 
 
 def test_an_incomplete_result_is_an_error(filled: Site) -> None:
     filled.querier.sources = SourceReport(("a", "b"), (MissingSource("b", "timeout"),), complete=False)
     sides = {"leftQuery": CPU + "{}", "rightQuery": CPU + "{}"}
-    for name, asked in {"render": {"query": CPU + "{}"}, "render-diff": sides, "label-values": {"label": "a"}}.items():
-        response = render(filled, name, **asked, **range_of(filled))
+    for name, parameters in {
+        "render": {"query": CPU + "{}"},
+        "render-diff": sides,
+        "label-values": {"label": "a"},
+    }.items():
+        response = render(filled, name, **parameters, **range_of(filled))
         assert (response.status_code, "b (timeout)" in response.json()["message"]) == (503, True), name
 
 
@@ -167,12 +171,12 @@ def test_a_value_that_cannot_be_read_is_rejected(filled: Site, name: str, value:
 
 
 def sides(site: Site, left: str = CPU, right: str = CPU) -> dict[str, object]:
-    asked: dict[str, object] = {}
+    parameters: dict[str, object] = {}
     for side, kind, service in (("left", left, "web"), ("right", right, "cart")):
-        asked[f"{side}Query"] = f'{kind}{{service_name="{service}"}}'
-        asked[f"{side}From"] = site.now_ms - HOUR_MS
-        asked[f"{side}Until"] = site.now_ms
-    return asked
+        parameters[f"{side}Query"] = f'{kind}{{service_name="{service}"}}'
+        parameters[f"{side}From"] = site.now_ms - HOUR_MS
+        parameters[f"{side}Until"] = site.now_ms
+    return parameters
 
 
 def test_two_queries_are_one_document(filled: Site) -> None:

@@ -36,27 +36,27 @@ def shop(site: Site) -> Site:
 
 
 def text_of(site: Site, path: str, **parameters: object) -> str:
-    answer = site.client.get(path, parameters)
-    assert answer.status_code == 200, answer.content
-    return answer.content.decode()
+    response = site.client.get(path, parameters)
+    assert response.status_code == 200, response.content
+    return response.content.decode()
 
 
 @pytest.mark.parametrize("form", ["", "html", "markdown"])
-@pytest.mark.parametrize(("path", "asked"), [("/report", {"until": END_MS}), ("/report/diff", SIDES)])
-def test_every_form_has_cause_and_line(shop: Site, path: str, asked: dict[str, object], form: str) -> None:
-    found = text_of(shop, path, **asked, format=form)
+@pytest.mark.parametrize(("path", "parameters"), [("/report", {"until": END_MS}), ("/report/diff", SIDES)])
+def test_every_form_has_cause_and_line(shop: Site, path: str, parameters: dict[str, object], form: str) -> None:
+    found = text_of(shop, path, **parameters, format=form)
     assert "load_tax_rate is new: 50 % of CPU, called from serve." in found
     assert "https://github.com/acme/shop/blob/v1/load_tax_rate.py#L78" in found
     assert ('class="box-grew"' in found) == (form != "markdown")
     if form:
-        assert text_of(shop, f"/api/v1{path}", **asked, format=form) == found
+        assert text_of(shop, f"/api/v1{path}", **parameters, format=form) == found
 
 
 def test_the_file_is_self_contained_and_links_to_the_server(shop: Site) -> None:
-    answer = shop.get("report", until=END_MS, service="shop")
-    assert answer["Content-Disposition"] == 'attachment; filename="report-shop-2024-01-08.html"'
-    assert answer["Content-Security-Policy"] == "sandbox"
-    found = answer.content.decode()
+    response = shop.get("report", until=END_MS, service="shop")
+    assert response["Content-Disposition"] == 'attachment; filename="report-shop-2024-01-08.html"'
+    assert response["Content-Security-Policy"] == "sandbox"
+    found = response.content.decode()
     assert not re.search(r"<script|<link|<img|\bsrc=|url\(|@import", found)
     assert ".box-grew" in found
     assert {one.split("/")[2] for one in re.findall(r'href="([^"]*)"', found)} == {"testserver", "github.com"}
@@ -74,10 +74,10 @@ def test_names_are_escaped(site: Site, form: str) -> None:
     fortnight = Fortnight(site.distributor.rows).run(HOSTILE, range(-168, 50), version="1")
     fortnight.run(HOSTILE, range(50, 168), {**USUAL, HOSTILE: 2.0}, version=HOSTILE)
     for service in ("", HOSTILE):
-        answer = site.client.get(
+        response = site.client.get(
             "/api/v1/report" if form else "/report", {"until": END_MS, "format": form, "service": service}
         )
-        found = answer.json()["text"] if form == "json" else answer.content.decode()
+        found = response.json()["text"] if form == "json" else response.content.decode()
         assert "is new: 50 % of CPU" in found
         if form in ("markdown", "json"):
             assert not re.search(r"<img|\(http://evil|@all", re.sub(r"`[^`\n]*`", "", found))
@@ -97,7 +97,7 @@ def test_costs_are_shown_if_a_price_is_set(shop: Site, settings) -> None:  # typ
 
 
 @pytest.mark.parametrize(
-    ("asked", "why"),
+    ("parameters", "why"),
     [
         ({"from": "now-1y"}, "92 days"),
         ({"from": "2024-01-08", "until": "2024-01-01"}, "before its end"),
@@ -109,18 +109,18 @@ def test_costs_are_shown_if_a_price_is_set(shop: Site, settings) -> None:  # typ
 )
 @pytest.mark.parametrize("path", ["/report", "/api/v1/report"])
 def test_an_invalid_report_request_is_rejected_with_a_message(
-    shop: Site, path: str, asked: dict[str, str], why: str
+    shop: Site, path: str, parameters: dict[str, str], why: str
 ) -> None:
-    answer = shop.client.get(path, asked)
-    assert (answer.status_code, why in html.unescape(answer.content.decode())) == (400, True)
+    response = shop.client.get(path, parameters)
+    assert (response.status_code, why in html.unescape(response.content.decode())) == (400, True)
 
 
 def test_a_page_reports_outages_and_missing_profiles(site: Site) -> None:
     assert "There are no profiles of CPU time in this period." in text_of(site, "/report", service="nobody")
     assert "The first selection has no profiles." in text_of(site, "/report/diff", **SIDES)
     site.querier.refuse = UnavailableError("No ingester answers.")
-    answer = site.client.get("/report")
-    assert (answer.status_code, b"No ingester answers." in answer.content) == (503, True)
+    response = site.client.get("/report")
+    assert (response.status_code, b"No ingester answers." in response.content) == (503, True)
 
 
 def test_a_page_and_its_links_use_the_tenant_in_the_url(site: Site, settings) -> None:  # type: ignore[no-untyped-def]
@@ -139,8 +139,8 @@ def test_the_command_writes_markdown_or_the_named_file(
     def request(
         _server: server.Server, _method: str, path: str, parameters: server.Parameters
     ) -> server.ServerResponse:
-        answer = shop.client.get(path, dict(parameters))
-        return server.ServerResponse(answer.status_code, {}, answer.content)
+        response = shop.client.get(path, dict(parameters))
+        return server.ServerResponse(response.status_code, {}, response.content)
 
     def phlare(*arguments: str) -> tuple[int, str]:
         done = CliRunner().invoke(cli, ["report", "--url=http://profiles.example", "--until=2024-01-08", *arguments])

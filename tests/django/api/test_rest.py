@@ -32,9 +32,9 @@ def send(site: Site, body: bytes, query: str = "service_name=web&region=eu", **h
 def test_a_profile_is_stored_whatever_its_content_type(site: Site, body: bytes, kind: str) -> None:
     response = send(site, body, type=kind)
     assert response.status_code == 200, response.content
-    answer = response.json()
-    assert answer["push_id"]
-    assert (answer["rejected"], answer["empty"], answer["stored"][0]["samples"]) == ([], False, 3)
+    reply = response.json()
+    assert reply["push_id"]
+    assert (reply["rejected"], reply["empty"], reply["stored"][0]["samples"]) == ([], False, 3)
     [row] = site.distributor.rows
     labels = dict(row.labels)
     assert (labels["service_name"], labels["region"], labels["__profile_type__"]) == ("web", "eu", CPU)
@@ -131,8 +131,8 @@ def test_a_profile_that_a_quorum_rejects_returns_400_at_both_endpoints(site: Sit
 
 
 def test_a_profile_without_values_returns_200_and_is_reported_as_empty(site: Site) -> None:
-    answer = send(site, pprof({("a",): 0})).json()
-    assert (answer["stored"], answer["rejected"], answer["empty"]) == ([], [], True)
+    response = send(site, pprof({("a",): 0})).json()
+    assert (response["stored"], response["rejected"], response["empty"]) == ([], [], True)
 
 
 def test_a_server_failure_returns_503_with_a_retry_delay(site: Site) -> None:
@@ -166,15 +166,15 @@ def test_an_incomplete_result_is_an_error_that_names_the_missing_source(filled: 
 def test_an_allowed_partial_result_names_the_missing_sources(filled: Site) -> None:
     filled.querier.sources = SourceReport(("a", "b"), (MissingSource("b", "timeout"),), complete=False)
     for path in METADATA:
-        answer = filled.get(path, partial="true").json()
-        assert answer["sources"] == {
+        response = filled.get(path, partial="true").json()
+        assert response["sources"] == {
             "asked": ["a", "b"], "missing": [{"name": "b", "reason": "timeout"}], "complete": False,
             "resolution_ms": 0,
             "approximate": False,
         }  # fmt: skip
     for path in ("flamegraph", "timeline"):
-        answer = filled.get(path, query=CPU + "{}", partial="true").json()
-        assert (answer["sources"]["complete"], answer["profiles"], answer["unit"]) == (False, 2, "nanoseconds")
+        response = filled.get(path, query=CPU + "{}", partial="true").json()
+        assert (response["sources"]["complete"], response["profiles"], response["unit"]) == (False, 2, "nanoseconds")
     download = filled.get("profile", query=CPU + "{}", partial="true")
     assert download["Phlare-Complete"] == "false"
 
@@ -208,8 +208,8 @@ def test_metadata_is_listed(filled: Site) -> None:
     ],
 )
 def test_the_profile_type_may_be_in_the_query_or_a_parameter(filled: Site, parameters: dict[str, str]) -> None:
-    answer = filled.get("flamegraph", **parameters).json()
-    assert (answer["total"], answer["profiles"], answer["levels"][0]) == (4, 1, [0, 4, 0, 0])
+    response = filled.get("flamegraph", **parameters).json()
+    assert (response["total"], response["profiles"], response["levels"][0]) == (4, 1, [0, 4, 0, 0])
 
 
 IDS = ["00112233-4455-6677-8899-aabbccddeeff", "F0112233445566778899aabbccddeeff"]
@@ -254,10 +254,10 @@ def test_an_invalid_area_or_library_selection_is_rejected(filled: Site, wrong: d
 
 
 def test_a_heatmap_counts_and_names_the_largest(filled: Site) -> None:
-    answer = filled.get("heatmap", query=CPU, step="15s", counted="span").json()
-    assert (answer["unit"], answer["step_ms"], len(answer["floors"])) == ("nanoseconds", 15_000, 20)
-    assert [sum(slot["counts"]) for slot in answer["slots"]] == [1, 1]
-    assert answer["slots"][0]["exemplars"] == [
+    response = filled.get("heatmap", query=CPU, step="15s", counted="span").json()
+    assert (response["unit"], response["step_ms"], len(response["floors"])) == ("nanoseconds", 15_000, 20)
+    assert [sum(slot["counts"]) for slot in response["slots"]] == [1, 1]
+    assert response["slots"][0]["exemplars"] == [
         {
             "time_ms": filled.now_ms,
             "profile_id": "00000000-0000-0000-0000-000000000007",
@@ -276,10 +276,10 @@ def test_a_download_is_a_gzipped_pprof(filled: Site) -> None:
 
 
 def test_a_timeline_groups_and_picks_a_step(filled: Site) -> None:
-    answer = filled.get("timeline", query=CPU, until=filled.now_ms + 60_000, group_by="service_name").json()
-    assert answer["step_ms"] == 60_000
-    assert [one["labels"] for one in answer["series"]] == [{"service_name": "api"}, {"service_name": "web"}]
-    assert answer["series"][0]["values"] == [4.0]
+    response = filled.get("timeline", query=CPU, until=filled.now_ms + 60_000, group_by="service_name").json()
+    assert response["step_ms"] == 60_000
+    assert [one["labels"] for one in response["series"]] == [{"service_name": "api"}, {"service_name": "web"}]
+    assert response["series"][0]["values"] == [4.0]
     assert filled.get("timeline", query=CPU, step="5s").json()["step_ms"] == 5_000
 
 
@@ -328,8 +328,8 @@ def test_a_range_accepts_the_parameter_names_of_prometheus_and_grafana(filled: S
     ends = {start: "2026-01-31T08:00Z", end: "2026-01-31T09:00Z"}
     path, query = ("compare", "left_query") if start.startswith("left_") else ("top", "query")
     response = filled.get(path, **{query: CPU + "{}", "right_query": CPU + "{}", **ends})
-    asked = filled.querier.asked[0][1]
-    assert (response.status_code, asked.start_ms, asked.end_ms) == (200, 1_769_846_400_000, 1_769_850_000_000)
+    selection = filled.querier.asked[0][1]
+    assert (response.status_code, selection.start_ms, selection.end_ms) == (200, 1_769_846_400_000, 1_769_850_000_000)
 
 
 def test_contradictory_parameters_are_rejected(filled: Site) -> None:

@@ -18,7 +18,7 @@ from ring.core.hashring import Snapshot
 from ring.core.replication import RingRules
 from ring.core.states import InstanceState
 from tests.django.ui.test_pages import FixedRingView
-from tests.support.site.ring_admin import SILENT, RingAdminSetup, office
+from tests.support.site.ring_admin import UNRESPONSIVE, RingAdminSetup, office
 
 NOW_MS = 1_000_000
 TOKEN = "a token for tests"
@@ -49,7 +49,7 @@ def ring() -> Iterator[None]:
 @pytest.fixture
 def scene(settings) -> Iterator[RingAdminSetup]:  # type: ignore[no-untyped-def]
     settings.ADMIN_TOKEN = TOKEN
-    made = office(silent=SILENT)
+    made = office(silent=UNRESPONSIVE)
     with processes.override(ring_actions=made.actions):
         yield made
 
@@ -92,8 +92,8 @@ def test_tokens_are_listed_on_request(client: Client, ring: None, query: str, ex
 
 
 def test_the_form_forgets_an_instance_and_redirects_to_the_page(client: Client, scene: RingAdminSetup) -> None:
-    answer = client.post("/ring", {"forget": "silent"}, headers=AUTHORIZED)
-    assert (answer.status_code, answer["Location"]) == (302, "/ring")
+    response = client.post("/ring", {"forget": "silent"}, headers=AUTHORIZED)
+    assert (response.status_code, response["Location"]) == (302, "/ring")
     assert "silent" not in scene.ring.entries
 
 
@@ -112,17 +112,17 @@ def test_the_form_reports_errors(client: Client, scene: RingAdminSetup, form: di
 
 def test_an_unavailable_store_is_a_server_error(client: Client, scene: RingAdminSetup) -> None:
     scene.ring.is_away = True
-    answer = client.post("/ring", {"forget": "silent"}, headers=AUTHORIZED)
-    assert answer.status_code == 503
-    assert "Retry-After" in answer
+    response = client.post("/ring", {"forget": "silent"}, headers=AUTHORIZED)
+    assert response.status_code == 503
+    assert "Retry-After" in response
 
 
 def test_a_history_that_cannot_be_read_is_unavailable(client: Client, settings, tmp_path) -> None:  # type: ignore[no-untyped-def]
     settings.REDIS_URL = f"unix://{tmp_path / 'absent.sock'}"
     with processes.override(redis=processes._redis(1.0)):
-        answer = client.get("/api/v1/ring/history")
-    assert answer.status_code == 503
-    assert answer.json()["reason"] == "ingester_unavailable"
+        response = client.get("/api/v1/ring/history")
+    assert response.status_code == 503
+    assert response.json()["reason"] == "ingester_unavailable"
 
 
 @pytest.mark.django_db

@@ -12,7 +12,7 @@ from django.test import Client
 from ingest.administration.types import ActionOutcome, ActionResult
 from ingest.api.urls import urlpatterns
 from ingest.wiring import processes
-from tests.support.site.ring_admin import SILENT, RingAdminSetup, office
+from tests.support.site.ring_admin import UNRESPONSIVE, RingAdminSetup, office
 
 pytestmark = pytest.mark.django_db
 
@@ -41,7 +41,7 @@ ROUTES = [
 @pytest.fixture
 def scene(settings) -> Iterator[RingAdminSetup]:  # type: ignore[no-untyped-def]
     settings.ADMIN_TOKEN = TOKEN
-    made = office(silent=SILENT)
+    made = office(silent=UNRESPONSIVE)
     User.objects.create_user("ada", password="right", is_staff=True)
     User.objects.create_user("joe", password="right")
     with processes.override(ring_actions=made.actions):
@@ -73,10 +73,10 @@ def test_every_administration_route_is_in_the_table() -> None:
 
 @pytest.mark.parametrize(("method", "path"), ROUTES)
 def test_an_anonymous_caller_must_sign_in(scene: RingAdminSetup, method: str, path: str) -> None:
-    answer = call(Client(), method, path)
-    assert answer.status_code == 401
-    assert answer.json()["reason"] == "unauthenticated"
-    assert answer["WWW-Authenticate"].startswith("Bearer")
+    response = call(Client(), method, path)
+    assert response.status_code == 401
+    assert response.json()["reason"] == "unauthenticated"
+    assert response["WWW-Authenticate"].startswith("Bearer")
     assert untouched(scene)
 
 
@@ -86,10 +86,10 @@ def test_an_ordinary_user_is_forbidden(scene: RingAdminSetup, method: str, path:
     client = Client()
     if way == "session":
         client.login(username="joe", password="right")
-    answer = call(client, method, path, **({"Authorization": basic("joe", "right")} if way == "basic" else {}))
-    assert answer.status_code == 403
-    assert answer.json()["reason"] == "forbidden"
-    assert "joe is not a staff user" in answer.json()["message"]
+    response = call(client, method, path, **({"Authorization": basic("joe", "right")} if way == "basic" else {}))
+    assert response.status_code == 403
+    assert response.json()["reason"] == "forbidden"
+    assert "joe is not a staff user" in response.json()["message"]
     assert untouched(scene)
 
 
@@ -100,8 +100,8 @@ def test_an_administrator_is_allowed(scene: RingAdminSetup, method: str, path: s
     if way == "session":
         client.login(username="ada", password="right")
     headers = {"basic": {"Authorization": basic("ada", "right")}, "token": {"Authorization": f"Bearer {TOKEN}"}}
-    answer = call(client, method, path, **headers.get(way, {}))
-    assert answer.status_code in (200, 302)
+    response = call(client, method, path, **headers.get(way, {}))
+    assert response.status_code in (200, 302)
     assert {line[0] for line in scene.audit.lines} <= {"admin token" if way == "token" else "ada"}
 
 
@@ -123,8 +123,8 @@ def test_an_administrator_is_allowed(scene: RingAdminSetup, method: str, path: s
 def test_wrong_credentials_are_rejected_even_with_a_session(scene: RingAdminSetup, header: str) -> None:
     client = Client()
     client.login(username="ada", password="right")
-    answer = call(client, "POST", f"{ONE}/shutdown", Authorization=header)
-    assert answer.status_code == 401
+    response = call(client, "POST", f"{ONE}/shutdown", Authorization=header)
+    assert response.status_code == 401
     assert untouched(scene)
 
 
@@ -138,9 +138,9 @@ def test_without_a_configured_admin_token_no_token_matches(scene: RingAdminSetup
 def test_a_session_needs_the_csrf_token_too(scene: RingAdminSetup, method: str, path: str) -> None:
     client = Client(enforce_csrf_checks=True)
     client.login(username="ada", password="right")
-    answer = call(client, method, path)
-    assert answer.status_code == 403
-    assert "CSRF" in answer.json()["message"]
+    response = call(client, method, path)
+    assert response.status_code == 403
+    assert "CSRF" in response.json()["message"]
     assert untouched(scene)
     page = client.get("/ring").content.decode()
     token = page.partition('name="csrfmiddlewaretoken" value="')[2].partition('"')[0]
@@ -171,10 +171,10 @@ def test_an_error_has_a_status_a_reason_and_a_message(
     scene: RingAdminSetup, outcome: ActionOutcome, status: int, reason: str
 ) -> None:
     scene.ingesters.answer = ActionResult(outcome, "A sentence.")
-    answer = call(Client(), "POST", f"{ONE}/shutdown", Authorization=f"Bearer {TOKEN}")
-    assert answer.status_code == status
-    assert (answer.json()["reason"], answer.json()["message"]) == (reason, "A sentence.")
-    assert ("Retry-After" in answer) is (status == 503)
+    response = call(Client(), "POST", f"{ONE}/shutdown", Authorization=f"Bearer {TOKEN}")
+    assert response.status_code == status
+    assert (response.json()["reason"], response.json()["message"]) == (reason, "A sentence.")
+    assert ("Retry-After" in response) is (status == 503)
 
 
 def test_a_flush_without_waiting_is_accepted(scene: RingAdminSetup) -> None:

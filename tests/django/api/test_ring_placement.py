@@ -98,5 +98,5 @@ def test_a_shard_comes_with_its_members_and_reasons(scene: Scene) -> None:
 def test_an_invalid_request_gets_a_reason(
     scene: Scene, path: str, parameters: dict[str, str], status: int, reason: str
 ) -> None:
-    answer = scene.get(path, **parameters)
-    assert (answer.status_code, answer.json()["reason"]) == (status, reason)
+    response = scene.get(path, **parameters)
+    assert (response.status_code, response.json()["reason"]) == (status, reason)

@@ -79,7 +79,7 @@ def test_prometheus_accepts_the_rules() -> None:
 @pytest.mark.skipif(shutil.which("promtool") is None, reason="needs promtool")
 def test_each_alert_fires_only_on_its_fault_and_none_on_a_healthy_server(tmp_path: Path) -> None:
     assert FAULTS.keys() == {rule.name for rule in rules() if rule.is_alert}
-    asked = 'count by (alertname) (ALERTS{alertstate="firing"})'
+    queried = 'count by (alertname) (ALERTS{alertstate="firing"})'
     tests = [
         {
             "name": name or "all is well",
@@ -87,7 +87,7 @@ def test_each_alert_fires_only_on_its_fault_and_none_on_a_healthy_server(tmp_pat
             "input_series": [{"series": one, "values": values} for one, values in {**WELL, **fault}.items()],
             "promql_expr_test": [
                 {
-                    "expr": asked,
+                    "expr": queried,
                     "eval_time": "5h",
                     "exp_samples": [{"labels": f'{{alertname="{name}"}}', "value": 1}] if name else [],
                 }
@@ -104,9 +104,9 @@ def test_each_alert_fires_only_on_its_fault_and_none_on_a_healthy_server(tmp_pat
 @pytest.mark.django_db
 def test_the_server_accepts_the_rules() -> None:
     call_command("rules", "load", str(FILE))
-    loaded = [rule for kept in groups_of(("anonymous",)) for rule in kept.group.rules]
+    loaded = [rule for group in groups_of(("anonymous",)) for rule in group.group.rules]
 
-    assert {kept.namespace for kept in groups_of(("anonymous",))} == {"phlareweb"}
+    assert {group.namespace for group in groups_of(("anonymous",))} == {"phlareweb"}
     assert sorted(rule.name for rule in loaded) == sorted(rule.name for rule in rules())
 
 
@@ -115,10 +115,10 @@ def test_the_rules_use_existing_metrics(site: Site) -> None:
     series = {
         name + end for name, kind in kinds.items() for end in (("_count", "_bucket") if kind == "histogram" else ("",))
     }
-    asked = {name for rule in rules() for name in _OWN.findall(rule.expr)}
+    queried = {name for rule in rules() for name in _OWN.findall(rule.expr)}
     recorded = {name for rule in rules() for name in re.findall(r"phlare:[\w:]+", rule.expr)}
 
-    assert asked <= series
+    assert queried <= series
     assert recorded <= {rule.name for rule in rules() if not rule.is_alert}
 
 

@@ -27,8 +27,8 @@ def test_in_multi_tenant_mode_the_header_selects_the_tenant(many_tenants: Site) 
     assert many_tenants.call(PUSH, push_request(pprof()), **{"X-Scope-OrgID": "team-a"}).status_code == 200
     assert many_tenants.distributor.pushes[0][0] == "team-a"
     for tenant, names in (("team-a", True), ("team-b", False)):
-        answer = many_tenants.query("LabelNames", {}, **{"X-Scope-OrgID": tenant}).json()
-        assert bool(answer) is names
+        response = many_tenants.query("LabelNames", {}, **{"X-Scope-OrgID": tenant}).json()
+        assert bool(response) is names
 
 
 def test_in_multi_tenant_mode_a_request_without_a_tenant_is_unauthenticated(many_tenants: Site) -> None:
@@ -57,8 +57,8 @@ def test_a_read_may_name_several_tenants_and_a_write_may_not(many_tenants: Site)
     assert names == ["left", "right"]
     rest = many_tenants.client.get("/api/v1/labels/service_name/values", headers=both)
     assert rest.json()["names"] == ["left", "right"]
-    refused = many_tenants.call(PUSH, push_request(pprof()), **both)
-    assert (refused.status_code, refused.json()["code"]) == (400, "invalid_argument")
+    rejected = many_tenants.call(PUSH, push_request(pprof()), **both)
+    assert (rejected.status_code, rejected.json()["code"]) == (400, "invalid_argument")
     assert (
         many_tenants.client.post("/api/v1/profiles", pprof(), "application/octet-stream", headers=both).status_code
         == 400

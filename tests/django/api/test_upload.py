@@ -40,8 +40,8 @@ def test_a_file_is_stored_however_it_is_sent(site: Site, body: bytes, content_ty
     address = "api/v1/upload?service_name=web&region=eu&type=wall&sample_rate=100"
     response = site.post(address, body, content_type)
     assert response.status_code == 200, response.content
-    answer = response.json()
-    assert (answer["format"], answer["empty"], len(answer["stored"])) == ("collapsed", False, 1)
+    reply = response.json()
+    assert (reply["format"], reply["empty"], len(reply["stored"])) == ("collapsed", False, 1)
     [(_, [series])] = site.distributor.pushes
     assert dict(series.labels) == {"__name__": "wall", "service_name": "web", "region": "eu"}
     [row] = site.distributor.rows
@@ -232,14 +232,14 @@ def test_a_broken_form_is_rejected(site: Site) -> None:
 
 def test_inspect_counts_the_data_that_a_push_would_omit(site: Site) -> None:
     samples = [Sample((("main", "a.py", 1),), (value,)) for value in (7, -3, -2)]
-    answer = site.post("api/v1/inspect", Profile(samples).encode(), "").json()
-    assert (answer["dropped"], answer["profiles"][0]["total"]) == ({"negative_samples": 2}, 7)
+    response = site.post("api/v1/inspect", Profile(samples).encode(), "").json()
+    assert (response["dropped"], response["profiles"][0]["total"]) == ({"negative_samples": 2}, 7)
 
 
 def test_an_inspected_file_is_drawn_and_not_stored(site: Site) -> None:
-    answer = site.post("api/v1/inspect", pprof(time_ns=1), "").json()
-    assert (answer["format"], answer["left_out"], answer["dropped"]) == ("pprof", 0, {})
-    [graph] = answer["profiles"]
+    response = site.post("api/v1/inspect", pprof(time_ns=1), "").json()
+    assert (response["format"], response["left_out"], response["dropped"]) == ("pprof", 0, {})
+    [graph] = response["profiles"]
     assert graph["profile_type"] == "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
     assert (graph["unit"], graph["samples"], graph["total"]) == ("nanoseconds", len(STACKS), sum(STACKS.values()))
     assert graph["names"][0] == "total"
@@ -248,8 +248,8 @@ def test_an_inspected_file_is_drawn_and_not_stored(site: Site) -> None:
 
 
 def test_every_type_of_every_profile_is_drawn(site: Site) -> None:
-    answer = site.post("api/v1/inspect", recording("memray.csv"), "").json()
-    assert [(one["profile_type"], one["total"]) for one in answer["profiles"]] == [
+    response = site.post("api/v1/inspect", recording("memray.csv"), "").json()
+    assert [(one["profile_type"], one["total"]) for one in response["profiles"]] == [
         ("memory:inuse_objects:count::", 94),
         ("memory:inuse_space:bytes::", 3_384_242),
     ]
@@ -260,8 +260,8 @@ def test_every_type_of_every_profile_is_drawn(site: Site) -> None:
 def test_graphs_beyond_the_response_limit_are_counted(site: Site) -> None:
     file = json.loads(recording("py-spy.speedscope.json"))
     file["profiles"] = [{**file["profiles"][0], "name": str(number)} for number in range(40)]
-    answer = site.post("api/v1/inspect", json.dumps(file).encode(), "").json()
-    assert (len(answer["profiles"]), answer["left_out"]) == (32, 8)
+    response = site.post("api/v1/inspect", json.dumps(file).encode(), "").json()
+    assert (len(response["profiles"]), response["left_out"]) == (32, 8)
 
 
 def test_a_graph_is_truncated_to_the_requested_nodes(site: Site) -> None:
@@ -292,8 +292,8 @@ def test_a_file_with_timestamps_also_gets_a_flame_chart(site: Site) -> None:
         True,
         False,
     ]
-    answer = site.post("api/v1/inspect/time-order", trace, kind).json()
+    response = site.post("api/v1/inspect/time-order", trace, kind).json()
     levels = [[0, 5000, 2000, 0], [0, 2000, 2000, 1, 2000, 1000, 1000, 1]]
-    assert (answer["names"][1], answer["threads"]) == ("work", [{"name": "", "busy_ns": 3000, "levels": levels}])
+    assert (response["names"][1], response["threads"]) == ("work", [{"name": "", "busy_ns": 3000, "levels": levels}])
     assert site.post("api/v1/inspect/time-order", trace[:-9], kind).status_code == 400
     assert site.distributor.pushes == []

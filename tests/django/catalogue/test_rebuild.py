@@ -215,10 +215,10 @@ def test_the_command_names_the_blocks_that_it_skips_and_removes(
     assert "1 blocks in the catalogue, 1 left out, 1 removed" in said.out
     assert f"left out {key_of(meta(2))}" in said.err
     assert f"removed {meta(3).ulid}" in said.err
-    monkeypatch.setattr(bucket, "list", lambda prefix: _away())
+    monkeypatch.setattr(bucket, "list", lambda prefix: _unavailable())
     with pytest.raises(CommandError, match="no block was removed"):
         call_command("catalogue", "rebuild")
 
 
-def _away() -> Iterator[str]:
+def _unavailable() -> Iterator[str]:
     raise BucketError("away", transient=True)

@@ -22,8 +22,8 @@ def block(number: int, state: str, tenant: str = "alice") -> str:
 
 @pytest.mark.django_db
 def test_replaced_blocks_of_the_tenant_that_overlap_are_named() -> None:
-    kept, replaced, _ = block(1, "kept"), block(2, "superseded"), block(3, "superseded")
+    live, replaced, _ = block(1, "kept"), block(2, "superseded"), block(3, "superseded")
     block(4, "superseded", "bob")
     catalogue = OrmCatalogue()
     assert set(catalogue.superseded("alice", 0, 30)) == {replaced}
-    assert [ref.part_id for ref in catalogue.blocks("alice", 0, 100)] == [kept]
+    assert [ref.part_id for ref in catalogue.blocks("alice", 0, 100)] == [live]

@@ -55,14 +55,14 @@ def test_three_replicas_become_hourly_blocks_and_then_daily_blocks(scene: Scene,
     assert scene.visible() == sorted(PROFILES * 3)
     assert scene.run(scene.plan()[0]) is not None
     assert scene.visible() == PROFILES
-    kept = BlockRecord.objects.filter(state="kept")
-    assert [(row.level, row.owner, row.profiles) for row in kept.order_by("min_time_ns")] == [
+    stored = BlockRecord.objects.filter(state="kept")
+    assert [(row.level, row.owner, row.profiles) for row in stored.order_by("min_time_ns")] == [
         (2, "(compacted)", 20),
         (2, "(compacted)", 40),
     ]
     scene.now_ns += DAYS_NS
     assert scene.compact() == ["done"]
-    assert [(row.level, row.profiles) for row in kept] == [(3, 60)]
+    assert [(row.level, row.profiles) for row in stored] == [(3, 60)]
     assert scene.visible() == PROFILES
     assert not CompactionJob.objects.exists()
     assert scene.compact() == []
@@ -203,7 +203,7 @@ def test_a_job_is_claimed_once_and_a_lost_message_is_resent(scene: Scene, replic
 def test_a_worker_keeps_renewing_its_lease_during_a_database_outage(scene: Scene, replicas: list[str]) -> None:
     tried = threading.Semaphore(0)
 
-    class Away(Clocked):
+    class Unavailable(Clocked):
         def renew(self, claim: Claim) -> None:
             tried.release()
             raise CompactionDatabaseError("away")
@@ -212,7 +212,7 @@ def test_a_worker_keeps_renewing_its_lease_during_a_database_outage(scene: Scene
         assert all(tried.acquire(timeout=30) for _ in range(3))
 
     scene.merger, scene.renew_seconds = Meddling(wait), 0.01
-    done = scene.run(scene.plan()[0], Away(lambda: scene.now_ns))
+    done = scene.run(scene.plan()[0], Unavailable(lambda: scene.now_ns))
     assert done is not None
     assert done.outcome == "done"
 

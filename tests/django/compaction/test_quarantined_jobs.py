@@ -17,5 +17,5 @@ def test_the_reason_is_a_detail_of_the_status_page() -> None:
     aside = CompactionJob.objects.create(
         **row, window_start_ns=hour_ns, state="set aside", failures=3, reason="no room"
     )
-    told = f"job {aside.id} set aside: 2 blocks of 9 B of ours, hour 2024-10-04 00:00:00, failed 3 times: no room"
-    assert check_compaction() == f"1 job pending; {told}"
+    message = f"job {aside.id} set aside: 2 blocks of 9 B of ours, hour 2024-10-04 00:00:00, failed 3 times: no room"
+    assert check_compaction() == f"1 job pending; {message}"

@@ -49,8 +49,8 @@ def test_an_agent_offers_uploads_and_finishes_a_binary(sent: list[tuple[str, str
     offer = debuginfo_pb2.ShouldInitiateUploadRequest(
         file=debuginfo_pb2.FileMetadata(gnu_build_id=made.build_id, name="shop")
     )
-    answer = Client().post(f"{SERVICE}/ShouldInitiateUpload", offer.SerializeToString(), "application/proto")
-    assert debuginfo_pb2.ShouldInitiateUploadResponse.FromString(answer.content).should_initiate_upload
+    response = Client().post(f"{SERVICE}/ShouldInitiateUpload", offer.SerializeToString(), "application/proto")
+    assert debuginfo_pb2.ShouldInitiateUploadResponse.FromString(response.content).should_initiate_upload
     assert "shouldInitiateUpload" not in call("ShouldInitiateUpload", {"file": file}).json(), "it is on its way"
 
     assert (bring(made.build_id, made.whole.read_bytes()).status_code, sent) == (200, [])
@@ -77,8 +77,8 @@ def test_an_invalid_mismatched_or_oversized_binary_is_rejected_with_the_reason(s
         ("abcdef01", made.whole.read_bytes(), 400, "bad_request"),
         ("xyz", made.whole.read_bytes(), 400, "bad_request"),
     ):
-        answer = bring(build_id, content)
-        assert (answer.status_code, answer.json()["reason"]) == (status, reason)
+        response = bring(build_id, content)
+        assert (response.status_code, response.json()["reason"]) == (status, reason)
     settings.INGEST = replace(settings.INGEST, debuginfo_max_bytes=1000)
     assert bring(made.build_id, made.whole.read_bytes()).json()["reason"] == "body_too_large"
     settings.INGEST = replace(settings.INGEST, debuginfo_max_bytes=0)
@@ -132,6 +132,6 @@ def test_uploads_beyond_the_capacity_are_asked_to_retry_later(
     room = BoundedSemaphore(1)
     monkeypatch.setattr(debuginfo, "_ROOM", room)
     with room:
-        answer = bring(made.build_id, made.whole.read_bytes())
-        assert (answer.status_code, answer["Retry-After"]) == (503, "2")
+        response = bring(made.build_id, made.whole.read_bytes())
+        assert (response.status_code, response["Retry-After"]) == (503, "2")
     assert bring(made.build_id, made.whole.read_bytes()).status_code == 200

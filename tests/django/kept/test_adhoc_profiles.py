@@ -44,13 +44,13 @@ def upload(content: bytes, name: str = "cpu.pb", **more: object) -> dict:
 
 
 def test_an_upload_returns_its_flame_graph() -> None:
-    answer = upload(pprof())
-    document = json.loads(answer["flamebearerProfile"])
+    response = upload(pprof())
+    document = json.loads(response["flamebearerProfile"])
     assert document["flamebearer"]["numTicks"] == sum(STACKS.values())
-    assert document["metadata"]["name"] == answer["profileType"] == "cpu"
-    assert (answer["profileTypes"], answer["name"]) == (["cpu"], "cpu.pb")
-    assert answer["id"].endswith("-cpu.pb")
-    assert int(answer["uploadedAt"]) > 1_700_000_000_000
+    assert document["metadata"]["name"] == response["profileType"] == "cpu"
+    assert (response["profileTypes"], response["name"]) == (["cpu"], "cpu.pb")
+    assert response["id"].endswith("-cpu.pb")
+    assert int(response["uploadedAt"]) > 1_700_000_000_000
 
 
 def test_an_upload_is_listed_and_can_be_viewed_again() -> None:
@@ -62,46 +62,46 @@ def test_an_upload_is_listed_and_can_be_viewed_again() -> None:
 
 
 def test_one_type_of_several_is_chosen() -> None:
-    answer = upload(HEAP)
-    assert answer["profileTypes"] == ["alloc_objects", "alloc_space"]
-    chosen = call("Get", {"id": answer["id"], "profileType": "alloc_space"}).json()
+    response = upload(HEAP)
+    assert response["profileTypes"] == ["alloc_objects", "alloc_space"]
+    chosen = call("Get", {"id": response["id"], "profileType": "alloc_space"}).json()
     assert json.loads(chosen["flamebearerProfile"])["metadata"]["units"] == "bytes"
-    other = call("Get", {"id": answer["id"], "profileType": "cpu"})
+    other = call("Get", {"id": response["id"], "profileType": "cpu"})
     assert (other.status_code, other.json()["code"]) == (400, "invalid_argument")
 
 
 def test_the_number_of_nodes_is_limited_as_requested() -> None:
-    answer = upload(pprof(), maxNodes=1)
-    assert json.loads(answer["flamebearerProfile"])["flamebearer"]["names"] == ["total", "a", "other"]
-    refused = call("Get", {"id": answer["id"], "maxNodes": 10**9})
-    assert refused.status_code == 400
+    response = upload(pprof(), maxNodes=1)
+    assert json.loads(response["flamebearerProfile"])["flamebearer"]["names"] == ["total", "a", "other"]
+    rejected = call("Get", {"id": response["id"], "maxNodes": 10**9})
+    assert rejected.status_code == 400
 
 
 def test_two_uploads_are_compared() -> None:
     left, right = upload(pprof()), upload(pprof({("a", "c"): 40}))
-    answer = call("Diff", {"leftId": left["id"], "rightId": right["id"]}).json()
-    document = json.loads(answer["flamebearerProfile"])
+    response = call("Diff", {"leftId": left["id"], "rightId": right["id"]}).json()
+    document = json.loads(response["flamebearerProfile"])
     assert (document["leftTicks"], document["rightTicks"], document["metadata"]["format"]) == (4, 40, "double")
-    assert answer["profileTypes"] == ["cpu"]
+    assert response["profileTypes"] == ["cpu"]
 
 
 def test_files_without_a_type_in_common_are_not_compared() -> None:
-    answer = call("Diff", {"leftId": upload(pprof())["id"], "rightId": upload(HEAP)["id"]})
-    assert (answer.status_code, "in common" in answer.json()["message"]) == (400, True)
+    response = call("Diff", {"leftId": upload(pprof())["id"], "rightId": upload(HEAP)["id"]})
+    assert (response.status_code, "in common" in response.json()["message"]) == (400, True)
 
 
 def test_other_tenants_cannot_find_an_upload() -> None:
-    answer = upload(pprof())
+    response = upload(pprof())
     assert call("List", {}, "team-b").json() == {}
-    assert call("Get", {"id": answer["id"]}, "team-b").status_code == 404
-    assert call("Diff", {"leftId": answer["id"], "rightId": answer["id"]}, "team-b").status_code == 404
+    assert call("Get", {"id": response["id"]}, "team-b").status_code == 404
+    assert call("Diff", {"leftId": response["id"], "rightId": response["id"]}, "team-b").status_code == 404
     assert call("List", {}, "team-a|team-b").status_code == 400
 
 
 def test_a_name_is_sanitized() -> None:
-    answer = upload(pprof(), '../é"\r\n' + "x" * 500)
-    assert answer["name"] == ".._____" + "x" * 193
-    assert call("Get", {"id": answer["id"]}).status_code == 200
+    response = upload(pprof(), '../é"\r\n' + "x" * 500)
+    assert response["name"] == ".._____" + "x" * 193
+    assert call("Get", {"id": response["id"]}).status_code == 200
     assert upload(pprof(), "")["name"] == "profile"
 
 

@@ -25,9 +25,9 @@ def check(endpoint: str, response: HttpResponse, row: Row) -> None:
     assert response.status_code == row.statuses[endpoint], (endpoint, response.content)
     # otherwise the request was rejected before the protocol was determined
     if endpoint == "grpc" and response.status_code == 200:
-        told = trailers(response)
-        assert int(told["grpc-status"]) == row.grpc
-        assert told.get("phlare-reason") == (row.reason.value if row.grpc else None)
+        reported = trailers(response)
+        assert int(reported["grpc-status"]) == row.grpc
+        assert reported.get("phlare-reason") == (row.reason.value if row.grpc else None)
     elif row.code and endpoint in ("connect", "grpc"):
         assert response.json()["code"] == row.code
         assert response["Phlare-Reason"] == row.reason.value
@@ -41,29 +41,29 @@ def check(endpoint: str, response: HttpResponse, row: Row) -> None:
 @pytest.mark.parametrize("row", EVERY)
 def test_every_endpoint_reports_and_counts_a_reason_the_same_way(scene: Scene, row: Row) -> None:
     profiles, size = discarded(row.reason.value, "samples"), discarded(row.reason.value, "bytes")
-    answers = row.send(scene)
-    assert set(answers) == set(row.statuses)
-    for endpoint, response in answers.items():
+    responses = row.send(scene)
+    assert set(responses) == set(row.statuses)
+    for endpoint, response in responses.items():
         check(endpoint, response, row)
     assert discarded(row.reason.value, "samples") - profiles == row.counted
     grew = discarded(row.reason.value, "bytes") - size
     assert (grew > 0) == (row.counted > 0 and row.reason is not Reason.NO_PROFILES)
-    check_inbox(scene, row, len(answers))
+    check_inbox(scene, row, len(responses))
 
 
 def check_inbox(scene: Scene, row: Row, pushes: int) -> None:
     """Compare the push inbox with the row: one entry per endpoint, with the verdict and the reason."""
-    told, lost = scene.inbox.take()
+    reported, lost = scene.inbox.take()
     assert lost == 0
     if not row.inbox:
-        assert not told
+        assert not reported
         return
-    assert {cause.verdict.value for cause in told} == {row.inbox}
-    assert {cause.tenant for cause in told} == {TENANT}
-    assert sum(tally.count for tally in told.values()) == pushes
-    assert {cause.reason for cause in told} == {row.reason}
+    assert {cause.verdict.value for cause in reported} == {row.inbox}
+    assert {cause.tenant for cause in reported} == {TENANT}
+    assert sum(tally.count for tally in reported.values()) == pushes
+    assert {cause.reason for cause in reported} == {row.reason}
     if row.reason is not Reason.UNKNOWN:
-        assert row.inbox == "empty" or all(tally.latest.item.message for tally in told.values())
+        assert row.inbox == "empty" or all(tally.latest.item.message for tally in reported.values())
 
 
 @pytest.mark.parametrize("row", EVERY)
@@ -78,10 +78,10 @@ def test_the_table_matches_the_code_of_each_reason(row: Row) -> None:
 def test_a_retryable_rejection_has_a_retry_delay(scene: Scene) -> None:
     by_reason = {row.reason: row for row in ROWS}
     for response in by_reason[Reason.RATE_LIMITED].send(scene).values():
-        told = (
+        reported = (
             trailers(response).get("retry-after") if response["Content-Type"].startswith("application/grpc") else None
         )
-        assert int(told or response["Retry-After"]) >= 1
+        assert int(reported or response["Retry-After"]) >= 1
 
 
 def test_a_rejection_of_one_tenant_is_not_counted_for_another(scene: Scene) -> None:
@@ -89,6 +89,6 @@ def test_a_rejection_of_one_tenant_is_not_counted_for_another(scene: Scene) -> N
     scene.lender.levels["somebody-else"] = (0, scene.clock.seconds)
     scene.set_limits(ingestion_rate_bytes_per_second=1000, ingestion_burst_bytes=100_000)
     by_reason = {row.reason: row for row in ROWS}
-    answers = by_reason[Reason.EMPTY_PROFILE].send(scene)
-    assert {response.status_code for response in answers.values()} == {200}
+    responses = by_reason[Reason.EMPTY_PROFILE].send(scene)
+    assert {response.status_code for response in responses.values()} == {200}
     assert discarded(Reason.RATE_LIMITED.value, "samples") == before

@@ -27,7 +27,7 @@ from tests.support.site.fakes import MemoryQuerier, default_settings
 
 pytestmark = pytest.mark.django_db
 MONDAY_MS = END_MS + DELAY_MS
-TAKEN, AWAY, TOO_LARGE = ScriptedResponse(200), ScriptedResponse(503), ScriptedResponse(413)
+TAKEN, UNAVAILABLE, TOO_LARGE = ScriptedResponse(200), ScriptedResponse(503), ScriptedResponse(413)
 
 
 class NoRecords:
@@ -40,7 +40,7 @@ class NoRecords:
 
 
 @contextmanager
-def chat(settings: Any, *answers: ScriptedResponse, **more: object) -> Iterator[tuple[Script, MemoryQuerier]]:
+def chat(settings: Any, *responses: ScriptedResponse, **more: object) -> Iterator[tuple[Script, MemoryQuerier]]:
     """Two tenants with a fortnight of profiles, one without any, and the webhook."""
     rows = [*Fortnight(tenant="a").release("shop", 58).rows, *Fortnight(tenant="b").run("mail", BOTH).rows]
     for tenant in "abc":
@@ -52,13 +52,13 @@ def chat(settings: Any, *answers: ScriptedResponse, **more: object) -> Iterator[
         )
     querier = MemoryQuerier(rows, END_MS)
     parts = {"querier": querier, "tenant_settings": default_settings(), "receiver_records": NoRecords()}
-    with serving(*answers) as script, processes.override(**parts):
+    with serving(*responses) as script, processes.override(**parts):
         chosen = {"weekly_report": True, **more}
         settings.INGEST = replace(current.INGEST, release_webhook=script.url, multitenancy_enabled=True, **chosen)
         yield script, querier
 
 
-def told(script: Script) -> list[tuple[str, int]]:
+def notifications(script: Script) -> list[tuple[str, int]]:
     return [(one["tenant"], one["until_ms"]) for one in (json.loads(body) for _, _, body in script.requests)]
 
 
@@ -67,7 +67,7 @@ def test_on_monday_morning_each_tenant_gets_one_report(settings: Any) -> None:
         for now_ms in (MONDAY_MS - 60_000, MONDAY_MS, MONDAY_MS + 60_000, MONDAY_MS + MS_PER_WEEK - 60_000):
             send_weekly(now_ms)
     before = END_MS - MS_PER_WEEK
-    assert told(script) == [("a", before), ("b", before), ("a", END_MS), ("b", END_MS)]
+    assert notifications(script) == [("a", before), ("b", before), ("a", END_MS), ("b", END_MS)]
     assert json.loads(script.requests[2][2])["text"].splitlines() == [
         "All services: a week, Mon 2024-01-01 00:00 to Mon 2024-01-08 00:00 UTC · tenant a",
         "Cores: 3.31 (+65 % compared with the previous 7 days)",
@@ -78,13 +78,13 @@ def test_on_monday_morning_each_tenant_gets_one_report(settings: Any) -> None:
 
 
 def test_an_undelivered_report_is_retried_after_an_hour_and_a_rejected_report_is_not(settings: Any) -> None:
-    with chat(settings, AWAY, TOO_LARGE, TAKEN) as (script, _):
+    with chat(settings, UNAVAILABLE, TOO_LARGE, TAKEN) as (script, _):
         for now_ms in (MONDAY_MS, MONDAY_MS + CLAIM_MS // 2):
             send_weekly(now_ms)
         assert len(script.requests) == 2
         for now_ms in (MONDAY_MS + 2 * CLAIM_MS, MONDAY_MS + 4 * CLAIM_MS):
             send_weekly(now_ms)
-    assert [tenant for tenant, _ in told(script)] == ["a", "b", "a"]
+    assert [tenant for tenant, _ in notifications(script)] == ["a", "b", "a"]
 
 
 def test_a_report_that_cannot_be_built_is_built_later(settings: Any) -> None:
@@ -93,7 +93,7 @@ def test_a_report_that_cannot_be_built_is_built_later(settings: Any) -> None:
         send_weekly(MONDAY_MS)
         querier.refuse = None
         send_weekly(MONDAY_MS + 2 * CLAIM_MS)
-    assert told(script) == [("a", END_MS), ("b", END_MS)]
+    assert notifications(script) == [("a", END_MS), ("b", END_MS)]
 
 
 def test_weekly_reports_can_be_disabled(settings: Any) -> None:

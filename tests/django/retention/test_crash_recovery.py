@@ -174,13 +174,13 @@ def test_a_database_that_cannot_be_read_deletes_nothing(scene: Scene) -> None:
     scene.round()
     scene.pass_days(1)
 
-    class Away(Clocked):
+    class Unavailable(Clocked):
         def limits(self, tenant: str) -> object:  # type: ignore[override]
             raise RetentionDatabaseError("the database cannot be used: away")
 
     with pytest.raises(RetentionDatabaseError):
-        Retention(Away(lambda: scene.now_ns), scene.bucket, HELD_NS, DELAY_NS, lambda: scene.now_ns, GRACE_NS).round(
-            10**10
-        )
+        Retention(
+            Unavailable(lambda: scene.now_ns), scene.bucket, HELD_NS, DELAY_NS, lambda: scene.now_ns, GRACE_NS
+        ).round(10**10)
     assert len(scene.objects(block)) == 7
     assert folder_of(block) + "meta.json" in scene.bucket.objects

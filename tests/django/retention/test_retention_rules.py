@@ -45,7 +45,7 @@ def tenant(*arguments: str) -> None:
     call_command("tenant", "set", "team-a", *arguments, stdout=io.StringIO())
 
 
-def kept() -> dict[str, int]:
+def retained() -> dict[str, int]:
     """Return the profiles of the blocks that queries see, by retention rule."""
     return dict(BlockRecord.objects.filter(state="kept").values_list("retention_rule", "profiles"))
 
@@ -54,13 +54,13 @@ def test_staging_expires_after_three_days_and_the_rest_stays(scene: Scene) -> No
     tenant("retention-period", "30d")
     tenant("retention-rules", f"{STAGING} 3d")
     assert scene.compact() == ["done"]
-    assert kept() == {"": 6, STAGING: 2}
+    assert retained() == {"": 6, STAGING: 2}
     scene.retain()  # two days, in which the ingesters' blocks are deleted
     BlockRecord.objects.all().delete()
     rebuild_catalogue(scene.bucket, OrmCatalogue(), lambda keys: keys)
-    assert kept() == {"": 6, STAGING: 2}, "the bucket knows the rules of blocks"
+    assert retained() == {"": 6, STAGING: 2}, "the bucket knows the rules of blocks"
     scene.retain()
-    assert kept() == {"": 6}
+    assert retained() == {"": 6}
     assert len(list(scene.bucket.list("team-a/"))) == 7
 
 
@@ -71,7 +71,7 @@ def test_a_changed_rule_period_applies_to_existing_blocks(scene: Scene) -> None:
     tenant("retention-rules", f"{STAGING} 0")
     scene.retain()
     scene.retain()
-    assert kept() == {STAGING: 2}
+    assert retained() == {STAGING: 2}
 
 
 def test_the_preview_shows_how_much_data_a_rule_covers(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -86,4 +86,4 @@ def test_the_preview_shows_how_much_data_a_rule_covers(scene: Scene, monkeypatch
         "0.0% of those are older than its period.",
         '  {env="production"} 5d: this rule applies to no stored profiles.',
     ]
-    assert kept() == {"": 8}
+    assert retained() == {"": 8}

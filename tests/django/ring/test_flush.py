@@ -50,10 +50,10 @@ def flush_for_a_backup(monkeypatch: pytest.MonkeyPatch, states: str, failing: st
 def test_a_backup_continues_after_a_long_flush_or_reports_why_not(
     monkeypatch: pytest.MonkeyPatch, states: str, failing: str, why: str
 ) -> None:
-    refusal = ""
+    failure = ""
     try:
         flush_for_a_backup(monkeypatch, states, failing)
     except BackupError as error:
-        refusal = str(error)
-    assert why in refusal
-    assert bool(refusal) == bool(why)
+        failure = str(error)
+    assert why in failure
+    assert bool(failure) == bool(why)

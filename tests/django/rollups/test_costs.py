@@ -58,14 +58,14 @@ def days(scene: Scene, settings: Any) -> Scene:
     return scene
 
 
-def ask(scene: Scene, **asked: object) -> dict[str, Any]:
+def get(scene: Scene, **parameters: object) -> dict[str, Any]:
     with processes.override(querier=scene.querier(), tenant_settings=default_settings()):
-        return Client().get("/api/v1/costs", {**RANGE, **asked}, headers={"X-Scope-OrgID": TENANT}).json()
+        return Client().get("/api/v1/costs", {**RANGE, **parameters}, headers={"X-Scope-OrgID": TENANT}).json()
 
 
-def page(scene: Scene, **asked: object) -> str:
+def page(scene: Scene, **parameters: object) -> str:
     with processes.override(querier=scene.querier(), tenant_settings=default_settings()):
-        return Client().get("/libraries", {**RANGE, "tenant": TENANT, **asked}).content.decode()
+        return Client().get("/libraries", {**RANGE, "tenant": TENANT, **parameters}).content.decode()
 
 
 def cores(rows: list[dict[str, Any]], name: str) -> list[tuple[str, float, float]]:
@@ -76,24 +76,26 @@ LIBRARIES = [("python:json", 3, 4), ("python:pickle", 2, 2), ("python:app", 1, 7
 
 
 def test_rollups_serve_compacted_blocks_and_profiles_serve_the_last_hours(days: Scene) -> None:
-    found = ask(days)
+    found = get(days)
     assert cores(found["libraries"], "library") == LIBRARIES
     assert (found["cores"], found["service_count"], found["profiles"]) == (7, 2, 8)
     assert [row["services"] for row in found["libraries"]] == [2, 1, 2, 1]
     assert [blocks for op, blocks in days.asked if op is ReadOp.MERGE] == [1]
 
 
-@pytest.mark.parametrize("asked", [{}, {"by": "function"}, {"library": "python:json"}, {"service": "mail"}], ids=str)
+@pytest.mark.parametrize(
+    "parameters", [{}, {"by": "function"}, {"library": "python:json"}, {"service": "mail"}], ids=str
+)
 @pytest.mark.parametrize("content", [None, b"damaged"])
 def test_blocks_give_the_same_result_where_a_rollup_has_no_costs(
-    days: Scene, asked: dict, content: bytes | None
+    days: Scene, parameters: dict, content: bytes | None
 ) -> None:
-    whole = ask(days, **asked)
+    whole = get(days, **parameters)
     for key in [key for key in days.bucket.list("") if key.endswith(COSTS)]:
         days.bucket.delete(key)
         if content is not None:
             days.bucket.put(key, content)
-    assert {**ask(days, **asked), "sources": None} == {**whole, "sources": None}
+    assert {**get(days, **parameters), "sources": None} == {**whole, "sources": None}
 
 
 def test_the_rollups_of_a_week_are_read_once(days: Scene) -> None:
@@ -106,7 +108,7 @@ def test_the_rollups_of_a_week_are_read_once(days: Scene) -> None:
 
 
 def test_functions_with_the_same_name_in_two_libraries_stay_separate(days: Scene) -> None:
-    found = ask(days, by="function")["functions"]
+    found = get(days, by="function")["functions"]
     assert [(row["library"], row["function"]) for row in found[:2]] == [
         ("python:json", "encode"),
         ("python:pickle", "loads"),
@@ -115,14 +117,14 @@ def test_functions_with_the_same_name_in_two_libraries_stay_separate(days: Scene
 
 
 def test_a_service_lists_only_its_own_functions(days: Scene) -> None:
-    assert cores(ask(days, by="function", service="mail")["functions"], "function") == [
+    assert cores(get(days, by="function", service="mail")["functions"], "function") == [
         ("loads", 2, 2),
         ("dumps", 1, 1),
     ]
 
 
 def test_a_library_has_its_services_functions_and_callers(days: Scene) -> None:
-    found = ask(days, library="python:json")
+    found = get(days, library="python:json")
     assert cores([found["chosen"]], "library") == LIBRARIES[:1]
     assert cores(found["services"], "service") == [("shop", 2, 3), ("mail", 1, 1)]
     assert [row["function"] for row in found["services"]] == ["encode", "dumps"]
@@ -132,31 +134,31 @@ def test_a_library_has_its_services_functions_and_callers(days: Scene) -> None:
 
 
 def test_a_function_has_its_services_and_callers(days: Scene) -> None:
-    found = ask(days, library="python:json", function="dumps", order="total", limit=1)
+    found = get(days, library="python:json", function="dumps", order="total", limit=1)
     assert cores([found["chosen"]], "function") == [("dumps", 1, 3)]
     assert cores(found["services"], "service") == [("shop", 0, 2)]
     assert (found["callers"][0]["function"], found["counts"]) == ("reply", {"services": 2, "callers": 2})
 
 
 def test_averages_begin_with_the_first_profile(days: Scene) -> None:
-    found = ask(days, **{"from": START_MS - 20 * 24 * MS_PER_HOUR})
+    found = get(days, **{"from": START_MS - 20 * 24 * MS_PER_HOUR})
     assert (found["from_ms"], found["cores"]) == (START_MS, 7)
 
 
 def test_costs_outlast_the_profiles_and_unusable_rollups_are_named(days: Scene) -> None:
     rolled_up = list(RollupRecord.objects.order_by("min_time_ns").values_list("ulid", flat=True))
     BlockRecord.objects.filter(ulid__in=rolled_up).delete()
-    assert cores(ask(days)["libraries"], "library") == LIBRARIES
+    assert cores(get(days)["libraries"], "library") == LIBRARIES
     days.bucket.delete(f"{TENANT}/rollups/{rolled_up[1]}/{COSTS}")
-    assert ask(days)["sources"]["missing"] == [{"name": f"rollups/{rolled_up[1]}", "reason": "has no costs"}]
+    assert get(days)["sources"]["missing"] == [{"name": f"rollups/{rolled_up[1]}", "reason": "has no costs"}]
     assert "their roll-ups cannot be used for this page" in page(days)
 
 
 def test_money_is_shown_if_a_price_is_set(days: Scene, settings: Any) -> None:
-    assert ask(days)["libraries"][0]["self_per_month"] is None
+    assert get(days)["libraries"][0]["self_per_month"] is None
     assert "per month" not in page(days)
     settings.INGEST = replace(settings.INGEST, core_hour_price=0.04, currency="EUR")
-    assert ask(days)["libraries"][0]["self_per_month"] == pytest.approx(3 * 730 * 0.04)
+    assert get(days)["libraries"][0]["self_per_month"] == pytest.approx(3 * 730 * 0.04)
     assert "87.60 EUR" in page(days)
 
 
@@ -164,14 +166,14 @@ def test_the_page_summarizes_costs_and_links_to_the_source_in_the_same_tenant(da
     text = page(days, library="python:json")
     assert "<code>json</code> takes 4.00 cores in 2 services; its own code takes 3.00." in text
     [address] = re.findall(r'<a href="([^"]+)">reply</a>', text)
-    asked = {name: value for name, (value,) in parse_qs(urlsplit(unescape(address)).query).items()}
+    parameters = {name: value for name, (value,) in parse_qs(urlsplit(unescape(address)).query).items()}
     times = {name: str(value) for name, value in RANGE.items()}
     place = {"view": "sandwich", "fn": "reply", "tenant": TENANT}
-    assert asked == {"query": '{service_name="shop"}', "type": TYPE, **times, **place}
+    assert parameters == {"query": '{service_name="shop"}', "type": TYPE, **times, **place}
 
 
 @pytest.mark.parametrize(
-    ("asked", "said"),
+    ("parameters", "said"),
     [
         ({"from": "yesteryear"}, "is not a time"),
         ({"function": "dumps"}, "requires `library`"),
@@ -179,8 +181,8 @@ def test_the_page_summarizes_costs_and_links_to_the_source_in_the_same_tenant(da
         ({"tenant": "other"}, "No CPU time in this time range"),
     ],
 )
-def test_the_page_explains_why_it_has_no_figures(days: Scene, asked: dict, said: str) -> None:
-    assert said in page(days, **asked)
+def test_the_page_explains_why_it_has_no_figures(days: Scene, parameters: dict, said: str) -> None:
+    assert said in page(days, **parameters)
 
 
 def test_the_average_of_a_service_begins_with_its_own_first_profile(scene: Scene, settings: Any) -> None:
@@ -188,7 +190,7 @@ def test_the_average_of_a_service_begins_with_its_own_first_profile(scene: Scene
     shop, mail = ran(0)
     scene.upload([shop, replace(mail, time_ns=START_NS + NS_PER_HOUR // 2)])
     scene.compact()
-    found = ask(scene, service="mail")
+    found = get(scene, service="mail")
     assert (found["from_ms"], "rollups" in found["sources"]["asked"]) == (START_MS + MS_PER_HOUR // 2, True)
 
 
@@ -197,4 +199,4 @@ def test_costs_remain_when_retention_has_deleted_every_profile(days: Scene) -> N
     days.keep_blocks(7)
     days.retain(30)
     assert not BlockRecord.objects.filter(state="kept").exists()
-    assert cores(ask(days)["libraries"], "library") == LIBRARIES
+    assert cores(get(days)["libraries"], "library") == LIBRARIES

@@ -76,14 +76,14 @@ def delete(scene: Scene, selector: str, first_minute: int, last_minute: int) -> 
 @pytest.mark.parametrize("selector", ["{}", '{service_name="shop", version="1.6"}', '{version!="1.6"}'])
 def test_rollup_graphs_equal_profile_graphs_and_range_edges_are_read_from_blocks(week: Scene, selector: str) -> None:
     first, last = 55, 5 * DAY + 90  # the first and the last day are partial
-    answer = week.flame_graph(first, last, selector)
-    assert "rollups" in answer.sources.asked
+    result = week.flame_graph(first, last, selector)
+    assert "rollups" in result.sources.asked
     assert merged_blocks(week) == 2
     raw = week.querier().merge_by_name(week.selection(first, last, selector), None)
     assert merged_blocks(week) == 6
-    assert (answer.value.total, answer.profiles) == (sum(read_names(raw.value).values()), raw.profiles)
-    assert answer.value.names == ["total", "main", "work"]
-    assert answer.sources.resolution_ms == 0
+    assert (result.value.total, result.profiles) == (sum(read_names(raw.value).values()), raw.profiles)
+    assert result.value.names == ["total", "main", "work"]
+    assert result.sources.resolution_ms == 0
 
 
 def test_a_process_reads_each_roll_up_once(week: Scene) -> None:
@@ -98,9 +98,9 @@ def test_a_process_reads_each_roll_up_once(week: Scene) -> None:
 
 def test_queries_that_roll_ups_cannot_serve_use_the_profiles(week: Scene) -> None:
     for selector, last in (('{pod="10"}', WEEK), ("{}", 2 * DAY)):
-        answer = week.flame_graph(0, last, selector)
-        assert "rollups" not in answer.sources.asked
-        assert answer.value.total == 15 * (1 if "pod" in selector else 12)
+        result = week.flame_graph(0, last, selector)
+        assert "rollups" not in result.sources.asked
+        assert result.value.total == 15 * (1 if "pod" in selector else 12)
 
 
 def test_late_replicas_and_late_profiles_count_once(week: Scene) -> None:
@@ -151,9 +151,9 @@ def test_a_lost_file_is_harmless_while_profiles_exist_and_is_reported_afterwards
     assert week.flame_graph(0, WEEK).value.total == 15 * len(MINUTES)
     week.keep_blocks(days=30)
     week.retain(days=40)
-    answer = week.flame_graph(0, WEEK)
-    assert answer.value.total == 15 * (len(MINUTES) - 6)
-    assert [one.name for one in answer.sources.missing] == [f"rollups/{lost}"]
+    result = week.flame_graph(0, WEEK)
+    assert result.value.total == 15 * (len(MINUTES) - 6)
+    assert [one.name for one in result.sources.missing] == [f"rollups/{lost}"]
 
 
 def test_a_flame_graph_queries_the_catalogue_with_raw_sql(scene: Scene) -> None:

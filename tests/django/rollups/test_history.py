@@ -42,8 +42,8 @@ def test_compacting_hours_into_days_changes_nothing(scene: Scene) -> None:
     assert set(scene.compact()) == {"done"}
     assert set(BlockRecord.objects.filter(state="kept").values_list("level", flat=True)) == {2, 3}
     assert scene.history().lines == before
-    kept = RollupRecord.objects.filter(state="kept").values_list("ulid", flat=True)
-    assert set(kept) == set(BlockRecord.objects.filter(state="kept").values_list("ulid", flat=True))
+    stored = RollupRecord.objects.filter(state="kept").values_list("ulid", flat=True)
+    assert set(stored) == set(BlockRecord.objects.filter(state="kept").values_list("ulid", flat=True))
 
 
 def test_late_profiles_are_reported_as_missing_until_they_are_added(scene: Scene) -> None:
@@ -113,16 +113,16 @@ def test_an_unavailable_bucket_is_not_treated_as_damage(
     scene: Scene, small_bytes: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def fail(operation: str, key: str) -> None:
-        if operation in ("get", "read") and is_away:
+        if operation in ("get", "read") and is_down:
             raise BucketError("away", transient=True)
 
-    is_away = False
+    is_down = False
     scene.bucket = MemoryBucket(before=fail)
     scene.upload([profile(0)])
     scene.compact()
     monkeypatch.setattr(object_file, "SMALL_BYTES", small_bytes)
     assert scene.totals() == {0: 10}
-    is_away = True
+    is_down = True
     with pytest.raises(UnavailableError, match="away"):
         scene.history()
 

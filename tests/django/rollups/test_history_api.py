@@ -19,13 +19,13 @@ def test_the_rest_route_returns_the_history_of_a_service(scene: Scene) -> None:
     scene.upload([profile(1500)])
     scene.now_ns += NS_PER_DAY
     scene.compact()
-    asked = {"function": "work", "profile_type": TYPE, "from": START_MS, "until": START_MS + 48 * MS_PER_HOUR}
+    parameters = {"function": "work", "profile_type": TYPE, "from": START_MS, "until": START_MS + 48 * MS_PER_HOUR}
     with processes.override(history=scene.service()):
-        before = Client().get("/api/v1/history", asked)
+        before = Client().get("/api/v1/history", parameters)
         RollupRecord.objects.update(tenant="anonymous")
         BlockRecord.objects.update(tenant="anonymous")
-        found = Client().get("/api/v1/history", {**asked, "query": '{service_name="shop"}', "step": "1d"})
-        other = Client().get("/api/v1/history", {**asked, "query": '{service_name="other"}'})
+        found = Client().get("/api/v1/history", {**parameters, "query": '{service_name="shop"}', "step": "1d"})
+        other = Client().get("/api/v1/history", {**parameters, "query": '{service_name="other"}'})
     assert (before.status_code, before.json()["series"]) == (200, []), "these are another tenant's"
     assert found.status_code == 200, found.content
     point = {"self_value": 10, "total_value": 10, "whole": 15, "profiles": 1}
@@ -66,10 +66,10 @@ def test_a_range_of_weeks_is_served_from_rollups(scene: Scene) -> None:
     scene.now_ns += NS_PER_DAY
     scene.compact()
     tools = Tools(Caller((TENANT,), True, "http://here", scene.now_ns), "1")
-    asked = {"service": "shop", "from": START_MS, "until": START_MS + 49 * 3_600_000}
+    parameters = {"service": "shop", "from": START_MS, "until": START_MS + 49 * 3_600_000}
     with processes.override(history=scene.service(), querier=MemoryQuerier([], 0)):
-        found = tools.call("function_history", {**asked, "function": "work"})
-        unknown = tools.call("function_history", {**asked, "function": "wor"})
+        found = tools.call("function_history", {**parameters, "function": "work"})
+        unknown = tools.call("function_history", {**parameters, "function": "wor"})
     assert found is not None
     lines = found["content"][0]["text"].splitlines()
     assert lines[1:5] == [

@@ -28,10 +28,10 @@ def merged(scene: Scene) -> Scene:
     return scene
 
 
-def ask(scene: Scene, **asked: object) -> dict[str, Any]:
+def get(scene: Scene, **parameters: object) -> dict[str, Any]:
     with processes.override(history=scene.service()):
         found = Client().get(
-            "/api/v1/occurrences", {"from": START_MS, "until": START_MS + 48 * MS_PER_HOUR - 1, **asked}
+            "/api/v1/occurrences", {"from": START_MS, "until": START_MS + 48 * MS_PER_HOUR - 1, **parameters}
         )
     return {"status": found.status_code, **found.json()}
 
@@ -48,7 +48,7 @@ def hours(found: dict[str, Any]) -> list[tuple[str, str, int, int, int]]:
 
 
 def test_each_release_has_its_first_and_last_hour(merged: Scene) -> None:
-    found = ask(merged, function="work")
+    found = get(merged, function="work")
     assert hours(found) == [("work", "1.5", 0, 2, 2), ("work", "1.6", 10, 26, 2)]
     assert found["occurrences"][0]["labels"] == {"service_name": "shop", "version": "1.5"}
     assert found["occurrences"][0]["profile_types"] == [TYPE, "process_cpu:samples:count:cpu:nanoseconds"]
@@ -56,7 +56,7 @@ def test_each_release_has_its_first_and_last_hour(merged: Scene) -> None:
 
 
 @pytest.mark.parametrize(
-    ("asked", "lines"),
+    ("parameters", "lines"),
     [
         ({"function": "wor"}, []),
         ({"function": "zzz"}, []),
@@ -67,22 +67,22 @@ def test_each_release_has_its_first_and_last_hour(merged: Scene) -> None:
     ],
 )
 def test_a_search_matches_a_whole_name_or_a_prefix(
-    merged: Scene, asked: dict[str, object], lines: list[tuple[str, str, int, int, int]]
+    merged: Scene, parameters: dict[str, object], lines: list[tuple[str, str, int, int, int]]
 ) -> None:
-    assert hours(ask(merged, **asked)) == lines
+    assert hours(get(merged, **parameters)) == lines
 
 
 def test_deleted_profiles_are_not_found(merged: Scene) -> None:
     ProfileDeletion.objects.create(
         tenant="anonymous", selector='{version="1.5"}', start_ns=START_NS, end_ns=START_NS + 1, created_ms=2**50
     )
-    found = ask(merged, function="work")
+    found = get(merged, function="work")
     assert hours(found) == [("work", "1.5", 1, 2, 1), ("work", "1.6", 10, 26, 2)]
     assert found["missing"] == [{"from_ms": START_MS, "until_ms": START_MS + MS_PER_HOUR}]
 
 
 def test_a_name_that_is_too_short_is_rejected(merged: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(occurrences, "MOST", 1)
-    found = ask(merged, function="m", prefix="true")
+    found = get(merged, function="m", prefix="true")
     assert (found["status"], found["reason"]) == (400, "bad_request")
     assert "more of the function name" in found["message"]

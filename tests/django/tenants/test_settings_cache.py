@@ -25,7 +25,7 @@ class Database:
 
     now_ms: int = NOW_MS
     seconds: float = 1000.0
-    away: bool = False
+    is_down: bool = False
     changes: int = 0
     loads: int = 0
     limits: dict[str, Mapping[str, int]] = field(default_factory=dict)
@@ -41,7 +41,7 @@ class Database:
         self.sizes[tenant] = (*self.sizes.get(tenant, ()), SizeChange(self.now_ms + DELAY_MS, size))
 
     def revision(self) -> SettingsRevision:
-        if self.away:
+        if self.is_down:
             raise DatabaseError("the server closed the connection")
         return SettingsRevision(self.changes, self.changes, self.now_ms)
 
@@ -50,7 +50,7 @@ class Database:
         return TenantRecords(dict(self.limits), dict(self.sizes))
 
     def record_default_size(self, size: int, changed_by: str) -> None:
-        if self.away:
+        if self.is_down:
             raise DatabaseError("the server closed the connection")
         self.noted.append(size)
 
@@ -144,13 +144,13 @@ def test_during_a_database_outage_cached_values_stay_and_one_line_is_logged(data
     database.set_size("team-a", 6)
     database.pass_time(24 * 3600)
     settings.refresh()
-    database.away = True
+    database.is_down = True
     with capture_logs() as logs:
         for _ in range(3):
             assert not settings.refresh()
     assert [entry["event"] for entry in logs] == ["tenant_settings_kept"]
     assert settings.write_size("team-a") == 6
-    database.away = False
+    database.is_down = False
     with capture_logs() as logs:
         assert settings.refresh()
     assert [entry["event"] for entry in logs] == ["tenant_settings_read_again"]
@@ -168,7 +168,7 @@ def test_readers_query_all_ingesters_once_their_settings_are_stale(database: Dat
 
 
 def test_before_the_first_poll_nothing_is_placed_and_all_ingesters_are_read(database: Database) -> None:
-    database.away = True
+    database.is_down = True
     settings = database.settings()
     settings.refresh()
     assert settings.write_size("team-a") is None
@@ -177,10 +177,10 @@ def test_before_the_first_poll_nothing_is_placed_and_all_ingesters_are_read(data
 
 
 def test_a_process_that_places_writes_records_the_default_once(database: Database) -> None:
-    database.away = True
+    database.is_down = True
     settings = database.settings(notes_default=True)
     settings.refresh()
-    database.away = False
+    database.is_down = False
     settings.refresh()
     settings.refresh()
     assert database.noted == [DEFAULT_LIMITS.ingestion_tenant_shard_size]

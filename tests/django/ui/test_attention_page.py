@@ -35,15 +35,15 @@ def judged(size: float = 10.0, text: str = "shop 1.5 got slower") -> Finding:
 
 
 def page(client: Client) -> str:
-    answer = client.get("/")
-    assert answer.status_code == 200
-    return answer.content.decode()
+    response = client.get("/")
+    assert response.status_code == 200
+    return response.content.decode()
 
 
 @pytest.mark.parametrize("query", ["query=%7Bservice_name%3D%22a%22%7D&from=now-1h", "type=x&tenant=t", "view=table"])
 def test_old_query_bookmarks_redirect_to_the_right_page(client: Client, query: str) -> None:
-    answer = client.get(f"/?{query}")
-    assert (answer.status_code, answer["Location"]) == (302, f"/explore?{query}")
+    response = client.get(f"/?{query}")
+    assert (response.status_code, response["Location"]) == (302, f"/explore?{query}")
 
 
 def test_before_the_first_profile_the_page_explains_how_to_send_one(client: Client, inbox: FixedInbox) -> None:

@@ -53,10 +53,10 @@ def test_a_preset_of_absolute_times_is_absolute() -> None:
 
 
 @pytest.mark.parametrize(
-    ("moment", "at"), [(NOW - 600_000, NOW - 600_000), (NOW + 5_000, NOW - 1000), (0, NOW - 7_200_000 + 1000)]
+    ("timestamp", "at"), [(NOW - 600_000, NOW - 600_000), (NOW + 5_000, NOW - 1000), (0, NOW - 7_200_000 + 1000)]
 )
-def test_a_split_gives_each_millisecond_to_one_side_and_neither_side_is_empty(moment: int, at: int) -> None:
-    made = changed(f"m.splitAt(data.state, {moment}, data.now)")
+def test_a_split_gives_each_millisecond_to_one_side_and_neither_side_is_empty(timestamp: int, at: int) -> None:
+    made = changed(f"m.splitAt(data.state, {timestamp}, data.now)")
     assert made == {
         "left_query": '{service_name="web"}',
         "left_from": "now-2h",
@@ -74,7 +74,7 @@ def test_swapping_twice_changes_nothing() -> None:
 
 
 @pytest.mark.parametrize(
-    ("query", "kept"),
+    ("query", "remaining"),
     [
         ("{}", []),
         ("", []),
@@ -87,13 +87,13 @@ def test_swapping_twice_changes_nothing() -> None:
         ),
     ],
 )
-def test_a_label_gets_one_value_and_the_other_matchers_stay(query: str, kept: list[tuple[str, str, str]]) -> None:
+def test_a_label_gets_one_value_and_the_other_matchers_stay(query: str, remaining: list[tuple[str, str, str]]) -> None:
     values = ["1.2", 'qu"ote', "back\\slash", ""]
     made = in_node("diff_sides", "data[1].map((value) => m.withLabel(data[0], 'version', value))", [query, values])
     for selector, value in zip(made, values, strict=True):
         parsed = parse_selector(selector)
         assert isinstance(parsed, tuple), selector
-        assert sorted((one.name, one.op, one.value) for one in parsed) == sorted([*kept, ("version", "=", value)])
+        assert sorted((one.name, one.op, one.value) for one in parsed) == sorted([*remaining, ("version", "=", value)])
 
 
 def test_a_label_against_another_value_has_one_range_for_both() -> None:

@@ -48,8 +48,8 @@ class FixedRingView:
     snapshot: Snapshot
     silent: frozenset[str] = frozenset()
 
-    def status(self, refusing: Collection[str] = ()) -> RingStatus:
-        return ring_status(self.snapshot, 1_000_000, refusing=refusing)
+    def status(self, rejecting: Collection[str] = ()) -> RingStatus:
+        return ring_status(self.snapshot, 1_000_000, refusing=rejecting)
 
     def stale_seconds(self) -> float:
         return 0.0
@@ -91,8 +91,8 @@ def test_a_script_imports_only_its_neighbours(script: Path) -> None:
 @pytest.mark.django_db
 @pytest.mark.parametrize("script", ["explore.js", "graph_panel.js", "ring.js", "ring_actions.js", "ring_lookup.js"])
 def test_every_element_that_a_script_looks_up_is_on_its_page(client: Client, admin_client: Client, script: str) -> None:
-    asker = admin_client if script == "ring_actions.js" else client
-    page = asker.get("/ring" if script.startswith("ring") else "/explore").content.decode()
+    browser_client = admin_client if script == "ring_actions.js" else client
+    page = browser_client.get("/ring" if script.startswith("ring") else "/explore").content.decode()
     text = (ROOT / "static" / "phlare" / script).read_text(encoding="utf-8")
     wanted = set(re.findall(r"\$\('([^']+)'\)", text)) | {"notices"}
     assert wanted <= set(re.findall(r'id="([^"]+)"', page))

@@ -20,7 +20,7 @@ def test_every_response_has_a_request_id(client: Client, path: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("given", "is_kept"),
+    ("given", "is_accepted"),
     [
         ("abc-1.2_3", True),
         ("x" * 64, True),
@@ -31,8 +31,8 @@ def test_every_response_has_a_request_id(client: Client, path: str) -> None:
         ("", False),
     ],
 )
-def test_an_external_id_is_used_if_it_is_short_and_plain(client: Client, given: str, is_kept: bool) -> None:
-    assert (client.get("/healthz", headers={"X-Request-ID": given})["X-Request-ID"] == given) is is_kept
+def test_an_external_id_is_used_if_it_is_short_and_plain(client: Client, given: str, is_accepted: bool) -> None:
+    assert (client.get("/healthz", headers={"X-Request-ID": given})["X-Request-ID"] == given) is is_accepted
 
 
 def test_log_lines_carry_the_request_id() -> None:

@@ -25,7 +25,11 @@ def shown() -> Iterator[Callable[..., str]]:
         fleet.ran("shop", 2 - hours_ago, hours_ago, version=version)
     fleet.held("cache", 1 << 20)
     with processes.override(querier=fleet.sources.querier(), tenant_settings=default_settings()):
-        yield lambda **asked: Client().get("/overview", {"from": START_MS, "until": NOW_MS, **asked}).content.decode()
+        yield (
+            lambda **parameters: (
+                Client().get("/overview", {"from": START_MS, "until": NOW_MS, **parameters}).content.decode()
+            )
+        )
 
 
 def names(page: str) -> list[str]:
@@ -33,7 +37,7 @@ def names(page: str) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    ("asked", "listed"),
+    ("parameters", "listed"),
     [
         ({}, ["&lt;b&gt;large", "shop", "cache"]),
         ({"sort": "cores-growth"}, ["shop", "&lt;b&gt;large", "cache"]),
@@ -41,16 +45,16 @@ def names(page: str) -> list[str]:
         ({"q": "1.5 SH"}, ["shop"]),
     ],
 )
-def test_services_are_sorted_and_filtered(shown: Callable[..., str], asked: dict, listed: list[str]) -> None:
-    assert names(shown(**asked)) == listed
+def test_services_are_sorted_and_filtered(shown: Callable[..., str], parameters: dict, listed: list[str]) -> None:
+    assert names(shown(**parameters)) == listed
 
 
 def test_a_more_expensive_release_links_to_its_comparison(shown: Callable[..., str]) -> None:
     page = shown()
     [address] = re.findall(r'<a href="([^"]+)"><b>shop</b></a> uses 1 cores more than before; release 1.5 is new', page)
-    asked = parse_qs(urlsplit(unescape(address)).query)
-    assert asked["left_query"] == ['{service_name="shop", version="1.4"}']
-    assert asked["right_query"] == ['{service_name="shop", version="1.5"}']
+    parameters = parse_qs(urlsplit(unescape(address)).query)
+    assert parameters["left_query"] == ['{service_name="shop", version="1.4"}']
+    assert parameters["right_query"] == ['{service_name="shop", version="1.5"}']
     assert '<td class="number risen">+100 %</td><td class="number share-of-all">33.3 %</td>' in page
 
 

@@ -15,7 +15,7 @@ from ring.core.states import InstanceState
 from tests.django.ui.test_pages import FixedRingView, ring_of
 
 
-def refuse() -> str:
+def reject() -> str:
     raise ConnectionError("nobody listens")
 
 
@@ -23,7 +23,7 @@ def refuse() -> str:
 def parts() -> Iterator[None]:
     """A Redis that responds, a bucket that does not, and two ingesters."""
     checks = HealthChecks(
-        [ComponentCheck("redis", "service", lambda: "version 9"), ComponentCheck("bucket", "service", refuse)],
+        [ComponentCheck("redis", "service", lambda: "version 9"), ComponentCheck("bucket", "service", reject)],
         lambda: 5.0,
     )
     ring = FixedRingView(ring_of("ingester-1", "ingester-2"))
@@ -91,25 +91,25 @@ def test_an_ingester_that_serves_no_read_is_down_despite_its_heartbeat(client: C
     ring = FixedRingView(ring_of("ingester-1", "ingester-2"))
     with processes.override(health_checks=HealthChecks([], time.monotonic), ring_view=ring, source_probe=probe):
         document = client.get("/api/v1/status").json()
-    silent, other = (one for one in document["components"] if one["kind"] == "ingester")
-    assert (silent["health"], silent["latency_ms"]) == ("down", None)
-    assert silent["detail"].endswith("reads: no response within 3.0 s")
+    unresponsive, other = (one for one in document["components"] if one["kind"] == "ingester")
+    assert (unresponsive["health"], unresponsive["latency_ms"]) == ("down", None)
+    assert unresponsive["detail"].endswith("reads: no response within 3.0 s")
     assert other["health"] == "ok"
 
 
 def test_an_ingester_that_is_not_readable_is_not_probed(client: Client) -> None:
-    asked: list[str] = []
+    requested: list[str] = []
 
     class Late(FixedRingView):
         def stale_seconds(self) -> float:
             return 12.0
 
     def probe(source: str) -> str:
-        asked.append(source)
+        requested.append(source)
         return ""
 
     with processes.override(
         health_checks=HealthChecks([], time.monotonic), ring_view=Late(ring_of("ingester-1")), source_probe=probe
     ):
         client.get("/api/v1/status")
-    assert asked == []
+    assert requested == []

@@ -153,8 +153,8 @@ def test_each_kind_of_damage_is_one_finding(
     harm: Callable[[Path], None], kind: str, detail: str, is_in_content: bool, number: int, blocks: list[Path]
 ) -> None:
     harm(blocks[number])
-    code, told = run()
-    [finding] = told["findings"]
+    code, output = run()
+    [finding] = output["findings"]
     assert (code, finding["kind"], finding["folder"]) == (1, kind, f"team-a/{blocks[number].name}")
     assert detail in finding["detail"]
     assert finding["advice"]
@@ -207,10 +207,10 @@ def test_a_block_that_is_deleted_meanwhile_gives_no_finding(
 
 
 def test_an_unavailable_bucket_gives_no_result(monkeypatch: pytest.MonkeyPatch) -> None:
-    def refuse(operation: str, key: str) -> None:
+    def fail(operation: str, key: str) -> None:
         raise BucketError("no answer", transient=True)
 
-    use(monkeypatch, MemoryBucket(before=refuse))
+    use(monkeypatch, MemoryBucket(before=fail))
     with pytest.raises(CommandError, match="The verification could not be completed: no answer") as raised:
         call_command("verify")
     assert raised.value.returncode == 2

@@ -72,15 +72,15 @@ def push(cluster: Cluster, headers: dict[str, str], service: str) -> int:
 def services(cluster: Cluster, headers: dict[str, str]) -> tuple[int, list[str]]:
     """Return the status and the services, or the status and the error message."""
     now_ms = time.time_ns() // 1_000_000
-    question = {"name": "service_name", "start": now_ms - 600_000, "end": now_ms + 600_000}
-    body = json.dumps(question).encode()
-    status, answer, _ = cluster.request(
+    request = {"name": "service_name", "start": now_ms - 600_000, "end": now_ms + 600_000}
+    body = json.dumps(request).encode()
+    status, content, _ = cluster.request(
         "POST",
         "/querier.v1.QuerierService/LabelValues",
         body,
         {"Content-Type": "application/json", **headers},
     )
-    said = json.loads(answer)
+    said = json.loads(content)
     return status, [said["message"]] if status >= 500 else said.get("names", [])
 
 
@@ -146,9 +146,9 @@ def test_grpc_requires_a_token(cluster: Cluster) -> None:
             ((("authorization", f"Bearer {reader}"),), grpc.StatusCode.PERMISSION_DENIED),
             ((("authorization", f"Bearer {ours}"), ("x-scope-orgid", "ours")), grpc.StatusCode.PERMISSION_DENIED),
         ):
-            with pytest.raises(grpc.RpcError) as refused:
+            with pytest.raises(grpc.RpcError) as raised:
                 call(request, metadata=metadata, timeout=60)
-            assert refused.value.code() == code, metadata
+            assert raised.value.code() == code, metadata
     assert services(cluster, bearer(reader)) == (200, ["by-grpc"])
 
 

@@ -63,14 +63,14 @@ def running(command: list[str], environment: dict[str, str], log: Path) -> Itera
         process.wait(30)
 
 
-def answer(url: str) -> str:
+def fetch(url: str) -> str:
     with urllib.request.urlopen(url, timeout=30) as response:
         return str(response.read().decode())
 
 
 def is_up(url: str) -> bool:
     try:
-        answer(url)
+        fetch(url)
     except (urllib.error.URLError, OSError):
         return False
     return True
@@ -122,7 +122,7 @@ def test_requests_are_labelled_with_view_and_route(cluster: Cluster, tmp_path: P
         selector = f'{{service_name="{service}", route="/cart/<int:milliseconds>", view="cart"}}'
 
         def is_seen() -> bool:
-            answer(f"{address}/cart/{BURN_MS}")
+            fetch(f"{address}/cart/{BURN_MS}")
             return totals(cluster, selector).get("burn", 0) > 0
 
         wait_for(is_seen, 60, "the view is in the flame graph")
@@ -135,13 +135,13 @@ def test_a_line_of_its_source_opens_at_the_revision_that_runs(cluster: Cluster, 
     port = free_port()
     address = f"http://127.0.0.1:{port}"
     source = {"PHLARE_AGENT_REPOSITORY": "https://github.com/acme/shop", "PHLARE_AGENT_REVISION": "3f2a9c1"}
-    asked = urlencode({"profile_type": CPU, "query": '{service_name="shop-source"}', "function": "burn"})
+    parameters = urlencode({"profile_type": CPU, "query": '{service_name="shop-source"}', "function": "burn"})
     with running(gunicorn(port), environment(cluster, "shop-source", **source), tmp_path / "server.log"):
         wait_for(lambda: is_up(f"{address}/cart/1"), 60, f"the server answers (see {tmp_path})")
 
         def addresses() -> set[str]:
-            answer(f"{address}/cart/{BURN_MS}")
-            _, body, _ = cluster.request("GET", f"/api/v1/function?{asked}")
+            fetch(f"{address}/cart/{BURN_MS}")
+            _, body, _ = cluster.request("GET", f"/api/v1/function?{parameters}")
             return {line["url"] for line in json.loads(body)["lines"]}
 
         wait_for(addresses, 60, "the function has lines")
@@ -159,7 +159,7 @@ def test_the_last_seconds_of_a_process_are_not_lost(cluster: Cluster, tmp_path: 
     with running(gunicorn(port), variables, tmp_path / "server.log"):
         wait_for(lambda: is_up(f"http://127.0.0.1:{port}/cart/1"), 60, "gunicorn answers")
         for _ in range(5):
-            answer(f"http://127.0.0.1:{port}/cart/{BURN_MS}")
+            fetch(f"http://127.0.0.1:{port}/cart/{BURN_MS}")
     wait_for(lambda: totals(cluster, f'{{service_name="{service}"}}').get("burn", 0) > 0, 90, "what it did is there")
 
 
@@ -171,7 +171,7 @@ def test_waiting_is_seen_by_the_clock_on_the_wall(cluster: Cluster, tmp_path: Pa
         wait_for(lambda: is_up(f"http://127.0.0.1:{port}/cart/1"), 60, "gunicorn answers")
 
         def is_seen() -> bool:
-            answer(f"http://127.0.0.1:{port}/delivery/{BURN_MS}")
+            fetch(f"http://127.0.0.1:{port}/delivery/{BURN_MS}")
             return totals(cluster, selector).get("wait", 0) > 0
 
         wait_for(is_seen, 60, "waiting is in the flame graph")
@@ -209,9 +209,9 @@ def test_tasks_of_a_prefork_pool_are_labelled_with_name_and_queue(cluster: Clust
 
 def test_without_the_variable_nothing_happens(tmp_path: Path, cluster: Cluster) -> None:
     variables = {**environment(cluster, "shop-off"), "PHLARE_AGENT_URL": ""}
-    told = subprocess.run(
+    output = subprocess.run(
         [sys.executable, "-c", "import sys, shop.wsgi; from django.conf import settings; "
          "print(settings.MIDDLEWARE, 'phlareweb.agent._native' in sys.modules)"],
         cwd=PROJECT, env=variables, capture_output=True, text=True, timeout=60, check=True,
     )  # fmt: skip
-    assert told.stdout.strip() == "['django.middleware.common.CommonMiddleware'] False"
+    assert output.stdout.strip() == "['django.middleware.common.CommonMiddleware'] False"

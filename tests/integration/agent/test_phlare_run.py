@@ -33,8 +33,8 @@ def functions(cluster: Cluster, selector: str, profile_type: str) -> dict[str, i
     """Return functions by their own values, the largest first, as `phlare top` does."""
     command = [PYTHON, "-m", "ingest.cli", "top", selector, "--type", profile_type, "--json"]
     url = f"http://127.0.0.1:{cluster.port}"
-    told = subprocess.run([*command, "--url", url], cwd=ROOT, capture_output=True, text=True, timeout=60, check=True)
-    return {one["name"]: one["self"] for one in json.loads(told.stdout)["functions"]}
+    output = subprocess.run([*command, "--url", url], cwd=ROOT, capture_output=True, text=True, timeout=60, check=True)
+    return {one["name"]: one["self"] for one in json.loads(output.stdout)["functions"]}
 
 
 @pytest.mark.parametrize("name", WORKLOADS)

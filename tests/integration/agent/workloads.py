@@ -53,9 +53,9 @@ class Profiled:
     def run(self, *command: str, **more: str) -> None:
         """Run a command to its end."""
         program = self.start(*command, **more)
-        _, told = program.communicate(timeout=120)
-        assert program.returncode == 0, told
-        self.said.extend(told.splitlines())
+        _, output = program.communicate(timeout=120)
+        assert program.returncode == 0, output
+        self.said.extend(output.splitlines())
 
     def seen(self, labels: str = "") -> float:
         """Return the processor seconds that the server has for ``burn`` and what it calls."""

@@ -57,9 +57,9 @@ class Tenant:
 
     def get(self, path: str) -> Any:
         """Return the response body, or an empty result while Alertmanager starts."""
-        status, answer = self.call("GET", path)
-        assert status in (200, 503), answer
-        return json.loads(answer) if status == 200 else []
+        status, body = self.call("GET", path)
+        assert status in (200, 503), body
+        return json.loads(body) if status == 200 else []
 
     def load(self, config: str, **templates: str) -> tuple[int, bytes]:
         body = yaml.safe_dump({"template_files": templates, "alertmanager_config": config})
@@ -100,8 +100,8 @@ def test_grafana_works_with_a_tenant_that_has_no_configuration(cluster: Cluster)
     assert new.get(f"{API}/status")["config"]["original"] == blank
     assert new.get(f"{API}/silences") == new.get(f"{API}/alerts/groups") == []
     assert new.get("/api/v1/receivers")["receivers"] == []
-    status, answer = new.silence("Hot")
-    assert (status, b"the Alertmanager is not configured" in answer) == (412, True)
+    status, body = new.silence("Hot")
+    assert (status, b"the Alertmanager is not configured" in body) == (412, True)
     assert new.load(blank)[0] == 201
     assert new.silence("Hot")[0] == 200
     assert new.call("DELETE", CONFIG)[0] == 200
@@ -118,12 +118,12 @@ def test_an_invalid_configuration_is_rejected_with_the_cause_and_changes_nothing
 ) -> None:
     careless, good = Tenant(cluster, "careless"), "route: {receiver: a}\nreceivers: [{name: a}]\n"
     assert careless.load(good)[0] == 201
-    for (status, answer), words in (
+    for (status, body), words in (
         (careless.load(good.replace("name: a", "name: b")), 'undefined receiver "a"'),
         (careless.load(good, own="{{ define }}"), "define clause"),
         (careless.load(config("slack", api_url_file=str(tmp_path / "url"))), "reads a file on the server"),
     ):
-        assert (status, words in json.loads(answer)["error"]) == (400, True), answer
+        assert (status, words in json.loads(body)["error"]) == (400, True), body
     assert yaml.safe_load(careless.call("GET", CONFIG)[1]) == {"alertmanager_config": good, "template_files": {}}
     assert careless.get(f"{API}/receivers") == [{"name": "a"}]
 
@@ -206,8 +206,8 @@ def test_a_configuration_that_is_too_costly_to_load_is_rejected(cluster: Cluster
         ("  - [" + "a," * 450_000 + "]", "more than 50000 keys and values"),
     ):
         body = json.dumps({"alertmanager_config": start + routes}).encode()
-        status, answer = Tenant(cluster, "costly").call("POST", CONFIG, body)
-        assert (status, words in json.loads(answer)["error"]) == (400, True), answer
+        status, document = Tenant(cluster, "costly").call("POST", CONFIG, body)
+        assert (status, words in json.loads(document)["error"]) == (400, True), document
 
 
 def alertmanagers(cluster: Cluster) -> list[psutil.Process]:

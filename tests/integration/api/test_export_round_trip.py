@@ -50,8 +50,8 @@ def start_ms(cluster: Cluster) -> int:
     """Push the profile to export, and return a timestamp before the push."""
     now_ms = time.time_ns() // 1_000_000
     body = pprof(STACKS | AWKWARD, time_ns=now_ms * 1_000_000)
-    status, answer, _ = cluster.request("POST", "/api/v1/profiles?service_name=original", body)
-    assert status == 200, answer
+    status, content, _ = cluster.request("POST", "/api/v1/profiles?service_name=original", body)
+    assert status == 200, content
     return now_ms - 60_000
 
 
@@ -105,8 +105,8 @@ def test_stacks_survive_export_and_reimport(cluster: Cluster, start_ms: int, for
         service = "again-ot"
         assert content.count(b"original") == 1
         content = content.replace(b"original", service.encode())
-    status, answer, _ = cluster.request("POST", address.format(name=service), content, headers=headers)
-    assert status == 200, answer
+    status, body, _ = cluster.request("POST", address.format(name=service), content, headers=headers)
+    assert status == 200, body
     wait_for(lambda: bool(types_of(cluster, start_ms, service)), 90, f"{service} is seen")
     [profile_type] = types_of(cluster, start_ms, service)
     assert profile_type.split(":")[2] == "nanoseconds"
@@ -140,8 +140,8 @@ def test_profiles_drilldown_reads_pushed_profiles(cluster: Cluster, start_ms: in
     sets = [{one["name"]: one["value"] for one in labels["labels"]} for labels in found]
     assert {"service_name": "original", "__profile_type__": CPU} in sets
     query = f'{CPU}{{service_name="original"}}'
-    asked = {"query": query, "from": start_ms, "until": end_ms, "max-nodes": 16384, "format": "json"}
-    status, content, _ = cluster.request("GET", f"/pyroscope/render?{urlencode(asked)}")
+    parameters = {"query": query, "from": start_ms, "until": end_ms, "max-nodes": 16384, "format": "json"}
+    status, content, _ = cluster.request("GET", f"/pyroscope/render?{urlencode(parameters)}")
     assert status == 200, content
     document = json.loads(content)
     assert document["flamebearer"]["numTicks"] == sum((STACKS | AWKWARD).values())

@@ -32,9 +32,9 @@ def test_idle_connections_are_closed_after_the_configured_time(tmp_path: Path) -
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
     try:
         wait_for(lambda: _is_served(connection), 120, "the server responds")
-        answered = time.monotonic()
+        responded_at = time.monotonic()
         assert connection.sock.recv(1) == b"", "nothing is sent before it is closed"
-        assert IDLE_SECONDS - 0.5 < time.monotonic() - answered < 20, "not after the 30 s of the server's own"
+        assert IDLE_SECONDS - 0.5 < time.monotonic() - responded_at < 20, "not after the 30 s of the server's own"
     finally:
         connection.close()
         server.terminate()

@@ -59,9 +59,9 @@ def difference(one: Any, other: Any) -> str:
 
 
 def result(api: Api, address: str, **parameters: object) -> list[dict[str, Any]]:
-    status, answer = api.ask(address, parameters)
-    assert status == 200, answer
-    return sorted(answer["data"]["result"], key=lambda line: sorted(line["metric"].items()))
+    status, body = api.ask(address, parameters)
+    assert status == 200, body
+    return sorted(body["data"]["result"], key=lambda line: sorted(line["metric"].items()))
 
 
 @pytest.mark.skipif(PROMETHEUS is None, reason="no prometheus 2 on this machine; PHLARE_PROMETHEUS may name one")
@@ -74,20 +74,20 @@ def test_results_match_prometheus_from_heads_and_from_blocks(shared_cluster: Clu
     ):
         wait_for(lambda: ours.value(f"count_over_time({steady})") >= 13, 120, "some scrapes have arrived")
         [line] = result(theirs, "query", query=steady)
-        moment = round(line["histograms"][10][0] + 0.5, 3)
-        questions: list[dict[str, Any]] = [{"address": "query", "query": one, "time": moment} for one in EXPRESSIONS]
-        over_time = {"address": "query_range", "start": moment - 4, "end": moment, "step": 1}
-        questions += [{**over_time, "query": one} for one in EXPRESSIONS if not one.endswith("]")]
-        wanted = [result(theirs, **one) for one in questions]
+        timestamp = round(line["histograms"][10][0] + 0.5, 3)
+        queries: list[dict[str, Any]] = [{"address": "query", "query": one, "time": timestamp} for one in EXPRESSIONS]
+        over_time = {"address": "query_range", "start": timestamp - 4, "end": timestamp, "step": 1}
+        queries += [{**over_time, "query": one} for one in EXPRESSIONS if not one.endswith("]")]
+        wanted = [result(theirs, **one) for one in queries]
     assert all(wanted)
     assert (len(wanted[0]), len(wanted[1])) == (3, 4), "one series has ended"
 
     def differences() -> str:
-        found = [difference(result(ours, **one), answer) for one, answer in zip(questions, wanted, strict=True)]
-        return "\n".join(f"{one}: {what}" for one, what in zip(questions, found, strict=True) if what)
+        found = [difference(result(ours, **one), body) for one, body in zip(queries, wanted, strict=True)]
+        return "\n".join(f"{one}: {what}" for one, what in zip(queries, found, strict=True) if what)
 
     assert not (found := differences()), found
-    assert result(ours, **questions[1]) == wanted[1], "samples have the same digits"
+    assert result(ours, **queries[1]) == wanted[1], "samples have the same digits"
     shared_cluster.manage("flush")
     blocks = shared_cluster.data_dir / "bucket" / "anonymous" / "metrics"
     wait_for(lambda: len(list(blocks.glob("*/histograms.parquet"))) >= 3, 60, "the blocks are in the bucket")
@@ -101,10 +101,10 @@ def test_otlp_deltas_are_summed_recorded_by_a_rule_and_read_remotely(shared_clus
         body = request(
             {"name": "summed", "exponential_histogram": {"aggregation_temporality": 1, "data_points": [point]}}
         )
-        status, answer, _ = shared_cluster.request(
+        status, document, _ = shared_cluster.request(
             "POST", "/v1/metrics", body, {"Content-Type": "application/x-protobuf"}
         )
-        assert (status, answer) == (200, b"")
+        assert (status, document) == (200, b"")
     group = {
         "name": "native",
         "interval": "10s",

@@ -24,7 +24,7 @@ ADMINISTRATION = r"^/api/v1/(ring|audit|tokens|whoami|status)"
 PASSWORD = "for tests"
 
 
-def ask_everything(cluster: Cluster, folder: Path, seconds: int, *more: str) -> None:
+def request_everything(cluster: Cluster, folder: Path, seconds: int, *more: str) -> None:
     """Run Schemathesis for ``seconds``. Fails on a server error, or if the cluster is not ready afterwards."""
     ended = subprocess.run(
         [
@@ -58,14 +58,14 @@ def ask_everything(cluster: Cluster, folder: Path, seconds: int, *more: str) -> 
 
 def test_no_generated_request_causes_a_server_error(cluster: Cluster, tmp_path: Path) -> None:
     body = pprof({("main", "a"): 3, ("main", "b"): 4}, time_ns=time.time_ns())
-    status, answer, _ = cluster.request("POST", "/api/v1/profiles?service_name=described", body)
-    assert status == 200, answer
-    ask_everything(cluster, tmp_path, SECONDS)
+    status, content, _ = cluster.request("POST", "/api/v1/profiles?service_name=described", body)
+    assert status == 200, content
+    request_everything(cluster, tmp_path, SECONDS)
 
 
 def test_no_generated_admin_request_causes_a_server_error(cluster: Cluster, tmp_path: Path) -> None:
     make = f"from django.contrib.auth.models import User; User.objects.create_superuser('root', '', {PASSWORD!r})"
     cluster.manage("shell", "--no-imports", "-c", make)
-    ask_everything(
+    request_everything(
         cluster, tmp_path, ADMINISTRATION_SECONDS, f"--auth=root:{PASSWORD}", f"--include-path-regex={ADMINISTRATION}"
     )

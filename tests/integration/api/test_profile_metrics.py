@@ -18,13 +18,13 @@ SERVICE = "asked-in-promql"
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 
 
-def ask(
+def call_api(
     cluster: Cluster, address: str, form: Mapping[str, object] | None = None, **parameters: object
 ) -> tuple[int, dict]:
     path = f"/prometheus/api/v1/{address}?{urlencode(parameters)}"
     body = None if form is None else urlencode(form).encode()
-    status, answer, _ = cluster.request("GET" if form is None else "POST", path, body, FORM if form else None)
-    return status, json.loads(answer)
+    status, content, _ = cluster.request("GET" if form is None else "POST", path, body, FORM if form else None)
+    return status, json.loads(content)
 
 
 @pytest.fixture(scope="module")
@@ -38,27 +38,27 @@ def now(shared_cluster: Cluster) -> int:
 
 
 def test_the_initial_requests_of_grafana_succeed(shared_cluster: Cluster, now: int) -> None:
-    assert ask(shared_cluster, "query", {"query": "1+1", "time": now})[1]["data"] == {
+    assert call_api(shared_cluster, "query", {"query": "1+1", "time": now})[1]["data"] == {
         "resultType": "scalar",
         "result": [float(now), "2"],
     }
-    assert ask(shared_cluster, "status/buildinfo")[1]["data"]["version"]
-    assert "profile_value" in ask(shared_cluster, "label/__name__/values")[1]["data"]
-    assert "profile_value" in ask(shared_cluster, "metadata")[1]["data"]
+    assert call_api(shared_cluster, "status/buildinfo")[1]["data"]["version"]
+    assert "profile_value" in call_api(shared_cluster, "label/__name__/values")[1]["data"]
+    assert "profile_value" in call_api(shared_cluster, "metadata")[1]["data"]
     selector = f'profile_value{{service_name="{SERVICE}"}}'
-    assert {"pod", "service_name"} <= set(ask(shared_cluster, "labels", **{"match[]": selector})[1]["data"])
-    assert ask(shared_cluster, "label/pod/values", **{"match[]": selector})[1]["data"] == ["p0", "p1"]
-    assert len(ask(shared_cluster, "series", {"match[]": selector})[1]["data"]) == 2
+    assert {"pod", "service_name"} <= set(call_api(shared_cluster, "labels", **{"match[]": selector})[1]["data"])
+    assert call_api(shared_cluster, "label/pod/values", **{"match[]": selector})[1]["data"] == ["p0", "p1"]
+    assert len(call_api(shared_cluster, "series", {"match[]": selector})[1]["data"]) == 2
 
 
 def test_range_query_values_match_the_profiles(shared_cluster: Cluster, now: int) -> None:
     query = f'sum by (pod) (profile_value{{service_name="{SERVICE}"}})'
-    _, found = ask(shared_cluster, "query_range", {"query": query, "start": now - 120, "end": now, "step": 60})
+    _, found = call_api(shared_cluster, "query_range", {"query": query, "start": now - 120, "end": now, "step": 60})
     assert found["data"] == {
         "resultType": "matrix",
         "result": [{"metric": {"pod": pod}, "values": [[float(now), "10"]]} for pod in ("p0", "p1")],
     }
-    found = ask(shared_cluster, "query", query=query, time=now)[1]["data"]["result"]
+    found = call_api(shared_cluster, "query", query=query, time=now)[1]["data"]["result"]
     assert [one["value"][1] for one in found] == ["10", "10"]
 
 
@@ -81,6 +81,6 @@ def test_range_query_values_match_the_profiles(shared_cluster: Cluster, now: int
 def test_errors_are_reported_in_the_prometheus_format(
     shared_cluster: Cluster, address: str, parameters: dict[str, object], status: int, kind: str
 ) -> None:
-    found = ask(shared_cluster, address, parameters)
+    found = call_api(shared_cluster, address, parameters)
     assert (found[0], found[1]["status"], found[1]["errorType"]) == (status, "error", kind)
     assert found[1]["error"]

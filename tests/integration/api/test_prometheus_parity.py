@@ -99,7 +99,7 @@ class Pair:
 
     theirs: Api
     ours: Api
-    moment: float
+    timestamp: float
 
 
 @pytest.fixture(scope="module")
@@ -124,19 +124,19 @@ def pair(shared_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> I
         wait_for(lambda: theirs.value('up{job="bakery"} == bool 0') == 1, 60, "a scrape of the bakery fails")
         bakery.start()
         wait_for(lambda: have_scraped(29), 120, "more scrapes complete")
-        moment = _moment(theirs)
-        arrived = f'count(timestamp(up{{job=~"prometheus|bakery|kiosk"}}) > {moment + AHEAD_SECONDS})'
+        timestamp = _timestamp(theirs)
+        arrived = f'count(timestamp(up{{job=~"prometheus|bakery|kiosk"}}) > {timestamp + AHEAD_SECONDS})'
         wait_for(lambda: ours.value(arrived) == 3, 120, "the samples have arrived")
-        yield Pair(theirs, ours, moment)
+        yield Pair(theirs, ours, timestamp)
 
 
-def _moment(theirs: Api) -> float:
+def _timestamp(theirs: Api) -> float:
     """Return an evaluation time with later samples available, and no sample a whole number of seconds away.
 
     Prometheus versions differ in whether a range includes a sample at its exact start.
     """
-    _, answer = theirs.ask("query", {"query": "up[5m]"})
-    times_ms = [[round(1000 * time) for time, _ in line["values"]] for line in answer["data"]["result"]]
+    _, body = theirs.ask("query", {"query": "up[5m]"})
+    times_ms = [[round(1000 * time) for time, _ in line["values"]] for line in body["data"]["result"]]
     taken = {time_ms % 1000 for line in times_ms for time_ms in line}
     free_ms = next(one for one in range(1, 1000) if one not in taken)
     return min(line[-1] for line in times_ms) // 1000 - 1 - AHEAD_SECONDS + free_ms / 1000
@@ -162,10 +162,10 @@ def are_equal(one: tuple[float, float], other: tuple[float, float]) -> bool:
 
 def difference(pair: Pair, address: str, parameters: dict[str, object], *, are_ordered: bool = False) -> str | None:
     """Return both results if they differ, or if there is nothing to compare."""
-    answers = [one.ask(address, parameters) for one in (pair.theirs, pair.ours)]
-    if [status for status, _ in answers] != [200, 200]:
-        return str(answers)[:2000]
-    theirs, ours = (rows(answer["data"], are_ordered=are_ordered) for _, answer in answers)
+    responses = [one.ask(address, parameters) for one in (pair.theirs, pair.ours)]
+    if [status for status, _ in responses] != [200, 200]:
+        return str(responses)[:2000]
+    theirs, ours = (rows(body["data"], are_ordered=are_ordered) for _, body in responses)
     is_same = [labels for labels, _ in theirs] == [labels for labels, _ in ours] and all(
         len(one) == len(other) and all(map(are_equal, one, other))
         for (_, one), (_, other) in zip(theirs, ours, strict=True)
@@ -175,14 +175,14 @@ def difference(pair: Pair, address: str, parameters: dict[str, object], *, are_o
 
 def test_instant_and_range_queries_match_prometheus(pair: Pair) -> None:
     found: dict[str, str | None] = {}
-    free = f"{1000 - round(1000 * pair.moment) % 1000}ms"
+    free = f"{1000 - round(1000 * pair.timestamp) % 1000}ms"
     for expression in (line.replace("FREE", free) for line in EXPRESSIONS):
         # Groups, as of ``topk by``, come in the order in which their targets happened to be scraped first.
         is_ordered = expression.startswith(("sort", "topk(", "bottomk("))
-        at = {"query": expression, "time": pair.moment}
+        at = {"query": expression, "time": pair.timestamp}
         found[expression] = difference(pair, "query", at, are_ordered=is_ordered)
         if not expression.endswith("]"):
-            over_time = {"query": expression, "start": pair.moment - 8, "end": pair.moment, "step": 2}
+            over_time = {"query": expression, "start": pair.timestamp - 8, "end": pair.timestamp, "step": 2}
             found[f"{expression} over time"] = difference(pair, "query_range", over_time)
     assert len(found) > 100
     assert {name: what for name, what in found.items() if what} == {}
@@ -190,13 +190,13 @@ def test_instant_and_range_queries_match_prometheus(pair: Pair) -> None:
 
 def test_another_prometheus_can_remote_read_the_samples(pair: Pair, tmp_path: Path) -> None:
     with remote_read_prometheus(tmp_path, f"{pair.ours.url}/api/v1/read") as reader:
-        beside = Pair(pair.theirs, reader, pair.moment)
+        beside = Pair(pair.theirs, reader, pair.timestamp)
         for expression in ('{job=~"k.*|bakery"}[40s]', "rate(shop_orders_total[10s])", 'up{job!="kiosk"}'):
-            assert difference(beside, "query", {"query": expression, "time": pair.moment}) is None
+            assert difference(beside, "query", {"query": expression, "time": pair.timestamp}) is None
 
 
 def test_series_and_label_listings_match_prometheus(pair: Pair) -> None:
-    parameters = {"match[]": ['{job="kiosk"}', "shop_stock"], "start": pair.moment - 5, "end": pair.moment}
+    parameters = {"match[]": ['{job="kiosk"}', "shop_stock"], "start": pair.timestamp - 5, "end": pair.timestamp}
     for address in LISTS:
         theirs, ours = (one.ask(address, parameters)[1]["data"] for one in (pair.theirs, pair.ours))
         if address == "series":

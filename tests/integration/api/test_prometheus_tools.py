@@ -30,11 +30,11 @@ def stocked(shared_cluster: Cluster) -> Cluster:
     return shared_cluster
 
 
-def ask(cluster: Cluster, address: str, **parameters: object) -> Any:
+def call_api(cluster: Cluster, address: str, **parameters: object) -> Any:
     path = f"/prometheus/api/v1/{address}?{urlencode(parameters, doseq=True)}"
-    status, answer, _ = cluster.request("GET", path)
-    assert status == 200, answer
-    return json.loads(answer)
+    status, body, _ = cluster.request("GET", path)
+    assert status == 200, body
+    return json.loads(body)
 
 
 SELECTOR = f'{{job="{JOB}"}}'
@@ -55,9 +55,9 @@ def test_a_limit_truncates_the_result_with_a_warning(
     stocked: Cluster, address: str, parameters: dict[str, object], whole: int
 ) -> None:
     def found(limit: int) -> tuple[int, list[str]]:
-        answer = ask(stocked, address, **parameters, limit=limit)
-        data = answer["data"]["result"] if "query" in address else answer["data"]
-        return len(data), answer.get("warnings", [])
+        body = call_api(stocked, address, **parameters, limit=limit)
+        data = body["data"]["result"] if "query" in address else body["data"]
+        return len(data), body.get("warnings", [])
 
     assert found(0) == found(whole) == (whole, [])
     if whole > 1:
@@ -65,7 +65,7 @@ def test_a_limit_truncates_the_result_with_a_warning(
 
 
 def test_series_are_counted_by_metric_label_and_value(stocked: Cluster) -> None:
-    names = ask(stocked, "cardinality/label_names", selector=SELECTOR, limit=2)
+    names = call_api(stocked, "cardinality/label_names", selector=SELECTOR, limit=2)
     assert names == {
         "label_values_count_total": 7,
         "label_names_count": 4,
@@ -74,44 +74,46 @@ def test_series_are_counted_by_metric_label_and_value(stocked: Cluster) -> None:
             {"label_name": "__name__", "label_values_count": 2},
         ],
     }
-    values = ask(
+    values = call_api(
         stocked, "cardinality/label_values", **{"label_names[]": ["__name__"], "selector": SELECTOR, "limit": 1}
     )
     [by_metric] = values["labels"]
     assert (values["series_count_total"], by_metric["label_values_count"], by_metric["series_count"]) == (4, 2, 4)
     assert by_metric["cardinality"] == [{"label_value": "tool_calls_total", "series_count": 3}]
-    assert len(ask(stocked, "cardinality/active_series", selector=SELECTOR)["data"]) == 4
-    told = ask(stocked, "status/tsdb", limit=500)["data"]
-    assert {"name": "tool_calls_total", "value": 3} in told["seriesCountByMetricName"]
-    assert {"name": f"job={JOB}", "value": 4} in told["seriesCountByLabelValuePair"]
+    assert len(call_api(stocked, "cardinality/active_series", selector=SELECTOR)["data"]) == 4
+    response = call_api(stocked, "status/tsdb", limit=500)["data"]
+    assert {"name": "tool_calls_total", "value": 3} in response["seriesCountByMetricName"]
+    assert {"name": f"job={JOB}", "value": 4} in response["seriesCountByLabelValuePair"]
 
 
 def test_an_expression_is_formatted_and_parsed(stocked: Cluster) -> None:
     query = "sum  by(job)( rate(tool_calls_total[5m]) )"
-    assert ask(stocked, "format_query", query=query)["data"] == "sum by (job) (rate(tool_calls_total[5m]))"
-    assert ask(stocked, "parse_query", query=query)["data"]["type"] == "aggregation"
+    assert call_api(stocked, "format_query", query=query)["data"] == "sum by (job) (rate(tool_calls_total[5m]))"
+    assert call_api(stocked, "parse_query", query=query)["data"]["type"] == "aggregation"
 
 
 def test_a_rate_of_a_gauge_returns_a_hint(stocked: Cluster) -> None:
-    assert "might not be a counter" in ask(stocked, "query", query="rate(tool_heat[5m])")["infos"][0]
+    assert "might not be a counter" in call_api(stocked, "query", query="rate(tool_heat[5m])")["infos"][0]
 
 
 def test_matchers_on_names_alone_read_no_profiles(stocked: Cluster) -> None:
-    found = ask(stocked, "query", query='count by (__name__) ({__name__=~"tool_.*_total|.*_total"})')["data"]["result"]
+    found = call_api(stocked, "query", query='count by (__name__) ({__name__=~"tool_.*_total|.*_total"})')["data"][
+        "result"
+    ]
     assert {"__name__": "tool_calls_total"} in [one["metric"] for one in found]
 
 
 def test_large_responses_are_compressed(stocked: Cluster) -> None:
     path = f"/prometheus/api/v1/query_range?{urlencode({'query': 'time()', 'step': 1})}"
-    status, answer, headers = stocked.request("GET", path, None, {"Accept-Encoding": "gzip"})
+    status, body, headers = stocked.request("GET", path, None, {"Accept-Encoding": "gzip"})
     assert (status, headers["content-encoding"]) == (200, "gzip")
-    assert len(json.loads(gzip.decompress(answer))["data"]["result"][0]["values"]) == 3601
+    assert len(json.loads(gzip.decompress(body))["data"]["result"][0]["values"]) == 3601
 
 
 @pytest.mark.parametrize("path", ["/api/v2/none", "/prometheus/none", "/prometheus/api/v1/none"])
 def test_an_unknown_endpoint_returns_a_json_error(stocked: Cluster, path: str) -> None:
-    status, answer, headers = stocked.request("GET", path)
-    assert (status, headers["content-type"], json.loads(answer)["code"]) == (404, "application/json", "not_found")
+    status, body, headers = stocked.request("GET", path)
+    assert (status, headers["content-type"], json.loads(body)["code"]) == (404, "application/json", "not_found")
 
 
 #: A Grafana variable expanded to all its values: more than 20 000 characters.
@@ -121,11 +123,11 @@ FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 
 def test_a_variable_with_hundreds_of_pods_works_by_get_and_post(stocked: Cluster) -> None:
     selector = f'tool_calls_total{{pod=~"{PODS}"}}'
-    assert [one["pod"] for one in ask(stocked, "series", **{"match[]": selector})["data"]] == ["p1"]
-    assert ask(stocked, "query", query=f"count({selector})")["data"]["result"][0]["value"][1] == "1"
+    assert [one["pod"] for one in call_api(stocked, "series", **{"match[]": selector})["data"]] == ["p1"]
+    assert call_api(stocked, "query", query=f"count({selector})")["data"]["result"][0]["value"][1] == "1"
     body = urlencode({"query": f"sum({' + '.join([selector] * 4)})"}).encode()
-    status, answer, _ = stocked.request("POST", "/prometheus/api/v1/query", body, FORM)
-    assert (status, json.loads(answer)["data"]["result"][0]["value"][1]) == (200, "4")
+    status, content, _ = stocked.request("POST", "/prometheus/api/v1/query", body, FORM)
+    assert (status, json.loads(content)["data"]["result"][0]["value"][1]) == (200, "4")
 
 
 def test_a_variable_with_hundreds_of_pods_also_selects_profiles(stocked: Cluster) -> None:
@@ -136,13 +138,13 @@ def test_a_variable_with_hundreds_of_pods_also_selects_profiles(stocked: Cluster
     selector, cpu = f'{{service_name="{JOB}",pod=~"{PODS}"}}', "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
     call = {"profileTypeID": cpu, "labelSelector": selector, "start": (now - 60) * 1000, "end": (now + 60) * 1000}
     method = "/querier.v1.QuerierService/SelectMergeStacktraces"
-    for status, answer, _ in (
+    for status, body, _ in (
         stocked.request(
             "GET", f"/api/v1/flamegraph?{urlencode({'query': selector, 'profile_type': cpu, 'from': 'now-5m'})}"
         ),
         stocked.request("POST", method, json.dumps(call).encode(), {"Content-Type": "application/json"}),
     ):
-        assert (status, b"in_p1" in answer, b"in_p2" in answer) == (200, True, False)
+        assert (status, b"in_p1" in body, b"in_p2" in body) == (200, True, False)
 
 
 RULES = "/prometheus/config/v1/rules"
@@ -182,16 +184,16 @@ def test_mimirtool_and_alloy_read_back_their_rules_unchanged_and_do_not_resend_t
 
 
 def test_grafana_detects_the_ruler_api_and_edits_rules(stocked: Cluster) -> None:
-    assert ask(stocked, "query", query="1+1", time=4)["data"] == {"resultType": "scalar", "result": [4, "2"]}
-    assert ask(stocked, "status/buildinfo")["data"]["features"]["ruler_config_api"] == "true"
-    status, answer, _ = stocked.request("GET", f"{RULES}/test/test?subtype=mimir")
-    assert (status, b"group does not exist" in answer) == (404, True)  # Grafana recognizes a ruler by this message
+    assert call_api(stocked, "query", query="1+1", time=4)["data"] == {"resultType": "scalar", "result": [4, "2"]}
+    assert call_api(stocked, "status/buildinfo")["data"]["features"]["ruler_config_api"] == "true"
+    status, body, _ = stocked.request("GET", f"{RULES}/test/test?subtype=mimir")
+    assert (status, b"group does not exist" in body) == (404, True)  # Grafana recognizes a ruler by this message
     group = "name: g\nevaluation_delay: 2m\nsource_tenants: []\n"
     group += "rules:\n  - {record: r, expr: tool_heat, for: 0s, annotations: {}}"
     status, _, headers = stocked.request("POST", f"{RULES}/grafana?subtype=mimir", group.encode())
     assert (status, headers["content-type"]) == (202, "application/json")
-    _, answer, headers = stocked.request("GET", f"{RULES}/grafana/g?subtype=mimir")
-    assert (headers["content-type"], yaml.safe_load(answer)["query_offset"]) == ("application/yaml", "2m")
-    listed = ask(stocked, "rules", **{"file[]": "grafana", "group_limit": 40, "exclude_alerts": "true"})["data"]
+    _, body, headers = stocked.request("GET", f"{RULES}/grafana/g?subtype=mimir")
+    assert (headers["content-type"], yaml.safe_load(body)["query_offset"]) == ("application/yaml", "2m")
+    listed = call_api(stocked, "rules", **{"file[]": "grafana", "group_limit": 40, "exclude_alerts": "true"})["data"]
     assert ([one["name"] for one in listed["groups"]], listed.get("groupNextToken")) == (["g"], None)
     assert stocked.request("DELETE", f"{RULES}/grafana?subtype=mimir")[0] == 202

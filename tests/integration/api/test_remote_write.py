@@ -38,13 +38,13 @@ def test_acknowledged_samples_survive_a_kill_of_every_ingester_and_are_read_from
     def push(first: int, last: int) -> None:
         samples = [((now - 60 + second) * 1000, float(second)) for second in range(first, last)]
         body = snappy(series(labels, samples, exemplar(f"trace{first}", (now - 60 + first) * 1000, 0.5)))
-        status, answer, _ = shared_cluster.request("POST", "/api/v1/push", body)
-        assert status == 200, answer
+        status, content, _ = shared_cluster.request("POST", "/api/v1/push", body)
+        assert status == 200, content
 
     def increase() -> list[str]:
         query = urlencode({"query": "max_over_time(kept_total[5m]) + count_over_time(kept_total[5m])", "time": now})
-        status, answer, _ = shared_cluster.request("GET", f"/prometheus/api/v1/query?{query}")
-        return [one["value"][1] for one in json.loads(answer)["data"]["result"]] if status == 200 else []
+        status, content, _ = shared_cluster.request("GET", f"/prometheus/api/v1/query?{query}")
+        return [one["value"][1] for one in json.loads(content)["data"]["result"]] if status == 200 else []
 
     push(0, 30)
     push(20, 50)
@@ -60,8 +60,8 @@ def test_acknowledged_samples_survive_a_kill_of_every_ingester_and_are_read_from
     shared_cluster.wait_until_whole(3)
     wait_for(lambda: increase() == ["119"], 60, "blocks and replayed WALs have all samples")
     query = urlencode({"query": "rate(kept_total[5m]) > 0", "start": now - 300, "end": now})
-    _, answer, _ = shared_cluster.request("GET", f"/prometheus/api/v1/query_exemplars?{query}")
-    [found] = json.loads(answer)["data"]
+    _, content, _ = shared_cluster.request("GET", f"/prometheus/api/v1/query_exemplars?{query}")
+    [found] = json.loads(content)["data"]
     assert found["seriesLabels"] == labels
     assert [(one["labels"], one["value"], one["timestamp"]) for one in found["exemplars"]] == [
         ({"trace_id": f"trace{first}"}, "0.5", now - 60 + first) for first in (0, 20, 50)
@@ -79,8 +79,8 @@ def test_cached_steps_are_reused_until_samples_arrive_late_or_are_deleted(
         assert shared_cluster.request("POST", "/api/v1/push", body)[0] == 200
 
     def panel(**headers: str) -> tuple[str, int]:
-        _, answer, told = shared_cluster.request("GET", f"/prometheus/api/v1/query_range?{query}", headers=headers)
-        [line] = json.loads(answer)["data"]["result"]
+        _, content, told = shared_cluster.request("GET", f"/prometheus/api/v1/query_range?{query}", headers=headers)
+        [line] = json.loads(content)["data"]["result"]
         return "".join(value for _, value in line["values"]), int(told["phlare-kept-steps"])
 
     def from_memory(values: str) -> None:

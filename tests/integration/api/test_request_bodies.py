@@ -39,7 +39,7 @@ def port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
         server = subprocess.Popen(command, cwd=ROOT, stdout=output, stderr=subprocess.STDOUT)
     try:
         deadline = time.monotonic() + START_SECONDS
-        while not _answers(free):
+        while not _responds(free):
             assert server.poll() is None, log.read_text()
             assert time.monotonic() < deadline, log.read_text()
             time.sleep(0.05)
@@ -49,7 +49,7 @@ def port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
         server.wait(120)
 
 
-def _answers(port: int) -> bool:
+def _responds(port: int) -> bool:
     try:
         return request(port, "GET", "/healthz")[0] == 200
     except OSError:
@@ -65,8 +65,8 @@ def request(
         chunked = body is not None and not isinstance(body, bytes)
         named = {name.replace("_", "-"): value for name, value in headers.items()}
         connection.request(method, path, body, named, encode_chunked=chunked)
-        answer = connection.getresponse()
-        return answer.status, dict(answer.getheaders()), answer.read()
+        response = connection.getresponse()
+        return response.status, dict(response.getheaders()), response.read()
     finally:
         connection.close()
 
@@ -92,25 +92,25 @@ def services(port: int) -> list[str]:
 @pytest.mark.parametrize(("stacks", "size"), [(1, 1), (3, 100), (20_000, 65_536)])
 def test_a_chunked_push_is_stored(port: int, stacks: int, size: int) -> None:
     body = push_body(stacks)
-    status, headers, answer = request(
+    status, headers, response = request(
         port, "POST", f"/{PUSH}", in_pieces(body, size), Content_Type="application/proto", Transfer_Encoding="chunked"
     )
-    assert (status, headers["content-type"], answer) == (200, "application/proto", b"")
+    assert (status, headers["content-type"], response) == (200, "application/proto", b"")
     assert f"pieces-{stacks}" in services(port)
 
 
 def test_an_empty_chunked_push_is_rejected(port: int) -> None:
-    status, _, answer = request(
+    status, _, response = request(
         port, "POST", f"/{PUSH}", iter(()), Content_Type="application/proto", Transfer_Encoding="chunked"
     )
-    assert (status, json.loads(answer)["code"]) == (400, "invalid_argument")
+    assert (status, json.loads(response)["code"]) == (400, "invalid_argument")
 
 
 def test_a_chunked_upload_over_rest_is_stored(port: int) -> None:
     profile = gzip.compress(pprof(time_ns=time.time_ns()))
     path = "/api/v1/profiles?service_name=rest-pieces"
-    status, _, answer = request(port, "POST", path, in_pieces(profile, 10), Transfer_Encoding="chunked")
-    assert status == 200, answer
+    status, _, response = request(port, "POST", path, in_pieces(profile, 10), Transfer_Encoding="chunked")
+    assert status == 200, response
     assert "rest-pieces" in services(port)
 
 
@@ -118,7 +118,7 @@ def test_a_chunked_upload_over_rest_is_stored(port: int) -> None:
 def test_a_chunked_form_at_the_legacy_ingest_endpoint_is_stored(port: int, path: str) -> None:
     service = f"{path.replace('/', '-')}-pieces"
     body = form(("profile", gzip.compress(pprof(time_ns=time.time_ns()))), ("sample_type_config", b"{}"))
-    status, headers, answer = request(
+    status, headers, response = request(
         port,
         "POST",
         f"/{path}?name={service}",
@@ -126,22 +126,24 @@ def test_a_chunked_form_at_the_legacy_ingest_endpoint_is_stored(port: int, path:
         Content_Type=FORM,
         Transfer_Encoding="chunked",
     )
-    assert (status, headers["content-length"], answer) == (200, "0", b"")
+    assert (status, headers["content-length"], response) == (200, "0", b"")
     assert service in services(port)
 
 
 def test_a_chunked_body_above_the_limit_is_rejected_and_the_server_survives(port: int) -> None:
     path = "/querier.v1.QuerierService/ProfileTypes"
     pieces = in_pieces(b" " * (3 << 20), 1 << 16)
-    refusal = (429, "resource_exhausted")
+    rejection = (429, "resource_exhausted")
     try:
-        status, _, answer = request(
+        status, _, response = request(
             port, "POST", path, pieces, Content_Type="application/json", Transfer_Encoding="chunked"
         )
-        refused = (status, json.loads(answer)["code"])
+        rejected = (status, json.loads(response)["code"])
     except (BrokenPipeError, ConnectionResetError):
-        refused = refusal  # the server closed the connection before the body was sent, so there is no response to read
-    assert refused == refusal
+        rejected = (
+            rejection  # the server closed the connection before the body was sent, so there is no response to read
+        )
+    assert rejected == rejection
     assert request(port, "GET", "/healthz", None)[0] == 200
 
 
@@ -151,8 +153,8 @@ def test_a_truncated_body_is_not_stored(port: int) -> None:
         head = f"POST /{PUSH} HTTP/1.1\r\nHost: x\r\nContent-Type: application/proto\r\nContent-Length: {len(body) + 9}"
         connection.sendall(head.encode() + b"\r\n\r\n" + body)
         connection.shutdown(socket.SHUT_WR)
-        answer = connection.recv(1 << 16)
-    assert b" 200 " not in answer.split(b"\r\n")[0]
+        response = connection.recv(1 << 16)
+    assert b" 200 " not in response.split(b"\r\n")[0]
     assert "pieces-7" not in services(port)
 
 
@@ -160,8 +162,8 @@ def test_one_connection_carries_several_requests(port: int) -> None:
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=30)
     for stacks in (11, 12):
         connection.request("POST", f"/{PUSH}", push_body(stacks), {"Content-Type": "application/proto"})
-        answer = connection.getresponse()
-        assert (answer.status, answer.read()) == (200, b"")
+        response = connection.getresponse()
+        assert (response.status, response.read()) == (200, b"")
     connection.close()
     assert {"pieces-11", "pieces-12"} <= set(services(port))
 

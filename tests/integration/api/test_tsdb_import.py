@@ -38,8 +38,10 @@ EXPRESSIONS = (
 
 
 def post(url: str, body: bytes = b"") -> bytes:
-    with urlopen(Request(url, body, {"Content-Type": "application/x-protobuf"} if body else {}), timeout=60) as answer:
-        return answer.read()
+    with urlopen(
+        Request(url, body, {"Content-Type": "application/x-protobuf"} if body else {}), timeout=60
+    ) as response:
+        return response.read()
 
 
 def history(start: int) -> str:

@@ -82,13 +82,13 @@ def test_every_profile_is_restored_exactly_once(tmp_path: Path) -> None:
         store(marks[1:-1:2])
         run(backup, tmp_path, cluster.data_dir)
         store(marks[-1:])
-        refused = subprocess.run(
+        failed = subprocess.run(
             [sys.executable, str(ROOT / "manage.py"), "restore", str(tmp_path / "backup")],
             env={**clean_environment(), "PHLARE_DATA_DIR": str(cluster.data_dir)},
             capture_output=True,
             text=True,
         )
-        assert "A server is using this installation" in refused.stderr
+        assert "A server is using this installation" in failed.stderr
 
     run(backup, tmp_path, cluster.data_dir)  # the server was killed, so the last profile is only in the WALs
     assert "0 findings" in run(restoration, tmp_path, cluster.data_dir)

@@ -67,8 +67,8 @@ def sql(cluster: Cluster, statement: str, *values: object) -> list[Any]:
 
 def blocks(cluster: Cluster, day: int, level: int) -> list[Path]:
     """Return the folders of the blocks of a day and level that queries read."""
-    asked = "SELECT ulid FROM ingest_blockrecord WHERE state = 'kept' AND level = ? AND min_time_ns / ? = ?"
-    rows = sql(cluster, asked, level, DAY_MS * 1_000_000, FIRST_MS // DAY_MS + day)
+    query = "SELECT ulid FROM ingest_blockrecord WHERE state = 'kept' AND level = ? AND min_time_ns / ? = ?"
+    rows = sql(cluster, query, level, DAY_MS * 1_000_000, FIRST_MS // DAY_MS + day)
     return [cluster.data_dir / "bucket" / "anonymous" / ulid for (ulid,) in rows]
 
 
@@ -102,7 +102,7 @@ def test_a_compaction_resumes_after_its_worker_is_killed(cluster: Cluster) -> No
     with cluster.halted("beat"):
         marks = store(cluster, 0)
         meta = blocks(cluster, 0, 1)[0] / "meta.json"
-        kept = meta.rename(meta.with_name("kept"))
+        moved = meta.rename(meta.with_name("kept"))
         os.mkfifo(meta)  # opening the pipe blocks, so the kill lands in the middle of the compaction
     wait_for(
         lambda: sql(cluster, "SELECT state FROM ingest_compactionjob") == [("running",)],
@@ -111,7 +111,7 @@ def test_a_compaction_resumes_after_its_worker_is_killed(cluster: Cluster) -> No
     )
     cluster.kill("worker")
     killed = time.monotonic()
-    kept.replace(meta)
+    moved.replace(meta)
 
     assert status(cluster, "compaction")["detail"] == "1 job pending"
     merged(cluster, 0)
@@ -156,14 +156,14 @@ def test_a_missing_block_is_listed_allows_partial_results_and_can_be_quarantined
     start_ms, end_ms = FIRST_MS + 2 * DAY_MS, FIRST_MS + 4 * DAY_MS - 1
     body = json.dumps({"profileTypeID": PROFILE_TYPE, "labelSelector": "{}", "start": start_ms, "end": end_ms}).encode()
     headers = {"Content-Type": "application/json", "Phlare-Partial": "true"}
-    answer = cluster.request("POST", "/querier.v1.QuerierService/SelectMergeStacktraces", body, headers)[1]
-    root, *names = json.loads(answer)["flamegraph"]["names"]
+    response = cluster.request("POST", "/querier.v1.QuerierService/SelectMergeStacktraces", body, headers)[1]
+    root, *names = json.loads(response)["flamegraph"]["names"]
     assert root.startswith("INCOMPLETE total. Part of the result is missing: ")
     assert set(names) == {"main", *rest}
 
-    asked = urlencode({"query": "profile_value", "start": start_ms // 1000, "end": end_ms // 1000, "step": "5m"})
-    assert cluster.request("GET", f"/prometheus/api/v1/query_range?{asked}")[0] == 503
-    allowed = json.loads(cluster.request("GET", f"/prometheus/api/v1/query_range?{asked}&partial_response=true")[1])
+    query = urlencode({"query": "profile_value", "start": start_ms // 1000, "end": end_ms // 1000, "step": "5m"})
+    assert cluster.request("GET", f"/prometheus/api/v1/query_range?{query}")[0] == 503
+    allowed = json.loads(cluster.request("GET", f"/prometheus/api/v1/query_range?{query}&partial_response=true")[1])
     assert allowed["data"]["result"]
     assert allowed["warnings"][0].startswith("Part of the result is missing: ")
 
@@ -197,7 +197,7 @@ def test_health_shows_a_damaged_block_until_it_is_repaired(cluster: Cluster) -> 
 
 def test_health_shows_failing_uploads_and_nothing_is_written_below_a_missing_mount(cluster: Cluster) -> None:
     bucket = cluster.data_dir / "bucket"
-    away = bucket.rename(bucket.with_name("away"))
+    moved = bucket.rename(bucket.with_name("away"))
     await_health(cluster, "bucket-missing")
     assert push(cluster, marked_profile("mark-5", (FIRST_MS + 5 * DAY_MS) * 1_000_000), {"service_name": "shop"}) == 200
     with pytest.raises(AssertionError, match="Nothing could be uploaded"):
@@ -205,9 +205,9 @@ def test_health_shows_failing_uploads_and_nothing_is_written_below_a_missing_mou
     assert not bucket.exists()
 
     with cluster.halted("beat"):
-        tenant = (away / "anonymous").rename(away.with_name("tenant"))
-        (away / "anonymous").touch()
-        away.rename(bucket)
+        tenant = (moved / "anonymous").rename(moved.with_name("tenant"))
+        (moved / "anonymous").touch()
+        moved.rename(bucket)
         wait_for(lambda: "uploads" in health(cluster)[1], PATIENCE_SECONDS, "health shows the failing uploads")
         assert "Uploads of ingester-" in status(cluster, "bucket")["detail"]
         (bucket / "anonymous").unlink()

@@ -46,8 +46,8 @@ def test_a_damaged_block_is_listed_with_the_command_that_quarantines_it(tmp_path
         assert found() == ({}, False), "what only these two have may be missing"
 
         token = (tmp_path / "admin_token").read_text().strip()
-        _, answer, _ = cluster.request("GET", "/api/v1/status", headers={"Authorization": f"Bearer {token}"})
-        [said] = [one for one in json.loads(answer)["components"] if one["name"] == "blocks"]
+        _, body, _ = cluster.request("GET", "/api/v1/status", headers={"Authorization": f"Bearer {token}"})
+        [said] = [one for one in json.loads(body)["components"] if one["name"] == "blocks"]
         assert said["health"] != "ok"
         assert "manage.py catalogue set-aside" in said["detail"]
         assert first.name in said["detail"]

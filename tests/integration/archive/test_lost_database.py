@@ -39,11 +39,11 @@ def test_an_upgraded_database_is_paired_with_its_bucket_without_an_incident(tmp_
 def test_a_damaged_database_is_rejected_with_recovery_commands(tmp_path: Path) -> None:
     database = tmp_path / "phlareweb.sqlite3"
     database.write_bytes(b"SQLite format 3" + b"\xff" * 9000)
-    refused = run(tmp_path, "up", "--port=1")
-    assert refused.returncode == 1
-    assert "is damaged" in refused.stderr
-    assert "Traceback" not in refused.stderr
-    aside = re.search(r"set it aside: (.+)", refused.stderr)
+    failed = run(tmp_path, "up", "--port=1")
+    assert failed.returncode == 1
+    assert "is damaged" in failed.stderr
+    assert "Traceback" not in failed.stderr
+    aside = re.search(r"set it aside: (.+)", failed.stderr)
     assert aside
     subprocess.run(["sh", "-c", aside[1]], check=True)
     assert run(tmp_path, "migrate").returncode == 0

@@ -190,9 +190,9 @@ def back_up_after(site: Site, mishaps: tuple[Mishap, ...], good_block: Path) -> 
     cause = next((causes[mishap] for mishap in reversed(mishaps) if mishap in causes), "")
     if cause:
         before = (site.backup / "backup.json").read_bytes()
-        refusal = site.attempt("backup", site.backup).stderr
-        assert cause in refusal
-        assert "restore --database-only" in refusal
+        rejection = site.attempt("backup", site.backup).stderr
+        assert cause in rejection
+        assert "restore --database-only" in rejection
         assert (site.backup / "backup.json").read_bytes() == before
         site.run("restore", "--database-only", site.backup)
     if {block_damaged_in_bucket, block_damaged_in_backup} <= set(mishaps):
@@ -286,9 +286,9 @@ def test_an_older_database_waits_for_later_retention_settings_and_keeps_finished
 @pytest.mark.parametrize("command", [("backup", "{backup}"), ("verify",), ("catalogue", "rebuild")])
 def test_commands_conclude_nothing_from_a_missing_bucket(site: Site, command: tuple[str, ...]) -> None:
     shutil.rmtree(site.root / "elsewhere")
-    refused = site.attempt(*(word.format(backup=site.backup) for word in command))
-    assert refused.returncode
-    assert "The bucket is missing" in refused.stderr
+    failed = site.attempt(*(word.format(backup=site.backup) for word in command))
+    assert failed.returncode
+    assert "The bucket is missing" in failed.stderr
     assert site.sql("SELECT count(*) FROM ingest_blockrecord") == [(2,)]
 
 

@@ -34,7 +34,7 @@ class OwnRedis:
         assert program is not None
         options = ("--port", str(self._port), "--dir", str(self._folder), "--save", "", "--appendonly", "yes")
         self._process = subprocess.Popen([str(program), *options], stdout=subprocess.DEVNULL)
-        wait_for(self._answers, 90, "Redis responds")
+        wait_for(self._responds, 90, "Redis responds")
 
     def kill(self) -> None:
         assert self._process is not None
@@ -45,7 +45,7 @@ class OwnRedis:
         for path in sorted(self._folder.rglob("*"), reverse=True):
             path.rmdir() if path.is_dir() else path.unlink()
 
-    def _answers(self) -> bool:
+    def _responds(self) -> bool:
         try:
             with redis.Redis.from_url(self.url) as client:
                 return bool(client.ping())

@@ -48,16 +48,16 @@ def test_symbolization_also_applies_to_profiles_stored_earlier(
     assert cluster.request("POST", "/v1development/profiles", profile_of(made), headers)[:2] == (200, b"")
 
     def functions() -> set[str]:
-        told = phlare("top", SELECTOR, "--json")
-        return {one["name"] for one in json.loads(told.stdout)["functions"]} if told.returncode == 0 else set()
+        output = phlare("top", SELECTOR, "--json")
+        return {one["name"] for one in json.loads(output.stdout)["functions"]} if output.returncode == 0 else set()
 
     address = f"{made.stripped.name}+{made.address:#x}"
     wait_for(lambda: address in functions(), 60, "the address is drawn")
     listed = json.loads(phlare("debuginfo", "list", "--json").stdout)["binaries"]
     assert (made.build_id, "wanted") in {(one["build_id"], one["state"]) for one in listed}
 
-    refused = phlare("debuginfo", "upload", str(made.stripped))
-    assert (refused.returncode, "stripped" in refused.stderr) == (1, True), refused.stderr
+    failed = phlare("debuginfo", "upload", str(made.stripped))
+    assert (failed.returncode, "stripped" in failed.stderr) == (1, True), failed.stderr
     uploaded = phlare("debuginfo", "upload", str(made.whole))
     assert (uploaded.returncode, uploaded.stderr) == (0, "")
     assert "are now symbolized" in uploaded.stdout

@@ -81,10 +81,10 @@ def test_doctor_reports_an_agent_that_misses_forked_processes(cluster: Cluster, 
     program = ROOT / "tests/integration/clients/programs/forking_app.py"
     command = [sys.executable, str(program), f"http://127.0.0.1:{cluster.port}", "forking"]
     with subprocess.Popen(command, stdin=subprocess.PIPE) as parent:
-        told = f"process {parent.pid} is profiled, and 1 fork of it"
+        message = f"process {parent.pid} is profiled, and 1 fork of it"
 
-        def is_told() -> bool:
+        def is_reported() -> bool:
             findings = json.loads(phlare("doctor", "--json").stdout)["findings"]
-            return any(one["hop"] == "this machine" and told in one["message"] for one in findings)
+            return any(one["hop"] == "this machine" and message in one["message"] for one in findings)
 
-        wait_for(is_told, 60, "the doctor does not name the fork")
+        wait_for(is_reported, 60, "the doctor does not name the fork")

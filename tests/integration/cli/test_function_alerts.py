@@ -37,8 +37,8 @@ def add_in_the_admin(cluster: Cluster, page: str, form: dict[str, str]) -> None:
     browser.open(f"{site}/admin/login/", timeout=40).close()
     for address, fields in (("/admin/login/", {"username": "root", "password": "right", "next": page}), (page, form)):
         token = next(one.value for one in cookies if one.name == "csrftoken")
-        with browser.open(site + address, urlencode({**fields, "csrfmiddlewaretoken": token}).encode(), 40) as answer:
-            assert "errornote" not in answer.read().decode()
+        with browser.open(site + address, urlencode({**fields, "csrfmiddlewaretoken": token}).encode(), 40) as response:
+            assert "errornote" not in response.read().decode()
 
 
 def test_a_function_that_takes_a_fifth_of_the_cpu_time_triggers_a_notification(cluster: Cluster) -> None:

@@ -24,11 +24,11 @@ class Agent:
 
     def __init__(self, client: Client) -> None:
         self.client = client
-        self.told: list[str] = []
+        self.log: list[str] = []
 
     async def ask(self, tool: str, **arguments: object) -> str:
-        self.told.append(await text_of(self.client, tool, **arguments))
-        return self.told[-1]
+        self.log.append(await text_of(self.client, tool, **arguments))
+        return self.log[-1]
 
 
 async def find_what_got_slower(client: Client) -> Agent:
@@ -46,14 +46,14 @@ async def find_what_got_slower(client: Client) -> Agent:
 
 def test_the_slow_function_of_the_demo_is_found_with_its_caller_and_line(cluster: Cluster) -> None:
     agent = run_against_server(find_what_got_slower, f"http://127.0.0.1:{cluster.port}/mcp")
-    _, changes, neighbors, lines, history = agent.told
+    _, changes, neighbors, lines, history = agent.log
     assert changes.startswith("load_tax_rate is new")
     assert "Verdict: slower." in changes
     assert "price_items" in neighbors
     assert re.search(r"python_checkout/app\.py:\d+", lines)
     assert "Largest change of its total:" in history
-    assert len(agent.told) <= MOST_CALLS
-    assert sum(len(text.encode()) for text in agent.told) <= MOST_BYTES
+    assert len(agent.log) <= MOST_CALLS
+    assert sum(len(text.encode()) for text in agent.log) <= MOST_BYTES
 
 
 def test_a_service_without_data_is_explained_by_its_rejected_push(cluster: Cluster) -> None:

@@ -88,11 +88,11 @@ def test_a_diff_without_a_baseline_is_a_usage_error(phlare: Run) -> None:
 
 def test_pprof_can_read_an_export(phlare: Run, tmp_path: Path) -> None:
     path = tmp_path / "checkout.pb.gz"
-    told = document(phlare, "export", CHECKOUT, "-o", str(path))
+    response = document(phlare, "export", CHECKOUT, "-o", str(path))
 
     profile = profile_pb2.Profile.FromString(gzip.decompress(path.read_bytes()))
     assert profile.sample
-    assert told["bytes"] == path.stat().st_size
+    assert response["bytes"] == path.stat().st_size
 
 
 def test_an_export_can_be_piped(phlare: Run) -> None:

@@ -36,8 +36,8 @@ def test_pushes_appear_while_tail_runs_and_ctrl_c_stops_it(cluster: Cluster, phl
 
         def is_seen() -> bool:
             stored = phlare("push", "-", "--service", "tail-good", "--type", "cpu", input_text="main;run 7\n")
-            refused = phlare("push", "-", "--service", "tail-bad", "--format", "jfr", input_text="no recording")
-            assert (stored.returncode, refused.returncode) == (0, 1)
+            failed = phlare("push", "-", "--service", "tail-bad", "--format", "jfr", input_text="no recording")
+            assert (stored.returncode, failed.returncode) == (0, 1)
             rows = [json.loads(line) for line in output.read_text().splitlines()]
             verdicts = {(row["service_name"], row["verdict"]) for row in rows}
             return ("tail-good", "accepted") in verdicts and any(verdict == "rejected" for _, verdict in verdicts)

@@ -37,18 +37,18 @@ class Probe:
     cluster: Cluster
     now_ms: int
 
-    def ask(self, method: str, **question: Any) -> dict[str, Any]:
+    def call(self, method: str, **request: Any) -> dict[str, Any]:
         """Query the cycle's time range."""
-        body = {"start": self.now_ms, "end": self.now_ms + 5000, **question}
+        body = {"start": self.now_ms, "end": self.now_ms + 5000, **request}
         path = f"/querier.v1.QuerierService/{method}"
-        status, answer, _ = self.cluster.request("POST", path, json.dumps(body).encode(), JSON)
-        assert status == 200, answer[:1000]
-        found: dict[str, Any] = json.loads(answer)
+        status, content, _ = self.cluster.request("POST", path, json.dumps(body).encode(), JSON)
+        assert status == 200, content[:1000]
+        found: dict[str, Any] = json.loads(content)
         return found
 
-    def about(self, method: str, profile_type: str = PPROF_TYPE, **question: Any) -> dict[str, Any]:
+    def about(self, method: str, profile_type: str = PPROF_TYPE, **request: Any) -> dict[str, Any]:
         """Query one of the exporter's profile types."""
-        return self.ask(method, labelSelector=SELECTOR, profileTypeID=profile_type, **question)
+        return self.call(method, labelSelector=SELECTOR, profileTypeID=profile_type, **request)
 
 
 def pprof(time_ns: int) -> bytes:
@@ -107,13 +107,15 @@ def probe(shared_cluster: Cluster) -> Probe:
         ("/v1development/profiles", json_format.MessageToJson(otlp(time_ns, "json")).encode(), "application/json"),
     ]
     for path, body, content_type in pushes:
-        status, answer, _ = shared_cluster.request("POST", path, body, {"Content-Type": content_type})
-        assert status == 200, answer[:1000]
-    asked = Probe(shared_cluster, time_ns // 1_000_000)
+        status, content, _ = shared_cluster.request("POST", path, body, {"Content-Type": content_type})
+        assert status == 200, content[:1000]
+    parameters = Probe(shared_cluster, time_ns // 1_000_000)
     wait_for(
-        lambda: len(asked.ask("ProfileTypes").get("profileTypes", [])) >= 2, 90, "the pushed profiles are queryable"
+        lambda: len(parameters.call("ProfileTypes").get("profileTypes", [])) >= 2,
+        90,
+        "the pushed profiles are queryable",
     )
-    return asked
+    return parameters
 
 
 @pytest.mark.parametrize(
@@ -131,16 +133,16 @@ def test_profiles_come_back_as_pprof(probe: Probe, profile_type: str, stacks: di
 
 
 def test_profile_types_series_and_labels_are_listed(probe: Probe) -> None:
-    assert PPROF_TYPE in {one["ID"] for one in probe.ask("ProfileTypes")["profileTypes"]}
-    series = probe.ask("Series", labelNames=["service_name", "__profile_type__"])["labelsSet"]
+    assert PPROF_TYPE in {one["ID"] for one in probe.call("ProfileTypes")["profileTypes"]}
+    series = probe.call("Series", labelNames=["service_name", "__profile_type__"])["labelsSet"]
     pairs = [{label["name"]: label["value"] for label in one["labels"]} for one in series]
     assert {"service_name": SERVICE, "__profile_type__": PPROF_TYPE} in pairs
     matchers = [f'{{service_name="{SERVICE}"}}']
-    assert set(probe.ask("LabelNames", matchers=matchers)["names"]) >= {
+    assert set(probe.call("LabelNames", matchers=matchers)["names"]) >= {
         "__name__", "__period_type__", "__period_unit__", "__profile_type__", "__service_name__", "__type__",
         "__unit__", "service_name",
     }  # fmt: skip
-    assert probe.ask("LabelValues", name="service_name", matchers=matchers)["names"] == [SERVICE]
+    assert probe.call("LabelValues", name="service_name", matchers=matchers)["names"] == [SERVICE]
 
 
 def test_the_timeline_has_one_point_and_its_exemplar(probe: Probe) -> None:
@@ -165,15 +167,17 @@ def test_flame_graphs_of_all_samples_and_of_a_span_are_correct(probe: Probe) -> 
     ("path", "sides"), [("/pyroscope/render", [""]), ("/pyroscope/render-diff", ["left", "right"])]
 )
 def test_the_legacy_pyroscope_endpoints_work(probe: Probe, path: str, sides: list[str]) -> None:
-    asked = {"query": PPROF_TYPE + SELECTOR, "from": probe.now_ms, "until": probe.now_ms + 5000}
-    names = {side + (name.capitalize() if side else name): value for side in sides for name, value in asked.items()}
-    status, answer, _ = probe.cluster.request("GET", f"{path}?{urlencode(names)}")
-    assert status == 200, answer[:1000]
-    graph = json.loads(answer)["flamebearer"]
+    parameters = {"query": PPROF_TYPE + SELECTOR, "from": probe.now_ms, "until": probe.now_ms + 5000}
+    names = {
+        side + (name.capitalize() if side else name): value for side in sides for name, value in parameters.items()
+    }
+    status, body, _ = probe.cluster.request("GET", f"{path}?{urlencode(names)}")
+    assert status == 200, body[:1000]
+    graph = json.loads(body)["flamebearer"]
     assert (len(graph["names"]), len(graph["levels"])) == (3, 3)
 
 
 def test_statistics_report_data(probe: Probe) -> None:
-    stats = probe.ask("GetProfileStats", start=None, end=None)
+    stats = probe.call("GetProfileStats", start=None, end=None)
     assert stats["dataIngested"]
     assert int(stats["oldestProfileTime"]) <= probe.now_ms <= int(stats["newestProfileTime"])

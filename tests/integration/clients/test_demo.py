@@ -51,15 +51,15 @@ def stored_count(output: str) -> int:
 def merged(cluster: Cluster, until_ms: int) -> tuple[int, int]:
     """Return the sum and count of all CPU profiles up to a timestamp. Retries until the result is complete."""
     query = urlencode({"profile_type": CPU, "until": until_ms})
-    answer: dict[str, object] = {}
+    response: dict[str, object] = {}
 
     def is_complete() -> bool:
         status, body, _ = cluster.request("GET", f"/api/v1/flamegraph?{query}")
-        answer.update(json.loads(body))
+        response.update(json.loads(body))
         return status == 200 and bool(json.loads(body)["sources"]["complete"])
 
     wait_for(is_complete, 60, "a query returns a complete result")
-    return int(str(answer["total"])), int(str(answer["profiles"]))
+    return int(str(response["total"])), int(str(response["profiles"]))
 
 
 def test_a_second_run_stores_nothing_new(cluster: Cluster) -> None:

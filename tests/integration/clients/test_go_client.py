@@ -30,12 +30,12 @@ SPAN, TRACE = "9a517183f26a089d", "7c9e66797425440de944be07fc1f90ae"
 
 
 @dataclass(frozen=True)
-class Asked:
+class ClientRun:
     """The pushed profile, its service, and all responses by name."""
 
     service: str
     pushed: profile_pb2.Profile
-    answers: dict[str, Any]
+    responses: dict[str, Any]
 
     @property
     def values(self) -> list[int]:
@@ -51,7 +51,9 @@ class Asked:
 
 
 @pytest.fixture(scope="module", params=["connect", "grpcweb", "grpc"])
-def asked(shared_cluster: Cluster, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Asked:
+def client_run(
+    shared_cluster: Cluster, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> ClientRun:
     """Push a recorded profile with the current time, and run every query on it."""
     program = go_program(HERE / "go_querier")
     profile = profile_pb2.Profile.FromString(gzip.decompress(RECORDING.read_bytes()))
@@ -66,7 +68,7 @@ def asked(shared_cluster: Cluster, request: pytest.FixtureRequest, tmp_path_fact
         capture_output=True, text=True, timeout=120, check=False,
     )  # fmt: skip
     assert done.returncode == 0, done.stderr[-4000:]
-    return Asked(service, profile, json.loads(done.stdout))
+    return ClientRun(service, profile, json.loads(done.stdout))
 
 
 def link(profile: profile_pb2.Profile) -> None:
@@ -83,63 +85,65 @@ def value_of(profile: dict[str, Any]) -> int:
     return sum(sample.value[0] for sample in parsed.sample)
 
 
-def test_only_unsupported_requests_are_rejected(asked: Asked) -> None:
-    refused = {name: answer["code"] for name, answer in asked.answers.items() if "error" in answer}
-    assert refused == {"async": "unimplemented"}
+def test_only_unsupported_requests_are_rejected(client_run: ClientRun) -> None:
+    rejected = {name: response["code"] for name, response in client_run.responses.items() if "error" in response}
+    assert rejected == {"async": "unimplemented"}
 
 
-def test_health_check_types_labels_and_series_are_correct(asked: Asked) -> None:
-    answers = asked.answers
-    assert answers["health"] == {}
-    assert CPU in {one["ID"] for one in answers["types"]["profileTypes"]}
-    assert {"service_name", "__profile_type__"} <= set(answers["names"]["names"])
-    assert answers["values"] == {"names": [asked.service]}
-    labels = [{one["name"]: one["value"] for one in found["labels"]} for found in answers["series"]["labelsSet"]]
-    assert {"service_name": asked.service, "__profile_type__": CPU} in labels
+def test_health_check_types_labels_and_series_are_correct(client_run: ClientRun) -> None:
+    responses = client_run.responses
+    assert responses["health"] == {}
+    assert CPU in {one["ID"] for one in responses["types"]["profileTypes"]}
+    assert {"service_name", "__profile_type__"} <= set(responses["names"]["names"])
+    assert responses["values"] == {"names": [client_run.service]}
+    labels = [{one["name"]: one["value"] for one in found["labels"]} for found in responses["series"]["labelsSet"]]
+    assert {"service_name": client_run.service, "__profile_type__": CPU} in labels
 
 
-def test_every_format_has_the_full_total(asked: Asked) -> None:
-    answers = asked.answers
-    assert int(answers["flamegraph"]["flamegraph"]["total"]) == asked.total
-    assert value_of(answers["pprof"]["pprof"]["profile"]) == value_of(answers["profile"]) == asked.total
-    assert answers["tree"]["tree"]
-    assert answers["dot"]["dot"].startswith("digraph")
-    diff = answers["diff"]["flamegraph"]
-    assert (int(diff["leftTicks"]), int(diff["rightTicks"])) == (asked.total, asked.total)
+def test_every_format_has_the_full_total(client_run: ClientRun) -> None:
+    responses = client_run.responses
+    assert int(responses["flamegraph"]["flamegraph"]["total"]) == client_run.total
+    assert value_of(responses["pprof"]["pprof"]["profile"]) == value_of(responses["profile"]) == client_run.total
+    assert responses["tree"]["tree"]
+    assert responses["dot"]["dot"].startswith("digraph")
+    diff = responses["diff"]["flamegraph"]
+    assert (int(diff["leftTicks"]), int(diff["rightTicks"])) == (client_run.total, client_run.total)
 
 
-def test_a_pgo_profile_has_few_frames_and_the_full_total(asked: Asked) -> None:
-    profile = json_format.ParseDict(asked.answers["go-pgo"]["pprof"]["profile"], profile_pb2.Profile())
-    assert sum(sample.value[0] for sample in profile.sample) == asked.total
+def test_a_pgo_profile_has_few_frames_and_the_full_total(client_run: ClientRun) -> None:
+    profile = json_format.ParseDict(client_run.responses["go-pgo"]["pprof"]["profile"], profile_pb2.Profile())
+    assert sum(sample.value[0] for sample in profile.sample) == client_run.total
     assert max(len(sample.location_id) for sample in profile.sample) <= 5
     leaves = {sample.location_id[0] for sample in profile.sample}
     assert {one.line[0].line for one in profile.location if one.id in leaves and one.line} == {0}
 
 
-def test_a_call_site_a_span_and_a_trace_filter_the_result(asked: Asked) -> None:
-    below = int(asked.answers["call-site"]["flamegraph"]["total"])
-    assert 0 < below < asked.total
+def test_a_call_site_a_span_and_a_trace_filter_the_result(client_run: ClientRun) -> None:
+    below = int(client_run.responses["call-site"]["flamegraph"]["total"])
+    assert 0 < below < client_run.total
     for name in ("span", "span-profile", "trace"):
-        assert int(asked.answers[name]["flamegraph"]["total"]) == asked.values[0], name
+        assert int(client_run.responses[name]["flamegraph"]["total"]) == client_run.values[0], name
 
 
-def test_a_span_exemplar_has_the_span_and_trace_ids(asked: Asked) -> None:
-    points = [point for line in asked.answers["span-exemplars"]["series"] for point in line["points"]]
+def test_a_span_exemplar_has_the_span_and_trace_ids(client_run: ClientRun) -> None:
+    points = [point for line in client_run.responses["span-exemplars"]["series"] for point in line["points"]]
     (exemplar,) = [one for point in points for one in point.get("exemplars", [])]
-    assert (exemplar["spanId"], exemplar["traceId"], int(exemplar["value"])) == (SPAN, TRACE, asked.values[0])
+    assert (exemplar["spanId"], exemplar["traceId"], int(exemplar["value"])) == (SPAN, TRACE, client_run.values[0])
 
 
-def test_timeline_exemplar_and_heatmap_match_the_profile(asked: Asked) -> None:
-    (line,) = asked.answers["top"]["series"]
-    assert sum(point["value"] for point in line["points"]) == asked.total
+def test_timeline_exemplar_and_heatmap_match_the_profile(client_run: ClientRun) -> None:
+    (line,) = client_run.responses["top"]["series"]
+    assert sum(point["value"] for point in line["points"]) == client_run.total
     exemplars = [one for point in line["points"] for one in point["exemplars"]]
-    assert all(len(one["profileId"]) == 36 and int(one["value"]) <= asked.total for one in exemplars)
-    slots = [slot for line in asked.answers["heatmap"]["series"] for slot in line["slots"]]
+    assert all(len(one["profileId"]) == 36 and int(one["value"]) <= client_run.total for one in exemplars)
+    slots = [slot for line in client_run.responses["heatmap"]["series"] for slot in line["slots"]]
     assert sum(sum(slot["counts"]) for slot in slots) > 0
 
 
-def test_statistics_and_cost_include_the_profile(asked: Asked) -> None:
-    stats = asked.answers["stats"]
+def test_statistics_and_cost_include_the_profile(client_run: ClientRun) -> None:
+    stats = client_run.responses["stats"]
     assert stats["dataIngested"] is True
-    assert int(stats["oldestProfileTime"]) <= asked.pushed.time_nanos // 1_000_000 <= int(stats["newestProfileTime"])
-    assert int(asked.answers["cost"]["queryImpact"]["totalQueriedSeries"]) >= 1
+    assert (
+        int(stats["oldestProfileTime"]) <= client_run.pushed.time_nanos // 1_000_000 <= int(stats["newestProfileTime"])
+    )
+    assert int(client_run.responses["cost"]["queryImpact"]["totalQueriedSeries"]) >= 1

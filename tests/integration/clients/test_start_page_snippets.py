@@ -202,14 +202,14 @@ def django(desk: Desk) -> None:
 
 def visit(address: str, desk: Desk) -> None:
     """Request a page until a few responses have arrived."""
-    answers = 0
+    attempts = 0
 
     def is_visited() -> bool:
-        nonlocal answers
+        nonlocal attempts
         with suppress(urllib.error.URLError, OSError):
             urllib.request.urlopen(address, timeout=30).close()
-            answers += 1
-        return answers >= 4
+            attempts += 1
+        return attempts >= 4
 
     wait_for(is_visited, PATIENCE_SECONDS, f"the server answers; {desk.said()}")
 
@@ -315,8 +315,8 @@ def test_the_collector_snippet_sends_to_the_profiles_endpoint(shared_cluster: Cl
         _taken_now(recorded),
         {"Content-Type": "application/x-protobuf", **exporter.get("headers", {})},
     )
-    with urllib.request.urlopen(request, timeout=60) as answer:
-        assert (answer.status, answer.read()) == (200, b"")
+    with urllib.request.urlopen(request, timeout=60) as response:
+        assert (response.status, response.read()) == (200, b"")
 
 
 def test_untested_snippets_are_listed(page: dict[str, str]) -> None:

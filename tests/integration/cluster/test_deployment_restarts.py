@@ -80,9 +80,10 @@ def test_each_web_version_serves_the_static_files_of_the_other_version(deploymen
             named[web] |= set(re.findall(r'"(/static/[^"]+)"', body.decode()))
     assert len(named["web-0"] ^ named["web-1"]) == 2, "each has a stylesheet of its own"
     for file in named["web-0"] | named["web-1"]:
-        answers = [*(deployment.ask(web, "GET", file) for web in WEBS), deployment.request("GET", file)]
+        responses = [*(deployment.ask(web, "GET", file) for web in WEBS), deployment.request("GET", file)]
         alike = {
-            (status, body, got["content-type"].replace('"', ""), got["cache-control"]) for status, body, got in answers
+            (status, body, got["content-type"].replace('"', ""), got["cache-control"])
+            for status, body, got in responses
         }
         assert [status for status, *_ in alike] == [200], file
     assert deployment.request("GET", "/static/phlare/theme.0123456789ab.css")[0] == 404

@@ -42,8 +42,8 @@ def push_lines(cluster: Cluster) -> list[dict[str, Any]]:
 
 def rest_push(cluster: Cluster, body: bytes) -> tuple[int, str]:
     """Push through the plain endpoint; returns the status and the request id in the body."""
-    status, answer, _ = cluster.request("POST", "/api/v1/profiles?__name__=cpu&service_name=logs", body, TENANT)
-    return status, json.loads(answer).get("push_id", "")
+    status, content, _ = cluster.request("POST", "/api/v1/profiles?__name__=cpu&service_name=logs", body, TENANT)
+    return status, json.loads(content).get("push_id", "")
 
 
 def connect_push(cluster: Cluster, *profiles: bytes) -> tuple[int, str]:
@@ -55,8 +55,10 @@ def connect_push(cluster: Cluster, *profiles: bytes) -> tuple[int, str]:
     for raw in profiles:
         series.samples.add(raw_profile=raw)
     headers = {**TENANT, "Content-Type": "application/proto"}
-    status, _, answered = cluster.request("POST", "/push.v1.PusherService/Push", request.SerializeToString(), headers)
-    return status, {name.lower(): value for name, value in answered.items()}.get("phlare-push-id", "")
+    status, _, response_headers = cluster.request(
+        "POST", "/push.v1.PusherService/Push", request.SerializeToString(), headers
+    )
+    return status, {name.lower(): value for name, value in response_headers.items()}.get("phlare-push-id", "")
 
 
 def new_line(cluster: Cluster, seen: int) -> dict[str, Any]:

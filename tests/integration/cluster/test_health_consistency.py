@@ -84,15 +84,15 @@ def test_all_health_reports_agree(
         assert all(line in body.decode() for line in found["lines"])
         for path in ("status", "ring"):
             assert json.loads(cluster.request("GET", f"/api/v1/{path}")[1])["verdict"] == found, path
-        for told in (by_the_doctor(cluster), by_the_command(cluster, code=int(pushes == "none"))):
-            assert found["summary"] in told
-            assert words in told
+        for reported in (by_the_doctor(cluster), by_the_command(cluster, code=int(pushes == "none"))):
+            assert found["summary"] in reported
+            assert words in reported
         wait_for(lambda: words in " ".join(changes(cluster, logged)), PATIENCE_SECONDS, "the fault is logged")
         assert pushed(cluster) == (pushes == "all")
-        assert queries != "all" or answered(cluster)
+        assert queries != "all" or responds(cluster)
     wait_for(lambda: verdict(cluster)["state"] == "ok", PATIENCE_SECONDS, "the cluster recovers by itself")
-    told = changes(cluster, logged)
-    assert all(now != before for before, now in pairwise(told)), "what does not change is told once"
+    reported = changes(cluster, logged)
+    assert all(now != before for before, now in pairwise(reported)), "what does not change is told once"
 
 
 def verdict(cluster: Cluster) -> dict[str, Any]:
@@ -128,6 +128,6 @@ def pushed(cluster: Cluster) -> bool:
     return cluster.request("POST", "/ingest?name=web&format=folded", b"main;work 5\n")[0] == 200
 
 
-def answered(cluster: Cluster) -> bool:
+def responds(cluster: Cluster) -> bool:
     """Return whether a query succeeds."""
     return cluster.request("GET", "/api/v1/profile-types")[0] == 200

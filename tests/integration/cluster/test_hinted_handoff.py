@@ -59,7 +59,7 @@ def shown_health(cluster: Cluster) -> tuple[str, int]:
     return next(one["health"] for one in status["components"] if one["name"] == "ingester-1"), ring["healthy_count"]
 
 
-def each_outage_is_told_once(cluster: Cluster, ingester: str) -> bool:
+def each_outage_is_logged_once(cluster: Cluster, ingester: str) -> bool:
     """Return whether every recorded outage has ended. A busy machine may have caused an extra outage."""
     found = outages(cluster, ingester)
     return bool(found) and found == ["UNHEALTHY", "ACTIVE"] * (len(found) // 2)
@@ -107,7 +107,7 @@ def test_a_hung_ingester_has_every_profile_after_it_resumes(cluster: Cluster, cl
     wait_until_drained(client, *INGESTERS)
     for ingester in INGESTERS:
         wait_for(lambda: held_by(client, ingester, "hung") == Counter(pushed), 60, f"{ingester} has all")  # noqa: B023
-    wait_for(lambda: each_outage_is_told_once(cluster, "ingester-1"), 90, "the outage is in the ring's history")
+    wait_for(lambda: each_outage_is_logged_once(cluster, "ingester-1"), 90, "the outage is in the ring's history")
     assert_each_once(cluster, "hung", 60)
     # The late acks release the payloads long before they expire.
     wait_for(lambda: not client.exists(*payloads), 90, "no payload is left")

@@ -44,8 +44,8 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 def test_the_idle_cluster_uses_less_than_a_gigabyte(cluster: Cluster) -> None:
     memory = cluster_memory(cluster)
     total = sum(one.pss for one in memory.values())
-    told = ", ".join(f"{name} {one.pss / MIB:.0f}" for name, one in sorted(memory.items()))
-    print(f"idle: {total / MIB:.0f} MiB proportional set size ({told})")
+    message = ", ".join(f"{name} {one.pss / MIB:.0f}" for name, one in sorted(memory.items()))
+    print(f"idle: {total / MIB:.0f} MiB proportional set size ({message})")
     assert {
         "up",
         "fork_server",
@@ -57,7 +57,7 @@ def test_the_idle_cluster_uses_less_than_a_gigabyte(cluster: Cluster) -> None:
         "ingester-1",
         "ingester-2",
     } <= memory.keys()
-    assert total <= MOST_BYTES, told
+    assert total <= MOST_BYTES, message
 
 
 def test_the_supervisor_imports_no_numerical_library(cluster: Cluster) -> None:

@@ -46,9 +46,11 @@ def test_every_acknowledged_profile_is_stored_exactly_once(cluster: Cluster) -> 
         for number in range(ROUNDS):
             victim = VICTIMS[number % len(VICTIMS)] if len(VICTIMS) <= ROUNDS else rng.choice(VICTIMS)
             cluster.wait_until_whole(3)
-            refused = _one_round(cluster, number, victim, rng, book)
-            assert refused == 0 or not victim.startswith("ingester-"), f"{refused} pushes noticed the death of {victim}"
-            print(f"round {number}: killed {victim}, acknowledged {len(book.acknowledged)} so far, {refused} refused")
+            rejected = _one_round(cluster, number, victim, rng, book)
+            assert rejected == 0 or not victim.startswith("ingester-"), (
+                f"{rejected} pushes noticed the death of {victim}"
+            )
+            print(f"round {number}: killed {victim}, acknowledged {len(book.acknowledged)} so far, {rejected} refused")
         _check(cluster, book, started_ms)
         cluster.kill_everything()
         cluster.start()
@@ -59,7 +61,7 @@ def test_every_acknowledged_profile_is_stored_exactly_once(cluster: Cluster) -> 
 
 
 def _one_round(cluster: Cluster, number: int, victim: str, rng: random.Random, book: PushLedger) -> int:
-    refused_before = book.refused
+    rejected_before = book.refused
     with Pushers(cluster, book, str(number)) as pushers:
         time.sleep(rng.uniform(0.5, ROUND_SECONDS / 2))
         if victim == "everything":
@@ -69,7 +71,7 @@ def _one_round(cluster: Cluster, number: int, victim: str, rng: random.Random, b
             cluster.kill(victim)
         time.sleep(ROUND_SECONDS / 2)
         pushers.wait_for_more(1, 60)
-    return book.refused - refused_before
+    return book.refused - rejected_before
 
 
 def _check(cluster: Cluster, book: PushLedger, started_ms: int) -> None:

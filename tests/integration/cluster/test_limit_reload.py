@@ -38,7 +38,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 @dataclass(frozen=True)
-class Answer:
+class Response:
     """The response to a request."""
 
     status: int
@@ -56,26 +56,26 @@ class Tenant:
     def set(self, option: str, value: str) -> None:
         self.cluster.manage("tenant", "set", self.name, option, value)
 
-    def push(self, mark: str, pod: str = "a") -> Answer:
+    def push(self, mark: str, pod: str = "a") -> Response:
         query = urlencode({"__name__": "process_cpu", "service_name": "limits", "pod": pod})
-        return self._ask("POST", f"/api/v1/profiles?{query}", marked_profile(mark))
+        return self._request("POST", f"/api/v1/profiles?{query}", marked_profile(mark))
 
-    def flamegraph(self, hours: int) -> Answer:
+    def flamegraph(self, hours: int) -> Response:
         query = urlencode({"query": f'{PROFILE_TYPE}{{service_name="limits"}}', "from": f"now-{hours}h"})
-        return self._ask("GET", f"/api/v1/flamegraph?{query}")
+        return self._request("GET", f"/api/v1/flamegraph?{query}")
 
-    def _ask(self, method: str, path: str, body: bytes | None = None) -> Answer:
+    def _request(self, method: str, path: str, body: bytes | None = None) -> Response:
         status, found, headers = self.cluster.request(method, path, body, {"X-Scope-OrgID": self.name})
         lower = {name.lower(): value for name, value in headers.items()}
-        return Answer(status, json.loads(found).get("reason", ""), lower)
+        return Response(status, json.loads(found).get("reason", ""), lower)
 
 
-def all_answer(ask: Callable[[], Answer], status: int, reason: str = "") -> None:
+def all_respond(send: Callable[[], Response], status: int, reason: str = "") -> None:
     """Wait until many consecutive requests get this response, which means that every process gives it."""
 
     def agree() -> bool:
         try:
-            return all(ask() == Answer(status, reason) for _ in range(IN_A_ROW))
+            return all(send() == Response(status, reason) for _ in range(IN_A_ROW))
         except (OSError, http.client.HTTPException):
             return False
 
@@ -84,21 +84,21 @@ def all_answer(ask: Callable[[], Answer], status: int, reason: str = "") -> None
 
 def test_a_lowered_size_limit_rejects_pushes_until_it_is_reset(cluster: Cluster) -> None:
     tenant, other = Tenant(cluster, "sizes"), Tenant(cluster, "other")
-    all_answer(lambda: tenant.push("mark-size", "p" * 20), 200)
+    all_respond(lambda: tenant.push("mark-size", "p" * 20), 200)
     tenant.set("max-label-value-length", "19")
-    all_answer(lambda: tenant.push("mark-size", "p" * 20), 400, "label_value_too_long")
-    all_answer(lambda: other.push("mark-size", "p" * 20), 200)
+    all_respond(lambda: tenant.push("mark-size", "p" * 20), 400, "label_value_too_long")
+    all_respond(lambda: other.push("mark-size", "p" * 20), 200)
     page = cluster.request("GET", "/metrics")[1].decode()
     assert 'pyroscope_limits_overrides{limit_name="max_label_value_length",tenant="sizes"} 19.0' in page
     tenant.set("max-label-value-length", "default")
-    all_answer(lambda: tenant.push("mark-size", "p" * 20), 200)
+    all_respond(lambda: tenant.push("mark-size", "p" * 20), 200)
 
 
 def test_a_lowered_series_limit_rejects_new_series_and_accepts_existing_series(cluster: Cluster) -> None:
     tenant = Tenant(cluster, "series")
     assert [tenant.push(f"mark-{pod}", pod).status for pod in ("a", "b")] == [200, 200]
     tenant.set("max-global-series-per-tenant", "2")
-    all_answer(lambda: tenant.push("mark-new", f"new-{time.monotonic_ns()}"), 429, "series_limit")
+    all_respond(lambda: tenant.push("mark-new", f"new-{time.monotonic_ns()}"), 429, "series_limit")
     assert [tenant.push(f"mark-{pod}", pod).status for pod in ("a", "b") * 4] == [200] * 8
     document = json.loads(cluster.request("GET", "/api/v1/limits", headers={"X-Scope-OrgID": "series"})[1])
     (series,) = [row for row in document["limits"] if row["name"] == "max_global_series_per_tenant"]
@@ -115,12 +115,12 @@ def test_a_lowered_rate_is_shared_by_all_processes_and_sets_retry_after(cluster:
     tenant.set("ingestion-rate-bytes-per-second", "16KiB")
     # A process that has the last setting also has the earlier settings. From then on only burst and rate apply.
     tenant.set("max-query-length", "2h")
-    all_answer(lambda: tenant.flamegraph(3), 400, "query_limit")
-    refused = tenant.push(mark)
-    while refused.status == 200:
-        refused = tenant.push(mark)
-    assert refused == Answer(429, "rate_limited")
-    assert 1 <= int(refused.headers["retry-after"]) <= 2
+    all_respond(lambda: tenant.flamegraph(3), 400, "query_limit")
+    rejected = tenant.push(mark)
+    while rejected.status == 200:
+        rejected = tenant.push(mark)
+    assert rejected == Response(429, "rate_limited")
+    assert 1 <= int(rejected.headers["retry-after"]) <= 2
     started, taken = time.monotonic(), 0
     while time.monotonic() - started < 5:
         taken += tenant.push(mark).status == 200
@@ -134,5 +134,5 @@ def test_a_lowered_query_range_limit_rejects_longer_queries(cluster: Cluster) ->
     tenant = Tenant(cluster, "queries")
     assert tenant.flamegraph(3).status == 200
     tenant.set("max-query-length", "2h")
-    all_answer(lambda: tenant.flamegraph(3), 400, "query_limit")
+    all_respond(lambda: tenant.flamegraph(3), 400, "query_limit")
     assert tenant.flamegraph(1).status == 200

@@ -34,7 +34,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     made.kill_everything()
 
 
-def asked() -> tuple[int, int]:
+def query_marks() -> tuple[int, int]:
     """The last minute, in milliseconds."""
     now_ms = time.time_ns() // 1_000_000
     return now_ms - 60_000, now_ms
@@ -42,7 +42,7 @@ def asked() -> tuple[int, int]:
 
 def test_a_query_without_the_ingesters_it_needs_fails_in_every_protocol(cluster: Cluster) -> None:
     assert push(cluster, marked_profile("mark-held", value=5), {"service_name": "held"}) == 200
-    start, end = asked()
+    start, end = query_marks()
     message = querier_pb2.SelectMergeStacktracesRequest(
         profile_typeID=CPU, label_selector="{}", start=start, end=end
     ).SerializeToString()
@@ -67,4 +67,4 @@ def test_a_query_that_does_not_need_the_hung_ingester_succeeds(cluster: Cluster)
     cluster.wait_until_whole(3)
     assert push(cluster, marked_profile("mark-spared", value=7), {"service_name": "spared"}) == 200
     with cluster.halted("ingester-2"):
-        assert counted_marks(cluster, "spared", *asked()) == ({"mark-spared": 7}, True)
+        assert counted_marks(cluster, "spared", *query_marks()) == ({"mark-spared": 7}, True)

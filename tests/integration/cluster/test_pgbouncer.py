@@ -135,8 +135,8 @@ def test_three_web_processes_need_no_more_than_forty_connections(cluster: Cluste
     # Each request reads session, user and roles.
     member = signed_in(cluster)
     with ThreadPoolExecutor(VISITORS) as visitors:
-        asked = visitors.map(lambda _: member.request("GET", "/api/v1/whoami")[0], range(VISITS))
-        assert set(asked) == {200}
+        responses = visitors.map(lambda _: member.request("GET", "/api/v1/whoami")[0], range(VISITS))
+        assert set(responses) == {200}
     assert 0 < databases.clients() <= MAX_CONNECTIONS
     # With the head flushed and the local copy gone, the profile can be found only through the catalogue.
     blocks = "SELECT count(*) FROM ingest_blockrecord"

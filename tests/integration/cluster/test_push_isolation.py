@@ -50,11 +50,11 @@ def test_five_thousand_idle_agents_do_not_block_other_clients(cluster: Cluster, 
     address = ("127.0.0.1", cluster.port)
     with ExitStack() as opened:
         idle = [opened.enter_context(socket.create_connection(address, TIMEOUT_SECONDS)) for _ in range(IDLE_AGENTS)]
-        _ask(idle)
+        _send_requests(idle)
         with ThreadPoolExecutor(PUSHING_AGENTS) as pool:
             statuses = list(pool.map(lambda number: _push(cluster.port, number), range(PUSHING_AGENTS)))
         assert statuses == [200] * PUSHING_AGENTS
-        _ask(idle)  # no idle connection was closed to make room
+        _send_requests(idle)  # no idle connection was closed to make room
 
 
 def test_pushes_succeed_while_ten_large_files_are_read(cluster: Cluster) -> None:
@@ -72,17 +72,17 @@ def test_pushes_succeed_while_ten_large_files_are_read(cluster: Cluster) -> None
     assert found.most_bytes < WEB_BYTES
 
 
-def _ask(connections: list[socket.socket]) -> None:
+def _send_requests(connections: list[socket.socket]) -> None:
     """Complete one request on each of these connections."""
     for connection in connections:
         connection.sendall(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n")
     for connection in connections:
-        answer = b""
-        while not answer.endswith(b"\r\n\r\nok"):
+        reply = b""
+        while not reply.endswith(b"\r\n\r\nok"):
             received = connection.recv(65_536)
-            assert received, f"closed after {answer!r}"
-            answer += received
-        assert answer.startswith(b"HTTP/1.1 200 ")
+            assert received, f"closed after {reply!r}"
+            reply += received
+        assert reply.startswith(b"HTTP/1.1 200 ")
 
 
 def _push(port: int, agent: int) -> int:

@@ -47,7 +47,7 @@ def blocks(cluster: Cluster) -> dict[str, BlockRef]:
     return {tenant: put_hours(cluster, tenant, 1)[0] for tenant in ("large", "small")}
 
 
-class Asker:
+class QueryClient:
     """A client that requests a block's merged profiles many times in one query, until it is cancelled."""
 
     def __init__(self, cluster: Cluster, block: BlockRef) -> None:
@@ -56,17 +56,17 @@ class Asker:
         # Large enough that each request is a separate slice.
         self._block = BlockRef(block.part_id, block.tenant, block.prefix, SLICE_BYTES)
 
-    def ask(self, slices: int) -> ReadReply:
+    def read(self, slices: int) -> ReadReply:
         """Return the result. Raises UnavailableError if the query was cancelled first."""
         request = ReadRequest(ReadOp.DIGESTS, self._block.tenant, "[]", 0, 2**62, blocks=[self._block])
-        (digest,) = self._answer(request).digests
+        (digest,) = self._respond(request).digests
         parts = [PartSelection(digest.part_id, whole=digest.fingerprint)]
         merge = msgspec.structs.replace(request, op=ReadOp.MERGE, parts=parts, blocks=[self._block] * slices)
-        return self._answer(merge)
+        return self._respond(merge)
 
-    def _answer(self, request: ReadRequest) -> ReadReply:
+    def _respond(self, request: ReadRequest) -> ReadReply:
         with reading_while(lambda: not self.leave.is_set()):
-            reply = self._sources.ask({BUCKET: request}, 300.0, lambda silent: False)[BUCKET]
+            reply = self._sources.read({BUCKET: request}, 300.0, lambda _source: False)[BUCKET]
         assert isinstance(reply, ReadReply), reply
         return reply
 
@@ -85,16 +85,16 @@ def test_other_tenants_are_served_meanwhile_and_cancelled_queries_stop(
     cluster: Cluster, blocks: dict[str, BlockRef]
 ) -> None:
     before = reads(cluster)
-    askers = [Asker(cluster, blocks["large"]) for _ in range(3)]
-    with ThreadPoolExecutor(len(askers)) as pool:
-        long = [pool.submit(one.ask, SLICES) for one in askers]
+    clients = [QueryClient(cluster, blocks["large"]) for _ in range(3)]
+    with ThreadPoolExecutor(len(clients)) as pool:
+        long = [pool.submit(one.read, SLICES) for one in clients]
         try:
-            wait_for(lambda: reads(cluster) > before + len(askers), 120, "the long queries are running")
-            assert Asker(cluster, blocks["small"]).ask(1).rows > 0
+            wait_for(lambda: reads(cluster) > before + len(clients), 120, "the long queries are running")
+            assert QueryClient(cluster, blocks["small"]).read(1).rows > 0
             assert not any(one.done() for one in long)
         finally:
-            for one in askers:
+            for one in clients:
                 one.leave.set()
         assert all(isinstance(one.exception(), UnavailableError) for one in long)
     wait_for(lambda: not client_of(cluster).llen(BLOCKS_QUEUE), 120, "no message is left")
-    assert reads(cluster) - before < len(askers) * SLICES / 2
+    assert reads(cluster) - before < len(clients) * SLICES / 2

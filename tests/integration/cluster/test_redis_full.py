@@ -58,7 +58,7 @@ def memory_share(cluster: Cluster) -> float:
     return float(share.rpartition(" ")[2])
 
 
-def refusal(cluster: Cluster) -> str:
+def rejection(cluster: Cluster) -> str:
     """Push a profile to the plain endpoint. Returns the rejection reason, if any."""
     raw = marked_profile("mark-probe")
     status, body, _ = cluster.request("POST", "/api/v1/profiles?__name__=process_cpu&service_name=probe", raw)
@@ -85,7 +85,7 @@ def test_pushes_get_503_with_retry_after_until_memory_is_free(cluster: Cluster, 
             # Until the web process polls the memory again, the write itself fails.
             assert json.loads(body)["reason"] in ("ingester_unavailable", "redis_full")
             assert client.llen(write_queue("ingester-0")) == 0, "nothing waits that nobody can answer"
-        wait_for(lambda: refusal(cluster) == "redis_full", 90, "pushes are rejected at the endpoint")
+        wait_for(lambda: rejection(cluster) == "redis_full", 90, "pushes are rejected at the endpoint")
         # Long enough for every ingester to miss a heartbeat, and for the periodic work to run.
         met = [*(f"ring heartbeat failed instance=ingester-{number}" for number in range(3)), "scheduled task tick"]
         wait_for(lambda: all(words in cluster.log() for words in met), 60, "other processes hit the full Redis too")
@@ -101,10 +101,10 @@ def test_pushes_get_503_with_retry_after_until_memory_is_free(cluster: Cluster, 
         assert push(cluster, marked_profile(f"mark-{number}"), {"service_name": "full"}) == 200
         marks[f"mark-{number}"] = 1
     cluster.wait_until_whole(3)
-    answered, complete = found(cluster, "full")
+    total, complete = found(cluster, "full")
     assert complete
     # A profile that was stored without a quorum is a different profile, because each push here has its own timestamp.
-    assert {mark: count for mark, count in answered.items() if mark in marks}.keys() == marks.keys()
+    assert {mark: count for mark, count in total.items() if mark in marks}.keys() == marks.keys()
     assert cluster.processes() == before, "no process died of it"
 
 
@@ -144,7 +144,7 @@ def test_at_ninety_percent_both_endpoints_reject_pushes_that_would_still_fit(
     client.setrange("ballast", 32 << 20, b"x")
     client.config_set("maxmemory", int(client.info("memory")["used_memory"] / 0.95))
     try:
-        wait_for(lambda: refusal(cluster) == "redis_full", 90, "the plain endpoint rejects pushes")
+        wait_for(lambda: rejection(cluster) == "redis_full", 90, "the plain endpoint rejects pushes")
         payloads = set(client.keys("phlare:payload:*"))
         message = push_pb2.PushRequest()
         message.series.add().samples.add(raw_profile=marked_profile("mark-refused"))
@@ -165,19 +165,19 @@ def test_at_ninety_percent_both_endpoints_reject_pushes_that_would_still_fit(
     finally:
         client.config_set("maxmemory", enough)
         client.delete("ballast")
-    wait_for(lambda: refusal(cluster) == "", 90, "pushes are accepted again")
+    wait_for(lambda: rejection(cluster) == "", 90, "pushes are accepted again")
 
 
 def test_a_message_with_an_expired_payload_is_acked_and_does_no_harm(cluster: Cluster, client: redis.Redis) -> None:
-    asker = f"phlare:acks:{uuid.uuid4().hex}"
+    reply_key = f"phlare:acks:{uuid.uuid4().hex}"
     queue = write_queue("ingester-0")
     for number in range(5):
-        message = task_message("ingest.write", [f"batch-{number}", asker, ["gone.0", "gone.1"]], queue)
+        message = task_message("ingest.write", [f"batch-{number}", reply_key, ["gone.0", "gone.1"]], queue)
         client.lpush(queue, message)
     decoder = msgspec.msgpack.Decoder(WireAck)
     acks: dict[str, WireAck] = {}
     while len(acks) < 5:
-        popped = client.blpop([asker], timeout=20)
+        popped = client.blpop([reply_key], timeout=20)
         assert popped is not None, f"only {sorted(acks)} were answered"
         ack = decoder.decode(popped[1])
         acks[ack.batch_id] = ack

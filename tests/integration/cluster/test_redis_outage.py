@@ -41,7 +41,7 @@ def ring(cluster: Cluster) -> dict[str, Any]:
     return dict(json.loads(cluster.request("GET", "/api/v1/ring")[1]))
 
 
-def assert_refused_clearly(cluster: Cluster) -> None:
+def assert_rejected_clearly(cluster: Cluster) -> None:
     started = time.monotonic()
     status, body, headers = cluster.request(
         "POST", "/api/v1/profiles?__name__=process_cpu&service_name=away", marked_profile("mark-refused")
@@ -60,13 +60,13 @@ def test_pushes_are_rejected_promptly_the_ring_is_retained_and_the_cluster_recov
     tokens = {one["id"]: one["tokens"] for one in ring(cluster)["instances"]}
     (redis,) = cluster.processes()["redis"]
     os.kill(redis, signal.SIGSTOP)
-    assert_refused_clearly(cluster)
+    assert_rejected_clearly(cluster)
     # Longer than the heartbeat timeout. No heartbeat can arrive, so no ingester may be marked unhealthy.
     wait_for(lambda: ring(cluster)["stale_seconds"] > 6, 60, "the page shows how long Redis has been unavailable")
     shown = ring(cluster)
     assert shown["healthy_count"] == 3
     assert [cause["kind"] for cause in shown["verdict"]["causes"]] == ["redis"]
-    assert_refused_clearly(cluster)
+    assert_rejected_clearly(cluster)
 
     os.kill(redis, signal.SIGKILL)  # the replacement Redis is empty
     wait_for(

@@ -43,12 +43,12 @@ def cluster(tmp_path_factory: pytest.TempPathFactory, servers: dict[str, QueueRe
     made.kill_everything()
 
 
-def asked(cluster: Cluster, name: str) -> dict[str, Any]:
+def query(cluster: Cluster, name: str) -> dict[str, Any]:
     return dict(json.loads(cluster.request("GET", f"/api/v1/{name}")[1]))
 
 
 def wait_until_well(cluster: Cluster) -> None:
-    wait_for(lambda: asked(cluster, "health")["state"] == "ok", PATIENCE_SECONDS, "the cluster is healthy")
+    wait_for(lambda: query(cluster, "health")["state"] == "ok", PATIENCE_SECONDS, "the cluster is healthy")
 
 
 def command(cluster: Cluster, *arguments: str, **more: str) -> tuple[int, str]:
@@ -61,7 +61,7 @@ def test_killing_one_queue_redis_is_reported_and_affects_no_push(
     cluster: Cluster, servers: dict[str, QueueRedis]
 ) -> None:
     wait_until_well(cluster)
-    assert "redis zone-a" in {one["name"] for one in asked(cluster, "status")["components"]}
+    assert "redis zone-a" in {one["name"] for one in query(cluster, "status")["components"]}
     book, started_ms = PushLedger(), time.time_ns() // 1_000_000 - 1000
     words = "Redis zone-a does not respond, so no pushes reach ingester-0."
     with Pushers(cluster, book, "counted", pushers=8) as pushers:
@@ -69,23 +69,27 @@ def test_killing_one_queue_redis_is_reported_and_affects_no_push(
         with servers["zone-a"].lost():
             pushers.wait_for_more(20, PATIENCE_SECONDS)
             wait_for(
-                lambda: words in " ".join(asked(cluster, "health")["lines"]), PATIENCE_SECONDS, "the outage is detected"
+                lambda: words in " ".join(query(cluster, "health")["lines"]), PATIENCE_SECONDS, "the outage is detected"
             )
             wait_for(
-                lambda: asked(cluster, "ring")["instances"][0]["status"]["why_not_ready"],
+                lambda: query(cluster, "ring")["instances"][0]["status"]["why_not_ready"],
                 30,
                 "the ingester reports the outage",
             )
-            shown = {name: asked(cluster, name) for name in ("health", "status", "ring")}
+            shown = {name: query(cluster, name) for name in ("health", "status", "ring")}
             settings = cluster.request("GET", "/api/v1/status/config")[1].decode()
-            told = [command(cluster, *one) for one in (["ring", "ready"], ["ring", "ready", "ingester-0"], ["queues"])]
+            output = [
+                command(cluster, *one) for one in (["ring", "ready"], ["ring", "ready", "ingester-0"], ["queues"])
+            ]
             url = {"PHLARE_URL": f"http://127.0.0.1:{cluster.port}"}
             doctor = launcher.run(["-m", "ingest.cli", "doctor", "--json"], {**clean_environment(), **url}).stdout
         wait_until_well(cluster)
         pushers.wait_for_more(20, PATIENCE_SECONDS)
     found = audit(cluster, book, started_ms)
     print(
-        f"{len(book.acknowledged)} acknowledged, {book.refused} refused, {found}", *(text for _, text in told), sep="\n"
+        f"{len(book.acknowledged)} acknowledged, {book.refused} refused, {found}",
+        *(text for _, text in output),
+        sep="\n",
     )
     assert (found.is_clean, book.refused) == (True, 0)
 
@@ -95,17 +99,17 @@ def test_killing_one_queue_redis_is_reported_and_affects_no_push(
     assert down.isdisjoint({"redis", "redis zone-b"})
     members = [(one["queue_redis"], one["queue_depth"] is None) for one in shown["ring"]["instances"]]
     assert members == [("zone-a", True), ("zone-b", False), ("main", False)]
-    assert [code for code, _ in told] == [0, 1, 1]
-    assert words in told[0][1]
-    assert "The ingester's queue on Redis zone-a cannot be read" in told[1][1]
-    assert "Redis zone-a is unavailable" in told[2][1]
-    assert [line.split()[-1] for line in told[2][1].splitlines() if line.startswith("ingester-1")][-1] == "zone-b"
+    assert [code for code, _ in output] == [0, 1, 1]
+    assert words in output[0][1]
+    assert "The ingester's queue on Redis zone-a cannot be read" in output[1][1]
+    assert "Redis zone-a is unavailable" in output[2][1]
+    assert [line.split()[-1] for line in output[2][1].splitlines() if line.startswith("ingester-1")][-1] == "zone-b"
     assert "PHLARE_QUEUE_REDIS_URLS" in settings
     assert words in doctor
     assert "2 of 3 ingesters accept writes" in doctor
     with client_of(cluster) as client:
         ring = client.hgetall("phlare:ring:ingesters")
-        assert PASSWORD not in f"{shown} {settings} {told} {doctor} {ring} {cluster.log()}"
+        assert PASSWORD not in f"{shown} {settings} {output} {doctor} {ring} {cluster.log()}"
         stored = push_numbered(cluster, "afterwards", range(3))
         wait_for(
             lambda: held_by(client, "ingester-0", "afterwards").keys() == stored,
@@ -117,8 +121,8 @@ def test_killing_one_queue_redis_is_reported_and_affects_no_push(
 def test_pushes_continue_while_the_main_redis_hangs(cluster: Cluster) -> None:
     wait_until_well(cluster)
     with cluster.halted("redis"):
-        wait_for(lambda: asked(cluster, "health")["queries"] == "none", PATIENCE_SECONDS, "the outage is detected")
-        assert (asked(cluster, "health")["pushes"], cluster.request("GET", "/ready")[0]) == ("all", 200)
+        wait_for(lambda: query(cluster, "health")["queries"] == "none", PATIENCE_SECONDS, "the outage is detected")
+        assert (query(cluster, "health")["pushes"], cluster.request("GET", "/ready")[0]) == ("all", 200)
         assert len(push_numbered(cluster, "meanwhile", range(5))) == 5
 
 
@@ -153,5 +157,5 @@ def test_messages_on_a_redis_other_than_the_one_in_the_ring_reach_the_ingester(
             wait_for(lambda service=service: bool(held_by(main, "ingester-0", service)), 30, "the profile is stored")
             assert held_by(main, "ingester-0", service).keys() == stored
 
-    code, told = command(cluster, "ring", "ready", PHLARE_QUEUE_REDIS_URLS="")
-    assert (code, "Redis zone-a is not configured in this process" in told) == (0, True)
+    code, output = command(cluster, "ring", "ready", PHLARE_QUEUE_REDIS_URLS="")
+    assert (code, "Redis zone-a is not configured in this process" in output) == (0, True)

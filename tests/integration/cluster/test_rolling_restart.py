@@ -15,11 +15,11 @@ from tests.support.cluster.fault_runs import QUICK, RECOVERY_SECONDS, has_caught
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(900)]
 
 INGESTERS = 3
-KEEP = {"PHLARE_RING_UNREGISTER_ON_SHUTDOWN": "0", "PHLARE_FLUSH_ON_SHUTDOWN": "0"}
+STAY_REGISTERED = {"PHLARE_RING_UNREGISTER_ON_SHUTDOWN": "0", "PHLARE_FLUSH_ON_SHUTDOWN": "0"}
 LEAVE = {"PHLARE_RING_UNREGISTER_ON_SHUTDOWN": "1", "PHLARE_FLUSH_ON_SHUTDOWN": "1"}
 
 
-@pytest.fixture(params=[KEEP, LEAVE], ids=["they stay in the ring", "they leave the ring"])
+@pytest.fixture(params=[STAY_REGISTERED, LEAVE], ids=["they stay in the ring", "they leave the ring"])
 def cluster(tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest) -> Iterator[Cluster]:
     # Two of three ingesters accept every push while the third restarts; on a busy machine they may need longer than
     # five seconds.

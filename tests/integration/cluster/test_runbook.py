@@ -146,7 +146,7 @@ def redis_fills_up(scene: Scene, alert: Watched) -> None:
         client.config_set("maxmemory", 0)
 
 
-def database_away(scene: Scene, alert: Watched) -> None:
+def database_down(scene: Scene, alert: Watched) -> None:
     with displaced(scene.cluster, "phlareweb.sqlite3", Path.mkdir):
         scene.cluster.kill("web")  # its connection to the file would stay open
         alert.fires()
@@ -156,7 +156,7 @@ def database_away(scene: Scene, alert: Watched) -> None:
     alert.ends()
 
 
-def ingester_away(scene: Scene, alert: Watched) -> None:
+def ingester_down(scene: Scene, alert: Watched) -> None:
     alert.use = scene.push
     with scene.cluster.halted("ingester-2"):
         alert.fires()
@@ -189,8 +189,8 @@ def bucket_reads_fail(scene: Scene, alert: Watched) -> None:
         for block in blocks:
             (block / "series.parquet").unlink()
         alert.fires()
-        told = alert.type(1)
-        assert all(block.name in told for block in blocks)
+        message = alert.type(1)
+        assert all(block.name in message for block in blocks)
         for block in blocks:
             run_shell_line(scene.cluster, commands_of("PhlareBucketReadsFail")[1].replace("BLOCK", block.name))
         alert.ends()
@@ -199,10 +199,10 @@ def bucket_reads_fail(scene: Scene, alert: Watched) -> None:
 def merges_fail(scene: Scene, alert: Watched) -> None:
     with scene.cluster.halted("beat"):
         block = scene.blocks_of(time.time_ns() // 1_000_000 - 10 * DAY_MS)[0]
-        kept = (block / "profiles.parquet").rename(scene.cluster.data_dir / "kept")
+        moved = (block / "profiles.parquet").rename(scene.cluster.data_dir / "kept")
     alert.fires()
     assert block.name in alert.type(1)
-    kept.rename(block / "profiles.parquet")
+    moved.rename(block / "profiles.parquet")
     assert "1 job will be planned again" in alert.type()
     alert.ends()
 
@@ -266,8 +266,8 @@ def no_metrics(scene: Scene, alert: Watched) -> None:
 STORIES = {
     "Phlare" + story.__name__.title().replace("_", ""): story
     for story in (
-        requests_fail, ingester_read_only, redis_fills_up, ingester_away, ingester_not_ready, uploads_stopped,
-        merges_fail, bucket_reads_fail, retention_stopped, blocks_damaged, database_away, messages_fail,
+        requests_fail, ingester_read_only, redis_fills_up, ingester_down, ingester_not_ready, uploads_stopped,
+        merges_fail, bucket_reads_fail, retention_stopped, blocks_damaged, database_down, messages_fail,
         profiles_rejected, no_metrics,
     )
 }  # fmt: skip

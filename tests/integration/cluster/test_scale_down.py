@@ -55,8 +55,8 @@ def test_a_removed_ingester_uploads_everything_leaves_the_ring_and_is_not_restar
         pushers.wait_for_more(30, 60)
         assert act(cluster, "POST", f"instances/{LEAVER}/forget")[0] == 409, "it is still running"
         assert act(cluster, "POST", f"instances/{LEAVER}/read-only")[0] == 200
-        status, answer = act(cluster, "POST", f"instances/{LEAVER}/shutdown")
-        assert (status, answer["outcome"]) == (200, "done"), answer
+        status, body = act(cluster, "POST", f"instances/{LEAVER}/shutdown")
+        assert (status, body["outcome"]) == (200, "done"), body
         wait_for(
             lambda: members(cluster) == ["ingester-0", "ingester-1", "ingester-2"],
             90,

@@ -80,7 +80,7 @@ def test_kills_and_rerouted_queues_affect_only_their_own_cluster(first: Cluster,
             three.wait_for_more(20, 60)
         # its queued pushes are rerouted to the other ingesters
         second.manage("ring", "forget", "ingester-2", "--force")
-    assert_kept_apart(first, second, book_of_first, book_of_second, started_ms)
+    assert_isolated(first, second, book_of_first, book_of_second, started_ms)
 
 
 def test_pushes_resume_within_seconds_when_primary_and_replica_swap_roles(
@@ -95,10 +95,10 @@ def test_pushes_resume_within_seconds_when_primary_and_replica_swap_roles(
             pair.switch_over()
             two.wait_for_more(20, RESUMED_SECONDS)
             one.wait_for_more(20, RESUMED_SECONDS)
-    assert_kept_apart(first, second, book_of_first, book_of_second, started_ms)
+    assert_isolated(first, second, book_of_first, book_of_second, started_ms)
 
 
-def assert_kept_apart(
+def assert_isolated(
     first: Cluster, second: Cluster, of_first: PushLedger, of_second: PushLedger, started_ms: int
 ) -> None:
     """Assert that each cluster has its acknowledged pushes exactly once, and none of the other cluster's."""

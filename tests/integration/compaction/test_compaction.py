@@ -40,7 +40,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
         made.kill_everything()
 
 
-def kept_blocks(cluster: Cluster) -> list[tuple[int, Block]]:
+def live_blocks(cluster: Cluster) -> list[tuple[int, Block]]:
     """Return the blocks that queries read, with their levels."""
     connection = sqlite3.connect(f"file:{cluster.data_dir / 'phlareweb.sqlite3'}?mode=ro", uri=True, timeout=30)
     try:
@@ -82,25 +82,25 @@ def test_compaction_deduplicates_three_replicas_and_drops_deleted_profiles(clust
     cluster.wait_until_whole(3)
     assert marks() == without, "the logs were replayed"
     cluster.manage("flush")
-    answers = []
+    results = []
 
     def is_merged() -> bool:
-        answers.append(marks())
-        return [level for level, _ in kept_blocks(cluster)] == [3]
+        results.append(marks())
+        return [level for level, _ in live_blocks(cluster)] == [3]
 
     wait_for(is_merged, 120, "the day is one block")
-    assert all(answer == without for answer in [*answers, marks()])
-    [(_, day)] = kept_blocks(cluster)
+    assert all(body == without for body in [*results, marks()])
+    [(_, day)] = live_blocks(cluster)
     assert {label_value(labels, "service_name") for labels in day.series.all_labels()} == {"sound"}
-    asked = {
+    parameters = {
         "function": "mark-sound",
         "profile_type": PROFILE_TYPE,
         "query": '{service_name="sound"}',
         "from": "now-5d",
     }
-    status, answer, _ = cluster.request("GET", f"/api/v1/history?{urlencode(asked)}")
-    assert status == 200, answer
-    [line] = json.loads(answer)["series"]
+    status, body, _ = cluster.request("GET", f"/api/v1/history?{urlencode(parameters)}")
+    assert status == 200, body
+    [line] = json.loads(body)["series"]
     assert sum(point["total_value"] for point in line["points"]) == PROFILES
     push_all()
     assert marks() == without, "nor do copies of what is no longer stored count"

@@ -98,7 +98,7 @@ def ingest(cluster: Cluster, path: Path, service: str, time_ns: int, **query: st
 ENDPOINTS = {"rest": rest, "connect": connect, "ingest": ingest}
 
 
-def answer(cluster: Cluster, method: str, message: dict[str, Any]) -> bytes:
+def query_result(cluster: Cluster, method: str, message: dict[str, Any]) -> bytes:
     path = f"/querier.v1.QuerierService/{method}"
     status, body, headers = cluster.request(
         "POST", path, json.dumps(message).encode(), {"Content-Type": "application/json"}
@@ -109,14 +109,14 @@ def answer(cluster: Cluster, method: str, message: dict[str, Any]) -> bytes:
     return body
 
 
-def ask(cluster: Cluster, method: str, message: dict[str, Any]) -> dict[str, Any]:
-    found: dict[str, Any] = json.loads(answer(cluster, method, message))
+def call(cluster: Cluster, method: str, message: dict[str, Any]) -> dict[str, Any]:
+    found: dict[str, Any] = json.loads(query_result(cluster, method, message))
     return found
 
 
 def types_of(cluster: Cluster, service: str) -> dict[tuple[str, str], str]:
     """Return the stored profile types of a service by (sample type, unit)."""
-    found = ask(
+    found = call(
         cluster,
         "LabelValues",
         {
@@ -170,9 +170,9 @@ class Sums(NamedTuple):
 
 
 @cache
-def sums(answered: bytes) -> Sums:
+def sums(body: bytes) -> Sums:
     """Summarize a response. Endpoints and stages that agree return the same bytes, which are parsed once."""
-    graph = json.loads(answered).get("flamegraph", {})
+    graph = json.loads(body).get("flamegraph", {})
     stacks = folded(graph)
     own: dict[str, int] = {}
     total: dict[str, int] = {}
@@ -197,14 +197,14 @@ def check(cluster: Cluster, expected: dict[str, Any], files: dict[str, Path], st
                     assert type_id is None, where
                     continue
                 assert type_id is not None, where
-                question = {
+                request = {
                     "profileTypeID": type_id,
                     "labelSelector": f'{{service_name="{service}"}}',
                     "start": ALL_TIME[0],
                     "end": ALL_TIME[1],
                     "maxNodes": 1_000_000,
                 }
-                found = sums(answer(cluster, "SelectMergeStacktraces", question))
+                found = sums(query_result(cluster, "SelectMergeStacktraces", request))
                 assert found.total == wanted["total"], where
                 compared += 1
                 if name in REPAIRED:
@@ -258,7 +258,7 @@ def test_speedscope_files_keep_their_totals(cluster: Cluster, corpus_dir: Path) 
         service = f"speedscope-{file}"
         assert ingest(cluster, path, service, 0, format="speedscope") == 200
         for name, (kind, stacks, factor) in profiles.items():
-            graph = ask(
+            graph = call(
                 cluster,
                 "SelectMergeStacktraces",
                 {
@@ -275,7 +275,7 @@ def test_speedscope_files_keep_their_totals(cluster: Cluster, corpus_dir: Path) 
 def test_java_recordings_match_the_output_of_pyroscope(cluster: Cluster, corpus_dir: Path, recording: str) -> None:
     folder, service = corpus_dir / "jfr", f"jfr-{recording}"
     assert ingest(cluster, folder / f"{recording}.jfr.gz", service, 0, format="jfr", sampleRate="100") == 200
-    ids = ask(
+    ids = call(
         cluster,
         "LabelValues",
         {
@@ -294,14 +294,14 @@ def test_java_recordings_match_the_output_of_pyroscope(cluster: Cluster, corpus_
     assert len(ids) == len(wanted)
     for start, kind in wanted.items():
         (type_id,) = [one for one in ids if one.startswith(start)]
-        question = {
+        request = {
             "profileTypeID": type_id,
             "labelSelector": f'{{service_name="{service}"}}',
             "start": ALL_TIME[0],
             "end": ALL_TIME[1],
             "maxNodes": 1_000_000,
         }
-        graph = ask(cluster, "SelectMergeStacktraces", question)["flamegraph"]
+        graph = call(cluster, "SelectMergeStacktraces", request)["flamegraph"]
         if kind["type"] == "delay":  # Pyroscope reports the recording's ticks as nanoseconds
             assert int(graph["total"]) == pytest.approx(kind["total"] * 1e9 / TICKS_PER_SECOND, rel=1e-3), type_id
             continue

@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.support.hosts.durations import REFUSING_CUT_SECONDS
+from tests.support.hosts.durations import REJECTING_CUT_SECONDS
 from tests.support.hosts.fleet import INGESTERS, Fleet, seconds_until
 from tests.support.hosts.traffic import RECOVERY_SECONDS, Traffic
 
@@ -18,26 +18,26 @@ pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(12
 
 def web_cut_from_redis(fleet: Fleet, traffic: Traffic) -> None:
     with fleet.network.cuts(("web", "redis"), ("redis", "web")):
-        time.sleep(REFUSING_CUT_SECONDS)
+        time.sleep(REJECTING_CUT_SECONDS)
 
 
-def web_does_not_hear_redis(fleet: Fleet, traffic: Traffic) -> None:
+def web_cannot_receive_from_redis(fleet: Fleet, traffic: Traffic) -> None:
     """Batches arrive but acks do not. A rejected push is therefore stored, and its retry must be deduplicated."""
     with fleet.network.cuts(("redis", "web")):
-        time.sleep(REFUSING_CUT_SECONDS)
+        time.sleep(REJECTING_CUT_SECONDS)
 
 
 def redis_lost_its_power(fleet: Fleet, traffic: Traffic) -> None:
     """Redis loses all data without notifying its clients, so every connection is half open."""
     fleet.power_off("redis")
-    time.sleep(REFUSING_CUT_SECONDS)
+    time.sleep(REJECTING_CUT_SECONDS)
     fleet.power_on("redis")
     fleet.start_redis()
 
 
 @pytest.mark.parametrize(
     "trouble",
-    [web_cut_from_redis, web_does_not_hear_redis, redis_lost_its_power],
+    [web_cut_from_redis, web_cannot_receive_from_redis, redis_lost_its_power],
     ids=lambda trouble: trouble.__name__,
 )
 def test_rejections_are_clear_and_stop_after_the_outage(
@@ -55,9 +55,9 @@ def test_rejections_are_clear_and_stop_after_the_outage(
             lambda: all(map(fleet.is_caught_up, INGESTERS)), RECOVERY_SECONDS, "every ingester has caught up"
         )
     verdict = traffic.verdict()
-    slowest = max((refusal.seconds for refusal in traffic.refusals), default=0.0)
+    slowest = max((rejection.seconds for rejection in traffic.refusals), default=0.0)
     verdict.told(trouble.__name__, pushes_again_seconds=pushed, recovered_seconds=recovered, slowest_refusal=slowest)
     verdict.assert_nothing_lost_or_doubled()
     assert traffic.refusals, "nothing was noticed"
-    unclear = [refusal for refusal in traffic.refusals if refusal.status != 503 or not refusal.retry_after]
+    unclear = [rejection for rejection in traffic.refusals if rejection.status != 503 or not rejection.retry_after]
     assert not unclear, unclear[:5]

@@ -17,13 +17,13 @@ from tests.support.hosts.traffic import RECOVERY_SECONDS, Traffic
 pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(1200)]
 
 #: A dead connection is dropped after 20 s. The remainder allows for a busy machine.
-REFUSED_WITHIN_SECONDS = 60.0
+REJECTED_WITHIN_SECONDS = 60.0
 
 
-def asked(fleet: Fleet, service: str) -> tuple[int, str]:
+def query_service(fleet: Fleet, service: str) -> tuple[int, str]:
     """Return status and body of a query that needs the catalogue."""
     now_ms = time.time_ns() // 1_000_000
-    question = {
+    request = {
         "profileTypeID": PROFILE_TYPE,
         "labelSelector": f'{{service_name="{service}"}}',
         "start": now_ms - 600_000,
@@ -32,9 +32,9 @@ def asked(fleet: Fleet, service: str) -> tuple[int, str]:
     status, body, _ = fleet.request(
         "POST",
         "/querier.v1.QuerierService/SelectMergeStacktraces",
-        json.dumps(question).encode(),
+        json.dumps(request).encode(),
         {"Content-Type": "application/json"},
-        timeout_seconds=REFUSED_WITHIN_SECONDS,
+        timeout_seconds=REJECTED_WITHIN_SECONDS,
     )
     return status, body.decode()
 
@@ -46,16 +46,16 @@ def test_pushes_continue_and_queries_fail_with_a_reason(fleet: Fleet) -> None:
         traffic.wait_for_more(10)
         with fleet.network.cuts(*((host, "data") for host in others), *(("data", host) for host in others)):
             started = time.monotonic()
-            status, body = asked(fleet, traffic.service)
-            refused_seconds = time.monotonic() - started
-            time.sleep(max(0.0, CUT_SECONDS - refused_seconds))
+            status, body = query_service(fleet, traffic.service)
+            rejected_seconds = time.monotonic() - started
+            time.sleep(max(0.0, CUT_SECONDS - rejected_seconds))
             traffic.wait_for_more(10)
         assert status == 503, body
         assert "catalogue" in body
         recovered = seconds_until(
-            lambda: asked(fleet, traffic.service)[0] == 200, RECOVERY_SECONDS, "queries are answered again"
+            lambda: query_service(fleet, traffic.service)[0] == 200, RECOVERY_SECONDS, "queries are answered again"
         )
     verdict = traffic.verdict()
-    verdict.told("data_away", slowest_refusal=refused_seconds, recovered_seconds=recovered)
+    verdict.told("data_away", slowest_refusal=rejected_seconds, recovered_seconds=recovered)
     verdict.assert_nothing_lost_or_doubled()
     assert not traffic.refusals, traffic.refusals[:5]

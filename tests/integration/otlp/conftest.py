@@ -30,12 +30,12 @@ class Asked:
     cluster: Cluster
     tenant: str
 
-    def ask(self, method: str, question: dict[str, Any]) -> dict[str, Any]:
+    def ask(self, method: str, request: dict[str, Any]) -> dict[str, Any]:
         """Query the whole time range by Connect with JSON."""
         status, body, _ = self.cluster.request(
             "POST",
             f"/querier.v1.QuerierService/{method}",
-            json.dumps({**_ALL_TIME_MS, **question}).encode(),
+            json.dumps({**_ALL_TIME_MS, **request}).encode(),
             {"Content-Type": "application/json", "X-Scope-OrgID": self.tenant},
         )
         assert status == 200, body[:2000]
@@ -48,8 +48,8 @@ class Asked:
 
     def totals(self, profile_type: str, selector: str = "{}") -> dict[str, int]:
         """Return the total of each name in the flame graph. The overall total is under ``total``."""
-        question = {"profileTypeID": profile_type, "labelSelector": selector, "maxNodes": 100_000}
-        graph = self.ask("SelectMergeStacktraces", question).get("flamegraph", {})
+        request = {"profileTypeID": profile_type, "labelSelector": selector, "maxNodes": 100_000}
+        graph = self.ask("SelectMergeStacktraces", request).get("flamegraph", {})
         names, totals = graph.get("names", []), dict[str, int]()
         for level in graph.get("levels", []):
             values = [int(value) for value in level["values"]]

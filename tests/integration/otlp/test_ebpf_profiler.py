@@ -54,27 +54,27 @@ def by_http(cluster: Cluster, data: bytes, tenant: str) -> bytes:
 
 def by_grpc(cluster: Cluster, data: bytes, tenant: str) -> bytes:
     with grpc.insecure_channel(f"127.0.0.1:{cluster.grpc_port}") as channel:
-        answer: bytes = channel.unary_unary(EXPORT)(
+        reply: bytes = channel.unary_unary(EXPORT)(
             data, timeout=60, compression=grpc.Compression.Gzip, metadata=[("x-scope-orgid", tenant)]
         )
-    return answer
+    return reply
 
 
 @pytest.mark.parametrize("send", [by_http, by_grpc])
 def test_every_sum_matches_a_naive_reader(cluster: Cluster, corpus_dir: Path, send: object) -> None:
     data = (corpus_dir / "otlp" / "ebpf_cpu.pb").read_bytes()
-    asked = Asked(cluster, f"ebpf-{send.__name__}")
+    session = Asked(cluster, f"ebpf-{send.__name__}")
 
-    assert send(cluster, data, asked.tenant) == b"", "nothing was refused"
-    assert send(cluster, data, asked.tenant) == b"", "and it may be sent again"
+    assert send(cluster, data, session.tenant) == b"", "nothing was refused"
+    assert send(cluster, data, session.tenant) == b"", "and it may be sent again"
 
     sums = expected(data)
-    assert sums.keys() == asked.values("__profile_type__") == set(TYPES.values())
+    assert sums.keys() == session.values("__profile_type__") == set(TYPES.values())
     for profile_type, wanted in sums.items():
-        found = asked.totals(profile_type)
+        found = session.totals(profile_type)
         assert found["total"] == wanted["total"], profile_type
         # A recursive function counts once per stack here, but once per level in a graph.
         once = {name for name in wanted if found[name] == wanted[name]}
         assert len(once) > 0.9 * len(wanted), {name: (found[name], wanted[name]) for name in wanted.keys() - once}
         assert all(found[name] >= wanted[name] for name in wanted)
-    assert {"unknown_service", "unknown_service:containerd"} <= asked.values("service_name")
+    assert {"unknown_service", "unknown_service:containerd"} <= session.values("service_name")

@@ -33,12 +33,12 @@ def test_a_push_can_be_queried(two_processes: Cluster, protocol: str) -> None:
     pushed = call(two_processes, protocol, PUSH, push_of(f"by-{protocol}", 3))
     assert (pushed.returncode, pushed.stdout) == (0, "\n"), pushed.stderr
     now_ms = time.time_ns() // 1_000_000
-    asked = querier_pb2.ProfileTypesRequest(start=now_ms - 600_000, end=now_ms + 60_000).SerializeToString()
+    request = querier_pb2.ProfileTypesRequest(start=now_ms - 600_000, end=now_ms + 60_000).SerializeToString()
 
     def types() -> list[str]:
-        answer = call(two_processes, protocol, TYPES, asked)
-        assert answer.returncode == 0, answer.stderr
-        found = querier_pb2.ProfileTypesResponse.FromString(bytes.fromhex(answer.stdout.strip()))
+        response = call(two_processes, protocol, TYPES, request)
+        assert response.returncode == 0, response.stderr
+        found = querier_pb2.ProfileTypesResponse.FromString(bytes.fromhex(response.stdout.strip()))
         return [one.ID for one in found.profile_types]
 
     wait_for(lambda: types() == ["process_cpu:cpu:nanoseconds:cpu:nanoseconds"], 90, "the type is known")
@@ -50,8 +50,8 @@ def test_a_rejection_has_a_code_a_message_and_a_reason(two_processes: Cluster, p
     series = request.series.add()
     series.labels.add(name="__name__", value="process_cpu")
     series.samples.add(raw_profile=b"no profile")
-    refused = call(two_processes, protocol, PUSH, request.SerializeToString())
-    assert refused.returncode == 1
-    code, message, reason = refused.stderr.splitlines()
+    rejected = call(two_processes, protocol, PUSH, request.SerializeToString())
+    assert rejected.returncode == 1
+    code, message, reason = rejected.stderr.splitlines()
     assert (code, reason) == ("invalid_argument", "malformed_profile")
     assert message.startswith("1 profile was not stored: series 0 profile 0")

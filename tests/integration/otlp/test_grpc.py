@@ -54,8 +54,8 @@ def call(port: int, path: str, message: bytes) -> bytes:
     """Make a call on a new connection."""
     options = [("grpc.use_local_subchannel_pool", 1)]
     with grpc.insecure_channel(f"127.0.0.1:{port}", options=options) as channel:
-        answer: bytes = channel.unary_unary(path)(message, timeout=60)
-    return answer
+        reply: bytes = channel.unary_unary(path)(message, timeout=60)
+    return reply
 
 
 def test_a_pushed_profile_can_be_queried(two_processes: Cluster) -> None:
@@ -63,14 +63,14 @@ def test_a_pushed_profile_can_be_queried(two_processes: Cluster) -> None:
     for number in range(6):
         call(port, PUSH, push_of("by-grpc", 10 + number))
     now_ms = time.time_ns() // 1_000_000
-    question = querier_pb2.SelectMergeStacktracesRequest(
+    request = querier_pb2.SelectMergeStacktracesRequest(
         profile_typeID=CPU, label_selector='{service_name="by-grpc"}', start=now_ms - 600_000, end=now_ms + 60_000
     )
 
-    encoded = call(port, STACKTRACES, question.SerializeToString())
+    encoded = call(port, STACKTRACES, request.SerializeToString())
 
-    answer = querier_pb2.SelectMergeStacktracesResponse.FromString(encoded)
-    assert (answer.flamegraph.total, list(answer.flamegraph.names)) == (75, ["total", "main", "work"])
+    reply = querier_pb2.SelectMergeStacktracesResponse.FromString(encoded)
+    assert (reply.flamegraph.total, list(reply.flamegraph.names)) == (75, ["total", "main", "work"])
 
 
 def test_the_health_check_reports_readiness(two_processes: Cluster) -> None:

@@ -22,16 +22,16 @@ OFF_CPU = "off_cpu:off_cpu:nanoseconds::"
 EVENTS = "events:events:count::"
 
 
-def assert_all_came_back(asked: Asked) -> None:
-    wait_for(lambda: bool(asked.values("service_name")), 90, "the service is known")
-    assert asked.values("service_name") == {"shop"}
-    assert asked.values("region") == {"eu-west"}
-    assert asked.values("thread.name") == {"worker", "idle"}
-    assert asked.values("__profile_type__") == {CPU, OFF_CPU, EVENTS}
-    assert asked.totals(CPU) == {"total": 200_000_000, "checkout": 200_000_000, "price": 200_000_000}
-    assert asked.totals(OFF_CPU) == {"total": 608, "checkout": 608, "wait": 608}
-    assert asked.totals(OFF_CPU, '{"thread.name"="idle"}') == {"total": 304, "checkout": 304, "wait": 304}
-    assert asked.totals(EVENTS) == {"total": 7, "checkout": 7, "wait": 7}
+def assert_all_came_back(session: Asked) -> None:
+    wait_for(lambda: bool(session.values("service_name")), 90, "the service is known")
+    assert session.values("service_name") == {"shop"}
+    assert session.values("region") == {"eu-west"}
+    assert session.values("thread.name") == {"worker", "idle"}
+    assert session.values("__profile_type__") == {CPU, OFF_CPU, EVENTS}
+    assert session.totals(CPU) == {"total": 200_000_000, "checkout": 200_000_000, "price": 200_000_000}
+    assert session.totals(OFF_CPU) == {"total": 608, "checkout": 608, "wait": 608}
+    assert session.totals(OFF_CPU, '{"thread.name"="idle"}') == {"total": 304, "checkout": 304, "wait": 304}
+    assert session.totals(EVENTS) == {"total": 7, "checkout": 7, "wait": 7}
 
 
 @pytest.mark.parametrize("release", ["0.165", "0.147"])
@@ -39,8 +39,8 @@ def test_recorded_requests_are_stored_over_http(cluster: Cluster, release: str) 
     tenant = f"http-{release}"
     body = (RECORDED / f"collector-{release}.bin").read_bytes()
     headers = {"Content-Type": "application/x-protobuf", "X-Scope-OrgID": tenant}
-    status, answer, _ = cluster.request("POST", "/v1development/profiles", body, headers)
-    assert (status, answer) == (200, b"")
+    status, content, _ = cluster.request("POST", "/v1development/profiles", body, headers)
+    assert (status, content) == (200, b"")
     assert_all_came_back(Asked(cluster, tenant))
 
 

@@ -29,8 +29,8 @@ def test_a_total_from_an_earlier_redis_run_is_discarded(client: redis.Redis) -> 
 
 
 def test_no_total_is_guessed_while_redis_is_unavailable() -> None:
-    away = RedisTotals(redis.Redis(unix_socket_path="/nowhere", retry=None))
+    unreachable = RedisTotals(redis.Redis(unix_socket_path="/nowhere", retry=None))
     with pytest.raises(TotalsUnavailableError):
-        away.read("team-a", ["0"])
+        unreachable.read("team-a", ["0"])
     with pytest.raises(TotalsUnavailableError):
-        away.swap("team-a", [("0", b"", b"new")])
+        unreachable.swap("team-a", [("0", b"", b"new")])

@@ -78,15 +78,15 @@ def worker(client: redis.Redis) -> Worker:
     return Worker(client)
 
 
-def ask(client: redis.Redis, tenant: str, slices: int, name: str = "") -> None:
+def send_request(client: redis.Redis, tenant: str, slices: int, name: str = "") -> None:
     """Queue a query as if its caller were still waiting."""
     blocks = [BlockRef(f"{name or tenant}{number}", tenant, tenant, 1) for number in range(slices * BLOCKS_A_SLICE)]
     request = ReadRequest(ReadOp.LABEL_NAMES, tenant, "[]", 0, 1, blocks=blocks)
     waiting = RedisSources(client)
-    with waiting._round(60.0) as asked:
-        waiting._send(asked, {BUCKET: request})
-        asked.line.ask(*asked.unsent)
-        asked.unanswered.clear()  # so that nothing is withdrawn
+    with waiting._round(60.0) as requests:
+        waiting._send(requests, {BUCKET: request})
+        requests.line.ask(*requests.unsent)
+        requests.unanswered.clear()  # so that nothing is withdrawn
 
 
 def turns(worker: Worker, count: int) -> str:
@@ -99,24 +99,24 @@ def turns(worker: Worker, count: int) -> str:
 
 def test_a_small_query_waits_for_one_slice_of_each_other_tenant(client: redis.Redis, worker: Worker) -> None:
     for _ in range(10):
-        ask(client, "large", 5)
+        send_request(client, "large", 5)
     assert turns(worker, 2) == "ll"
-    ask(client, "small", 2)
-    ask(client, "other", 1)
+    send_request(client, "small", 2)
+    send_request(client, "other", 1)
     assert turns(worker, 6) == "lsolsl"
 
 
 def test_queries_of_one_tenant_are_also_scheduled_fairly(client: redis.Redis, worker: Worker) -> None:
-    ask(client, "team", 6, "a")
+    send_request(client, "team", 6, "a")
     assert turns(worker, 2) == "aa"
-    ask(client, "team", 2, "b")
+    send_request(client, "team", 2, "b")
     assert sorted(turns(worker, 4)) == ["a", "a", "b", "b"]
     assert turns(worker, 2) == "aa"
 
 
 def test_every_slice_is_served_once_and_nothing_is_left(client: redis.Redis, worker: Worker) -> None:
     for tenant, slices in (("a", 3), ("b", 1), ("c", 2)):
-        ask(client, tenant, slices)
+        send_request(client, tenant, slices)
     names = []
     while client.llen(BLOCKS_QUEUE):
         worker.take()
@@ -128,7 +128,7 @@ def test_every_slice_is_served_once_and_nothing_is_left(client: redis.Redis, wor
 def test_a_withdrawn_query_is_not_run(client: redis.Redis, worker: Worker) -> None:
     blocks = [BlockRef("a", "team", "team", 1)]
     request = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1, blocks=blocks)
-    replies = RedisSources(client).ask({BUCKET: request}, 0.01, lambda silent: False)
+    replies = RedisSources(client).ask({BUCKET: request}, 0.01, lambda _source: False)
     assert str(replies[BUCKET]).startswith("no response within")
     worker.take()
     assert (worker.cache.read, worker.outcomes) == ([], [])
@@ -145,12 +145,12 @@ def test_a_query_is_sent_in_one_round_trip_with_the_wait_for_its_response(
 
     monkeypatch.setattr(PinnedConnection, "execute_each", noting)
     request = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1, blocks=[BlockRef("a", "team", "team", 1)])
-    RedisSources(client).ask({BUCKET: request}, 0.3, lambda silent: False)
+    RedisSources(client).ask({BUCKET: request}, 0.3, lambda _source: False)
     assert sent[0] == ["SET", "EVAL", "LPUSH", "BLPOP"]
 
 
 def test_reading_stops_soon_after_the_caller_cancels(client: redis.Redis, worker: Worker) -> None:
-    ask(client, "team", 1)
+    send_request(client, "team", 1)
     worker.cache.is_endless = True
     (request,) = client.keys("phlare:payload:*")
     worker.cache.then = lambda: client.unlink(request)
@@ -160,7 +160,7 @@ def test_reading_stops_soon_after_the_caller_cancels(client: redis.Redis, worker
 
 
 def test_callers_without_fair_scheduling_are_served(client: redis.Redis, worker: Worker) -> None:
-    ask(client, "large", 3)
+    send_request(client, "large", 3)
     request = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1, blocks=[BlockRef("old", "team", "team", 1)])
     client.set(payload_key("earlier.0"), encode_request(request))
     worker._worker.read(BUCKET, "earlier.0", reply_key("earlier"))
@@ -170,8 +170,8 @@ def test_callers_without_fair_scheduling_are_served(client: redis.Redis, worker:
 
 def test_workers_without_fair_scheduling_get_a_message_for_every_slice(client: redis.Redis, worker: Worker) -> None:
     """Such a worker serves the slice that a message names, so each slice needs a message until it is served."""
-    ask(client, "large", 3)
-    ask(client, "small", 1)
+    send_request(client, "large", 3)
+    send_request(client, "small", 1)
     worker.take()
     worker.take()
     called = {

@@ -33,5 +33,5 @@ def test_another_replica_takes_over_when_the_elected_replica_stops(client: redis
 
 
 def test_all_replicas_are_stored_while_redis_is_unavailable() -> None:
-    away = RedisLimits(redis.Redis(unix_socket_path="/nowhere", retry=None))
-    assert set(away.elect("team-a", [A, B])) == {A, B}
+    unreachable = RedisLimits(redis.Redis(unix_socket_path="/nowhere", retry=None))
+    assert set(unreachable.elect("team-a", [A, B])) == {A, B}

@@ -18,9 +18,9 @@ def line(server: Server) -> PinnedConnection:
 
 
 def test_each_command_gets_its_reply_even_if_other_commands_fail(line: PinnedConnection) -> None:
-    stored, refused, found = line.execute_each(("SET", "key", b"\x00\xff"), ("LPUSH", "key", 1), ("GET", "key"))
+    stored, rejected, found = line.execute_each(("SET", "key", b"\x00\xff"), ("LPUSH", "key", 1), ("GET", "key"))
     assert (stored, found) == (b"OK", b"\x00\xff")
-    assert isinstance(refused, redis.ResponseError)
+    assert isinstance(rejected, redis.ResponseError)
     with pytest.raises(redis.ResponseError):
         line.ask(("GET", "key"), ("LPUSH", "key", 1))
     assert line.ask(("GET", "key")) == [b"\x00\xff"]

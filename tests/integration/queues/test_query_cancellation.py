@@ -30,16 +30,16 @@ QUERY = UUID(int=7)
 REQUEST = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1)
 
 
-def ask(client: redis.Redis, query: UUID) -> object:
+def read(client: redis.Redis, query: UUID) -> object:
     """Query an ingester and the bucket, neither of which responds."""
     bucket = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1, blocks=[BlockRef("a", "team", "team", 1)])
     with reading_while(CancelledQueries(client).watch(query)):
-        return RedisSources(client).ask({"ingester-0": REQUEST, BUCKET: bucket}, 60.0, lambda silent: False)
+        return RedisSources(client).ask({"ingester-0": REQUEST, BUCKET: bucket}, 60.0, lambda _source: False)
 
 
 def test_a_cancelled_query_stops_within_a_second_and_withdraws_its_requests(client: redis.Redis) -> None:
     with ThreadPoolExecutor(1) as pool:
-        asked = pool.submit(ask, client, QUERY)
+        pending = pool.submit(read, client, QUERY)
         wait_for(
             lambda: client.llen(read_queue("ingester-0")) and client.llen(BLOCKS_QUEUE),
             90,
@@ -48,7 +48,7 @@ def test_a_cancelled_query_stops_within_a_second_and_withdraws_its_requests(clie
         assert len(client.keys("phlare:payload:*")) == 2
         started = time.monotonic()
         CancelledQueries(client).add(QUERY)
-        assert isinstance(asked.exception(30), UnavailableError)
+        assert isinstance(pending.exception(30), UnavailableError)
         assert time.monotonic() - started < 1.0
     assert client.keys("phlare:payload:*") == []
 
@@ -57,7 +57,7 @@ def test_another_query_is_not_cancelled(client: redis.Redis) -> None:
     CancelledQueries(client).add(UUID(int=8))
     watch = CancelledQueries(client).watch(QUERY)
     with reading_while(watch):
-        replies = RedisSources(client).ask({"ingester-0": REQUEST}, 1.0, lambda silent: False)
+        replies = RedisSources(client).ask({"ingester-0": REQUEST}, 1.0, lambda _source: False)
     assert not isinstance(replies["ingester-0"], ReadReply)
     assert watch()
 
@@ -68,16 +68,16 @@ def test_each_completed_slice_counts_as_progress(client: redis.Redis, monkeypatc
     blocks = [BlockRef(str(number), "team", "team", 1) for number in range(SLICE_BLOCKS + 2)]
     request = ReadRequest(ReadOp.MERGE, "team", "[]", 0, 1, blocks=blocks)
 
-    def ask_bucket() -> object:
+    def read_bucket() -> object:
         with reporting_progress(progress.count(QUERY)):
-            return RedisSources(client).ask({BUCKET: request}, 60.0, lambda silent: False)
+            return RedisSources(client).ask({BUCKET: request}, 60.0, lambda _source: False)
 
     with ThreadPoolExecutor(1) as pool:
-        asked = pool.submit(ask_bucket)
+        pending = pool.submit(read_bucket)
         for read in (SLICE_BLOCKS, len(blocks)):
             wait_for(lambda: client.exists(TURNS_KEY), 90, "a slice waits")
             taken = take_turn(PinnedConnection(client))
             assert taken is not None
             send_reply(PinnedConnection(client), taken.reply_to, taken.source, ReadReply(), taken.request_name)
             wait_for(lambda read=read: progress.of(QUERY) == (read, len(blocks)), 30, "the progress is reported")
-        assert asked.result(30)
+        assert pending.result(30)

@@ -28,14 +28,14 @@ REQUEST = ReadRequest(ReadOp.DIGESTS, "team-a", "[]", 0, 1)
 #: How long a hung source takes to respond: longer than any test waits.
 HANGS = "hangs"
 BREAKS = "breaks"
-ANSWERS = "answers"
+RESPONDS = "answers"
 
 
 @contextmanager
-def answering(server: Server, behaviour: Mapping[str, str]) -> Iterator[list[str]]:
+def responding(server: Server, behaviour: Mapping[str, str]) -> Iterator[list[str]]:
     """Run a thread per source, and yield the list of queried sources in order."""
     stopping = threading.Event()
-    asked: list[str] = []
+    contacted: list[str] = []
 
     def serve(source: str) -> None:
         client = server.client()
@@ -44,8 +44,8 @@ def answering(server: Server, behaviour: Mapping[str, str]) -> Iterator[list[str
             if found is None:
                 continue
             (name, request, reply_to), *_rest = json.loads(base64.b64decode(json.loads(found[1])["body"]))
-            asked.append(name)
-            if behaviour[source] == ANSWERS:
+            contacted.append(name)
+            if behaviour[source] == RESPONDS:
                 send_reply(PinnedConnection(client), reply_to, name, ReadReply(rows=ord(name)), request)
             elif behaviour[source] == BREAKS:
                 send_reply(PinnedConnection(client), reply_to, name, "it broke", request)
@@ -55,53 +55,53 @@ def answering(server: Server, behaviour: Mapping[str, str]) -> Iterator[list[str
     for thread in threads:
         thread.start()
     try:
-        yield asked
+        yield contacted
     finally:
         stopping.set()
         for thread in threads:
             thread.join()
 
 
-def ask(client: redis.Redis, hedge_seconds: float = 30.0, timeout_seconds: float = 60.0) -> Mapping[str, object]:
-    asking = QuorumReadTracker(
+def read(client: redis.Redis, hedge_seconds: float = 30.0, timeout_seconds: float = 60.0) -> Mapping[str, object]:
+    tracker = QuorumReadTracker(
         [QuorumGroup(source, (source,)) for source in SOURCES], needed=2, hedge_seconds=hedge_seconds
     )
-    replies = RedisSources(client).query_quorum(dict.fromkeys(SOURCES, REQUEST), timeout_seconds, asking)
+    replies = RedisSources(client).query_quorum(dict.fromkeys(SOURCES, REQUEST), timeout_seconds, tracker)
     return {source: reply if isinstance(reply, str) else reply.rows for source, reply in replies.items()}
 
 
 def test_two_responses_of_three_suffice_and_the_third_source_is_not_queried(
     server: Server, client: redis.Redis
 ) -> None:
-    with answering(server, dict.fromkeys(SOURCES, ANSWERS)) as asked:
-        assert ask(client) == {"a": ord("a"), "b": ord("b")}
-    assert sorted(asked) == ["a", "b"]
+    with responding(server, dict.fromkeys(SOURCES, RESPONDS)) as contacted:
+        assert read(client) == {"a": ord("a"), "b": ord("b")}
+    assert sorted(contacted) == ["a", "b"]
     assert client.keys("phlare:*") == [], "nothing is left of the questions"
 
 
 def test_a_failing_source_is_replaced_immediately(server: Server, client: redis.Redis) -> None:
-    with answering(server, {"a": ANSWERS, "b": BREAKS, "c": ANSWERS}):
-        assert ask(client) == {"a": ord("a"), "b": "it broke", "c": ord("c")}
+    with responding(server, {"a": RESPONDS, "b": BREAKS, "c": RESPONDS}):
+        assert read(client) == {"a": ord("a"), "b": "it broke", "c": ord("c")}
 
 
 def test_an_unresponsive_source_is_replaced_after_the_delay_and_reported(server: Server, client: redis.Redis) -> None:
-    with answering(server, {"a": HANGS, "b": ANSWERS, "c": ANSWERS}):
-        found = ask(client, hedge_seconds=0.2)
+    with responding(server, {"a": HANGS, "b": RESPONDS, "c": RESPONDS}):
+        found = read(client, hedge_seconds=0.2)
     assert (found["b"], found["c"]) == (ord("b"), ord("c"))
     assert str(found["a"]).startswith("no response within")
 
 
 def test_at_the_deadline_the_responses_so_far_are_returned(server: Server, client: redis.Redis) -> None:
-    with answering(server, dict.fromkeys(SOURCES, HANGS)) as asked:
-        found = ask(client, hedge_seconds=0.1, timeout_seconds=1.0)
-    assert sorted(asked) == ["a", "b", "c"]
+    with responding(server, dict.fromkeys(SOURCES, HANGS)) as contacted:
+        found = read(client, hedge_seconds=0.1, timeout_seconds=1.0)
+    assert sorted(contacted) == ["a", "b", "c"]
     assert all(str(reply).startswith("no response within") for reply in found.values())
 
 
 def test_without_redis_no_source_can_be_queried(server: Server, client: redis.Redis) -> None:
     server.kill()
     with pytest.raises(UnavailableError, match="Redis cannot be reached"):
-        ask(client)
+        read(client)
 
 
 def test_the_oldest_unuploaded_data_is_taken_over_all_ring_members(client: redis.Redis) -> None:

@@ -33,10 +33,10 @@ def test_processes_share_the_burst_and_rate_up_to_their_leases(server: Server) -
         assert child.stdout is not None
         assert child.stdout.readline() == "ready\n"
     begin = time.monotonic() + 0.1
-    moments = f"{begin} {begin + SECONDS}\n"
+    interval = f"{begin} {begin + SECONDS}\n"
     for child in children:
         assert child.stdin is not None
-        child.stdin.write(moments)
+        child.stdin.write(interval)
         child.stdin.flush()
     found = [tuple(map(int, child.communicate(timeout=60)[0].split())) for child in children]
     total = sum(taken for taken, _, _ in found)
@@ -45,10 +45,10 @@ def test_processes_share_the_burst_and_rate_up_to_their_leases(server: Server) -
     assert total <= allowed + slack
     # pushes are attempted continuously, so any shortfall is rate that no process tried to use
     assert total >= 0.85 * allowed
-    questions = sum(asked for _, _, asked in found)
+    store_calls = sum(calls for _, _, calls in found)
     # Besides the leases, each pause is followed by one request that takes the few tokens left and one that is denied. A
     # process that waited for the CPU may find a few more tokens in between.
-    assert questions <= PROCESSES * SECONDS * (3 / PAUSE_SECONDS + 1 / LEASE_SECONDS)
+    assert store_calls <= PROCESSES * SECONDS * (3 / PAUSE_SECONDS + 1 / LEASE_SECONDS)
 
 
 def test_the_bucket_refills_by_the_redis_clock(client: redis.Redis) -> None:
@@ -59,11 +59,11 @@ def test_the_bucket_refills_by_the_redis_clock(client: redis.Redis) -> None:
     lease = shared.lend("team-a", 1500, 9000, 1000, 2000)
     assert lease is not None
     assert lease.granted_bytes >= 1500
-    refused = shared.lend("team-a", 1900, 1900, 1000, 2000)
-    assert refused is not None
-    assert refused.granted_bytes == 0
+    rejected = shared.lend("team-a", 1900, 1900, 1000, 2000)
+    assert rejected is not None
+    assert rejected.granted_bytes == 0
     started = time.monotonic()
-    before = refused.level_bytes
+    before = rejected.level_bytes
     while (now := shared.level_bytes("team-a", 1000, 2000)) is not None and now < before + 100:
         assert time.monotonic() - started < 10
     assert time.monotonic() - started > 0.09  # 100 bytes at 1000 per second, minus the time that the checks took

@@ -71,10 +71,10 @@ def test_a_failure_is_logged_once_and_shown_until_a_delivery_succeeds(chat: Scri
         ("receiver_recovered", "webhook"),
     ]
     assert lines[0]["answer"] == '"no hook (hidden)"'
-    kept = str([*map(client.hgetall, client.scan_iter("*:receiver:*")), client.get(RECEIVERS_KEY)])
+    stored = str([*map(client.hgetall, client.scan_iter("*:receiver:*")), client.get(RECEIVERS_KEY)])
     for secret in (PASSWORD, "x1234567"):
         assert secret not in str(lines)
-        assert secret not in kept
+        assert secret not in stored
     recovered = {named.name: record for named, record in receivers.listed() or ()}["webhook"]
     assert (recovered.problem, recovered.failures, recovered.failing_ms) == ("", 0, 0)
     assert recovered.told_ms > 0
@@ -103,10 +103,10 @@ def test_a_worker_sends_a_test_notification_and_the_caller_sees_the_result(
     receivers.announce()
     named = next(named for named, _ in receivers.listed() or () if named.name == name)
     with ThreadPoolExecutor(1) as pool:
-        asked = pool.submit(receivers.send_test, named, "team-a", "<!here>")
+        pending = pool.submit(receivers.send_test, named, "team-a", "<!here>")
         carry_out_one(client)
-        answer = asked.result(30)
-    assert (answer.status, answer.said, answer.problem) == (200, '"thanks"', "")
+        result = pending.result(30)
+    assert (result.status, result.said, result.problem) == (200, '"thanks"', "")
     ((path, headers, body),) = chat.requests
     assert headers["Authorization"] == f"Basic {base64.b64encode(f'root:{PASSWORD}'.encode()).decode()}"
     message = json.loads(body)

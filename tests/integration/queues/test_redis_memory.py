@@ -122,9 +122,9 @@ def test_pushes_are_rejected_from_ninety_percent(client: redis.Redis, memory: Re
     fill_to(client, memory, PUSHES_BELOW - 0.05)
     assert memory.refusal() is None
     fill_to(client, memory, PUSHES_BELOW + 0.05)
-    refused = memory.refusal()
-    assert refused is not None
-    assert refused.reason is Reason.REDIS_FULL
+    rejected = memory.refusal()
+    assert rejected is not None
+    assert rejected.reason is Reason.REDIS_FULL
 
 
 def test_a_redis_that_rejects_a_write_counts_as_full_until_the_next_poll(

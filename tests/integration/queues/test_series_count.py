@@ -22,10 +22,10 @@ def group(*members: int) -> GroupSeries:
     return GroupSeries(hash(members), members)
 
 
-def refused(shared: RedisLimits, groups: list[GroupSeries], limit: int) -> tuple[int, ...]:
-    answer = shared.register("team-a", groups, limit)
-    assert answer is not None
-    return answer.refused
+def rejected(shared: RedisLimits, groups: list[GroupSeries], limit: int) -> tuple[int, ...]:
+    result = shared.register("team-a", groups, limit)
+    assert result is not None
+    return result.refused
 
 
 def test_groups_are_accepted_and_rejected_as_by_a_set_model(client: redis.Redis) -> None:
@@ -44,13 +44,13 @@ def test_groups_are_accepted_and_rejected_as_by_a_set_model(client: redis.Redis)
                 expected.append(index)
             else:
                 known |= set(one.members)
-        assert refused(shared, groups, limit) == tuple(expected)
+        assert rejected(shared, groups, limit) == tuple(expected)
         assert shared.active_series("team-a", limit) == len(known)
 
 
 def test_tenants_are_counted_separately(client: redis.Redis) -> None:
     shared = RedisLimits(client, LONG_SECONDS)
-    refused(shared, [group(1), group(2)], 5)
+    rejected(shared, [group(1), group(2)], 5)
     assert shared.active_series("team-a", 5) == 2
     assert shared.active_series("team-b", 5) == 0
 
@@ -58,10 +58,10 @@ def test_tenants_are_counted_separately(client: redis.Redis) -> None:
 def test_a_series_is_active_for_one_to_two_windows(client: redis.Redis) -> None:
     window_seconds = 2.0
     shared = RedisLimits(client, window_seconds)
-    answer = shared.register("team-a", [group(1), group(2)], 5)
-    assert answer is not None
-    assert 0 < answer.window_left_seconds <= window_seconds
-    window = answer.window
+    result = shared.register("team-a", [group(1), group(2)], 5)
+    assert result is not None
+    assert 0 < result.window_left_seconds <= window_seconds
+    window = result.window
 
     def is_window(number: int) -> bool:
         now = shared.register("team-a", [], 5)
@@ -70,10 +70,10 @@ def test_a_series_is_active_for_one_to_two_windows(client: redis.Redis) -> None:
 
     client.delete("phlare:series:team-b")
     eventually(lambda: shared.register("team-b", [], 5).window == window + 1, "the next window")  # type: ignore[union-attr]
-    kept = shared.register("team-a", [group(1), group(3)], 5)  # series 2 sends nothing
-    if kept is None or kept.window != window + 1:
+    registered = shared.register("team-a", [group(1), group(3)], 5)  # series 2 sends nothing
+    if registered is None or registered.window != window + 1:
         pytest.fail("the test was held up for a whole window")
-    assert kept.active == 3
+    assert registered.active == 3
     eventually(lambda: shared.register("team-b", [], 5).window == window + 2, "the window after")  # type: ignore[union-attr]
     last = shared.register("team-a", [], 5)
     assert last is not None
@@ -89,18 +89,18 @@ def test_a_large_request_is_registered_in_chunks_and_keeps_its_indexes(
     monkeypatch.setattr(redis_limits, "MAX_MEMBERS_A_RUN", 7)
     shared = RedisLimits(client, LONG_SECONDS)
     groups = [group(2 * number, 2 * number + 1) for number in range(50)]
-    assert refused(shared, groups, 80) == tuple(range(40, 50))
-    assert refused(shared, groups[35:], 80) == tuple(range(5, 15))
+    assert rejected(shared, groups, 80) == tuple(range(40, 50))
+    assert rejected(shared, groups[35:], 80) == tuple(range(5, 15))
 
 
 def test_a_series_takes_few_bytes_and_everything_expires(client: redis.Redis) -> None:
     shared = RedisLimits(client, LONG_SECONDS)
-    refused(shared, [group(0)], 100_000)
+    rejected(shared, [group(0)], 100_000)
     before = client.info("memory")["used_memory"]
     drawn = random.Random(2)
     count = 20_000
     started = time.monotonic()
-    refused(shared, [group(drawn.randrange(-(2**63), 2**63)) for _ in range(count)], 100_000)
+    rejected(shared, [group(drawn.randrange(-(2**63), 2**63)) for _ in range(count)], 100_000)
     print(f"{count / (time.monotonic() - started):.0f} series a second")
     taken = client.info("memory")["used_memory"] - before
     assert taken / count < 24
@@ -109,6 +109,6 @@ def test_a_series_takes_few_bytes_and_everything_expires(client: redis.Redis) ->
 
 def test_the_limit_of_the_window_may_grow_and_shrink(client: redis.Redis) -> None:
     shared = RedisLimits(client, LONG_SECONDS)
-    assert refused(shared, [group(number) for number in range(10)], 4) == tuple(range(4, 10))
-    assert refused(shared, [group(number) for number in range(10)], 2_000_000) == ()
-    assert refused(shared, [group(9), group(11)], 3) == (1,)
+    assert rejected(shared, [group(number) for number in range(10)], 4) == tuple(range(4, 10))
+    assert rejected(shared, [group(number) for number in range(10)], 2_000_000) == ()
+    assert rejected(shared, [group(9), group(11)], 3) == (1,)

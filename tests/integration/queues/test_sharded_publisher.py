@@ -83,8 +83,8 @@ def test_a_lost_redis_is_reported_and_used_again_when_it_returns(scene: Scene) -
     batcher, redises = scene.lanes.batcher(), scene.lanes.redises
     with scene.servers["x"].lost():
         assert push(batcher, QUORUM).verdict is QuorumOutcome.OK
-        refused = push(batcher, ALL)
-        assert (refused.verdict, refused.server_code) == (QuorumOutcome.FAILED_SERVER, AckCode.UNREACHABLE)
+        rejected = push(batcher, ALL)
+        assert (rejected.verdict, rejected.server_code) == (QuorumOutcome.FAILED_SERVER, AckCode.UNREACHABLE)
         redises.look()
         assert (redises.fault("x").trouble, redises.fault("y")) == (RedisFaultKind.AWAY, None)
     eventually(lambda: push(batcher, ALL).verdict is QuorumOutcome.OK, "all three store")

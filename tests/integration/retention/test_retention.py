@@ -94,7 +94,7 @@ class Tenant:
             return {}
         return found if complete else {}
 
-    def keep(self, period: str) -> None:
+    def set_period(self, period: str) -> None:
         self.cluster.manage("tenant", "set", self.name, "retention-period", period)
 
 
@@ -115,16 +115,16 @@ def test_expired_blocks_are_hidden_can_be_restored_and_are_finally_deleted(clust
     everything = {"mark-old": 3, "mark-young": 4}
     wait_for(lambda: ours.marks() == everything, 60, "all profiles are queryable")
 
-    told = cluster.manage("retention", "preview", "--tenant", "ours", "--period", "30d")
-    assert "The next run hides 1 block of" in told
+    output = cluster.manage("retention", "preview", "--tenant", "ours", "--period", "30d")
+    assert "The next run hides 1 block of" in output
     wait_for(lambda: ours.marks() == everything, 60, "a preview changes nothing")
 
-    ours.keep("30d")
+    ours.set_period("30d")
     wait_for(lambda: ours.marks() == {"mark-young": 4}, 60, "the old profiles are hidden")
-    ours.keep("default")
+    ours.set_period("default")
     wait_for(lambda: ours.marks() == everything, 60, "a longer period restores the old profiles")
 
-    ours.keep("30d")
+    ours.set_period("30d")
     wait_for(lambda: ours.blocks()[old] == "marked", 60, "the block is marked")
     cluster.kill("worker")
     wait_for(lambda: not (ours.folder / old).exists(), 120, "the objects are deleted by the next worker")

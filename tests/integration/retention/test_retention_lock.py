@@ -68,6 +68,6 @@ def test_the_lock_of_a_killed_worker_expires(client: redis.Redis) -> None:
 
 
 def test_without_redis_nothing_is_run(client: redis.Redis) -> None:
-    away = redis.Redis(unix_socket_path="/nowhere/redis.sock")
-    with processes.override(redis=away, retention=Counted()):
+    unreachable = redis.Redis(unix_socket_path="/nowhere/redis.sock")
+    with processes.override(redis=unreachable, retention=Counted()):
         assert retention.retain() is None

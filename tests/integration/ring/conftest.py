@@ -57,13 +57,13 @@ class Server:
         )
         probe = self.client()
 
-        def answers() -> bool:
+        def responds() -> bool:
             try:
                 return bool(probe.ping())
             except redis.RedisError:
                 return False
 
-        eventually(answers, "the server answers")
+        eventually(responds, "the server answers")
         probe.close()
 
     def kill(self) -> None:

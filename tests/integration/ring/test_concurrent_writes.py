@@ -72,10 +72,10 @@ def test_a_removal_is_recorded_once_with_its_time_and_a_repeat_changes_nothing(s
     before_ms = store.load().view.ring_ms
     assert store.remove("a", "left")
     after_ms, revision = store.load().view.ring_ms, store.load().view.revision
-    told = store.history()[0]
-    assert (told.instance_id, told.before, told.after) == ("a", "ACTIVE", "")
-    assert before_ms <= told.at_ms <= after_ms
+    history = store.history()[0]
+    assert (history.instance_id, history.before, history.after) == ("a", "ACTIVE", "")
+    assert before_ms <= history.at_ms <= after_ms
     assert not store.remove("a", "left")
-    assert store.history()[0] == told
+    assert store.history()[0] == history
     assert store.load().view.revision == revision
     assert contents(store) == RingDesc.of([entry("b", ACTIVE, ord("b"))])

@@ -205,9 +205,9 @@ def test_a_hung_redis_counts_as_unavailable(cluster: Cluster, socket_timeout_sec
 
 def test_an_instance_without_heartbeats_goes_stale_while_redis_is_up(cluster: Cluster) -> None:
     reader = cluster.reader()
-    silent, _ = cluster.active("a", "b")
+    unresponsive, _ = cluster.active("a", "b")
     reader.wait_for(lambda: len(healthy_instances(reader.snapshot, WRITE, reader.now_ms())) == 2, 5)
-    silent.stop()
+    unresponsive.stop()
 
     def only_b() -> bool:
         return [one.id for one in healthy_instances(reader.snapshot, WRITE, reader.now_ms())] == ["b"]
@@ -322,11 +322,11 @@ def test_readiness_can_require_all_other_instances_to_be_healthy(cluster: Cluste
 
 def test_instances_without_heartbeats_are_forgotten_only_if_configured(cluster: Cluster) -> None:
     forgetful = replace(cluster.config, auto_forget_seconds=1.5)
-    (silent,) = cluster.active("silent")
+    (unresponsive,) = cluster.active("silent")
     watcher = cluster.member("watcher", config=forgetful)
     wait_until_active(watcher, 5)
     cluster.active("beating")
-    silent.stop()
+    unresponsive.stop()
     eventually(lambda: stored(cluster, "silent") is None, "forgotten")
     assert stored(cluster, "beating") is not None
     assert "forgotten by watcher" in watcher.store.history()[0].reason

@@ -155,8 +155,8 @@ def test_the_history_lists_changes_and_reasons_newest_first(store: RedisRingStor
     store.publish(replace(one, state=InstanceState.LEAVING), one, "leaving")
     store.heartbeat("a")
     store.remove("a", "left")
-    told = [(line.instance_id, line.before, line.after, line.reason) for line in store.history()]
-    assert told == [
+    history = [(line.instance_id, line.before, line.after, line.reason) for line in store.history()]
+    assert history == [
         ("a", "LEAVING", "", "left"),
         ("a", "ACTIVE", "LEAVING", "leaving"),
         ("a", "", "ACTIVE", "started"),

@@ -119,9 +119,9 @@ def test_a_pod_assumes_the_role_that_its_three_variables_name(store: StrictS3, b
         "AWS_ROLE_SESSION_NAME": "ingester-0",
     }
     assert ship_and_read(store, block, role) == "3\n0\n"
-    asked = store.assumed[0]
-    assert (asked["Action"], asked["WebIdentityToken"]) == ("AssumeRoleWithWebIdentity", "word of the cluster")
-    assert (asked["RoleArn"], asked["RoleSessionName"]) == (role["AWS_ROLE_ARN"], "ingester-0")
+    assumed = store.assumed[0]
+    assert (assumed["Action"], assumed["WebIdentityToken"]) == ("AssumeRoleWithWebIdentity", "word of the cluster")
+    assert (assumed["RoleArn"], assumed["RoleSessionName"]) == (role["AWS_ROLE_ARN"], "ingester-0")
 
 
 def test_a_role_of_the_shared_configuration_is_assumed(store: StrictS3, block: Path, tmp_path: Path) -> None:

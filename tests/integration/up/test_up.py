@@ -135,12 +135,12 @@ def test_a_killed_web_server_comes_back_on_its_port(start):
     up.wait_for("web was killed by signal 9")
     up.wait_for("Started worker-1", times=2)
 
-    def answers() -> bool:
+    def responds() -> bool:
         with suppress(OSError):  # a worker logs its start before it listens
             return up.get("/healthz") == 200
         return False
 
-    wait_for(answers, 30, "the port responds again")
+    wait_for(responds, 30, "the port responds again")
 
 
 def test_killing_the_supervisor_leaves_nothing_behind_and_the_next_start_continues(start):

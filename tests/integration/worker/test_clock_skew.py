@@ -92,5 +92,5 @@ def test_every_periodic_task_runs_and_the_skew_is_logged(
     first_round = retained_seconds(folder)
     eventually(lambda: retained_seconds(folder) > first_round, "and the next one")
     assert f"{AHEAD_SECONDS} s ahead of the Redis clock" in log.read_text()
-    told = check_periodic_runs(client, TICK_TTL_SECONDS, patience_seconds=60)
-    assert f"the worker's clock is {AHEAD_SECONDS} s ahead of the Redis clock" in told
+    reported = check_periodic_runs(client, TICK_TTL_SECONDS, patience_seconds=60)
+    assert f"the worker's clock is {AHEAD_SECONDS} s ahead of the Redis clock" in reported

@@ -22,10 +22,10 @@ def test_queued_and_new_legacy_pushes_are_acked(machine: Machine) -> None:
     machine.settings["PHLARE_RING_NAME"] = "prod"
     push(client, "waited")
     worker = machine.start("-P", "solo")
-    assert answer(client) == {"waited.0": bytes([AckCode.DAMAGED])}
+    assert snapshot(client) == {"waited.0": bytes([AckCode.DAMAGED])}
     wait_for(worker.serves, 60, "the ingester serves")
     push(client, "comes")
-    assert answer(client) == {"comes.0": bytes([AckCode.DAMAGED])}
+    assert snapshot(client) == {"comes.0": bytes([AckCode.DAMAGED])}
     assert [key for key in client.scan_iter() if b"prod" not in key and not key.startswith(b"phlare:payload:")] == []
 
 
@@ -35,7 +35,7 @@ def push(client: redis.Redis, name: str) -> None:
     client.lpush(QUEUE, task_message("ingest.write", [name, ACKS, [f"{name}.0"]], QUEUE))
 
 
-def answer(client: redis.Redis) -> dict[str, bytes]:
+def snapshot(client: redis.Redis) -> dict[str, bytes]:
     found: list[object] = []
 
     def came() -> bool:

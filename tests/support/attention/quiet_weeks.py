@@ -36,8 +36,8 @@ class Service:
 
     def says_memory(self, hour: int) -> bool:
         """Whether it says that memory only grows."""
-        told = slice(hour - MEMORY_HOURS, hour)
-        pods = zip(self.memory[:, told], self.pod_cores[:, told], strict=True)
+        window = slice(hour - MEMORY_HOURS, hour)
+        pods = zip(self.memory[:, window], self.pod_cores[:, window], strict=True)
         return any(growth(held, cores) is not None for held, cores in pods)
 
 

@@ -50,8 +50,8 @@ def api(cluster: Cluster, path: str, **parameters: object) -> dict[str, Any]:
     """Send the API the same query as the page."""
     status, body, _ = cluster.request("GET", f"/api/v1/{path}?{urlencode(parameters)}")
     assert status == 200, body
-    answer: dict[str, Any] = json.loads(body)
-    return answer
+    response: dict[str, Any] = json.loads(body)
+    return response
 
 
 def formatted(folder: Path, expressions: list[str]) -> list[str]:

@@ -40,11 +40,11 @@ def ring_document(
     tokens = {one.id: list(one.tokens) for one in snapshot.instances}
     for number, row in enumerate(document["instances"]):
         status = {**SERVING, **(said or {}).get(row["id"], {})} if row["healthy"] else {}
-        away = stale_seconds > 0
-        row["queue_depth"] = None if away else number % 5
-        row["read_queue_depth"] = None if away else 0
-        row["oldest_message_seconds"] = None if away or number % 5 == 0 else 1.5
-        row["status"] = {} if away else status
+        is_stale = stale_seconds > 0
+        row["queue_depth"] = None if is_stale else number % 5
+        row["read_queue_depth"] = None if is_stale else 0
+        row["oldest_message_seconds"] = None if is_stale or number % 5 == 0 else 1.5
+        row["status"] = {} if is_stale else status
         row["token_list"] = tokens[row["id"]]
     return document
 
@@ -52,15 +52,15 @@ def ring_document(
 def show_ring(page: Page, document: Mapping[str, Any], changes: Sequence[Mapping[str, Any]] = ()) -> None:
     """Respond to the page's requests for the ring and its history with these documents."""
 
-    def answer(route: Route) -> None:
+    def fulfil(route: Route) -> None:
         if "/history" in route.request.url:
             route.fulfill(json={"changes": list(changes)})
         else:
             route.fulfill(body=json.dumps(document), content_type="application/json")
 
-    page.route("**/api/v1/ring", answer)
-    page.route("**/api/v1/ring?*", answer)
-    page.route("**/api/v1/ring/history?*", answer)
+    page.route("**/api/v1/ring", fulfil)
+    page.route("**/api/v1/ring?*", fulfil)
+    page.route("**/api/v1/ring/history?*", fulfil)
 
 
 def named(instances: Sequence[Instance], names: Sequence[str]) -> list[Instance]:

@@ -32,11 +32,11 @@ class SiteTransport(httpx2.AsyncBaseTransport):
         body = await request.aread()
         headers = {**dict(request.headers), **self._headers}
         kind = headers.pop("content-type", "")
-        answered = await asyncio.to_thread(
+        response = await asyncio.to_thread(
             DjangoClient().generic, request.method, request.url.path, body, kind, headers=headers
         )
-        self.statuses.append(answered.status_code)
-        return httpx2.Response(answered.status_code, headers=dict(answered.items()), content=answered.content)
+        self.statuses.append(response.status_code)
+        return httpx2.Response(response.status_code, headers=dict(response.items()), content=response.content)
 
 
 def run_against_site(script: Script[T], mode: str = "auto", **headers: str) -> T:

@@ -28,16 +28,16 @@ class Program:
         pairs = {"service_name": self.service, **labels}
         return "{" + ", ".join(f"{name}={json.dumps(value)}" for name, value in pairs.items()) + "}"
 
-    def ask(self, method: str, question: dict[str, Any]) -> dict[str, Any]:
+    def ask(self, method: str, request: dict[str, Any]) -> dict[str, Any]:
         """Query the time range in which the program ran."""
-        status, answer, _ = self.cluster.request(
+        status, body, _ = self.cluster.request(
             "POST",
             f"/querier.v1.QuerierService/{method}",
-            json.dumps({"start": self.start_ms, "end": self.end_ms, **question}).encode(),
+            json.dumps({"start": self.start_ms, "end": self.end_ms, **request}).encode(),
             {"Content-Type": "application/json"},
         )
-        assert status == 200, answer[:2000]
-        document: dict[str, Any] = json.loads(answer)
+        assert status == 200, body[:2000]
+        document: dict[str, Any] = json.loads(body)
         return document
 
     def label_values(self, name: str) -> set[str]:
@@ -46,8 +46,8 @@ class Program:
 
     def totals(self, profile_type: str, **labels: str) -> dict[str, int]:
         """Return the sum of the values of each name in the flame graph."""
-        question = {"profileTypeID": profile_type, "labelSelector": self.selector(**labels), "maxNodes": 100_000}
-        graph = self.ask("SelectMergeStacktraces", question).get("flamegraph", {})
+        request = {"profileTypeID": profile_type, "labelSelector": self.selector(**labels), "maxNodes": 100_000}
+        graph = self.ask("SelectMergeStacktraces", request).get("flamegraph", {})
         names, totals = graph.get("names", []), dict[str, int]()
         for level in graph.get("levels", []):
             values = [int(value) for value in level["values"]]

@@ -49,12 +49,12 @@ def relaying(cluster: Cluster) -> Iterator[Relay]:
             length = int(self.headers.get("Content-Length", "0"))
             body = b"".join(_chunks(self.rfile)) if is_chunked else self.rfile.read(length)
             headers = {name: value for name, value in self.headers.items() if name.lower() not in _OF_THE_CONNECTION}
-            status, content, answered = cluster.request(self.command, self.path, body, headers)
+            status, content, response_headers = cluster.request(self.command, self.path, body, headers)
             relay.passed.append(
                 RelayedRequest(self.command, self.path, self.headers.get("Content-Type", ""), body, status)
             )
             self.send_response(status)
-            for name, value in answered.items():
+            for name, value in response_headers.items():
                 if name.lower() not in _OF_THE_CONNECTION:
                     self.send_header(name, value)
             self.send_header("Content-Length", str(len(content)))

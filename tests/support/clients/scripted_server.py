@@ -36,19 +36,19 @@ class Script:
 
 
 @contextmanager
-def serving(*answers: ScriptedResponse) -> Iterator[Script]:
+def serving(*responses: ScriptedResponse) -> Iterator[Script]:
     """Serve the responses in order on a free port."""
-    script = Script(list(answers))
+    script = Script(list(responses))
 
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
 
         def do_POST(self) -> None:
             body = self.rfile.read(int(self.headers.get("Content-Length", "0")))
-            answer = script.next((self.path, dict(self.headers), body))
-            content = json.dumps(answer.document).encode()
-            self.send_response(answer.status)
-            for name, value in (*answer.headers, ("Content-Length", str(len(content)))):
+            response = script.next((self.path, dict(self.headers), body))
+            content = json.dumps(response.document).encode()
+            self.send_response(response.status)
+            for name, value in (*response.headers, ("Content-Length", str(len(content)))):
                 self.send_header(name, value)
             self.end_headers()
             self.wfile.write(content)

@@ -20,7 +20,7 @@ from tests.support.cluster import launcher
 from tests.support.cluster.cluster import ROOT, Cluster
 
 RULES = ROOT / "deploy" / "prometheus" / "phlareweb.yaml"
-_ASKED = frozenset(re.findall(r"\b(?:phlare|pyroscope)_\w+", RULES.read_text("utf-8")))
+_QUERIED = frozenset(re.findall(r"\b(?:phlare|pyroscope)_\w+", RULES.read_text("utf-8")))
 _MINUTES = 330
 _PROGRAMS = {("python", "manage.py"): ["manage.py"], ("phlare",): ["-m", "ingest.cli"]}
 
@@ -35,21 +35,21 @@ def reading(cluster: Cluster) -> dict[str, float]:
         one.name + "{" + ",".join(f"{name}={json.dumps(text)}" for name, text in one.labels.items()) + "}": one.value
         for family in text_string_to_metric_families(page)
         for one in family.samples
-        if one.name in _ASKED and not one.name.endswith("_bucket")
+        if one.name in _QUERIED and not one.name.endswith("_bucket")
     }
 
 
 def would_fire(alert: str, first: Mapping[str, float], second: Mapping[str, float]) -> bool:
     """Return whether an alert fires if the change between two scrapes repeats every minute for hours."""
     series = [{"series": name, "values": _continued(name, first.get(name, 0.0), now)} for name, now in second.items()]
-    asked = {"expr": f'ALERTS{{alertname="{alert}",alertstate="firing"}}', "eval_time": f"{_MINUTES}m"}
-    test = {"interval": "1m", "input_series": series, "promql_expr_test": [{**asked, "exp_samples": []}]}
+    parameters = {"expr": f'ALERTS{{alertname="{alert}",alertstate="firing"}}', "eval_time": f"{_MINUTES}m"}
+    test = {"interval": "1m", "input_series": series, "promql_expr_test": [{**parameters, "exp_samples": []}]}
     with tempfile.NamedTemporaryFile("w", suffix=".json") as file:  # JSON is YAML
         json.dump({"rule_files": [str(RULES)], "evaluation_interval": "30m", "tests": [test]}, file)
         file.flush()
         done = subprocess.run(["promtool", "test", "rules", file.name], capture_output=True, text=True, check=False)
-    told = done.stdout + done.stderr
-    assert done.returncode == 0 or "got: {" in told, told
+    output = done.stdout + done.stderr
+    assert done.returncode == 0 or "got: {" in output, output
     return done.returncode != 0
 
 
@@ -82,7 +82,7 @@ def run_shell_line(cluster: Cluster, line: str) -> str:
         done = subprocess.run(
             ["sh", "-c", line], cwd=cluster.data_dir.parent, capture_output=True, text=True, check=True
         )
-    told = done.stdout + done.stderr
-    assert "Traceback" not in told, f"{line}\n{told}"
-    assert "usage:" not in told, f"{line}\n{told}"
-    return told
+    output = done.stdout + done.stderr
+    assert "Traceback" not in output, f"{line}\n{output}"
+    assert "usage:" not in output, f"{line}\n{output}"
+    return output

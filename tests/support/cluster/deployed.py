@@ -34,7 +34,7 @@ PROCESSES = (*INGESTERS, *WEBS, *WORKERS, "beat")
 METRICS_TOKEN = "a-token-that-only-reads-metrics"
 _LOOPBACK = "127.0.0.1"
 
-Answer = tuple[int, bytes, dict[str, str]]
+Response = tuple[int, bytes, dict[str, str]]
 
 
 class Deployment:
@@ -117,7 +117,7 @@ class Deployment:
         except (OSError, http.client.HTTPException):
             return 0
 
-    def ask(self, name: str, method: str, path: str, body: bytes | None = None, token: str = "") -> Answer:
+    def ask(self, name: str, method: str, path: str, body: bytes | None = None, token: str = "") -> Response:
         """Send a request to one process."""
         connection = http.client.HTTPConnection(_LOOPBACK, self.ports[name], timeout=40)
         return _exchange(connection, method, path, body, {"Authorization": f"Bearer {token}"} if token else {})
@@ -129,7 +129,7 @@ class Deployment:
         body: bytes | None = None,
         headers: Mapping[str, str] | None = None,
         timeout_seconds: float = 40.0,
-    ) -> Answer:
+    ) -> Response:
         """Send a request to the balancer."""
         trust = ssl.create_default_context(cafile=self.certificate)
         connection = http.client.HTTPSConnection(_LOOPBACK, self.ports["nginx"], timeout=timeout_seconds, context=trust)
@@ -170,7 +170,7 @@ def _unit_of(name: str) -> str:
 
 def _exchange(
     connection: http.client.HTTPConnection, method: str, path: str, body: bytes | None, headers: Mapping[str, str]
-) -> Answer:
+) -> Response:
     try:
         connection.request(method, path, body=body, headers=dict(headers))
         response = connection.getresponse()

@@ -36,10 +36,10 @@ def disks_nearly_full(cluster: Cluster) -> Iterator[None]:
 def displaced(cluster: Cluster, name: str, stand_in: Callable[[Path], object]) -> Iterator[None]:
     """Replace a file or folder of the cluster with an unusable one."""
     path = cluster.data_dir / name
-    kept = path.rename(path.with_name("displaced"))
+    moved = path.rename(path.with_name("displaced"))
     stand_in(path)
     try:
         yield
     finally:
         path.rmdir() if path.is_dir() else path.unlink()
-        kept.rename(path)
+        moved.rename(path)

@@ -41,11 +41,11 @@ def held_by(client: redis.Redis, ingester: str, service: str) -> Counter[UUID]:
     """Return the identity of every row of a service in the heads and local blocks of one ingester."""
     matcher = make_matcher("service_name", "=", service)
     matchers = matchers_to_json([matcher])  # type: ignore[list-item]
-    digests = _asked(client, ingester, ReadRequest(ReadOp.DIGESTS, "anonymous", matchers, *ALWAYS_NS)).digests
+    digests = _read(client, ingester, ReadRequest(ReadOp.DIGESTS, "anonymous", matchers, *ALWAYS_NS)).digests
     if not digests:
         return Counter()
     parts = [PartSelection(one.part_id, one.fingerprint) for one in digests]
-    reply = _asked(client, ingester, ReadRequest(ReadOp.IDENTITIES, "anonymous", matchers, *ALWAYS_NS, parts))
+    reply = _read(client, ingester, ReadRequest(ReadOp.IDENTITIES, "anonymous", matchers, *ALWAYS_NS, parts))
     assert not reply.gone, "a part moved between the two questions"
     found: Counter[UUID] = Counter()
     for part in reply.identities:
@@ -66,7 +66,7 @@ def shown_states(cluster: Cluster) -> dict[str, str]:
     return {one["id"]: one["shown_state"] for one in json.loads(body)["instances"]}
 
 
-def _asked(client: redis.Redis, ingester: str, request: ReadRequest) -> ReadReply:
+def _read(client: redis.Redis, ingester: str, request: ReadRequest) -> ReadReply:
     reply = RedisSources(client).ask({ingester: request}, 30.0, lambda missing: False)[ingester]
     assert isinstance(reply, ReadReply), reply
     assert not reply.damaged

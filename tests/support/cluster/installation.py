@@ -186,12 +186,12 @@ class Installation:
 
     def functions(self, service: str) -> set[str]:
         """Return the names in the flame graph of a service."""
-        asked = {
+        request = {
             "query": f'{{service_name="{service}"}}',
             "profile_type": "process_cpu:cpu:nanoseconds:cpu:nanoseconds",
             "from": "now-2h",
         }
-        status, body = self.get(f"/api/v1/flamegraph?{urlencode(asked)}")
+        status, body = self.get(f"/api/v1/flamegraph?{urlencode(request)}")
         return set(json.loads(body)["names"]) if status == 200 else set()
 
     def wait_for_function(self, service: str, name: str) -> None:
@@ -211,5 +211,5 @@ def _top_level(larger_than: int) -> set[str]:
 @cache
 def _pip_cache() -> str:
     """Return pip's real cache folder, regardless of the overridden home directory."""
-    asked = subprocess.run([sys.executable, "-m", "pip", "cache", "dir"], capture_output=True, text=True)
-    return asked.stdout.strip()
+    request = subprocess.run([sys.executable, "-m", "pip", "cache", "dir"], capture_output=True, text=True)
+    return request.stdout.strip()

@@ -91,10 +91,10 @@ def _push(port: int, pusher: int, found: UploadImpact, stop: threading.Event) ->
         body = marked_profile(f"mark-{pusher}-{number}-{time.time_ns()}")
         started = time.perf_counter()
         connection.request("POST", f"/api/v1/profiles?service_name=small&pusher={pusher}", body)
-        answer = connection.getresponse()
-        answer.read()
+        response = connection.getresponse()
+        response.read()
         found.seconds.append(time.perf_counter() - started)
-        found.statuses.add(answer.status)
+        found.statuses.add(response.status)
     connection.close()
 
 

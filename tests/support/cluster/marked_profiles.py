@@ -64,7 +64,7 @@ def counted_marks(cluster: Endpoint, service: str, start_ms: int, end_ms: int) -
             "maxNodes": 1_000_000,
         }
     ).encode()
-    status, answer, _ = cluster.request(
+    status, content, _ = cluster.request(
         "POST",
         "/querier.v1.QuerierService/SelectMergeStacktraces",
         body,
@@ -72,8 +72,8 @@ def counted_marks(cluster: Endpoint, service: str, start_ms: int, end_ms: int) -
     )
     if status == 503:
         return {}, False
-    assert status == 200, answer[:2000]
-    graph = json.loads(answer).get("flamegraph", {})
+    assert status == 200, content[:2000]
+    graph = json.loads(content).get("flamegraph", {})
     names = graph.get("names", [])
     counts: dict[str, int] = {}
     for level in graph.get("levels", []):

@@ -20,12 +20,12 @@ def counted_samples(cluster: Endpoint, book: str, start_ms: int, end_ms: int) ->
     """
     query = f'marked{{book="{book}"}}[{end_ms - start_ms}ms]'
     address = f"/prometheus/api/v1/query?{urlencode({'query': query, 'time': end_ms / 1000})}"
-    status, answer, _ = cluster.request("GET", address)
+    status, body, _ = cluster.request("GET", address)
     if status == 503:
         return {}, False
-    assert status == 200, answer[:2000]
+    assert status == 200, body[:2000]
     counts: dict[str, int] = {}
-    for line in json.loads(answer)["data"]["result"]:
+    for line in json.loads(body)["data"]["result"]:
         for _, value in line["values"]:
             mark = f"sample-{line['metric']['pusher']}-{value}"
             counts[mark] = counts.get(mark, 0) + 1

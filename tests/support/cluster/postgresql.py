@@ -100,7 +100,7 @@ def running() -> Iterator[Databases]:
                 started.append(subprocess.Popen([*_as_postgres(), *command], cwd=folder, stdout=log, stderr=log))
         server, pooled = (f"postgresql://{USER}@127.0.0.1:{one}" for one in (port, pooled_port))
         for url in (server, pooled):
-            wait_for(partial(_answers, f"{url}/postgres"), 60, f"{url} answers (see {folder / 'log'})")
+            wait_for(partial(_responds, f"{url}/postgres"), 60, f"{url} answers (see {folder / 'log'})")
         with psycopg.connect(f"{server}/postgres", autocommit=True) as connection:
             connection.execute("CREATE DATABASE phlare")
         yield Databases(f"{server}/phlare", f"{pooled}/phlare", f"{pooled}/pgbouncer")
@@ -111,7 +111,7 @@ def running() -> Iterator[Databases]:
         shutil.rmtree(folder)
 
 
-def _answers(url: str) -> bool:
+def _responds(url: str) -> bool:
     try:
         psycopg.connect(url, connect_timeout=2).close()
     except psycopg.Error:

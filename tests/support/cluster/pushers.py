@@ -121,15 +121,15 @@ def audit(cluster: Cluster, book: PushLedger, started_ms: int, timeout_seconds: 
 
     def is_complete() -> bool:
         try:
-            answers = [
+            results = [
                 count(cluster, book.service, started_ms, _soon_ms()) for count in (counted_marks, counted_samples)
             ]
         except (OSError, http.client.HTTPException, AssertionError):
             return False
         found.clear()
-        for marks, _ in answers:
+        for marks, _ in results:
             found.update(marks)
-        return all(is_complete for _, is_complete in answers)
+        return all(is_complete for _, is_complete in results)
 
     wait_for(is_complete, timeout_seconds, "a query returns a complete result")
     return Audit(

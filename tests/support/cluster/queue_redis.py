@@ -39,7 +39,7 @@ class QueueRedis:
         """Start an empty server and wait until it responds."""
         options = ["--bind", "127.0.0.1", "--port", str(self._port), "--save", "", "--requirepass", PASSWORD]
         self._process = subprocess.Popen([str(server_binary()), *options], stdout=subprocess.DEVNULL)
-        eventually(self._answers, "Redis answers", 90)
+        eventually(self._responds, "Redis answers", 90)
 
     def kill(self) -> None:
         """kill -9."""
@@ -68,7 +68,7 @@ class QueueRedis:
         """Return a new client."""
         return redis.Redis.from_url(self.url, socket_timeout=60)
 
-    def _answers(self) -> bool:
+    def _responds(self) -> bool:
         try:
             with self.client() as client:
                 return bool(client.ping())

@@ -95,7 +95,7 @@ class S3Server:
             command = [sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", str(self._port)]
             environment = {**os.environ, "MOTO_S3_DEFAULT_MAX_KEYS": str(PAGE_KEYS)}
             self._process = subprocess.Popen(command, env=environment, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
-        wait_for(self._answers, 60, "the S3 server responds")
+        wait_for(self._responds, 60, "the S3 server responds")
         self.gate.open()
         self.client.create_bucket(Bucket=BUCKET)
 
@@ -146,7 +146,7 @@ class S3Server:
         pages = self.client.get_paginator("list_objects_v2").paginate(Bucket=BUCKET)
         return sorted(entry["Key"] for page in pages for entry in page.get("Contents", ()))
 
-    def _answers(self) -> bool:
+    def _responds(self) -> bool:
         try:
             urllib.request.urlopen(f"http://127.0.0.1:{self._port}/", timeout=5).close()
         except urllib.error.HTTPError:

@@ -123,14 +123,14 @@ class _Handler(BaseHTTPRequestHandler):
         query = {name: values[0] for name, values in parse_qs(parts.query, keep_blank_values=True).items()}
         if parts.path == "/":
             self._assume({name: values[0] for name, values in parse_qs(body.decode()).items()})
-        elif refusal := self._refusal():
-            self._store.refused.append(refusal[1])
-            self._error(*refusal)
+        elif rejection := self._rejection():
+            self._store.refused.append(rejection[1])
+            self._error(*rejection)
         else:
             key = unquote(parts.path).removeprefix(f"/{BUCKET}").removeprefix("/")
             self._object(key, query, body) if key else self._list(query)
 
-    def _refusal(self) -> tuple[int, str] | None:
+    def _rejection(self) -> tuple[int, str] | None:
         if any(name in self.headers for name in _AMAZON_ONLY) or "aws-chunked" in self.headers.get(
             "Content-Encoding", ""
         ):
@@ -150,13 +150,13 @@ class _Handler(BaseHTTPRequestHandler):
             self._xml("<CompleteMultipartUploadResult/>")
         elif self.command == "PUT" and "partNumber" in query:
             upload[int(query["partNumber"])] = body
-            self._answer(200, b"", ETag='"part"')
+            self._respond(200, b"", ETag='"part"')
         elif self.command == "PUT":
             store.objects[key] = body
-            self._answer(200, b"", ETag='"whole"')
+            self._respond(200, b"", ETag='"whole"')
         elif self.command == "DELETE":
             store.objects.pop(key, None)
-            self._answer(204, b"")
+            self._respond(204, b"")
         elif not store.may_read or (key not in store.objects and not store.may_list):
             self._error(403, "AccessDenied")
         elif key not in store.objects:
@@ -167,11 +167,11 @@ class _Handler(BaseHTTPRequestHandler):
     def _content(self, content: bytes) -> None:
         wanted = re.fullmatch(r"bytes=(\d+)-(\d*)", self.headers.get("Range", ""))
         if wanted is None:
-            self._answer(200, content, ETag='"whole"')
+            self._respond(200, content, ETag='"whole"')
             return
         first, last = int(wanted[1]), min(int(wanted[2] or len(content)), len(content) - 1)
         shown = f"bytes {first}-{last}/{len(content)}"
-        self._answer(206, content[first : last + 1], **{"ETag": '"whole"', "Content-Range": shown})
+        self._respond(206, content[first : last + 1], **{"ETag": '"whole"', "Content-Range": shown})
 
     def _list(self, query: dict[str, str]) -> None:
         if not self._store.may_list:
@@ -194,12 +194,12 @@ class _Handler(BaseHTTPRequestHandler):
         )
 
     def _error(self, status: int, code: str) -> None:
-        self._answer(status, f"<Error><Code>{code}</Code><Message>refused</Message></Error>".encode())
+        self._respond(status, f"<Error><Code>{code}</Code><Message>refused</Message></Error>".encode())
 
     def _xml(self, text: str) -> None:
-        self._answer(200, text.encode())
+        self._respond(200, text.encode())
 
-    def _answer(self, status: int, body: bytes, **headers: str) -> None:
+    def _respond(self, status: int, body: bytes, **headers: str) -> None:
         self.send_response(status)
         for name, value in headers.items():
             self.send_header(name, value)

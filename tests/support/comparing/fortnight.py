@@ -49,6 +49,6 @@ class Fortnight:
 
     def report(self, service: str = "", querier: MemoryQuerier | None = None, has_time: bool = True) -> Report:
         """Return the report of the last week."""
-        asked = querier or MemoryQuerier(self.rows, self.end_ms)
+        source = querier or MemoryQuerier(self.rows, self.end_ms)
         week = Period.of(self.end_ms - MS_PER_WEEK, self.end_ms)
-        return Reporter(asked, asked, self.tenant, "version", (), lambda: has_time).report(service, week)
+        return Reporter(source, source, self.tenant, "version", (), lambda: has_time).report(service, week)

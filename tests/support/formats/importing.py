@@ -16,9 +16,9 @@ RECORDINGS = Path(__file__).parents[2] / "recordings"
 
 
 def imported(data: bytes, hints: ImportHints = HINTS, limits: Limits = DEFAULT_LIMITS, named: str = "") -> ImportedFile:
-    answer = import_file(data, hints, limits, named)
-    assert isinstance(answer, ImportedFile), answer
-    return answer
+    result = import_file(data, hints, limits, named)
+    assert isinstance(result, ImportedFile), result
+    return result
 
 
 def only(data: bytes, hints: ImportHints = HINTS, limits: Limits = DEFAULT_LIMITS, named: str = "") -> ConvertedProfile:
@@ -29,9 +29,9 @@ def only(data: bytes, hints: ImportHints = HINTS, limits: Limits = DEFAULT_LIMIT
 def rejection_of(
     data: bytes, hints: ImportHints = HINTS, limits: Limits = DEFAULT_LIMITS, named: str = ""
 ) -> Rejection:
-    answer = import_file(data, hints, limits, named)
-    assert isinstance(answer, Rejection)
-    return answer
+    result = import_file(data, hints, limits, named)
+    assert isinstance(result, Rejection)
+    return result
 
 
 def recording(name: str) -> bytes:

@@ -43,7 +43,7 @@ def program(source: str) -> Program:
     content = (PROGRAMS / source).read_bytes() + " ".join(_COMPILERS[source]).encode()
     folder = cached_build(f"native-{source}", content, build)
     whole = folder / "shop"
-    build_id = re.search(r"Build ID: (\w+)", _told("readelf", "-n", str(whole)))
+    build_id = re.search(r"Build ID: (\w+)", _output("readelf", "-n", str(whole)))
     assert build_id is not None
     address, lines = _inlined(whole)
     return Program(whole, folder / "shop.stripped", folder / "shop.debug", build_id[1], address, lines)
@@ -51,11 +51,13 @@ def program(source: str) -> Program:
 
 def _inlined(path: Path) -> tuple[int, tuple[int, ...]]:
     """Return an address at which one function is inlined into another, and the lines of both."""
-    (row,) = [row for row in _told("nm", "-S", str(path)).splitlines() if "load_prices" in row and " t " in row.lower()]
+    (row,) = [
+        row for row in _output("nm", "-S", str(path)).splitlines() if "load_prices" in row and " t " in row.lower()
+    ]
     start, size = (int(text, 16) for text in row.split()[:2])
     addresses = [hex(address) for address in range(start, start + size)]
-    told = _told("addr2line", "-a", "-i", "-f", "-C", "-e", str(path), *addresses)
-    for part in reversed(re.split(r"^0x", told, flags=re.MULTILINE)[1:]):
+    output = _output("addr2line", "-a", "-i", "-f", "-C", "-e", str(path), *addresses)
+    for part in reversed(re.split(r"^0x", output, flags=re.MULTILINE)[1:]):
         address, *rest = part.splitlines()
         names, places = rest[::2], rest[1::2]
         if "add" in names[0] and "load_prices" in names[-1]:
@@ -63,5 +65,5 @@ def _inlined(path: Path) -> tuple[int, tuple[int, ...]]:
     raise AssertionError("the compiler copied nothing into load_prices")
 
 
-def _told(*command: str) -> str:
+def _output(*command: str) -> str:
     return subprocess.run(command, capture_output=True, text=True, check=True, timeout=60).stdout

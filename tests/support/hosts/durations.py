@@ -13,7 +13,7 @@ DELAY_SECONDS = 60.0 if IS_LONG else 6.0
 #: take seconds on every host at once, which no number of replicas helps against.
 PUSH_DEADLINE_SECONDS = 5 if IS_LONG else 15
 #: A partition long enough that pushes which need the isolated host are rejected.
-REFUSING_CUT_SECONDS = max(CUT_SECONDS, PUSH_DEADLINE_SECONDS + 3.0)
+REJECTING_CUT_SECONDS = max(CUT_SECONDS, PUSH_DEADLINE_SECONDS + 3.0)
 SETTINGS = {
     "PHLARE_RING_HEARTBEAT_PERIOD_SECONDS": "5s" if IS_LONG else "1s",
     "PHLARE_RING_HEARTBEAT_TIMEOUT_SECONDS": "1m" if IS_LONG else "10s",

@@ -127,7 +127,7 @@ class Fleet:
                    "--appendonly", "no", "--maxmemory", "268435456", "--maxmemory-policy", "noeviction",
                    "--dir", _DISK, "--loglevel", "warning"]  # fmt: skip
         self._start("redis", "redis", [str(program), *options], {})
-        wait_for(self._redis_answers, 90, "Redis responds")
+        wait_for(self._redis_responds, 90, "Redis responds")
 
     def start_ingester(self, ingester: str, environment: Mapping[str, str] | None = None) -> None:
         """Start an ingester on its host."""
@@ -189,13 +189,13 @@ class Fleet:
                 view = RedisRingStore(client, "ingesters").load().view
                 waiting = client.llen(write_queue(ingester)) + client.llen(read_queue(ingester))
                 status = json.loads(client.get(ingester_status_key(ingester)) or "{}")
-                silent_ms = STATUS_TTL_SECONDS * 1000 - client.pttl(ingester_status_key(ingester))
+                status_age_ms = STATUS_TTL_SECONDS * 1000 - client.pttl(ingester_status_key(ingester))
         except (OSError, redis.RedisError):
             return False
         entry = view.ring.get(ingester)
         if entry is None or entry.state is not InstanceState.ACTIVE or waiting or status.get("phase") != "serving":
             return False
-        return max(view.ring_ms - entry.heartbeat_ms, silent_ms - PERIOD_SECONDS * 1000) <= fresh_ms
+        return max(view.ring_ms - entry.heartbeat_ms, status_age_ms - PERIOD_SECONDS * 1000) <= fresh_ms
 
     def queue_length(self, ingester: str) -> int:
         """Return the length of an ingester's queue."""
@@ -315,7 +315,7 @@ class Fleet:
         self._run("data", create, {}, "postgres")
         command = [sys.executable, "-m", "moto.server", "-H", "0.0.0.0", "-p", str(_S3_PORT)]
         self._start("s3", "data", command, {})
-        wait_for(self._s3_answers, 60, "the S3 server responds")
+        wait_for(self._s3_responds, 60, "the S3 server responds")
         with self.network.seen_from("clients"):
             client = boto3.client(
                 "s3",
@@ -327,12 +327,12 @@ class Fleet:
             client.create_bucket(Bucket=BUCKET)
             client.close()
 
-    def _redis_answers(self) -> bool:
+    def _redis_responds(self) -> bool:
         with contextlib.suppress(redis.RedisError), self.redis() as client:
             return bool(client.ping())
         return False
 
-    def _s3_answers(self) -> bool:
+    def _s3_responds(self) -> bool:
         try:
             with self.network.seen_from("clients"):
                 urllib.request.urlopen(f"http://{self.network.address('data')}:{_S3_PORT}/", timeout=5).close()

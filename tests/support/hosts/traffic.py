@@ -25,7 +25,7 @@ _RETRY_SECONDS = 0.2
 #: that runs seven hosts.
 RECOVERY_SECONDS = 120.0
 #: Longer than any push may wait for its response, under any fault.
-_ANSWER_SECONDS = 20.0
+_RESPONSE_SECONDS = 20.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,7 +120,7 @@ class Traffic:
         started = time.monotonic()
         try:
             status, body, headers = self.fleet.request(
-                "POST", f"/api/v1/profiles?{urlencode(labels)}", raw, timeout_seconds=_ANSWER_SECONDS
+                "POST", f"/api/v1/profiles?{urlencode(labels)}", raw, timeout_seconds=_RESPONSE_SECONDS
             )
         except (OSError, http.client.HTTPException) as error:
             status, body, headers = 0, str(error).encode(), {}

@@ -87,14 +87,14 @@ class _Network:
         return {source: self._reply(source, request) for source, request in requests.items()}
 
     def query_quorum(
-        self, requests: Mapping[str, ReadRequest], timeout_seconds: float, asking: QuorumReadTracker
+        self, requests: Mapping[str, ReadRequest], timeout_seconds: float, tracker: QuorumReadTracker
     ) -> Mapping[str, ReadReply | str]:
         replies: dict[str, ReadReply | str] = {}
-        waiting = list(asking.started(0).ask)
+        waiting = list(tracker.started(0).ask)
         while waiting:
             source = waiting.pop(0)
             replies[source] = self._reply(source, requests[source])
-            waiting += asking.answered(source, isinstance(replies[source], ReadReply), 0).ask
+            waiting += tracker.answered(source, isinstance(replies[source], ReadReply), 0).ask
         return replies
 
     def _reply(self, source: str, request: ReadRequest) -> ReadReply | str:

@@ -14,27 +14,27 @@ def repaired(stacks: Sequence[Stack]) -> list[Stack]:
     farthest: dict[Stack, int] = {}
     holders: dict[Stack, set[Stack]] = {}
     for group in groups:
-        for away in range(1, 9):
-            window = group[away : away + 16]
-            if away > farthest.get(window, 0):
-                farthest[window], holders[window] = away, set()
-            if away == farthest[window]:
+        for distance in range(1, 9):
+            window = group[distance : distance + 16]
+            if distance > farthest.get(window, 0):
+                farthest[window], holders[window] = distance, set()
+            if distance == farthest[window]:
                 holders[window].add(group)
     above: dict[Stack, tuple[Stack, int]] = {}
     for group in groups:
-        away = farthest.get(group[:16], 0)
+        distance = farthest.get(group[:16], 0)
         found = holders.get(group[:16], set())
-        if found and len({holder[:away] for holder in found}) == 1:
+        if found and len({holder[:distance] for holder in found}) == 1:
             holder = min(found)
             if holder[:16] != group[:16]:
-                above[group] = holder, away
+                above[group] = holder, distance
     missing: dict[Stack, Stack] = {}
     for group in groups:
         frames: Stack = ()
         at, hops = group, 0
         while at in above and hops <= 56:
-            holder, away = above[at]
-            frames = holder[:away] + frames
+            holder, distance = above[at]
+            frames = holder[:distance] + frames
             at, hops = holder, hops + 1
         missing[group] = frames if hops <= 56 else ()
     return [missing.get(stack[:24], ()) + stack for stack in stacks]

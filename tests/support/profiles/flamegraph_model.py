@@ -50,30 +50,30 @@ def least_total(root: Node, max_nodes: int) -> int:
 
 def cut(node: Node, least: int) -> Node:
     """Return the tree with small children summed into a leaf."""
-    kept = Node(node.name, node.value)
+    remaining = Node(node.name, node.value)
     rest = 0
     for child in node.children.values():
         if child.total < least:
             rest += child.total
         else:
-            kept.children[child.name] = cut(child, least)
+            remaining.children[child.name] = cut(child, least)
     if rest:
-        kept.children[REST] = Node(REST, rest)
-    return kept
+        remaining.children[REST] = Node(REST, rest)
+    return remaining
 
 
 def cut_keeping_other(node: Node, least: int) -> Node:
     """Return the tree with small children added to their sibling ``other``, which is made when there is none."""
-    kept = Node(node.name, node.value)
+    remaining = Node(node.name, node.value)
     rest = 0
     for child in node.children.values():
         if child.total < least and child.name != "other":
             rest += child.total
         else:
-            kept.children[child.name] = cut_keeping_other(child, least)
+            remaining.children[child.name] = cut_keeping_other(child, least)
     if rest:
-        kept.children.setdefault("other", Node("other")).value += rest
-    return kept
+        remaining.children.setdefault("other", Node("other")).value += rest
+    return remaining
 
 
 def lay_out(root: Node) -> FlameGraph:
@@ -147,16 +147,16 @@ def paths(node: Node, path: tuple[str, ...] = ()) -> dict[tuple[str, ...], int]:
 
 def cut_to(node: Node, keep: set[tuple[str, ...]], path: tuple[str, ...] = ()) -> Node:
     """Return the tree with only these nodes. The other nodes are summed into a leaf of their parent."""
-    kept = Node(node.name, node.value)
+    remaining = Node(node.name, node.value)
     rest = 0
     for child in node.children.values():
         if (*path, child.name) in keep:
-            kept.children[child.name] = cut_to(child, keep, (*path, child.name))
+            remaining.children[child.name] = cut_to(child, keep, (*path, child.name))
         else:
             rest += child.total
     if rest:
-        kept.children[REST] = Node(REST, rest)
-    return kept
+        remaining.children[REST] = Node(REST, rest)
+    return remaining
 
 
 def encode(root: Node) -> bytes:

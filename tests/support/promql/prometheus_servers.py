@@ -37,15 +37,15 @@ class Api:
     def ask(self, address: str, parameters: Mapping[str, object]) -> tuple[int, dict[str, Any]]:
         """Return the status and body of the response."""
         try:
-            with urlopen(f"{self.url}/api/v1/{address}?{urlencode(parameters, doseq=True)}", timeout=30) as answer:
-                return answer.status, json.load(answer)
-        except HTTPError as refusal:
-            return refusal.code, json.load(refusal)
+            with urlopen(f"{self.url}/api/v1/{address}?{urlencode(parameters, doseq=True)}", timeout=30) as body:
+                return body.status, json.load(body)
+        except HTTPError as error:
+            return error.code, json.load(error)
 
     def value(self, expression: str) -> float:
         """Return the current value of a single-valued expression, or 0 if the result is empty."""
-        status, answer = self.ask("query", {"query": expression})
-        found = answer["data"]["result"] if status == 200 else ()
+        status, body = self.ask("query", {"query": expression})
+        found = body["data"]["result"] if status == 200 else ()
         return float(found[0]["value"][1]) if found else 0.0
 
 

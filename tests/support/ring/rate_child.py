@@ -21,10 +21,10 @@ from ingest.profiles.limits import DEFAULT_LIMITS
 class CountingLimits(RedisLimits):
     """Counts its requests."""
 
-    asked = 0
+    calls = 0
 
     def lend(self, *arguments: object) -> Lease | None:
-        self.asked += 1
+        self.calls += 1
         return super().lend(*arguments)  # type: ignore[arg-type]
 
 
@@ -44,7 +44,7 @@ def main() -> None:
             taken += size
         else:
             time.sleep(0.002)  # like a client that retries
-    print(taken, tried, shared.asked)
+    print(taken, tried, shared.calls)
 
 
 if __name__ == "__main__":

@@ -40,7 +40,7 @@ class Replicated:
             command += ["no", "--repl-diskless-sync-delay", "0", "--unixsocket", str(self._socket(number))]
             command += ["--requirepass", PASSWORD, "--masterauth", PASSWORD]
             self._processes.append(subprocess.Popen([*command, "--dir", str(self._folder)], stdout=subprocess.DEVNULL))
-            eventually(lambda number=number: self._answers(number), "the server answers")  # type: ignore[misc]
+            eventually(lambda number=number: self._responds(number), "the server answers")  # type: ignore[misc]
         self._name.symlink_to(self._socket(0))
         self.client(1).replicaof("127.0.0.1", str(self._ports[0]))
         eventually(lambda: self._is_copy(1), "the replica has everything")
@@ -68,7 +68,7 @@ class Replicated:
     def _socket(self, number: int) -> Path:
         return self._folder / f"{number}.sock"
 
-    def _answers(self, number: int) -> bool:
+    def _responds(self, number: int) -> bool:
         try:
             return bool(self.client(number).ping())
         except redis.RedisError:

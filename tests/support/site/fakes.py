@@ -248,37 +248,37 @@ class MemoryQuerier:
         selection = Selection(tenants, (), None, start_ms, end_ms)
         types = {dict(row.labels)["__profile_type__"] for row in self._rows("profile_types", selection)}
         parsed = [parse_profile_type(one) for one in sorted(types)]
-        return self._answer(tuple(one for one in parsed if isinstance(one, ProfileType)))
+        return self._result(tuple(one for one in parsed if isinstance(one, ProfileType)))
 
     def extent(self, tenant: str) -> QueryResult[Extent | None]:
         times = [row.time_ms for row in self._rows("extent", Selection((tenant,), (), None, 1, 2**62))]
-        return self._answer(Extent(min(times), max(times)) if times else None)
+        return self._result(Extent(min(times), max(times)) if times else None)
 
     def cost(self, sel: Selection) -> QueryResult[QueryCost]:
         rows = list(self._rows("cost", sel))
-        return self._answer(
+        return self._result(
             QueryCost(DataStats(1, 1, 2, len(rows), 4, 5), DataStats(size_bytes=6), 2, has_replicas=True)
         )
 
     def count(self, sel: Selection) -> QueryResult[int]:
-        return self._answer(len(list(self._rows("count", sel))))
+        return self._result(len(list(self._rows("count", sel))))
 
     def bounds(self, sel: Selection) -> tuple[int, int]:
         return sel.start_ms, sel.end_ms
 
     def label_names(self, sel: Selection) -> QueryResult[tuple[str, ...]]:
-        return self._answer(tuple(sorted({name for row in self._rows("label_names", sel) for name, _ in row.labels})))
+        return self._result(tuple(sorted({name for row in self._rows("label_names", sel) for name, _ in row.labels})))
 
     def label_values(self, sel: Selection, name: str) -> QueryResult[tuple[str, ...]]:
         rows = self._rows("label_values", sel, name)
-        return self._answer(tuple(sorted({value for row in rows for key, value in row.labels if key == name})))
+        return self._result(tuple(sorted({value for row in rows for key, value in row.labels if key == name})))
 
     def series(self, sel: Selection, label_names: tuple[str, ...]) -> QueryResult[tuple[Labels, ...]]:
         rows = self._rows("series", sel, label_names)
         projected = {
             tuple((name, value) for name, value in row.labels if not label_names or name in label_names) for row in rows
         }
-        return self._answer(tuple(sorted(projected)))
+        return self._result(tuple(sorted(projected)))
 
     def over(self, catalogue: object, deletions: object) -> MemoryQuerier:
         return self
@@ -286,20 +286,20 @@ class MemoryQuerier:
     def samples(
         self, sel: Selection, op: str, label_names: Sequence[str] = (), page: object = None
     ) -> QueryResult[tuple]:
-        return self._answer(())
+        return self._result(())
 
     def merge_tree(self, sel: Selection, max_nodes: int) -> QueryResult[bytes]:
         rows = list(self._rows("merge_tree", sel, max_nodes))
-        return self._answer(encode_tree(_merged(rows), max_nodes), len(rows))
+        return self._result(encode_tree(_merged(rows), max_nodes), len(rows))
 
     def merge_stacktraces(self, sel: Selection, max_nodes: int) -> QueryResult[FlameGraph]:
         rows = list(self._rows("merge_stacktraces", sel, max_nodes))
-        return self._answer(naive_flamegraph(rows), len(rows))
+        return self._result(naive_flamegraph(rows), len(rows))
 
     def diff(self, left: Selection, right: Selection, max_nodes: int) -> QueryResult[FlameGraphDiff]:
         sides = [list(self._rows("diff", sel, max_nodes)) for sel in (left, right)]
         profiles = [_merged(rows) for rows in sides]
-        return self._answer(build_diff(profiles[0], profiles[1], max_nodes), sum(map(len, sides)))
+        return self._result(build_diff(profiles[0], profiles[1], max_nodes), sum(map(len, sides)))
 
     def compare(self, left: Selection, right: Selection, smallest_change: float) -> QueryResult[Comparison]:
         """Each profile is a step of its own, and all are of one instance."""
@@ -307,19 +307,19 @@ class MemoryQuerier:
             sorted(self._rows("compare", sel, smallest_change), key=lambda row: row.time_ms) for sel in (left, right)
         ]
         sides = [side([{";".join(stack): value for stack, value in row.stacks.items()} for row in one]) for one in rows]
-        return self._answer(compare(sides[0], sides[1], smallest_change), sum(map(len, rows)))
+        return self._result(compare(sides[0], sides[1], smallest_change), sum(map(len, rows)))
 
     def merge_by_name(self, sel: Selection, max_nodes: int | None) -> QueryResult[StackProfile]:
         rows = list(self._rows("merge_by_name", sel, max_nodes))
-        return self._answer(truncate_nodes(_merged(rows), max_nodes or 0), len(rows))
+        return self._result(truncate_nodes(_merged(rows), max_nodes or 0), len(rows))
 
     def merge_by_location(self, sel: Selection) -> QueryResult[StackProfile]:
         rows = list(self._rows("merge_by_location", sel))
-        return self._answer(build_profile([stack for row in rows for stack in _located(row.raw)]), len(rows))
+        return self._result(build_profile([stack for row in rows for stack in _located(row.raw)]), len(rows))
 
     def merge_profile(self, sel: Selection, max_nodes: int | None) -> QueryResult[bytes]:
         rows = list(self._rows("merge_profile", sel, max_nodes))
-        return self._answer(rows[0].raw if rows else b"", len(rows))
+        return self._result(rows[0].raw if rows else b"", len(rows))
 
     def select_series(
         self,
@@ -335,11 +335,11 @@ class MemoryQuerier:
         for row in self._rows("select_series", sel, step_ms, group_by, limit, average, before_ms=step_ms - 1):
             count += 1
             labels = tuple((name, value) for name, value in row.labels if name in group_by)
-            moment = sel.start_ms + -(-(row.time_ms - sel.start_ms) // step_ms) * step_ms
+            timestamp = sel.start_ms + -(-(row.time_ms - sel.start_ms) // step_ms) * step_ms
             points = lines.setdefault(labels, {})
-            points[moment] = points.get(moment, 0.0) + sum(row.stacks.values())
+            points[timestamp] = points.get(timestamp, 0.0) + sum(row.stacks.values())
         made = [TimeSeries(labels, sorted(p), [p[t] for t in sorted(p)]) for labels, p in sorted(lines.items())]
-        return self._answer(tuple(made[:limit]), count)
+        return self._result(tuple(made[:limit]), count)
 
     def heatmap(
         self,
@@ -352,13 +352,13 @@ class MemoryQuerier:
     ) -> QueryResult[Heatmap]:
         rows = list(self._rows("heatmap", sel, step_ms, group_by, limit, counted, exemplars))
         slots = [HeatmapSlot(row.time_ms, [1, *[0] * 19], [_exemplar(row)] if exemplars else []) for row in rows]
-        return self._answer(Heatmap([0] * 20, (HeatmapSeries((), slots),)), len(rows))
+        return self._result(Heatmap([0] * 20, (HeatmapSeries((), slots),)), len(rows))
 
-    def _rows(self, asked: str, sel: Selection, *more: object, before_ms: int = 0) -> Iterator[Row]:
-        self.asked.append((asked, sel, *more))
+    def _rows(self, operation: str, sel: Selection, *more: object, before_ms: int = 0) -> Iterator[Row]:
+        self.asked.append((operation, sel, *more))
         if self.refuse is not None:
             raise self.refuse
-        if asked not in ("profile_types", "label_names", "label_values", "series", "cost") and not (
+        if operation not in ("profile_types", "label_names", "label_values", "series", "cost") and not (
             sel.start_ms and sel.end_ms
         ):
             raise QueryRejectedError(Rejection(Reason.MISSING_TIME_RANGE, "start and end are needed"))
@@ -374,7 +374,7 @@ class MemoryQuerier:
             ):
                 yield row
 
-    def _answer(self, value: object, profiles: int = 0) -> QueryResult:
+    def _result(self, value: object, profiles: int = 0) -> QueryResult:
         return QueryResult(value, self.sources, profiles)
 
 

@@ -28,9 +28,9 @@ def in_node(module: str, expression: str, data: object = None) -> Any:
     assert engine.stdout is not None
     engine.stdin.write(json.dumps({"module": module, "expression": expression, "data": data}) + "\n")
     engine.stdin.flush()
-    answer = json.loads(engine.stdout.readline())
-    assert "error" not in answer, answer["error"]
-    return answer.get("value")
+    response = json.loads(engine.stdout.readline())
+    assert "error" not in response, response["error"]
+    return response.get("value")
 
 
 @cache

@@ -22,7 +22,7 @@ from ingest.time_units import NS_PER_HOUR
 from ingest.wiring import processes
 from tests.support.cluster.marked_profiles import marked_profile
 from tests.support.profiles.pprof_model import Profile, Sample
-from tests.support.site.reason_scene import PUSH, TENANT, Answers, Labels, Scene
+from tests.support.site.reason_scene import PUSH, TENANT, Labels, Responses, Scene
 from tests.support.writing.scripted_ingesters import NOW_NS, always
 
 NAMED: Labels = (("__name__", "process_cpu"), ("service_name", "web"))
@@ -44,7 +44,7 @@ class Row:
     statuses: Mapping[str, int]  #: by endpoint
     counted: int  #: increase of the discarded-profiles metric, summed over all endpoints
     inbox: str  #: the inbox's verdict; empty unless this is a push by a known tenant
-    send: Callable[[Scene], Answers]
+    send: Callable[[Scene], Responses]
     input: str
 
 
@@ -52,41 +52,43 @@ def everywhere(status: int) -> dict[str, int]:
     return {"connect": status, "grpc": 200, "rest": status}
 
 
-def pushed(labels: Labels, *profiles: bytes, **limits: object) -> Callable[[Scene], Answers]:
-    def send(scene: Scene) -> Answers:
+def pushed(labels: Labels, *profiles: bytes, **limits: object) -> Callable[[Scene], Responses]:
+    def send(scene: Scene) -> Responses:
         scene.set_limits(**limits)
         return scene.push(labels, *profiles)
 
     return send
 
 
-def queried(start_ms: int, end_ms: int, more: str = "", rest: str = "", **limits: object) -> Callable[[Scene], Answers]:
+def queried(
+    start_ms: int, end_ms: int, more: str = "", rest: str = "", **limits: object
+) -> Callable[[Scene], Responses]:
     """Query a flame graph. ``rest`` holds extra URL parameters, or ``-`` if REST cannot express the query."""
     type_id = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
     body = f'{{"profileTypeID": "{type_id}", "labelSelector": "{{}}", "start": "{start_ms}", "end": "{end_ms}"{more}}}'
     path = f"/api/v1/flamegraph?query={type_id}{{}}&from={start_ms}&until={end_ms}{rest}"
 
-    def send(scene: Scene) -> Answers:
+    def send(scene: Scene) -> Responses:
         scene.set_limits(**limits)
         return scene.query("SelectMergeStacktraces", body.encode(), "" if rest == "-" else path)
 
     return send
 
 
-def used_up(scene: Scene) -> Answers:
+def used_up(scene: Scene) -> Responses:
     scene.set_limits(ingestion_rate_bytes_per_second=1000, ingestion_burst_bytes=100_000)
     scene.lender.levels[TENANT] = (0, scene.clock.seconds)
     return scene.push(NAMED, GOOD)
 
 
-def series_limit_reached(scene: Scene) -> Answers:
+def series_limit_reached(scene: Scene) -> Responses:
     scene.set_limits(max_global_series_per_tenant=1)
     scene.registry.last_window[(TENANT, 1)] = int(scene.clock.seconds // 600)
     return scene.push(NAMED, GOOD)
 
 
-def with_header(name: str, value: str, body: bytes = b"") -> Callable[[Scene], Answers]:
-    def send(scene: Scene) -> Answers:
+def with_header(name: str, value: str, body: bytes = b"") -> Callable[[Scene], Responses]:
+    def send(scene: Scene) -> Responses:
         headers = {name: value}
         return {
             "connect": scene.post(PUSH, body, "application/proto", **headers),
@@ -96,13 +98,13 @@ def with_header(name: str, value: str, body: bytes = b"") -> Callable[[Scene], A
     return send
 
 
-def too_large_a_body(scene: Scene) -> Answers:
+def too_large_a_body(scene: Scene) -> Responses:
     scene.set_limits(ingestion_body_limit_bytes=10, max_profile_size_bytes=10)
     return scene.push(NAMED, GOOD)
 
 
-def ingester_acks(code: AckCode | None) -> Callable[[Scene], Answers]:
-    def send(scene: Scene) -> Answers:
+def ingester_acks(code: AckCode | None) -> Callable[[Scene], Responses]:
+    def send(scene: Scene) -> Responses:
         if code is None:
             scene.ingesters.answer = lambda batch, instance: None
             scene.distributor = scene.made_distributor(0.05)
@@ -127,15 +129,15 @@ class FailingDistributor:
         raise RuntimeError("a defect")
 
 
-def through(distributor: object) -> Callable[[Scene], Answers]:
-    def send(scene: Scene) -> Answers:
+def through(distributor: object) -> Callable[[Scene], Responses]:
+    def send(scene: Scene) -> Responses:
         scene.distributor = distributor
         return scene.push(NAMED, GOOD)
 
     return send
 
 
-def redis_is_full(scene: Scene) -> Answers:
+def redis_is_full(scene: Scene) -> Responses:
     memory = RedisMemory(None, 1, tuple)  # type: ignore[arg-type]
     memory.saw_full()
     assert memory.share > PUSHES_BELOW
@@ -143,25 +145,25 @@ def redis_is_full(scene: Scene) -> Answers:
     return scene.push(NAMED, GOOD)
 
 
-def without_tenant(scene: Scene) -> Answers:
+def without_tenant(scene: Scene) -> Responses:
     scene.settings.INGEST = dataclasses.replace(scene.settings.INGEST, multitenancy_enabled=True)
     return scene.push(NAMED, GOOD)
 
 
-def of_tenant(name: str) -> Callable[[Scene], Answers]:
-    def send(scene: Scene) -> Answers:
+def of_tenant(name: str) -> Callable[[Scene], Responses]:
+    def send(scene: Scene) -> Responses:
         scene.settings.INGEST = dataclasses.replace(scene.settings.INGEST, multitenancy_enabled=True)
         return with_header("X-Scope-OrgID", name, b"x")(scene)
 
     return send
 
 
-def without_credentials(scene: Scene) -> Answers:
+def without_credentials(scene: Scene) -> Responses:
     scene.settings.ACCESS_ENABLED = True
     return scene.push(NAMED, GOOD)
 
 
-def with_unknown_tokens(scene: Scene) -> Answers:
+def with_unknown_tokens(scene: Scene) -> Responses:
     """Send a token while the table of tokens could not be read."""
     scene.settings.ACCESS_ENABLED = True
     with processes.override(token_table=UnreadTokens()):
@@ -177,20 +179,20 @@ class UnreadTokens:
         return None
 
 
-def ring_command(path: str, answer: ActionResult | None = None) -> Callable[[Scene], Answers]:
+def ring_command(path: str, result: ActionResult | None = None) -> Callable[[Scene], Responses]:
     """Send a ring command with the admin token."""
 
-    def send(scene: Scene) -> Answers:
+    def send(scene: Scene) -> Responses:
         scene.settings.ADMIN_TOKEN = "a token for tests"
-        if answer is not None:
-            scene.office.ingesters.answer = answer
+        if result is not None:
+            scene.office.ingesters.answer = result
             scene.office.ingesters.heard = {"alive"}
         return {"rest": scene.post(f"{RING}/{path}", b"", "application/json", Authorization="Bearer a token for tests")}
 
     return send
 
 
-def forbidden(scene: Scene) -> Answers:
+def forbidden(scene: Scene) -> Responses:
     """Send a request as a signed-in user who has no role in the tenant."""
     User.objects.create_user("joe", password="right")
     scene.client.login(username="joe", password="right")

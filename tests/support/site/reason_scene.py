@@ -21,14 +21,14 @@ from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.record.acks import AckCode
 from tests.support.site.counters import counted
-from tests.support.site.ring_admin import ALIVE, SILENT, RingAdminSetup, office
+from tests.support.site.ring_admin import ALIVE, UNRESPONSIVE, RingAdminSetup, office
 from tests.support.writing.buckets import Clock, MemoryRegistry, MemoryTokenBucketStore
 from tests.support.writing.scripted_ingesters import ScriptedIngesters, always
 
 TENANT = "anonymous"
 PUSH = "/push.v1.PusherService/Push"
 Labels = Sequence[tuple[str, str]]
-Answers = dict[str, HttpResponse]  #: by endpoint
+Responses = dict[str, HttpResponse]  #: by endpoint
 
 
 @dataclass
@@ -45,7 +45,7 @@ class Scene:
     def __post_init__(self) -> None:
         self.lender, self.registry = MemoryTokenBucketStore(self.clock), MemoryRegistry(self.clock)
         self.ingesters = ScriptedIngesters(always(*[AckCode.STORED] * 3))
-        self.office: RingAdminSetup = office(silent=SILENT, alive=ALIVE)
+        self.office: RingAdminSetup = office(silent=UNRESPONSIVE, alive=ALIVE)
         self.distributor: Any = self.made_distributor(5.0)
 
     def made_distributor(self, deadline_seconds: float) -> Distributor:
@@ -72,7 +72,7 @@ class Scene:
             "POST", path, body, content_type=content_type, headers=headers, CONTENT_TYPE=content_type
         )
 
-    def push(self, labels: Labels, *profiles: bytes) -> Answers:
+    def push(self, labels: Labels, *profiles: bytes) -> Responses:
         """Push to every push endpoint; each takes the same labels and profiles, REST only the first profile."""
         request = push_pb2.PushRequest()
         series = request.series.add()
@@ -88,14 +88,14 @@ class Scene:
             "rest": self.post(rest, profiles[0] if profiles else b"", "application/octet-stream"),
         }
 
-    def query(self, method: str, json_body: bytes, rest_path: str = "") -> Answers:
+    def query(self, method: str, json_body: bytes, rest_path: str = "") -> Responses:
         """Query through Connect and gRPC-Web, and through REST if it supports the query."""
         path = f"/querier.v1.QuerierService/{method}"
-        answers = {
+        responses = {
             "connect": self.post(path, json_body, "application/json"),
             "grpc": self.post(path, frame(json_body), "application/grpc-web+json"),
         }
-        return answers | ({"rest": self.client.get(rest_path)} if rest_path else {})
+        return responses | ({"rest": self.client.get(rest_path)} if rest_path else {})
 
 
 def trailers(response: HttpResponse) -> Mapping[str, str]:

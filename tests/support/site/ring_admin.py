@@ -18,10 +18,10 @@ from ingest.administration.types import (
 )
 
 ALIVE = RingEntry(is_alive=True, read_only=False, read_only_updated_ms=0)
-SILENT = replace(ALIVE, is_alive=False)
+UNRESPONSIVE = replace(ALIVE, is_alive=False)
 AS_YOU_WISH = ActionResult(ActionOutcome.DONE, "As you wish.", {"state": "set", "unregister": True})
 #: The extra details that ingesters report with an outcome, and the commands for which they do.
-_TOLD = {
+_COMMANDS = {
     "state": {IngesterCommand.GET_PREPARED, IngesterCommand.PREPARE_SHUTDOWN, IngesterCommand.CANCEL_SHUTDOWN},
     "unregister": {
         IngesterCommand.GET_UNREGISTER, IngesterCommand.UNREGISTER, IngesterCommand.KEEP_REGISTERED,
@@ -76,7 +76,7 @@ class ScriptedIngesters:
 
     def tell(self, instance: str, order: IngesterCommand, timeout_seconds: float) -> ActionResult:
         self.told.append((instance, order, timeout_seconds))
-        details = {name: value for name, value in self.answer.details.items() if order in _TOLD[name]}
+        details = {name: value for name, value in self.answer.details.items() if order in _COMMANDS[name]}
         return replace(self.answer, details=details)
 
 

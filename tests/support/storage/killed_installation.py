@@ -120,9 +120,9 @@ def recover(folder: Path, number: int, change: int) -> None:
         one.retain()
         if not (CompactionJob.objects.exists() or BlockRecord.objects.exclude(state="kept").exists()):
             break
-    kept = {f"{TENANT}/{ulid}" for ulid in BlockRecord.objects.values_list("ulid", flat=True)}
+    stored = {f"{TENANT}/{ulid}" for ulid in BlockRecord.objects.values_list("ulid", flat=True)}
     folders = {key.rpartition("/")[0] for key in one.bucket.list(f"{TENANT}/0")}
-    found = {"step": number, "change": change, "first": first, "last": profiles(one), "left": sorted(folders ^ kept)}
+    found = {"step": number, "change": change, "first": first, "last": profiles(one), "left": sorted(folders ^ stored)}
     with (folder.parent / "found").open("a") as lines:
         lines.write(json.dumps(found) + "\n")
     one.close()

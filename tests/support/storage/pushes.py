@@ -114,15 +114,15 @@ class Model:
             return False
         self.identities.add(group.profile_id)
         for kind, sample_type in enumerate(group.sample_types):
-            kept = tuple(
+            retained = tuple(
                 Sample(sample.stack, (sample.values[kind],), sample.span, sample.trace)
                 for sample in group.samples
                 if sample.values[kind]
             )
-            if kept:
+            if retained:
                 labels = row_labels(group.labels, sample_type.name, sample_type.unit, CPU_PERIOD.name, CPU_PERIOD.unit)
-                total = sum(sample.values[0] for sample in kept)
-                self.rows[Row(labels, group.time_ns, group.profile_id, total)] = kept
+                total = sum(sample.values[0] for sample in retained)
+                self.rows[Row(labels, group.time_ns, group.profile_id, total)] = retained
         return True
 
     def select(self, matchers: Sequence[Matcher], start_ns: int, end_ns: int) -> list[Row]:

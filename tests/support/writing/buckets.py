@@ -60,12 +60,12 @@ class MemoryRegistry:
             return None
         self.asked.append(len(groups))
         window = int(self.clock.seconds // WINDOW_SECONDS)
-        refused = []
+        rejected = []
         for index, group in enumerate(groups):
             new = [one for one in group.members if self.last_window.get((tenant, one), -9) < window - 1]
             if new and self.active(tenant) + len(new) > limit:
-                refused.append(index)
+                rejected.append(index)
             else:
                 self.last_window.update({(tenant, one): window for one in group.members})
         left_seconds = (window + 1) * WINDOW_SECONDS - self.clock.seconds
-        return Registration(tuple(refused), self.active(tenant), window, left_seconds)
+        return Registration(tuple(rejected), self.active(tenant), window, left_seconds)

@@ -8,7 +8,7 @@ import pytest
 
 from ingest.administration.actions import RingActions
 from ingest.administration.types import ActionOutcome, ActionResult, Actor, IngesterCommand, QueueAction, RingAction
-from tests.support.site.ring_admin import SILENT, office
+from tests.support.site.ring_admin import UNRESPONSIVE, office
 
 WHO = Actor("ada", "192.0.2.7")
 Act = Callable[[RingActions, str], ActionResult]
@@ -89,7 +89,7 @@ def test_setting_read_only_twice_keeps_the_first_timestamp() -> None:
     ],
 )
 def test_live_ingester_is_forgotten_only_with_force(entry: str, force: bool, outcome: ActionOutcome) -> None:
-    scene = office(silent=SILENT)
+    scene = office(silent=UNRESPONSIVE)
     assert scene.actions.forget(WHO, entry, force, QueueAction.REROUTE).outcome is outcome
     assert (entry in scene.ring.entries) is (outcome is ActionOutcome.CONFLICT)
     assert scene.queues.settled == ([] if outcome is ActionOutcome.CONFLICT else [(entry, QueueAction.REROUTE)])
@@ -97,7 +97,7 @@ def test_live_ingester_is_forgotten_only_with_force(entry: str, force: bool, out
 
 @pytest.mark.parametrize("fate", list(QueueAction))
 def test_result_reports_the_fate_of_the_ingesters_queue(fate: QueueAction) -> None:
-    result = office(silent=SILENT).actions.forget(WHO, "silent", False, fate)
+    result = office(silent=UNRESPONSIVE).actions.forget(WHO, "silent", False, fate)
     assert result.message == f"silent is forgotten. Its queue: {fate}."
 
 

@@ -41,15 +41,15 @@ def test_a_part_that_fails_is_down_with_its_reason_in_one_line(error: Exception,
 
 
 def test_component_that_never_responded_is_starting_while_the_process_is_young() -> None:
-    answers = iter([False, True, False, False])
+    results = iter([False, True, False, False])
     ages = iter([True, True, False])
 
-    def ask() -> str:
-        if next(answers):
+    def probe() -> str:
+        if next(results):
             return ""
         raise TimeoutError("silent")
 
-    checks = HealthChecks([ComponentCheck("a", "service", ask)], time.monotonic, is_young=lambda: next(ages))
+    checks = HealthChecks([ComponentCheck("a", "service", probe)], time.monotonic, is_young=lambda: next(ages))
     found = [checks.components()[0] for _ in range(4)]
     assert [one.health for one in found] == [Health.CHANGING, Health.OK, Health.DOWN, Health.DOWN]
     assert found[0].detail == "Starting: silent"
@@ -71,10 +71,10 @@ def test_late_response_is_reported_as_slow(seconds: float, is_timed: bool, healt
 
 
 def test_a_part_that_hangs_is_down_and_keeps_one_thread() -> None:
-    released, asked = threading.Event(), []
+    released, calls = threading.Event(), []
 
     def hang() -> str:
-        asked.append(threading.current_thread())
+        calls.append(threading.current_thread())
         assert released.wait(60)
         return "back"
 
@@ -85,9 +85,9 @@ def test_a_part_that_hangs_is_down_and_keeps_one_thread() -> None:
         hanging, other = checks.components()
         assert (hanging.health, hanging.detail) == (Health.DOWN, "No response for 0 s.")
         assert other.health is Health.OK
-    assert len(asked) == 1
+    assert len(calls) == 1
     released.set()
-    asked[0].join(60)
+    calls[0].join(60)
     assert checks.components()[0].detail == "back"
 
 

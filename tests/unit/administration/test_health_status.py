@@ -51,7 +51,7 @@ def on(*redises: str, zones: bool = True, copies: int = 3) -> Snapshot:
     return snapshot(placed, copies, zones=zones)
 
 
-AWAY, FULL, UNKNOWN = (
+UNREACHABLE, FULL, UNKNOWN = (
     RedisFault(RedisFaultKind.AWAY, NOW_MS - 7_000),
     RedisFault(RedisFaultKind.FULL),
     RedisFault(RedisFaultKind.UNKNOWN),
@@ -97,14 +97,14 @@ FAULTS = {
     ),
     "one copy survives no loss anyway": (facts(on("x", "x", "y", copies=1)), HealthState.OK, ALL, ALL, []),
     "the Redis of one zone is away": (
-        facts(on("x", "y", "z"), redis_faults={"x": AWAY}, words={"i0": CUT_OFF}), HealthState.DEGRADED, ALL, ALL,
+        facts(on("x", "y", "z"), redis_faults={"x": UNREACHABLE}, words={"i0": CUT_OFF}), HealthState.DEGRADED, ALL, ALL,
         ["Redis x does not respond, so no pushes reach i0. Start that Redis", "PHLARE_QUEUE_REDIS_URLS"],
     ),
     "the Redis of two zones is away": (
-        facts(on("x", "x", "y"), redis_faults={"x": AWAY}), HealthState.DOWN, NONE, ALL, ["no pushes reach i0, i1."]
+        facts(on("x", "x", "y"), redis_faults={"x": UNREACHABLE}), HealthState.DOWN, NONE, ALL, ["no pushes reach i0, i1."]
     ),
     "a Redis is away, and an ingester on another": (
-        facts(on("x", "y", "z"), redis_faults={"x": AWAY}, words={"i1": DISK}), HealthState.DOWN, NONE, ALL,
+        facts(on("x", "y", "z"), redis_faults={"x": UNREACHABLE}, words={"i1": DISK}), HealthState.DOWN, NONE, ALL,
         ["no pushes reach i0.", "i1 stores no pushes"],
     ),
     "one Redis of several is full": (
@@ -170,16 +170,16 @@ def test_each_fault_is_reported_with_a_remedy(
 
 
 def test_a_lost_redis_is_one_cause_since_it_was_lost() -> None:
-    found = judge(facts(on("x", "y", "z"), redis_faults={"x": AWAY}, words={"i0": CUT_OFF}))
-    assert ([cause.kind for cause in found.causes], found.since_ms) == (["redis-away"], AWAY.since_ms)
+    found = judge(facts(on("x", "y", "z"), redis_faults={"x": UNREACHABLE}, words={"i0": CUT_OFF}))
+    assert ([cause.kind for cause in found.causes], found.since_ms) == (["redis-away"], UNREACHABLE.since_ms)
 
 
-def takers(ring: Snapshot, tenant: str, size: int, refusing: frozenset[str]) -> list[bool]:
+def takers(ring: Snapshot, tenant: str, size: int, rejecting: frozenset[str]) -> list[bool]:
     """Return for some series of a tenant whether a push would find a quorum, as a distributor would see it."""
     keys = np.random.default_rng(len(tenant)).integers(0, 2**32, 200).astype(np.uint32)
     sets = write_shard(ring, tenant, size).replica_sets(keys, WRITE, NOW_MS)
     return [
-        not isinstance(found, RingRejection) and len(set(found.ids) - refusing) >= found.min_success for found in sets
+        not isinstance(found, RingRejection) and len(set(found.ids) - rejecting) >= found.min_success for found in sets
     ]
 
 
@@ -190,10 +190,10 @@ def test_status_never_promises_more_write_availability_than_a_push_gets(seed: in
     members = random_ring(9, zones or ("",), tokens=16, seed=seed, states="AAAAAAAALJS")
     members = [replace(one, read_only=bool(rng.random() < 0.15)) for one in members]
     ring = snapshot(members, zones=bool(zones))
-    refusing = frozenset(one.id for one in members if rng.random() < 0.15)
-    found = judge(facts(ring, words=dict.fromkeys(refusing, DISK), shards=Shards(has_others=True)))
-    tenants = [takers(ring, f"team-{number}", 3, refusing) for number in range(40)]
-    pushes = [outcome for of_tenant in (*tenants, takers(ring, "whole", 0, refusing)) for outcome in of_tenant]
+    rejecting = frozenset(one.id for one in members if rng.random() < 0.15)
+    found = judge(facts(ring, words=dict.fromkeys(rejecting, DISK), shards=Shards(has_others=True)))
+    tenants = [takers(ring, f"team-{number}", 3, rejecting) for number in range(40)]
+    pushes = [outcome for of_tenant in (*tenants, takers(ring, "whole", 0, rejecting)) for outcome in of_tenant]
     assert found.pushes is not ALL or all(pushes)
     assert found.pushes is not NONE or not any(pushes)
 
@@ -243,8 +243,8 @@ def test_ingester_changes_count_as_changes_but_sizes_and_ages_do_not() -> None:
 
 def test_large_ring_is_summarised_briefly() -> None:
     members = [instance(f"i{number:02d}", (number * 1000,), "S", "abc"[number % 3]) for number in range(30)]
-    silent = judge(facts(snapshot(members, zones=True)))
-    assert "i00, i01, i02, i03, i04 and 25 more have sent no heartbeat" in silent.lines[1]
+    unresponsive = judge(facts(snapshot(members, zones=True)))
+    assert "i00, i01, i02, i03, i04 and 25 more have sent no heartbeat" in unresponsive.lines[1]
     full = judge(
         facts(
             snapshot([replace(one, heartbeat_ms=NOW_MS) for one in members], zones=True),

@@ -13,10 +13,10 @@ from ring.status import InstanceStatus
 
 MEMBER = InstanceStatus("i0", "i0", "", "ACTIVE", True, "ACTIVE", True, True, 2.0, None, 128, 1.0, False, None, ())
 WELL = IngesterObservation(MEMBER, IngesterReport(), why_not_ready="", stale_seconds=0, is_young=False)
-SILENT = replace(WELL, member=replace(MEMBER, shown_state="UNHEALTHY"))
+UNRESPONSIVE = replace(WELL, member=replace(MEMBER, shown_state="UNHEALTHY"))
 
 
-def answer(health: Health, detail: str = "") -> Component:
+def component(health: Health, detail: str = "") -> Component:
     return Component("i0", KIND, health, 700.0, detail)
 
 
@@ -24,18 +24,20 @@ def answer(health: Health, detail: str = "") -> Component:
     ("seen", "read", "health", "detail"),
     [
         pytest.param(WELL, None, Health.OK, "ACTIVE, heartbeat 2 s ago", id="well"),
-        pytest.param(WELL, answer(Health.SLOW), Health.SLOW, "2 s ago", id="slow to answer"),
-        pytest.param(WELL, answer(Health.DOWN, "no response"), Health.DOWN, "reads: no response", id="without answer"),
-        pytest.param(SILENT, None, Health.DOWN, "UNHEALTHY, heartbeat", id="silent"),
-        pytest.param(replace(SILENT, is_young=True), None, Health.CHANGING, "UNHEALTHY", id="may be starting"),
+        pytest.param(WELL, component(Health.SLOW), Health.SLOW, "2 s ago", id="slow to answer"),
         pytest.param(
-            replace(SILENT, word=IngesterReport(is_starting=True)), None, Health.CHANGING, "", id="says it starts"
+            WELL, component(Health.DOWN, "no response"), Health.DOWN, "reads: no response", id="without answer"
+        ),
+        pytest.param(UNRESPONSIVE, None, Health.DOWN, "UNHEALTHY, heartbeat", id="silent"),
+        pytest.param(replace(UNRESPONSIVE, is_young=True), None, Health.CHANGING, "UNHEALTHY", id="may be starting"),
+        pytest.param(
+            replace(UNRESPONSIVE, word=IngesterReport(is_starting=True)), None, Health.CHANGING, "", id="says it starts"
         ),
         pytest.param(replace(WELL, stale_seconds=12), None, Health.DOWN, "not responded for 12 s", id="no Redis"),
         pytest.param(replace(WELL, why_not_ready="It waits."), None, Health.CHANGING, "It waits.", id="not ready"),
         pytest.param(
             replace(WELL, word=IngesterReport(refusal="The disk is full.")),
-            answer(Health.OK),
+            component(Health.OK),
             Health.DOWN,
             "stores no pushes: The disk is full.",
             id="takes no pushes",

@@ -17,8 +17,8 @@ FINAL = "Notify for alerts failed"
 
 def test_an_integration_fails_from_its_first_error_until_its_next_success() -> None:
     tracker = DeliveryTracker()
-    refused = 'Post "https://user:pass@chat.example:8443/T1/secret?key=k": connection refused'
-    tracker.observe(LogEntry("WARN", RETRY, refused, "team/a", "slack[0]"), 1)
+    rejected = 'Post "https://user:pass@chat.example:8443/T1/secret?key=k": connection refused'
+    tracker.observe(LogEntry("WARN", RETRY, rejected, "team/a", "slack[0]"), 1)
     assert tracker.failures(1)[0].cause == 'Post "https://chat.example:8443": connection refused'
     both = (
         "team/a/slack[0]: notify retry canceled after 7 attempts: timeout; "

@@ -34,12 +34,12 @@ def row(verdict: PushStatus, count: int, at_ms: int = NOW_MS, **more: Any) -> Ro
     return Row(1, count, at_ms - MINUTE_MS, {**document, "suspects": [], "dropped": {}, **more})
 
 
-REFUSED = {"reason": "malformed_profile", "message": 'not a profile; the series is {a="b"}.'}
+REJECTED = {"reason": "malformed_profile", "message": 'not a profile; the series is {a="b"}.'}
 
 
 def test_a_refused_sender_is_told_in_the_words_that_it_got() -> None:
     hours = [HourCount(NOW_MS // 3_600_000 * 3_600_000, PushStatus.REJECTED, "malformed_profile", 3, 0)]
-    (found,) = of_inbox([row(PushStatus.REJECTED, 3, **REFUSED), row(PushStatus.ACCEPTED, 9)], hours, NOW_MS)
+    (found,) = of_inbox([row(PushStatus.REJECTED, 3, **REJECTED), row(PushStatus.ACCEPTED, 9)], hours, NOW_MS)
     assert found.text == "Profiles of shop are rejected: not a profile"
     assert found.path == "/inbox?show=rejected&service_name=shop"
     assert found.chart is not None
@@ -47,8 +47,8 @@ def test_a_refused_sender_is_told_in_the_words_that_it_got() -> None:
 
 
 def test_a_few_refusals_among_many_and_those_of_this_morning_are_no_news() -> None:
-    few = [row(PushStatus.REJECTED, 1, **REFUSED), row(PushStatus.ACCEPTED, 1000)]
-    old = [row(PushStatus.REJECTED, 50, NOW_MS - 90 * MINUTE_MS, **REFUSED)]
+    few = [row(PushStatus.REJECTED, 1, **REJECTED), row(PushStatus.ACCEPTED, 1000)]
+    old = [row(PushStatus.REJECTED, 50, NOW_MS - 90 * MINUTE_MS, **REJECTED)]
     ours = [row(PushStatus.FAILED, 50, reason="unknown")]
-    mended = [row(PushStatus.REJECTED, 50, NOW_MS - 11 * MINUTE_MS, **REFUSED), row(PushStatus.ACCEPTED, 9)]
+    mended = [row(PushStatus.REJECTED, 50, NOW_MS - 11 * MINUTE_MS, **REJECTED), row(PushStatus.ACCEPTED, 9)]
     assert [list(of_inbox(rows, [], NOW_MS)) for rows in (few, old, ours, mended)] == [[]] * 4

@@ -24,13 +24,13 @@ def finding(function: str, points: float, **more: Any) -> dict[str, Any]:
     )
 
 
-def answer(*findings: dict[str, Any], **more: Any) -> dict[str, Any]:
+def comparison(*findings: dict[str, Any], **more: Any) -> dict[str, Any]:
     sentence = f"{findings[0]['function']} grew, called from main." if findings else "No function changed."
     return {"sentence": sentence, "verdict": "slower", "why_unsure": "", "findings": list(findings)} | more
 
 
 @pytest.fixture
-def asked(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
+def sent_parameters(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
     """What the server was asked; it answers that ``render`` has three points more."""
     seen: dict[str, str] = {}
 
@@ -38,7 +38,7 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
         if path == "/api/v1/series":
             return {"series": [{"__profile_type__": "process_cpu:cpu:nanoseconds:cpu:nanoseconds"}]}
         seen.update(parameters)
-        return answer(
+        return comparison(
             finding("render", 3.0), finding("parse", -4.0, is_cause=False), finding("luck", 9, is_certain=False)
         )
 
@@ -49,17 +49,24 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
 @pytest.mark.parametrize(
     ("limit", "code"), [("+2pp", 1), ("+3.5pp", 0), ("-2pp", 1), ("-5pp", 0), ("3.5", 1), ("much", 2), ("5000pp", 2)]
 )
-def test_only_a_certain_change_beyond_the_limit_fails(asked: dict[str, str], limit: str, code: int) -> None:
+def test_only_a_certain_change_beyond_the_limit_fails(sent_parameters: dict[str, str], limit: str, code: int) -> None:
     ended = CliRunner().invoke(cli, ["compare", "--base", 'version="1"', "--head", 'version="2"', "--fail-if", limit])
     assert ended.exit_code == code, ended.output
 
 
-def test_labels_selectors_and_times_name_a_side(asked: dict[str, str]) -> None:
+def test_labels_selectors_and_times_name_a_side(sent_parameters: dict[str, str]) -> None:
     words = ["compare", "--service", "web", "--from", "now-10m", "--base", "1700000000", "--head", '{version="2"}']
     assert CliRunner().invoke(cli, words).exit_code == 1
-    assert (asked["left_query"], asked["right_query"]) == ('{service_name="web"}', '{version="2", service_name="web"}')
-    assert (asked["left_from"], asked["left_until"]) == ("1700000000000", "1700000600000")
-    assert (asked["right_from"], asked["right_until"], asked["smallest_change"]) == ("now-10m", "now", "1.0")
+    assert (sent_parameters["left_query"], sent_parameters["right_query"]) == (
+        '{service_name="web"}',
+        '{version="2", service_name="web"}',
+    )
+    assert (sent_parameters["left_from"], sent_parameters["left_until"]) == ("1700000000000", "1700000600000")
+    assert (sent_parameters["right_from"], sent_parameters["right_until"], sent_parameters["smallest_change"]) == (
+        "now-10m",
+        "now",
+        "1.0",
+    )
     wrong = CliRunner().invoke(cli, ["compare", "--base", "1.4.0", "--head", "1.5.0"])
     assert (wrong.exit_code, "version=" in wrong.output) == (2, True)
 
@@ -74,19 +81,19 @@ def test_a_server_that_does_not_answer_is_no_regression(monkeypatch: pytest.Monk
     assert ended.exit_code == 2
 
 
-def test_names_stay_text(asked: dict[str, str]) -> None:
-    told = answer(finding(EVIL, 3.0))
+def test_names_stay_text(sent_parameters: dict[str, str]) -> None:
+    reported = comparison(finding(EVIL, 3.0))
     limit = Limit("+", 1)
-    assert "\x1b" not in as_text(told, limit)
-    markdown = as_markdown(told, limit)
+    assert "\x1b" not in as_text(reported, limit)
+    markdown = as_markdown(reported, limit)
     assert markdown.splitlines()[0] == r"❌ ``a`b\|c<script>\x1b[31m`` grew, called from `main`."
-    failure = ElementTree.fromstring(as_junit(told, limit)).find("testcase/failure")
+    failure = ElementTree.fromstring(as_junit(reported, limit)).find("testcase/failure")
     assert failure is not None
     assert failure.get("message") == r"a`b|c<script>\x1b[31m grew, called from main."
 
 
 def test_what_nobody_can_tell_is_skipped_and_does_not_pass() -> None:
-    unsure = answer(verdict="unsure", why_unsure="Too few.")
+    unsure = comparison(verdict="unsure", why_unsure="Too few.")
     suite = ElementTree.fromstring(as_junit(unsure, Limit("+", 1)))
     assert (suite.get("failures"), suite.get("skipped")) == ("0", "1")
     assert as_markdown(unsure, Limit("+", 1)).startswith("❔")
@@ -94,15 +101,17 @@ def test_what_nobody_can_tell_is_skipped_and_does_not_pass() -> None:
 
 def test_load_never_fails_and_never_hides_a_regression() -> None:
     limit = Limit("+", 2)
-    assert not limit.exceeded(answer(finding("search", 11, load_points=11), verdict="load"))
-    assert not limit.exceeded(answer(finding("render", -16), finding("search", 7, is_cause=False), verdict="faster"))
-    mixed = answer(finding("search", 9, load_points=9), finding("tax", -1, load_points=-6))
+    assert not limit.exceeded(comparison(finding("search", 11, load_points=11), verdict="load"))
+    assert not limit.exceeded(
+        comparison(finding("render", -16), finding("search", 7, is_cause=False), verdict="faster")
+    )
+    mixed = comparison(finding("search", 9, load_points=9), finding("tax", -1, load_points=-6))
     assert [one["function"] for one in limit.exceeded(mixed)] == ["tax"]
 
 
 def test_a_slower_route_fails_and_its_name_stays_text() -> None:
     left, right = {"cpu_ns": 21e6, "queries": 3}, {"cpu_ns": 38e6, "queries": 41}
-    result = answer(
+    result = comparison(
         sentence=f"{EVIL} takes more.", handlers=[{"name": EVIL, "left": left, "right": right, "points": 5}]
     )
     assert [bool(Limit("+", points).exceeded(result)) for points in (2, 6)] == [True, False]

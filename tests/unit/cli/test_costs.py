@@ -7,7 +7,7 @@ import pytest
 from tests.unit.cli.test_history import DAY_MS, run
 
 WHOLE = {"from_ms": 20_000 * DAY_MS, "until_ms": 20_001 * DAY_MS, "cores": 7, "service_count": 2}
-ANSWER = {
+RESPONSE = {
     **WHOLE,
     "services": [{"service": "shop\x1b", "self_cores": 2, "total_cores": 3, "self_per_month": 58.4, "services": 1}],
     "callers": [{"function": "reply", "total_cores": 3, "total_per_month": None, "services": 1}],
@@ -16,7 +16,7 @@ ANSWER = {
 
 
 def test_a_library_has_a_table_of_services_and_one_of_callers(monkeypatch: pytest.MonkeyPatch) -> None:
-    served, result = run(monkeypatch, ANSWER, "--total", command="costs")
+    served, result = run(monkeypatch, RESPONSE, "--total", command="costs")
     assert served.asked == {"library": "work", "order": "total", "from": "now-24h", "until": "now", "limit": "20"}
     assert [" ".join(line.split()).lower() for line in result.stdout.splitlines()] == [
         "self cores total cores self a month service",

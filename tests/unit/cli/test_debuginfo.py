@@ -24,7 +24,7 @@ def test_one_bad_file_does_not_stop_the_others(tmp_path: Path) -> None:
     text = tmp_path / "notes.txt"
     text.write_text("no binary")
     busy = ScriptedResponse(503, {"message": "Try again later."}, (("Retry-After", "0"),))
-    answers = (
+    responses = (
         *(offered(), ScriptedResponse(400, {"reason": "bad_request", "message": "No."})),
         *(
             offered(),
@@ -36,7 +36,7 @@ def test_one_bad_file_does_not_stop_the_others(tmp_path: Path) -> None:
         *(offered(), busy, ScriptedResponse(200), ScriptedResponse(200, {}), offered("ready", "its symbols are here")),
     )
     files = [tmp_path / "missing", text, made.whole, made.stripped, made.whole]
-    with serving(*answers) as server:
+    with serving(*responses) as server:
         ended = CliRunner().invoke(cli, ["debuginfo", "upload", "--json", "--url", server.url, *map(str, files)])
     assert ended.exit_code == 1, ended.output
     assert [(one["state"], one["problem"]) for one in json.loads(ended.output)["files"]] == [

@@ -39,7 +39,7 @@ def graph(total: int, *missing: str) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize(
-    ("answer", "verdict", "said"),
+    ("response", "verdict", "said"),
     [
         (graph(7), CheckStatus.OK, "once"),
         (graph(7, "ingester-1"), CheckStatus.WARNING, "ingester-1"),
@@ -49,8 +49,8 @@ def graph(total: int, *missing: str) -> dict[str, Any]:
         ({}, CheckStatus.FAILED, "missing"),
     ],
 )
-def test_a_profile_has_to_count_exactly_once(answer: dict[str, Any], verdict: CheckStatus, said: str):
-    finding = judge_reading("read", answer, 7)
+def test_a_profile_has_to_count_exactly_once(response: dict[str, Any], verdict: CheckStatus, said: str):
+    finding = judge_reading("read", response, 7)
 
     assert finding.verdict is verdict
     assert said in finding.message

@@ -12,7 +12,7 @@ from ingest.cli.main import cli
 
 DAY_MS = 86_400_000
 POINT = {"timestamp_ms": 20_000 * DAY_MS, "self_value": 10**9, "total_value": 3 * 10**9, "whole": 4 * 10**9}
-ANSWER = {
+RESPONSE = {
     "unit": "nanoseconds",
     "step_ms": DAY_MS,
     "from_ms": 20_000 * DAY_MS,
@@ -25,25 +25,25 @@ ANSWER = {
 class Served:
     """A server with one fixed response; records its requests."""
 
-    def __init__(self, answer: dict[str, Any]) -> None:
-        self._answer = answer
-        self.path, self.asked = "", dict[str, str]()
+    def __init__(self, response: dict[str, Any]) -> None:
+        self.response = response
+        self.path, self.parameters = "", dict[str, str]()
 
     def get(self, path: str, parameters: list[tuple[str, str]]) -> dict[str, Any]:
-        self.path, self.asked = path, dict(parameters)
-        return self._answer
+        self.path, self.parameters = path, dict(parameters)
+        return self.response
 
 
 def run(
-    monkeypatch: pytest.MonkeyPatch, answer: dict[str, Any], *arguments: str, command: str = "history"
+    monkeypatch: pytest.MonkeyPatch, response: dict[str, Any], *arguments: str, command: str = "history"
 ) -> tuple[Served, Any]:
-    served = Served(answer)
+    served = Served(response)
     monkeypatch.setattr(context.Context, "server", lambda self: served)
     return served, CliRunner().invoke(cli, [command, "work", *arguments])
 
 
 def test_each_day_has_its_share_by_version(monkeypatch: pytest.MonkeyPatch) -> None:
-    served, result = run(monkeypatch, ANSWER, "--service", 'a"b', "--by", "version")
+    served, result = run(monkeypatch, RESPONSE, "--service", 'a"b', "--by", "version")
     assert result.exit_code == 0, result.output
     assert " ".join(result.stdout.splitlines()[1].split()) == "2024-10-04 1.5 75.0 % 3.00 s 25.0 % 1.00 s 7"
     assert result.stderr.splitlines() == [
@@ -51,20 +51,20 @@ def test_each_day_has_its_share_by_version(monkeypatch: pytest.MonkeyPatch) -> N
         "Incomplete: 2024-10-04 22:00 to 2024-10-05 00:00; not compacted yet, or older than the oldest roll-up.",
     ]
     assert served.path == "/api/v1/history"
-    assert (served.asked["query"], served.asked["group_by"]) == (r'{service_name="a\"b"}', "version")
+    assert (served.parameters["query"], served.parameters["group_by"]) == (r'{service_name="a\"b"}', "version")
 
 
 def test_hours_that_may_count_twice_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
-    _, result = run(monkeypatch, {**ANSWER, "repeated": ANSWER["missing"]})
+    _, result = run(monkeypatch, {**RESPONSE, "repeated": RESPONSE["missing"]})
     assert "Totals for 2024-10-04 22:00 to 2024-10-05 00:00" in result.stderr
 
 
 def test_each_release_with_the_function_is_listed_with_its_times(monkeypatch: pytest.MonkeyPatch) -> None:
-    span = {"from_ms": ANSWER["from_ms"], "until_ms": ANSWER["until_ms"]}
+    span = {"from_ms": RESPONSE["from_ms"], "until_ms": RESPONSE["until_ms"]}
     labels = [{"service_name": "sh\x1bop", "version": "1.5"}, {"service_name": "shop"}]
     found = [{**span, "function": "worker", "labels": one, "profile_types": [], "profiles": 7} for one in labels]
-    answer = {**span, "missing": ANSWER["missing"], "occurrences": found}
-    served, result = run(monkeypatch, answer, "--prefix", command="where")
+    response = {**span, "missing": RESPONSE["missing"], "occurrences": found}
+    served, result = run(monkeypatch, response, "--prefix", command="where")
     assert result.exit_code == 0, result.output
     assert [" ".join(line.split()) for line in result.stdout.splitlines()] == [
         "function service_name version first (UTC) last (UTC) profiles",
@@ -72,9 +72,13 @@ def test_each_release_with_the_function_is_listed_with_its_times(monkeypatch: py
         "worker shop - 2024-10-04 00:00 2024-10-05 00:00 7",
     ]
     assert result.stderr.splitlines()[0] == "Searched 2024-10-04 00:00 to 2024-10-05 00:00 UTC."
-    assert (served.path, served.asked["prefix"], served.asked["from"]) == ("/api/v1/occurrences", "true", "now-365d")
+    assert (served.path, served.parameters["prefix"], served.parameters["from"]) == (
+        "/api/v1/occurrences",
+        "true",
+        "now-365d",
+    )
 
 
 def test_unknown_function_does_not_print_an_empty_table(monkeypatch: pytest.MonkeyPatch) -> None:
-    _, result = run(monkeypatch, {**ANSWER, "series": []})
+    _, result = run(monkeypatch, {**RESPONSE, "series": []})
     assert result.stdout == "work was not found in the roll-ups of this range.\n"

@@ -14,7 +14,7 @@ from ingest.cli.server import ServerResponse, pause_seconds
 STORED = {"profile_ids": ["a", "b"], "series": 2, "samples": 10}
 
 
-def answer(status: int, **headers_or_document: Any) -> ServerResponse:
+def response_with(status: int, **headers_or_document: Any) -> ServerResponse:
     headers = headers_or_document.pop("headers", {})
     return ServerResponse(status, headers, json.dumps(headers_or_document).encode())
 
@@ -23,16 +23,18 @@ def answer(status: int, **headers_or_document: Any) -> ServerResponse:
     ("given", "expected"),
     [
         (
-            answer(200, stored=[STORED, STORED], rejected=[], format="jfr"),
+            response_with(200, stored=[STORED, STORED], rejected=[], format="jfr"),
             FileResult("f", 4, 4, 20, "jfr"),
         ),
         (
-            answer(200, stored=[STORED], rejected=[{"reason": "invalid_labels", "message": "no"}], format="pprof"),
+            response_with(
+                200, stored=[STORED], rejected=[{"reason": "invalid_labels", "message": "no"}], format="pprof"
+            ),
             FileResult("f", 2, 2, 10, "pprof", "invalid_labels", "no"),
         ),
-        (answer(200, stored=[], rejected=[], empty=True, format="pprof"), None),
+        (response_with(200, stored=[], rejected=[], empty=True, format="pprof"), None),
         (
-            answer(400, reason="malformed_profile", message="bad"),
+            response_with(400, reason="malformed_profile", message="bad"),
             FileResult("f", 0, 0, 0, "", "malformed_profile", "bad"),
         ),
         (

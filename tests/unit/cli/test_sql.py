@@ -63,9 +63,9 @@ def test_parquet_goes_into_a_file(bucket: Path, tmp_path: Path) -> None:
     assert run(bucket, "--service=hostile", "--format=parquet", "-o", str(file), QUERY).exit_code == 0
     assert pq.read_table(file)["value"].to_pylist() == [7]
     for wrong in (["--format=parquet"], ["-o", str(file)]):
-        refused = run(bucket, *wrong, QUERY)
-        assert refused.exit_code == 2
-        assert "must be used together" in refused.output
+        failed = run(bucket, *wrong, QUERY)
+        assert failed.exit_code == 2
+        assert "must be used together" in failed.output
 
 
 def test_options_select_the_data_to_read(bucket: Path) -> None:
@@ -87,19 +87,19 @@ def test_errors_are_reported_in_one_sentence(bucket: Path, tmp_path: Path) -> No
         (tmp_path / "nowhere", "FROM profiles", "There is no folder"),
         (bucket, "SELECT 'Gr\udcf6\udcdfe'", r"SELECT 'Gr\xf6\xdfe' is not encoded as UTF-8."),
     ):
-        refused = run(place, query)
-        assert refused.exit_code == 1
-        assert sentence in refused.output
-        assert "Traceback" not in refused.output
+        failed = run(place, query)
+        assert failed.exit_code == 1
+        assert sentence in failed.output
+        assert "Traceback" not in failed.output
 
 
 def test_text_in_another_encoding_is_rejected_by_every_command(bucket: Path) -> None:
     """As a terminal in Latin-1 sends it: Python keeps such bytes as surrogates."""
-    refused = run(bucket, "--service=Gr\udcf6\udcdfe", "FROM profiles")
-    assert (refused.exit_code, refused.output) == (1, "Error: Gr\\xf6\\xdfe is not encoded as UTF-8.\n")
-    refused = CliRunner().invoke(cli, ["top", '{service_name="Gr\udcf6\udcdfe"}'])
-    assert refused.exit_code == 2
-    assert 'service_name="Gr\\xf6\\xdfe"} is not encoded as UTF-8.' in refused.output
+    failed = run(bucket, "--service=Gr\udcf6\udcdfe", "FROM profiles")
+    assert (failed.exit_code, failed.output) == (1, "Error: Gr\\xf6\\xdfe is not encoded as UTF-8.\n")
+    failed = CliRunner().invoke(cli, ["top", '{service_name="Gr\udcf6\udcdfe"}'])
+    assert failed.exit_code == 2
+    assert 'service_name="Gr\\xf6\\xdfe"} is not encoded as UTF-8.' in failed.output
 
 
 def test_without_a_location_the_servers_data_is_read(bucket: Path) -> None:

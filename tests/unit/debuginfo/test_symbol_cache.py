@@ -20,7 +20,7 @@ class Scene:
 
     files: MemoryDebugFiles = field(default_factory=MemoryDebugFiles)
     bucket: MemoryBucket = field(default_factory=MemoryBucket)
-    asked: list[tuple[bytes, list[tuple[int, bool]]]] = field(default_factory=list)
+    requests: list[tuple[bytes, list[tuple[int, bool]]]] = field(default_factory=list)
     trouble: list[str] = field(default_factory=list)
 
     def __post_init__(self) -> None:
@@ -29,14 +29,14 @@ class Scene:
             self.bucket.put(object_key("team-a", build_id, "symbols"), build_id.encode())
 
     def find(self, symbols: bytes, places: list[tuple[int, bool]]) -> list[list[NativeFrame]] | Rejection:
-        self.asked.append((symbols, places))
+        self.requests.append((symbols, places))
         if symbols == b"damaged":
             return Rejection(Reason.BAD_REQUEST, "damaged")
         return [[NativeFrame(f"{symbols.decode()}{number}")] if number else [] for number, _ in places]
 
     def names(self, max_kept: int = 100) -> SymbolCache:
-        told = self.trouble.append
-        return SymbolCache(self.files, self.bucket, self.find, lambda: 7, lambda build, _: told(build), max_kept)
+        report = self.trouble.append
+        return SymbolCache(self.files, self.bucket, self.find, lambda: 7, lambda build, _: report(build), max_kept)
 
 
 def place(build_id: str, number: int) -> CodeAddress:
@@ -50,11 +50,11 @@ def named(names: SymbolCache, *places: CodeAddress) -> list[str]:
 def test_each_binary_is_queried_once_for_all_its_addresses() -> None:
     scene = Scene()
     names = scene.names()
-    asked = (place(A, 1), place(B, 2), place(A, 0), place(A, 3), place(UNKNOWN, 4), place("go/id", 5))
-    assert named(names, *asked) == ["aaaa1", "bbbb2", "", "aaaa3", "", ""]
-    assert scene.asked == [(b"aaaa", [(1, False), (0, False), (3, False)]), (b"bbbb", [(2, False)])]
-    assert named(names, *asked) == ["aaaa1", "bbbb2", "", "aaaa3", "", ""]
-    assert len(scene.asked) == 2, "the second answer is a known one"
+    addresses = (place(A, 1), place(B, 2), place(A, 0), place(A, 3), place(UNKNOWN, 4), place("go/id", 5))
+    assert named(names, *addresses) == ["aaaa1", "bbbb2", "", "aaaa3", "", ""]
+    assert scene.requests == [(b"aaaa", [(1, False), (0, False), (3, False)]), (b"bbbb", [(2, False)])]
+    assert named(names, *addresses) == ["aaaa1", "bbbb2", "", "aaaa3", "", ""]
+    assert len(scene.requests) == 2, "the second answer is a known one"
     wanted = scene.files.get("team-a", UNKNOWN)
     assert wanted == DebugFile(UNKNOWN, "libshop.so", DebugState.WANTED, changed_at_ms=7)
 
@@ -67,9 +67,9 @@ def test_newer_symbols_replace_cached_ones_and_old_addresses_are_evicted() -> No
     scene.files.put("team-a", DebugFile(A, "", DebugState.READY, has_names=True, changed_at_ms=2))
     assert named(names, place(A, 1), place(A, 2)) == ["new1", "new2"]
     assert named(names, place(A, 2)) == ["new2"]
-    assert len(scene.asked) == 2
+    assert len(scene.requests) == 2
     assert named(names, place(A, 1)) == ["new1"]
-    assert len(scene.asked) == 3
+    assert len(scene.requests) == 3
 
 
 def test_symbols_that_are_gone_or_damaged_leave_addresses() -> None:

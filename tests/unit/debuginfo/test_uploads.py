@@ -68,16 +68,16 @@ def test_symbols_stay_when_a_file_without_any_comes_later(tmp_path: Path) -> Non
         scene.uploads().read("team-a", made.build_id, tmp_path, lambda _path, symbols=symbols: symbols)
     assert scene.bucket.objects == {f"team-a/debuginfo/{made.build_id}/symbols": b"good"}
     assert scene.files.all("team-a")[0].has_names
-    told = scene.uploads().offer("team-a", made.build_id, "shop")
-    assert told == Offer(False, "The file is stripped.", DebugState.UNUSABLE), "of the last file"
+    result = scene.uploads().offer("team-a", made.build_id, "shop")
+    assert result == Offer(False, "The file is stripped.", DebugState.UNUSABLE), "of the last file"
 
 
 def test_only_the_binary_with_the_build_id_is_taken(tmp_path: Path) -> None:
     made, scene = program("shop.cpp"), Scene()
     text = tmp_path / "text"
     text.write_text("no binary")
-    refusals = [scene.bring(made.whole, ID), scene.bring(text, ID), scene.bring(made.whole, "../../x")]
-    assert [one.message.split(";")[0] if one else None for one in refusals] == [
+    rejections = [scene.bring(made.whole, ID), scene.bring(text, ID), scene.bring(made.whole, "../../x")]
+    assert [one.message.split(";")[0] if one else None for one in rejections] == [
         f"The build ID of the file is {made.build_id}",
         "The file is not an ELF binary.",
         "'../../x' is not a GNU build ID: expected 4 to 64 hexadecimal digits.",
@@ -106,6 +106,6 @@ def test_missing_upload_is_requested_again(state: DebugState, age_ms: int, is_wa
 def test_upload_that_never_happened_cannot_be_finished() -> None:
     scene = Scene()
     assert scene.is_wanted()
-    refused = scene.uploads().finish("team-a", ID)
-    assert refused is not None
-    assert refused.reason is Reason.NOT_FOUND
+    rejected = scene.uploads().finish("team-a", ID)
+    assert rejected is not None
+    assert rejected.reason is Reason.NOT_FOUND

@@ -103,8 +103,8 @@ def test_a_rejection_is_not_repeated() -> None:
 
 
 def test_rejected_part_of_a_stored_profile_is_reported() -> None:
-    answer = ScriptedResponse(200, {"stored": [{"profile_ids": ["a"]}], "rejected": [{"reason": "invalid_labels"}]})
-    with serving(answer) as script:
+    response = ScriptedResponse(200, {"stored": [{"profile_ids": ["a"]}], "rejected": [{"reason": "invalid_labels"}]})
+    with serving(response) as script:
         assert pushed(script.url, Waits()) == DemoPushResult(True, ("invalid_labels",))
 
 

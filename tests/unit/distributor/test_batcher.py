@@ -69,7 +69,7 @@ def one_write(record: bytes = b"x" * 10, replicas: ReplicaSet = THREE) -> Write:
     return Write(record, replicas, PushWait(1))
 
 
-def answer(batcher: Batcher, batch: Batch, instance: str, codes: bytes) -> None:
+def acknowledge(batcher: Batcher, batch: Batch, instance: str, codes: bytes) -> None:
     batcher.deliver(Ack(batch.batch_id, instance, dict.fromkeys(batch.messages[instance], codes)))
 
 
@@ -83,9 +83,9 @@ def send(batcher: Batcher, wire: Wire, *writes: Write) -> Batch:
 def test_write_succeeds_with_the_second_of_three_acks(batcher: Batcher, wire: Wire) -> None:
     write = one_write()
     batch = send(batcher, wire, write)
-    answer(batcher, batch, "a", STORED)
+    acknowledge(batcher, batch, "a", STORED)
     assert write.verdict is QuorumOutcome.PENDING
-    answer(batcher, batch, "c", STORED)
+    acknowledge(batcher, batch, "c", STORED)
     assert write.verdict is QuorumOutcome.OK
     assert batcher.wait(write.wait, 0)
 
@@ -93,16 +93,16 @@ def test_write_succeeds_with_the_second_of_three_acks(batcher: Batcher, wire: Wi
 def test_duplicate_ack_counts_once(batcher: Batcher, wire: Wire) -> None:
     write = one_write()
     batch = send(batcher, wire, write)
-    answer(batcher, batch, "a", STORED)
-    answer(batcher, batch, "a", STORED)
+    acknowledge(batcher, batch, "a", STORED)
+    acknowledge(batcher, batch, "a", STORED)
     assert write.verdict is QuorumOutcome.PENDING
 
 
 def test_two_server_errors_of_three_fail_the_write_with_their_code(batcher: Batcher, wire: Wire) -> None:
     write = one_write()
     batch = send(batcher, wire, write)
-    answer(batcher, batch, "a", FAILED)
-    answer(batcher, batch, "b", FAILED)
+    acknowledge(batcher, batch, "a", FAILED)
+    acknowledge(batcher, batch, "b", FAILED)
     assert write.verdict is QuorumOutcome.FAILED_SERVER
     assert write.server_code is AckCode.LOG_FAILED
 
@@ -111,7 +111,7 @@ def test_per_record_acks_reach_their_own_writes(batcher: Batcher, wire: Wire) ->
     good, bad = one_write(), one_write()
     batch = send(batcher, wire, good, bad)
     for instance in ("a", "b"):
-        answer(batcher, batch, instance, STORED + FAILED)
+        acknowledge(batcher, batch, instance, STORED + FAILED)
     assert good.verdict is QuorumOutcome.OK
     assert bad.verdict is QuorumOutcome.FAILED_SERVER
 
@@ -136,10 +136,10 @@ def test_an_ingester_that_cannot_be_reached_counts_as_a_server_error(batcher: Ba
 
 def test_payload_is_retained_until_the_third_replica_acks(batcher: Batcher, wire: Wire) -> None:
     batch = send(batcher, wire, one_write())
-    answer(batcher, batch, "a", STORED)
-    answer(batcher, batch, "b", STORED)
+    acknowledge(batcher, batch, "a", STORED)
+    acknowledge(batcher, batch, "b", STORED)
     assert wire.discarded == []
-    answer(batcher, batch, "c", STORED)
+    acknowledge(batcher, batch, "c", STORED)
     assert wire.discarded == list(batch.payloads)
     assert batcher.outstanding_bytes == 0
 
@@ -152,11 +152,11 @@ def test_decided_push_retains_only_its_payload_for_the_third_replica(batcher: Ba
     gone = weakref.ref(waiter)
     batch = send(batcher, wire, Write(b"x", THREE, waiter))
     del waiter
-    answer(batcher, batch, "a", STORED)
-    answer(batcher, batch, "b", STORED)
+    acknowledge(batcher, batch, "a", STORED)
+    acknowledge(batcher, batch, "b", STORED)
     assert gone() is None
     assert batcher.outstanding_batches == 1
-    answer(batcher, batch, "c", STORED)
+    acknowledge(batcher, batch, "c", STORED)
     assert wire.discarded == list(batch.payloads)
 
 
@@ -167,8 +167,8 @@ def test_writes_beyond_the_outstanding_bytes_limit_are_rejected(batcher: Batcher
 
 def test_a_batch_that_only_waits_for_a_third_replica_gives_way_to_a_new_push(batcher: Batcher, wire: Wire) -> None:
     batch = send(batcher, wire, one_write(b"x" * 600))
-    answer(batcher, batch, "a", STORED)
-    answer(batcher, batch, "b", STORED)
+    acknowledge(batcher, batch, "a", STORED)
+    acknowledge(batcher, batch, "b", STORED)
     assert batcher.submit([one_write(b"x" * 600)])
 
 
@@ -207,9 +207,9 @@ def test_writes_accumulate_behind_an_undecided_batch_and_share_the_next_message_
     first = send(patient, wire, one_write())
     for _ in range(5):
         assert patient.submit([one_write()])
-    answer(patient, first, "a", STORED)
+    acknowledge(patient, first, "a", STORED)
     assert len(wire.batches) == 1
-    answer(patient, first, "b", STORED)
+    acknowledge(patient, first, "b", STORED)
     assert [len(body) for batch in wire.batches for body in batch.payloads.values()] == [10, 50]
     assert {instance: len(names) for instance, names in wire.batches[1].messages.items()} == {"a": 1, "b": 1, "c": 1}
 
@@ -246,10 +246,10 @@ def test_replica_sets_that_differ_in_order_only_share_a_payload(batcher: Batcher
 def test_writes_partly_rejected_by_a_replica_are_then_tracked_separately(batcher: Batcher, wire: Wire) -> None:
     writes = [one_write() for _ in range(3)]
     batch = send(batcher, wire, *writes)
-    answer(batcher, batch, "a", STORED)
-    answer(batcher, batch, "b", STORED + FAILED + STORED)
+    acknowledge(batcher, batch, "a", STORED)
+    acknowledge(batcher, batch, "b", STORED + FAILED + STORED)
     assert [write.verdict for write in writes] == [QuorumOutcome.OK, QuorumOutcome.PENDING, QuorumOutcome.OK]
-    answer(batcher, batch, "c", FAILED + STORED + FAILED)
+    acknowledge(batcher, batch, "c", FAILED + STORED + FAILED)
     assert [write.verdict for write in writes] == [QuorumOutcome.OK] * 3
 
 

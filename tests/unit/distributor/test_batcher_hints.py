@@ -18,7 +18,7 @@ from ingest.profiles.record.acks import Ack, AckCode
 from ring.core.quorum import QuorumOutcome
 
 STORED, FAILED = bytes([AckCode.STORED]), bytes([AckCode.LOG_FAILED])
-C_AWAY = ReplicaSet(("a", "b"), 0, ("c",))
+C_DOWN = ReplicaSet(("a", "b"), 0, ("c",))
 THREE = ReplicaSet(("a", "b", "c"), 1)
 
 
@@ -74,49 +74,49 @@ def send(batcher: Batcher, wire: Wire, *sets: ReplicaSet, record: bytes = b"x" *
     return wire.batches[before], writes
 
 
-def answer(batcher: Batcher, batch: Batch, instance: str, codes: bytes = STORED) -> None:
+def acknowledge(batcher: Batcher, batch: Batch, instance: str, codes: bytes = STORED) -> None:
     names = batch.messages.get(instance) or batch.hints[instance]
     batcher.deliver(Ack(batch.batch_id, instance, dict.fromkeys(names, codes)))
 
 
 def test_hint_is_queued_for_the_unavailable_ingester_and_two_acks_are_the_quorum(batcher: Batcher, wire: Wire) -> None:
-    batch, [write] = send(batcher, wire, C_AWAY)
+    batch, [write] = send(batcher, wire, C_DOWN)
     assert (set(batch.messages), set(batch.hints)) == ({"a", "b"}, {"c"})
     assert batch.hints["c"] == batch.messages["a"]
-    answer(batcher, batch, "a")
+    acknowledge(batcher, batch, "a")
     assert write.verdict is QuorumOutcome.PENDING
-    answer(batcher, batch, "b")
+    acknowledge(batcher, batch, "b")
     assert write.verdict is QuorumOutcome.OK
 
 
 @pytest.mark.parametrize("code", [STORED, FAILED])
 def test_ack_of_a_hint_does_not_affect_the_result(batcher: Batcher, wire: Wire, code: bytes) -> None:
-    batch, [write] = send(batcher, wire, C_AWAY)
-    answer(batcher, batch, "c", code)
-    answer(batcher, batch, "a")
+    batch, [write] = send(batcher, wire, C_DOWN)
+    acknowledge(batcher, batch, "c", code)
+    acknowledge(batcher, batch, "a")
     assert write.verdict is QuorumOutcome.PENDING
-    answer(batcher, batch, "b")
+    acknowledge(batcher, batch, "b")
     assert write.verdict is QuorumOutcome.OK
     assert wire.discarded == list(batch.payloads)
 
 
 def test_payload_is_retained_until_the_unavailable_ingester_acks(batcher: Batcher, wire: Wire) -> None:
-    batch, _ = send(batcher, wire, C_AWAY)
-    answer(batcher, batch, "a")
-    answer(batcher, batch, "b")
+    batch, _ = send(batcher, wire, C_DOWN)
+    acknowledge(batcher, batch, "a")
+    acknowledge(batcher, batch, "b")
     assert (wire.discarded, batcher.outstanding_batches, batcher.hinted_batches) == ([], 0, 1)
     assert batcher.outstanding_bytes == 0, "what waits in Redis is no memory of this process"
-    answer(batcher, batch, "c")
+    acknowledge(batcher, batch, "c")
     assert (wire.discarded, batcher.hinted_batches) == (list(batch.payloads), 0)
-    answer(batcher, batch, "c")
+    acknowledge(batcher, batch, "c")
     assert wire.discarded == list(batch.payloads), "an answer that comes twice changes nothing"
 
 
 def test_a_hint_that_was_not_left_is_not_waited_for(batcher: Batcher, wire: Wire) -> None:
     wire.codes = {"c": AckCode.OVERLOADED}
-    batch, [write] = send(batcher, wire, C_AWAY)
-    answer(batcher, batch, "a")
-    answer(batcher, batch, "b")
+    batch, [write] = send(batcher, wire, C_DOWN)
+    acknowledge(batcher, batch, "a")
+    acknowledge(batcher, batch, "b")
     assert write.verdict is QuorumOutcome.OK
     assert (wire.discarded, batcher.hinted_batches) == (list(batch.payloads), 0)
 
@@ -124,12 +124,12 @@ def test_a_hint_that_was_not_left_is_not_waited_for(batcher: Batcher, wire: Wire
 def test_lagging_ingester_counts_as_an_error_but_still_gets_its_message(batcher: Batcher, wire: Wire) -> None:
     wire.codes = {"c": AckCode.BACKLOGGED}
     batch, [write] = send(batcher, wire, THREE)
-    answer(batcher, batch, "a")
+    acknowledge(batcher, batch, "a")
     assert write.verdict is QuorumOutcome.PENDING
-    answer(batcher, batch, "b")
+    acknowledge(batcher, batch, "b")
     assert write.verdict is QuorumOutcome.OK
     assert (wire.discarded, batcher.hinted_batches) == ([], 1)
-    answer(batcher, batch, "c")
+    acknowledge(batcher, batch, "c")
     assert wire.discarded == list(batch.payloads)
 
 
@@ -142,24 +142,24 @@ def test_two_lagging_ingesters_fail_the_write_at_once(batcher: Batcher, wire: Wi
 
 def test_ack_that_arrives_before_the_lag_is_known_counts(batcher: Batcher, wire: Wire) -> None:
     wire.codes = {"c": AckCode.BACKLOGGED}
-    wire.on_publish = lambda batch: [answer(batcher, batch, one) for one in ("a", "c")]
+    wire.on_publish = lambda batch: [acknowledge(batcher, batch, one) for one in ("a", "c")]
     batch, [write] = send(batcher, wire, THREE)
     assert batcher.wait(write.wait, 5)
     assert write.verdict is QuorumOutcome.OK
-    answer(batcher, batch, "b")
+    acknowledge(batcher, batch, "b")
     assert (wire.discarded, batcher.hinted_batches) == (list(batch.payloads), 0)
 
 
 def test_an_ingester_that_returned_between_two_writes_of_a_batch_gets_one_message_and_counts_where_it_was_asked(
     batcher: Batcher, wire: Wire
 ) -> None:
-    batch, [before, after] = send(batcher, wire, C_AWAY, THREE)
+    batch, [before, after] = send(batcher, wire, C_DOWN, THREE)
     assert batch.hints == {}
     assert sorted(batch.messages["c"]) == sorted(batch.payloads)
-    answer(batcher, batch, "c")
-    answer(batcher, batch, "a")
+    acknowledge(batcher, batch, "c")
+    acknowledge(batcher, batch, "a")
     assert (before.verdict, after.verdict) == (QuorumOutcome.PENDING, QuorumOutcome.OK)
-    answer(batcher, batch, "b")
+    acknowledge(batcher, batch, "b")
     assert before.verdict is QuorumOutcome.OK
     assert sorted(wire.discarded) == sorted(batch.payloads)
 
@@ -169,9 +169,9 @@ def test_a_hint_is_forgotten_with_its_payload_and_beyond_a_bound(
 ) -> None:
     monkeypatch.setattr(batcher_module, "MAX_HINTED_BATCHES", 3)
     for _ in range(5):
-        batch, _ = send(batcher, wire, C_AWAY)
-        answer(batcher, batch, "a")
-        answer(batcher, batch, "b")
+        batch, _ = send(batcher, wire, C_DOWN)
+        acknowledge(batcher, batch, "a")
+        acknowledge(batcher, batch, "b")
     assert batcher.hinted_batches == 3
     clock.now = 60.0
     send(batcher, wire, THREE)
@@ -183,10 +183,10 @@ def test_state_of_a_hint_is_a_thousandth_of_a_large_payload(batcher: Batcher, wi
     count, record_bytes = 300, 1 << 20
 
     def push_one() -> None:
-        batch, _ = send(batcher, wire, C_AWAY, record=bytes(record_bytes))
+        batch, _ = send(batcher, wire, C_DOWN, record=bytes(record_bytes))
         wire.batches[-1] = Batch(batch.batch_id, {}, batch.messages, batch.hints)  # the fake forgets the bytes too
-        answer(batcher, batch, "a")
-        answer(batcher, batch, "b")
+        acknowledge(batcher, batch, "a")
+        acknowledge(batcher, batch, "b")
 
     push_one()
     tracemalloc.start()
@@ -201,26 +201,26 @@ def test_state_of_a_hint_is_a_thousandth_of_a_large_payload(batcher: Batcher, wi
     assert grown < count * 2048 + 2 * record_bytes, "and the payload of the batch under way"
 
 
-@given(seed=st.integers(0, 2**32), away=st.integers(0, 2), behind=st.integers(0, 1))
+@given(seed=st.integers(0, 2**32), unavailable=st.integers(0, 2), behind=st.integers(0, 1))
 def test_in_any_order_of_answers_every_payload_is_discarded_once_and_only_at_the_end(
-    seed: int, away: int, behind: int
+    seed: int, unavailable: int, behind: int
 ) -> None:
     """Five replicas with a quorum of three. The model: a payload is needed until the last replica acks."""
     rng = random.Random(seed)
     everybody = "abcde"
-    absent, late = everybody[:away], everybody[away : away + behind]
-    asked = everybody[away:]
+    absent, late = everybody[:unavailable], everybody[unavailable : unavailable + behind]
+    reachable = everybody[unavailable:]
     wire, numbers = Wire(), itertools.count()
     wire.codes = dict.fromkeys(late, AckCode.BACKLOGGED)
     batcher = Batcher(wire, lambda: f"batch{next(numbers)}", lambda: 0.0, 1 << 20, 60, max_unresolved_batches=100)
     try:
-        batch, [write] = send(batcher, wire, ReplicaSet(tuple(asked), len(asked) - 3, tuple(absent)))
+        batch, [write] = send(batcher, wire, ReplicaSet(tuple(reachable), len(reachable) - 3, tuple(absent)))
         batcher.close()  # publishing has returned
         stored = 0
         for place, instance in enumerate(order := rng.sample(everybody, 5)):
             assert wire.discarded == [], order[:place]
-            answer(batcher, batch, instance)
-            stored += instance in asked and instance not in late
+            acknowledge(batcher, batch, instance)
+            stored += instance in reachable and instance not in late
             assert (write.verdict is QuorumOutcome.OK) == (stored >= 3)
         assert wire.discarded == list(batch.payloads)
         assert (batcher.outstanding_batches, batcher.hinted_batches, batcher.outstanding_bytes) == (0, 0, 0)

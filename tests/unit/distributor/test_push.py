@@ -33,7 +33,7 @@ def willing() -> Iterator[ScriptedIngesters]:
 
 
 @pytest.fixture
-def silent() -> Iterator[ScriptedIngesters]:
+def unresponsive() -> Iterator[ScriptedIngesters]:
     """Three ingesters that answer when a test makes them."""
     made = ScriptedIngesters(lambda batch, instance: None)
     yield made
@@ -43,9 +43,9 @@ def silent() -> Iterator[ScriptedIngesters]:
 def test_empty_ring_sends_nothing_and_is_reported_to_the_client(
     willing: ScriptedIngesters,
 ) -> None:
-    refusal = snapshot([]).replica_sets([1], WRITE, NOW_MS)[0]
-    assert isinstance(refusal, RingRejection)
-    willing.place = lambda placement: NoReplicaSet(refusal.message)
+    rejection = snapshot([]).replica_sets([1], WRITE, NOW_MS)[0]
+    assert isinstance(rejection, RingRejection)
+    willing.place = lambda placement: NoReplicaSet(rejection.message)
     result = willing.push(one_series(0, profiles=2))
     assert {(item.outcome, item.reason) for item in result.items} == {(Outcome.FAILED, Reason.INGESTER_UNAVAILABLE)}
     assert result.items[0].message.startswith("The ring is empty")
@@ -77,17 +77,19 @@ def test_fully_dropped_profile_is_accepted_even_if_every_ingester_fails() -> Non
     assert failing.batches == []
 
 
-def test_an_ingester_slower_than_the_deadline_fails_the_push_and_keeps_its_payload(silent: ScriptedIngesters) -> None:
-    result = silent.push(one_series(), deadline_seconds=0.05)
+def test_an_ingester_slower_than_the_deadline_fails_the_push_and_keeps_its_payload(
+    unresponsive: ScriptedIngesters,
+) -> None:
+    result = unresponsive.push(one_series(), deadline_seconds=0.05)
     assert [(item.outcome, item.reason) for item in result.items] == [(Outcome.FAILED, Reason.DEADLINE)]
     assert result.retry_after_seconds == RETRY_AFTER_SECONDS
-    (batch,) = silent.batches
+    (batch,) = unresponsive.batches
     for instance in "ab":
-        silent.say(batch, instance, STORED)
-        assert silent.discarded == [], "what others still have to fetch stays"
-    silent.say(batch, "c", STORED)
-    assert silent.discarded == list(batch.payloads)
-    assert silent.batcher.outstanding_bytes == 0
+        unresponsive.say(batch, instance, STORED)
+        assert unresponsive.discarded == [], "what others still have to fetch stays"
+    unresponsive.say(batch, "c", STORED)
+    assert unresponsive.discarded == list(batch.payloads)
+    assert unresponsive.batcher.outstanding_bytes == 0
 
 
 def test_a_thousand_series_are_one_message_for_each_ingester_and_batch(willing: ScriptedIngesters) -> None:

@@ -90,11 +90,11 @@ def test_new_series_lookup_blocks_no_other_push(threads: ThreadPoolExecutor) -> 
     gate = Gate()
 
     class Registry:
-        asked = 0
+        calls = 0
 
         def register(self, *_: object) -> Registration:
-            self.asked += 1
-            if self.asked > 1:
+            self.calls += 1
+            if self.calls > 1:
                 gate.pass_through()
             return Registration((), 1, 1, 600.0)
 
@@ -262,19 +262,19 @@ def test_no_push_of_many_at_once_is_lost_or_left_waiting(threads: ThreadPoolExec
     distributor = ingesters.distributor(limits_of=lambda tenant: limits)
     done = threading.Event()
 
-    def answer() -> None:
+    def acknowledge() -> None:
         while not done.is_set():
             if ingesters.published.acquire(timeout=0.01):
                 batch = ingesters.batches.pop(0)
                 for instance in "abc":
                     ingesters.say(batch, instance, STORED)
 
-    answering = threading.Thread(target=answer)
-    answering.start()
+    responder = threading.Thread(target=acknowledge)
+    responder.start()
     try:
         results = [pushed(threads, distributor, number) for number in range(400)]
         assert outcomes(results) == {Outcome.STORED}
     finally:
         done.set()
-        answering.join()
+        responder.join()
     assert (len(distributor._jobs), ingesters.batcher.outstanding_bytes) == (0, 0)

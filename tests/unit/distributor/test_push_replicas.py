@@ -17,7 +17,7 @@ from ingest.profiles.record.acks import AckCode
 from tests.support.cluster.marked_profiles import marked_profile
 from tests.support.writing.scripted_ingesters import NOW_NS, ScriptedIngesters, always, one_series
 
-OK, REFUSES, FAILS = AckCode.STORED, AckCode.TOO_OLD, AckCode.LOG_FAILED
+OK, REJECTS, FAILS = AckCode.STORED, AckCode.TOO_OLD, AckCode.LOG_FAILED
 
 
 def statuses(result: PushResult) -> list[int]:
@@ -38,14 +38,14 @@ def push_with(codes: Sequence[AckCode], order: Sequence[str]) -> PushResult:
     [
         pytest.param((OK, OK, OK), 200, id="all store"),
         pytest.param((FAILS, OK, OK), 200, id="one fails"),
-        pytest.param((REFUSES, OK, OK), 200, id="one refuses"),
-        pytest.param((REFUSES, FAILS, REFUSES), 400, id="two refuse and one fails"),
-        pytest.param((FAILS, REFUSES, FAILS), 503, id="two fail and one refuses"),
-        pytest.param((REFUSES, FAILS, OK), 503, id="one of each decides nothing and is worth a retry"),
+        pytest.param((REJECTS, OK, OK), 200, id="one refuses"),
+        pytest.param((REJECTS, FAILS, REJECTS), 400, id="two refuse and one fails"),
+        pytest.param((FAILS, REJECTS, FAILS), 503, id="two fail and one refuses"),
+        pytest.param((REJECTS, FAILS, OK), 503, id="one of each decides nothing and is worth a retry"),
         pytest.param((FAILS, FAILS, OK), 503, id="two fail"),
-        pytest.param((REFUSES, REFUSES, OK), 400, id="two refuse"),
+        pytest.param((REJECTS, REJECTS, OK), 400, id="two refuse"),
         pytest.param((FAILS, FAILS, FAILS), 503, id="all fail"),
-        pytest.param((REFUSES, REFUSES, REFUSES), 400, id="all refuse"),
+        pytest.param((REJECTS, REJECTS, REJECTS), 400, id="all refuse"),
     ],
 )
 def test_three_replicas_in_every_order_of_their_answers(codes: Sequence[AckCode], expected: int) -> None:
@@ -54,13 +54,13 @@ def test_three_replicas_in_every_order_of_their_answers(codes: Sequence[AckCode]
 
 
 def test_rejection_gives_reason_and_remedy_and_failure_gives_a_retry_delay() -> None:
-    refused = push_with((OK, REFUSES, REFUSES), "abc")
-    [item] = refused.items
+    rejected = push_with((OK, REJECTS, REJECTS), "abc")
+    [item] = rejected.items
     assert (item.outcome, item.reason) == (Outcome.REJECTED, Reason.OUT_OF_ORDER)
     assert "out-of-order window" in item.message
     assert (item.profile_ids, item.samples, item.series_count) == ((), 0, 0)
-    assert refused.retry_after_seconds is None
-    failed = push_with((REFUSES, FAILS, FAILS), "abc")
+    assert rejected.retry_after_seconds is None
+    failed = push_with((REJECTS, FAILS, FAILS), "abc")
     [item] = failed.items
     assert (item.outcome, item.reason) == (Outcome.FAILED, Reason.INGESTER_UNAVAILABLE)
     assert "log failed" in item.message
@@ -69,7 +69,7 @@ def test_rejection_gives_reason_and_remedy_and_failure_gives_a_retry_delay() -> 
 
 def test_undecided_mix_of_acks_reports_the_failure_not_the_rejection() -> None:
     for order in permutations("abc"):
-        [item] = push_with((REFUSES, FAILS, OK), order).items
+        [item] = push_with((REJECTS, FAILS, OK), order).items
         assert "log failed" in item.message, order
 
 
@@ -92,15 +92,15 @@ def test_one_failure_and_one_replica_that_left_make_no_quorum(absent: str) -> No
 def test_rejected_series_is_reported_in_any_ack_order_and_the_others_are_stored() -> None:
     """One key is stored by all, the other refused by all, their answers interleaved at random."""
 
-    def answer(batch: Batch, instance: str) -> AckCode:
-        return REFUSES if instance in "def" else OK
+    def acknowledge(batch: Batch, instance: str) -> AckCode:
+        return REJECTS if instance in "def" else OK
 
     def place(placement: str) -> ReplicaSet:
         return ReplicaSet(tuple("def") if 'number="1"' in placement else tuple("abc"), 1)
 
     shuffle = random.Random(5)
     for _ in range(20):
-        ingesters = ScriptedIngesters(answer, place, lambda instances: shuffle.sample(instances, len(instances)))
+        ingesters = ScriptedIngesters(acknowledge, place, lambda instances: shuffle.sample(instances, len(instances)))
         result = ingesters.push(one_series(0), one_series(1))
         ingesters.batcher.close()
         assert statuses(result) == [200, 400]
@@ -125,7 +125,7 @@ def test_split_profile_reports_its_stored_and_rejected_parts() -> None:
     def place(placement: str) -> ReplicaSet:
         return ReplicaSet(tuple("def") if 'route="/cart"' in placement else tuple("abc"), 1)
 
-    for code, outcome in ((REFUSES, Outcome.REJECTED), (FAILS, Outcome.FAILED)):
+    for code, outcome in ((REJECTS, Outcome.REJECTED), (FAILS, Outcome.FAILED)):
         ingesters = ScriptedIngesters(always(OK, OK, OK, code, code, code), place)
         result = ingesters.push(RawSeries((("__name__", "cpu"),), (split_profile("/cart", "/home"),)))
         ingesters.batcher.close()
@@ -145,10 +145,10 @@ def test_a_push_that_cannot_be_taken_now_is_rejected_before_it_costs_anything() 
         5.0,
         lambda: closed[0] if closed else None,
     )
-    refused = distributor.push("team-a", [RawSeries((), (b"not even a profile",))], "push-1")
-    assert refused.request_rejection == closed[0]
-    assert refused.retry_after_seconds == RETRY_AFTER_SECONDS
-    assert (refused.items, ingesters.batches) == ((), [])
+    rejected = distributor.push("team-a", [RawSeries((), (b"not even a profile",))], "push-1")
+    assert rejected.request_rejection == closed[0]
+    assert rejected.retry_after_seconds == RETRY_AFTER_SECONDS
+    assert (rejected.items, ingesters.batches) == ((), [])
     ingesters.batcher.close()
 
 

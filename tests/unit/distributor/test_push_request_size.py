@@ -67,11 +67,11 @@ def test_profiles_that_fill_the_bound_exactly_are_stored_and_one_byte_more_is_re
 ) -> None:
     profiles = (profile(1), profile(2), profile(3))
     total_bytes = sum(map(len, profiles))
-    refused = push(ingester, profiles, total_bytes - 1)
-    assert refused.request_rejection is not None
-    assert refused.request_rejection.reason is Reason.BODY_SIZE_LIMIT_EXCEEDED
-    assert str(total_bytes - 1) in refused.request_rejection.message
-    assert refused.items == ()
+    rejected = push(ingester, profiles, total_bytes - 1)
+    assert rejected.request_rejection is not None
+    assert rejected.request_rejection.reason is Reason.BODY_SIZE_LIMIT_EXCEEDED
+    assert str(total_bytes - 1) in rejected.request_rejection.message
+    assert rejected.items == ()
     assert ingester.batches == [], "nothing of a refused request is sent"
     stored = push(ingester, profiles, total_bytes)
     assert [item.outcome for item in stored.items] == [Outcome.STORED] * 3
@@ -82,6 +82,6 @@ def test_size_limit_applies_to_the_decompressed_size(ingester: OneIngester, junk
     profiles = (profile(1), profile(2), *([junk] if junk else []))
     total_bytes = sum(map(len, profiles))
     zipped = tuple(gzip.compress(raw) if raw is not junk else raw for raw in profiles)
-    refused = push(ingester, zipped, total_bytes - 1)
-    assert refused.request_rejection is not None
+    rejected = push(ingester, zipped, total_bytes - 1)
+    assert rejected.request_rejection is not None
     assert push(ingester, zipped, total_bytes).request_rejection is None

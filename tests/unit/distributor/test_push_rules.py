@@ -32,9 +32,9 @@ def at(time_ns: int) -> RawSeries:
 def test_a_push_without_profiles_is_rejected_as_a_whole(
     ingesters: ScriptedIngesters, series: tuple[RawSeries, ...]
 ) -> None:
-    refused = ingesters.push(*series).request_rejection
-    assert refused is not None
-    assert (refused.reason, http_status(refused.reason)) == (Reason.NO_PROFILES, 400)
+    rejected = ingesters.push(*series).request_rejection
+    assert rejected is not None
+    assert (rejected.reason, http_status(rejected.reason)) == (Reason.NO_PROFILES, 400)
     assert ingesters.batches == []
 
 

@@ -52,12 +52,12 @@ def test_the_burst_comes_at_once_and_then_the_rate(limiter: RateLimiter, clock: 
 
 def test_rejection_says_when_the_same_push_would_pass(limiter: RateLimiter, clock: Clock) -> None:
     taken(limiter, 1000)
-    refusal = limiter.take("team-a", 2500, LIMITS)
-    assert refusal is not None
-    assert refusal.rejection.reason is Reason.RATE_LIMITED
-    assert refusal.retry_after_seconds == 3
+    rejection = limiter.take("team-a", 2500, LIMITS)
+    assert rejection is not None
+    assert rejection.rejection.reason is Reason.RATE_LIMITED
+    assert rejection.retry_after_seconds == 3
     for words in ("1000 per second", "bursts of 5000", "2500 bytes", "try again in 3 s"):
-        assert words in refusal.rejection.message
+        assert words in rejection.rejection.message
     clock.seconds += 2.4
     assert limiter.take("team-a", 2500, LIMITS) is not None
     clock.seconds += 0.6
@@ -65,11 +65,11 @@ def test_rejection_says_when_the_same_push_would_pass(limiter: RateLimiter, cloc
 
 
 def test_push_larger_than_the_burst_is_rejected_permanently(limiter: RateLimiter) -> None:
-    refusal = limiter.take("team-a", BURST + 1, LIMITS)
-    assert refusal is not None
-    assert refusal.retry_after_seconds is None
-    assert refusal.rejection.reason is Reason.BODY_SIZE_LIMIT_EXCEEDED
-    assert "can never be accepted" in refusal.rejection.message
+    rejection = limiter.take("team-a", BURST + 1, LIMITS)
+    assert rejection is not None
+    assert rejection.retry_after_seconds is None
+    assert rejection.rejection.reason is Reason.BODY_SIZE_LIMIT_EXCEEDED
+    assert "can never be accepted" in rejection.rejection.message
     assert limiter.take("team-a", BURST, LIMITS) is None
 
 
@@ -95,12 +95,12 @@ def test_rejected_tenant_causes_no_lookup_until_its_push_could_pass(
     limiter: RateLimiter, lender: MemoryTokenBucketStore, clock: Clock
 ) -> None:
     taken(limiter, 1000)
-    asked = lender.asked
+    calls = lender.asked
     for _ in range(100):
         assert limiter.take("team-a", 1000, LIMITS) is not None
     clock.seconds += 0.9
     assert limiter.take("team-a", 1000, LIMITS) is not None
-    assert lender.asked == asked
+    assert lender.asked == calls
 
 
 def test_lowered_rate_applies_at_once_to_borrowed_tokens(limiter: RateLimiter, lender: MemoryTokenBucketStore) -> None:

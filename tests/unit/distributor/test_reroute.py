@@ -23,7 +23,7 @@ from tests.support.storage.pushes import Group, push, samples
 from tests.support.writing.remote_write import decoded_samples, named
 from tests.support.writing.scripted_ingesters import ScriptedIngesters, always
 
-OK, REFUSES, FAILS = AckCode.STORED, AckCode.TOO_OLD, AckCode.LOG_FAILED
+OK, REJECTS, FAILS = AckCode.STORED, AckCode.TOO_OLD, AckCode.LOG_FAILED
 STORING = always(OK, OK, OK)
 
 
@@ -141,7 +141,7 @@ def sent(ingesters: ScriptedIngesters) -> dict[str, list[tuple[str, uuid.UUID]]]
             id="what follows damage in a payload is lost, what is before or beside it is not",
         ),
         pytest.param(
-            [[record(1)]], (REFUSES, REFUSES, OK), QueueOutcome("gone", 1, 0, refused=1, reads=2), id="too old by now"
+            [[record(1)]], (REJECTS, REJECTS, OK), QueueOutcome("gone", 1, 0, refused=1, reads=2), id="too old by now"
         ),
         pytest.param(
             [[record(1)], [record(2)]],

@@ -58,15 +58,15 @@ def test_valid_samples_are_stored_and_each_rejection_reason_is_reported_once(ing
         series({"__name__": "native"}, [], field(4, b"\x08\x01")),
     ]
     result = push(ingesters, GOOD + b"".join(bad))
-    stored, *refused = result.items
+    stored, *rejected = result.items
     assert (stored.outcome, stored.samples, stored.series_count) == (Outcome.STORED, 1, 1)
-    assert {(one.reason, one.dropped[one.reason]) for one in refused if one.reason} == {
+    assert {(one.reason, one.dropped[one.reason]) for one in rejected if one.reason} == {
         (Reason.INVALID_LABELS, 2),
         (Reason.LABEL_VALUE_TOO_LONG, 1),
         (Reason.NOT_IN_INGESTION_WINDOW, 1),
         (Reason.BAD_REQUEST, 1),
     }
-    assert any("native histogram has a count" in one.message for one in refused)
+    assert any("native histogram has a count" in one.message for one in rejected)
     assert sent(ingesters) == {"up;pod=a": [(NOW_MS, 1.0)]}
 
 
@@ -124,16 +124,16 @@ def test_label_cache_is_bounded_and_invalidated_when_limits_change(ingesters: Sc
     limits[0] = replace(DEFAULT_LIMITS, max_label_value_length=50)
     assert [samples.push("team-a", long, "push").ok for _ in range(2)] == [False, False]
 
-    asked: list[bytes] = []
+    decoded: list[bytes] = []
     memory = MetricSeriesCache(hash_seed=1, max_bytes=100_000)
 
     def identify(key: bytes) -> IdentifiedSeries:
-        asked.append(key)
+        decoded.append(key)
         return IdentifiedSeries(key)
 
     for keys in ([b"a"], [b"a"], [b"%0500d" % number for number in range(200)], [b"a"]):
         memory.series("team-a", "form", DEFAULT_LIMITS, identify).numbers(keys)
-    assert (asked.count(b"a"), len(asked)) == (2, 202)
+    assert (decoded.count(b"a"), len(decoded)) == (2, 202)
 
 
 def test_series_is_looked_up_once_per_window_and_every_time_while_the_registry_is_down(
@@ -146,18 +146,18 @@ def test_series_is_looked_up_once_per_window_and_every_time_while_the_registry_i
         series=SeriesLimiter(registry, clock),
     ).samples
 
-    def refused(*names: str) -> int:
+    def rejected(*names: str) -> int:
         message = b"".join(series({"__name__": name}, [(NOW_MS, 1.0)]) for name in names)
         return sum(sum(one.dropped.values()) for one in samples.push("team-a", message, "push").items)
 
     registry.away = True
-    assert refused("a", "b", "c") == 0
+    assert rejected("a", "b", "c") == 0
     registry.away = False
     clock.seconds += UNAVAILABLE_SECONDS
-    assert [refused("a"), refused("a", "b", "c"), refused("b", "a"), refused("c")] == [0, 1, 0, 1]
+    assert [rejected("a"), rejected("a", "b", "c"), rejected("b", "a"), rejected("c")] == [0, 1, 0, 1]
     assert registry.asked == [1, 2, 1], "only what is new or was refused"
     clock.seconds += WINDOW_SECONDS
-    assert [refused("a", "b"), refused("a", "b")] == [0, 0]
+    assert [rejected("a", "b"), rejected("a", "b")] == [0, 0]
     assert registry.asked[3:] == [2]
 
 

@@ -110,9 +110,9 @@ def test_another_cause_is_another_row(other: ItemResult) -> None:
 
 def test_a_request_that_was_rejected_whole_is_one_row_of_its_first_series() -> None:
     buffer = InboxBuffer(lambda: 1)
-    refused = PushResult("id", request_rejection=Rejection(Reason.REDIS_FULL, "nearly full"))
-    buffer.note("team-a", "push", "", 5, SERIES, refused)
-    buffer.note("team-a", "push", "", 5, [], refused)
+    rejected = PushResult("id", request_rejection=Rejection(Reason.REDIS_FULL, "nearly full"))
+    buffer.note("team-a", "push", "", 5, SERIES, rejected)
+    buffer.note("team-a", "push", "", 5, [], rejected)
     buffer.note_unread("team-b", "rest", "curl/8", 7, Rejection(Reason.BAD_GZIP, "cut off"))
     found = {(cause.tenant, cause.labels, cause.reason): tally.count for cause, tally in buffer.take()[0].items()}
     assert found == {
@@ -160,11 +160,12 @@ def test_buffered_labels_are_bounded_and_identify_the_source(pairs: list[tuple[s
 
 
 @pytest.mark.parametrize(
-    ("client", "time_ms", "is_told"), [(DEMO_CLIENT, 1, False), (DEMO_CLIENT, 9_000_000, True), ("agent/1.0", 1, True)]
+    ("client", "time_ms", "is_reported"),
+    [(DEMO_CLIENT, 1, False), (DEMO_CLIENT, 9_000_000, True), ("agent/1.0", 1, True)],
 )
-def test_only_the_demo_sends_old_profiles_on_purpose(client: str, time_ms: int, is_told: bool) -> None:
+def test_only_the_demo_sends_old_profiles_on_purpose(client: str, time_ms: int, is_reported: bool) -> None:
     suspects = (Suspect.NO_SYMBOLS, Suspect.CLOCK_SKEW)
     item = ItemResult(0, 0, Outcome.STORED, suspects=suspects, time_ns=time_ms * 1_000_000)
     buffer = InboxBuffer(lambda: 5_000_000)
     buffer.note("team-a", "push", client, 99, SERIES, PushResult("id", (item,)))
-    assert [cause.suspects for cause in buffer.take()[0]] == [suspects if is_told else suspects[:1]]
+    assert [cause.suspects for cause in buffer.take()[0]] == [suspects if is_reported else suspects[:1]]

@@ -57,11 +57,11 @@ def test_no_ack_is_sent_and_nothing_is_written_during_a_flush(tmp_path: Path) ->
     ingesters, disk = Ingesters(tmp_path / "ingester"), SlowDisk()
     ingesters.files = disk
     committer = Committer("a", ingesters.open(), lambda codes: None, lambda error: None)
-    answers: list[AddressedAck] = []
+    acks: list[AddressedAck] = []
     called: list[str] = []
 
     def write() -> None:
-        answers.extend(committer.commit([WriteMessage("batch", "me", {"payload": payload(1)})]))
+        acks.extend(committer.commit([WriteMessage("batch", "me", {"payload": payload(1)})]))
 
     threads = [
         threading.Thread(target=write),
@@ -71,18 +71,18 @@ def test_no_ack_is_sent_and_nothing_is_written_during_a_flush(tmp_path: Path) ->
     assert disk.entered.wait(30)
     threads[1].start()
     threads[1].join(0.05)
-    assert (answers, called) == ([], [])
+    assert (acks, called) == ([], [])
     disk.may_end.set()
     for thread in threads:
         thread.join(30)
-    assert (answers, called) == ([("me", Ack("batch", "a", {"payload": STORED}))], ["it"])
+    assert (acks, called) == ([("me", Ack("batch", "a", {"payload": STORED}))], ["it"])
     assert held(ingesters.open()) == once(1), "what was answered is found by the next start"
 
 
 def test_concurrent_messages_share_a_flush_and_each_gets_its_own_ack(committer: Committer, log: Log) -> None:
-    answers: list[AddressedAck] = committer.commit([message(1), message(2)])
+    acks: list[AddressedAck] = committer.commit([message(1), message(2)])
     assert log.commits == [[b"1", b"2"]]
-    assert answers == [(f"asker{one}", Ack(f"batch{one}", "a", {f"payload{one}": STORED})) for one in (1, 2)]
+    assert acks == [(f"asker{one}", Ack(f"batch{one}", "a", {f"payload{one}": STORED})) for one in (1, 2)]
 
 
 def test_an_expired_payload_is_answered_as_gone_and_does_not_hold_up_the_others(committer: Committer, log: Log) -> None:

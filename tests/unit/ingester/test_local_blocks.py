@@ -98,8 +98,8 @@ def test_damaged_blocks_are_bounded_and_those_that_are_in_the_bucket_go_first(in
     sizes = [directory_bytes(block) for block in blocks]
     local = LocalBlocks(ingesters.directory / "blocks", max_damaged_bytes=sizes[1] + sizes[3])
     assert len(local.open()) == 4
-    kept = sorted(path.stem for path in blocks[0].parent.iterdir())
-    assert kept == [blocks[1].name, blocks[3].name]
+    stored = sorted(path.stem for path in blocks[0].parent.iterdir())
+    assert stored == [blocks[1].name, blocks[3].name]
     assert (local.damaged_blocks, local.damaged_bytes) == (2, sizes[1] + sizes[3])
 
 
@@ -115,18 +115,18 @@ def test_memory_of_reads_is_bounded_over_all_tenants_and_a_read_counts_only_its_
         assert held(store, tenant) == once(1)
         store.trim_memory(tenant)
 
-    def kept() -> list[int]:
+    def stored() -> list[int]:
         return [block.memory_bytes for tenant in "abc" for block in store.blocks.of(tenant)]
 
     read("a")
-    one = kept()[0]
+    one = stored()[0]
     monkeypatch.setattr(local_blocks, "MAX_READ_MEMORY_BYTES", 2 * one)
     for tenant in "abab":
         read(tenant)
     assert one > 0
-    assert kept() == [one, one, 0]
+    assert stored() == [one, one, 0]
     read("c")
-    assert kept() == [0, 0, 0]
+    assert stored() == [0, 0, 0]
 
     counted: list[str] = []
     monkeypatch.setattr(Block, "memory_bytes", property(lambda block: counted.append(block.tenant) or 0))

@@ -175,7 +175,7 @@ def records_of(directory: Path, log: str) -> list[WalRecord]:
     return list(replay(directory / log, repair=False))
 
 
-def telling(records: Iterable[WalRecord]) -> Callable[[int, int], bool]:
+def recognizer(records: Iterable[WalRecord]) -> Callable[[int, int], bool]:
     """Choose the cuts in and beside the header of each record, and some of those in its data, which are all alike."""
     edges = {
         (segment, size + shift)
@@ -229,14 +229,16 @@ def test_each_cut_gives_the_heads_and_rows_of_the_whole_records_before_it(quick_
     fill(ingesters)
     records = records_of(ingesters.directory, "wal")
     assert {record.segment for record in records} == {1, 2}
-    assert check_cuts(ingesters, quick_path / "copy", telling(records)) > RECORD_HEADER_BYTES * len(records)
+    assert check_cuts(ingesters, quick_path / "copy", recognizer(records)) > RECORD_HEADER_BYTES * len(records)
 
 
 def test_each_cut_of_the_log_of_late_profiles_leaves_those_in_order_alone(quick_path: Path) -> None:
     ingesters = Ingesters(quick_path / "ingester")
     fill_late(ingesters)
     records = records_of(ingesters.directory, "wbl")
-    assert check_cuts(ingesters, quick_path / "copy", telling(records), log="wbl") > RECORD_HEADER_BYTES * len(records)
+    assert check_cuts(ingesters, quick_path / "copy", recognizer(records), log="wbl") > RECORD_HEADER_BYTES * len(
+        records
+    )
 
 
 def test_heads_whose_block_is_complete_stay_out_of_memory_wherever_the_log_ends(tmp_path: Path) -> None:

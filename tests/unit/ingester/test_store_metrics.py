@@ -93,10 +93,10 @@ def test_all_replicas_keep_the_same_of_two_values_for_one_timestamp(ingesters: I
     store = ingesters.open()
     first, second = (metrics({"up": [(NOW_MS, value)]}) for value in (1.0, 2.0))
     assert store.commit([first, second]) == [STORED, STORED]
-    kept = stored(store)
+    retained = stored(store)
     to_block(store)
     assert store.commit([second, first]) == [STORED, STORED]
-    assert stored(store) == kept
+    assert stored(store) == retained
 
 
 def test_profiles_and_metrics_do_not_see_each_others_times(ingesters: Ingesters) -> None:

@@ -14,7 +14,7 @@ from tests.support.cluster import launcher
 
 
 @pytest.mark.parametrize(
-    ("asked", "seen"),
+    ("requested", "seen"),
     [
         ("/a/b/ring", "/ring"),
         ("/a/b/", "/"),
@@ -25,12 +25,12 @@ from tests.support.cluster import launcher
         ("", ""),
     ],
 )
-def test_base_path_is_stripped_if_present(asked: str, seen: str) -> None:
-    assert seen_below("/a/b", asked) == seen
+def test_base_path_is_stripped_if_present(requested: str, seen: str) -> None:
+    assert seen_below("/a/b", requested) == seen
 
 
 @pytest.mark.parametrize(
-    ("asked", "seen"),
+    ("requested", "seen"),
     [
         ("/pyroscope/explore", "/explore"),
         ("/pyroscope/pyroscope/render", "/pyroscope/render"),
@@ -39,11 +39,11 @@ def test_base_path_is_stripped_if_present(asked: str, seen: str) -> None:
         ("/pyroscope", "/"),
     ],
 )
-def test_an_address_of_the_site_that_begins_like_the_path_stays(asked: str, seen: str) -> None:
-    assert seen_below("/pyroscope", asked) == seen
+def test_an_address_of_the_site_that_begins_like_the_path_stays(requested: str, seen: str) -> None:
+    assert seen_below("/pyroscope", requested) == seen
 
 
-def seen_below(path: str, asked: str) -> str:
+def seen_below(path: str, requested: str) -> str:
     """Return the address that a site below a path sees."""
     found: list[str] = []
 
@@ -51,7 +51,7 @@ def seen_below(path: str, asked: str) -> str:
         found.append(environ["PATH_INFO"])
         return []
 
-    BasePath(application, path, {"/", "/explore", "/pyroscope/render"}.__contains__)({"PATH_INFO": asked}, print)
+    BasePath(application, path, {"/", "/explore", "/pyroscope/render"}.__contains__)({"PATH_INFO": requested}, print)
     (seen,) = found
     return seen
 

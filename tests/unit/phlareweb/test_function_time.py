@@ -145,24 +145,24 @@ def test_only_the_function_is_timed_even_when_it_raises() -> None:
 
 
 def test_generator_protocol_passes_through_the_timer() -> None:
-    heard: list[Any] = []
+    received: list[Any] = []
 
     def listens() -> Iterator[int]:
         try:
-            heard.append((yield 1))
+            received.append((yield 1))
             yield 2
         except ValueError as error:
-            heard.append(error.args)
+            received.append(error.args)
             yield 3
         finally:
-            heard.append("closed")
+            received.append("closed")
 
     with measured(["listens"]):
         talk: Any = listens()
         assert inspect.isgenerator(talk)
         assert [next(talk), talk.send("hello"), talk.throw(ValueError("no"))] == [1, 2, 3]
         talk.close()
-    assert heard == ["hello", ("no",), "closed"]
+    assert received == ["hello", ("no",), "closed"]
 
 
 def test_a_module_that_is_imported_meanwhile_is_measured_and_left_as_it_was(

@@ -90,13 +90,13 @@ def test_longest_waiter_is_served_before_the_thread_that_just_returned_a_connect
 
 
 def test_unavailable_server_fails_at_once_and_uses_no_slot() -> None:
-    def refuse() -> Connection:
+    def fail_to_connect() -> Connection:
         raise ConnectionRefusedError
 
     places = ConnectionPool(1, 60.0, Clock())
     for _ in range(3):
         with pytest.raises(ConnectionRefusedError):
-            places.take(refuse, lambda one: True)
+            places.take(fail_to_connect, lambda one: True)
     assert places.take(Connection, lambda one: True)
 
 

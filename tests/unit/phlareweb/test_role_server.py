@@ -18,7 +18,7 @@ class World:
         return Pulse(60, lambda: self.has_redis, lambda: self.seconds)
 
 
-def told(pulse: Pulse) -> tuple[str, str]:
+def reported_state(pulse: Pulse) -> tuple[str, str]:
     return pulse.why_not_ready(), pulse.why_restart()
 
 
@@ -26,7 +26,7 @@ def test_a_slow_start_is_no_reason_for_a_restart() -> None:
     world = World()
     pulse = world.pulse()
     world.seconds = 1000
-    assert told(pulse) == ("It is starting.", "")
+    assert reported_state(pulse) == ("It is starting.", "")
 
 
 def test_stalled_loop_needs_a_restart_only_while_redis_responds() -> None:
@@ -34,14 +34,14 @@ def test_stalled_loop_needs_a_restart_only_while_redis_responds() -> None:
     pulse = world.pulse()
     pulse.beat()
     world.seconds = 60
-    assert told(pulse) == ("", "")
+    assert reported_state(pulse) == ("", "")
     world.seconds = 61
-    assert told(pulse) == ("The main loop has been stalled for 61 s.",) * 2
+    assert reported_state(pulse) == ("The main loop has been stalled for 61 s.",) * 2
     world.has_redis = False
-    assert told(pulse) == ("Redis is unavailable.", "")
+    assert reported_state(pulse) == ("Redis is unavailable.", "")
     world.has_redis = True
     pulse.beat()
-    assert told(pulse) == ("", "")
+    assert reported_state(pulse) == ("", "")
 
 
 @pytest.mark.parametrize(

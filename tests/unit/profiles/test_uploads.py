@@ -112,22 +112,22 @@ GRAPH = {"names": ["total", "a"], "levels": [[0, 2, 0, 0], [0, 2, 2, 1]]}
          "name that is no text"],
 )  # fmt: skip
 def test_inconsistent_flame_graph_is_rejected(graph: dict) -> None:
-    refused = read_upload(json.dumps({"flamebearer": GRAPH | graph}).encode(), DEFAULT_LIMITS, NOW_NS)
-    assert isinstance(refused, Rejection)
-    assert refused.reason is Reason.MALFORMED_PROFILE
+    rejected = read_upload(json.dumps({"flamebearer": GRAPH | graph}).encode(), DEFAULT_LIMITS, NOW_NS)
+    assert isinstance(rejected, Rejection)
+    assert rejected.reason is Reason.MALFORMED_PROFILE
 
 
 def test_two_profiles_in_one_graph_are_rejected() -> None:
     data = json.dumps({"flamebearer": GRAPH, "metadata": {"format": "double"}}).encode()
-    refused = read_upload(data, DEFAULT_LIMITS, NOW_NS)
-    assert isinstance(refused, Rejection)
-    assert "double" in refused.message
+    rejected = read_upload(data, DEFAULT_LIMITS, NOW_NS)
+    assert isinstance(rejected, Rejection)
+    assert "double" in rejected.message
 
 
 def test_the_nodes_of_a_flame_graph_are_bounded() -> None:
-    refused = read_upload(saved(SOURCE), replace(DEFAULT_LIMITS, max_profile_stacktrace_samples=4), NOW_NS)
-    assert isinstance(refused, Rejection)
-    assert "max_profile_stacktrace_samples" in refused.message
+    rejected = read_upload(saved(SOURCE), replace(DEFAULT_LIMITS, max_profile_stacktrace_samples=4), NOW_NS)
+    assert isinstance(rejected, Rejection)
+    assert "max_profile_stacktrace_samples" in rejected.message
 
 
 @pytest.mark.parametrize("data", [b"", b"\0" * 50, b"hello world\n", b'{"a": 1}', b'{"flamebearer": ', b"\x1f\x8bxx"])

@@ -56,11 +56,11 @@ class Many:
 
     def __init__(self, most: int) -> None:
         self.most = most
-        self.asked = 0
+        self.calls = 0
 
     def select(self, _alternatives: object, start_ms: int, end_ms: int) -> Series:
         """Return the samples of a range, one a second."""
-        self.asked += 1
+        self.calls += 1
         found = [np.arange(max(start_ms // 1000 + 1, first), end_ms // 1000 + 1) for first in (1, 1, 300)]
         if sum(map(len, found)) > self.most:
             raise TooManySamplesError("too many")
@@ -81,7 +81,7 @@ def test_a_range_with_too_many_samples_is_evaluated_in_parts(text: str) -> None:
 
     source = Many(1100)
     assert value(source) == value(Many(10**9))
-    assert 1 < source.asked < 20
+    assert 1 < source.calls < 20
 
 
 @pytest.mark.parametrize(("most", "says"), [(100, "too many"), (190, "longer than 9 seconds")])

@@ -23,7 +23,7 @@ MINUTE_MS = 60_000
 GROWING = "{{count:3 sum:4 buckets:[1 2]}}+{{count:3 sum:4 buckets:[1 0 2]}}x40"
 
 
-def asked(query: str, lines: Sequence[str], when: Range, loaded: LoadedSeries | None = None) -> list[list[object]]:
+def evaluated(query: str, lines: Sequence[str], when: Range, loaded: LoadedSeries | None = None) -> list[list[object]]:
     loaded = loaded or LoadedSeries()
     loaded.load(MINUTE_MS, lines)
     found = Evaluator(loaded, when).evaluate(parse(query))
@@ -56,7 +56,7 @@ def test_a_sum_is_the_histogram_of_all_observations_in_the_coarsest_schema_and_w
 def test_a_zero_bucket_that_would_cut_through_a_bucket_takes_all_of_it() -> None:
     lines = ["a {{count:1 z_bucket:1 z_bucket_w:1.5}}", "b {{count:7 offset:1 buckets:[2 4] n_buckets:[1]}}"]
     wanted = Histogram.parse("{{count:8 z_bucket:4 z_bucket_w:2 offset:2 buckets:[4]}}")
-    assert asked("a + b", lines, Range(0, 0)) == [[wanted]]
+    assert evaluated("a + b", lines, Range(0, 0)) == [[wanted]]
 
 
 @pytest.mark.parametrize(
@@ -74,13 +74,13 @@ def test_a_zero_bucket_that_would_cut_through_a_bucket_takes_all_of_it() -> None
 )
 def test_counter_reset_is_detected_from_a_hint_a_lower_bucket_or_a_finer_schema(after: str, resets: int) -> None:
     line = f"h {{{{schema:1 count:3 z_bucket_w:0.5 buckets:[1 2]}}}} {{{{{after}}}}}"
-    assert asked("resets(h[2m])", [line], Range(MINUTE_MS, MINUTE_MS)) == [[resets]]
+    assert evaluated("resets(h[2m])", [line], Range(MINUTE_MS, MINUTE_MS)) == [[resets]]
 
 
 @pytest.mark.parametrize("inner", ["h", "last_over_time(h[1m])"])
 def test_sample_that_spans_many_steps_is_not_a_reset_at_each_step(inner: str) -> None:
     line = "h {{count:5 buckets:[5]}} {{count:1 buckets:[1] counter_reset_hint:reset}}"
-    assert asked(f"resets({inner}[2m:10s])", [line], Range(110_000, 110_000)) == [[1]]
+    assert evaluated(f"resets({inner}[2m:10s])", [line], Range(110_000, 110_000)) == [[1]]
 
 
 def test_histogram_wins_over_a_float_with_the_same_timestamp() -> None:
@@ -98,8 +98,8 @@ class Small(LoadedSeries):
 
 def test_a_range_in_parts_has_the_results_of_the_whole() -> None:
     lines, when = [f"h{{pod='a'}} {GROWING}", f"h{{pod='b'}} 1+1x15 {GROWING}"], Range(0, 40 * MINUTE_MS, MINUTE_MS)
-    whole = asked("rate(h[3m])", lines, when)
-    assert asked("rate(h[3m])", lines, when, Small()) == whole
+    whole = evaluated("rate(h[3m])", lines, when)
+    assert evaluated("rate(h[3m])", lines, when, Small()) == whole
     assert [type(whole[1][step]) for step in (5, 16, 30)] == [float, type(None), Histogram]
 
 
@@ -125,7 +125,7 @@ def test_pages_of_floats_and_histograms_have_the_results_of_the_whole(query: str
         "h{pod='e'} 5",
     ]
     when = Range(0, 40 * MINUTE_MS, MINUTE_MS)
-    assert asked(query, lines, when, OneByOne()) == asked(query, lines, when)
+    assert evaluated(query, lines, when, OneByOne()) == evaluated(query, lines, when)
 
 
 @pytest.mark.parametrize("query", ["sum(h)", "h"])
@@ -133,15 +133,15 @@ def test_no_more_pages_are_read_once_their_buckets_are_too_many(query: str, monk
     monkeypatch.setattr(series, "MAX_BUCKETS", 50)
     source = OneByOne()
     with pytest.raises(TooManySamplesError, match="more than 50 buckets"):
-        asked(query, [f"h{{pod='{pod}'}} {GROWING}" for pod in range(100)], Range(MINUTE_MS, MINUTE_MS), source)
+        evaluated(query, [f"h{{pod='{pod}'}} {GROWING}" for pod in range(100)], Range(MINUTE_MS, MINUTE_MS), source)
     assert source.sent < 30
 
 
 def test_buckets_are_bounded_in_a_result_but_not_on_the_way_to_it(monkeypatch: pytest.MonkeyPatch) -> None:
     lines, when = [f"h {GROWING}"], Range(5 * MINUTE_MS, 40 * MINUTE_MS, 1000)
-    whole = asked("histogram_count(rate(h[3m]))", lines, when)
+    whole = evaluated("histogram_count(rate(h[3m]))", lines, when)
     for module in (series, histogram_math):
         monkeypatch.setattr(module, "MAX_BUCKETS", 2000)
-    assert asked("histogram_count(rate(h[3m]))", lines, when) == whole
+    assert evaluated("histogram_count(rate(h[3m]))", lines, when) == whole
     with pytest.raises(TooManySamplesError, match="more than 2000 buckets"):
-        asked("rate(h[3m])", lines, when)
+        evaluated("rate(h[3m])", lines, when)

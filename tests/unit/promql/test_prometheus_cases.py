@@ -37,20 +37,20 @@ UNSAID = re.compile("conflicting counter resets")
 Row = tuple[Labels, list[Point | None]]
 
 
-def rows_of(answer: Vector | Series | Scalar, case: Case) -> list[Row]:
+def rows_of(result: Vector | Series | Scalar, case: Case) -> list[Row]:
     """Return what an answer has at each step, None where it has nothing."""
-    if isinstance(answer, np.ndarray):
-        return [((), answer.tolist())]
-    if isinstance(answer, Series):
-        parts = zip(answer.offsets[:-1], answer.offsets[1:], strict=True)
+    if isinstance(result, np.ndarray):
+        return [((), result.tolist())]
+    if isinstance(result, Series):
+        parts = zip(result.offsets[:-1], result.offsets[1:], strict=True)
         values = [
-            dict(zip(answer.times_ms[a:b].tolist(), values_of(answer)[a:b].tolist(), strict=True)) for a, b in parts
+            dict(zip(result.times_ms[a:b].tolist(), values_of(result)[a:b].tolist(), strict=True)) for a, b in parts
         ]
         found = [[one.get(time) for time in case.times] for one in values]
     else:
-        masked = np.where(answer.present, values_of(answer), None)
+        masked = np.where(result.present, values_of(result), None)
         found = masked.tolist()
-    return [(labels, row) for labels, row in zip(answer.labels, found, strict=True) if row.count(None) < len(row)]
+    return [(labels, row) for labels, row in zip(result.labels, found, strict=True) if row.count(None) < len(row)]
 
 
 def expected(case: Case) -> list[Row]:
@@ -92,14 +92,14 @@ def why_wrong(case: Case, loaded: LoadedSeries) -> str | None:
     evaluator = Evaluator(loaded, case.when)
     try:
         expression = parse(case.query)
-        answer = evaluator.samples(expression) if case.is_of_samples else evaluator.evaluate(expression)
+        result = evaluator.samples(expression) if case.is_of_samples else evaluator.evaluate(expression)
     except QueryError as error:
         return None if case.fails else f"refused: {error}"
     if case.fails:
-        return f"{answer}, not a refusal"
-    if isinstance(answer, str):
-        return None if answer == case.text else f"{answer!r}, not {case.text!r}"
-    found, wanted = rows_of(answer, case), expected(case)
+        return f"{result}, not a refusal"
+    if isinstance(result, str):
+        return None if result == case.text else f"{result!r}, not {case.text!r}"
+    found, wanted = rows_of(result, case), expected(case)
     if not case.is_ordered:
         found, wanted = (sorted(rows, key=lambda row: row[0]) for rows in (found, wanted))
     if not are_equal(found, wanted):
@@ -134,10 +134,10 @@ def test_no_query_waits_for_the_compiler() -> None:
     loaded = LoadedSeries()
     loaded.load(60_000, ["up{pod='a'} 1+1x9", "up{pod='b'} 1+2x9"])
     loaded.load(60_000, [f"up{{pod='{pod}'}} " + "{{count:1 buckets:[1]}}+{{count:2 buckets:[1 1]}}x9" for pod in "cd"])
-    asked = [f"{name}(up[3m])" for name in OF_ONE_RANGE]
-    asked += ["histogram_quantile(0.9, sum by (pod) (up - up offset 1m))", "avg(-up{pod=~'c|d'} / 2)"]
-    for query in (*asked, "predict_linear(up[3m], 60)", "quantile_over_time(0.5, up[3m])", "topk(1, up)"):
-        answer = Evaluator(loaded, Range(180_000, 540_000, 60_000)).evaluate(parse(query))
-        assert isinstance(answer, Vector)
-        assert answer.present.any(), query
+    expressions = [f"{name}(up[3m])" for name in OF_ONE_RANGE]
+    expressions += ["histogram_quantile(0.9, sum by (pod) (up - up offset 1m))", "avg(-up{pod=~'c|d'} / 2)"]
+    for query in (*expressions, "predict_linear(up[3m], 60)", "quantile_over_time(0.5, up[3m])", "topk(1, up)"):
+        result = Evaluator(loaded, Range(180_000, 540_000, 60_000)).evaluate(parse(query))
+        assert isinstance(result, Vector)
+        assert result.present.any(), query
     assert {one.__name__: list(one.signatures) for one in kernels} == warm

@@ -56,18 +56,18 @@ def test_a_late_profile_within_compacted_hours_makes_only_its_own_series_dispute
     assert ReadOp.IDENTITIES in {op for _, op in cluster.asked}
 
 
-@pytest.mark.parametrize("away", [(), (BUCKET,), ("a",)])
-def test_deleted_profiles_count_nowhere_wherever_copies_of_them_are(away: tuple[str, ...]) -> None:
+@pytest.mark.parametrize("unavailable", [(), (BUCKET,), ("a",)])
+def test_deleted_profiles_count_nowhere_wherever_copies_of_them_are(unavailable: tuple[str, ...]) -> None:
     cluster = half_a_day_compacted()
     late = profile(100, 6 * HOUR + 7, service=0)
     cluster.store("b", late)
     counted, _ = cluster.read(10 * HOUR, DAY)
     matchers = matchers_to_json([Matcher("service_name", "=", "service-0")])
-    cluster.deletions, cluster.away = [Deletion(matchers, 5 * HOUR, 20 * HOUR)], away
+    cluster.deletions, cluster.away = [Deletion(matchers, 5 * HOUR, 20 * HOUR)], unavailable
     found, _ = cluster.read(10 * HOUR, DAY)
     assert found == {f"p{number}": 1 for number in range(20, 48) if number % 2 or number >= 40}
     assert len(found) == len(counted) - 10
-    if not away:
+    if not unavailable:
         assert "p100" not in cluster.read(0, DAY)[0]
 
 

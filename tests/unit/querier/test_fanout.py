@@ -251,12 +251,12 @@ def test_a_row_that_arrives_between_plan_and_read_is_never_counted_twice() -> No
 def test_blocks_for_which_an_ingester_has_answered_are_not_read_again() -> None:
     read: list[str] = []
 
-    def answered(source: str, request: ReadRequest) -> ReadReply:
+    def respond(source: str, request: ReadRequest) -> ReadReply:
         read.extend(block.part_id for block in request.blocks)
         return ReadReply() if source == BUCKET else ReadReply(whole=["known"])
 
     blocks = [BlockRef(part_id, TENANT, "", 1) for part_id in ("known", "merged")]
-    cluster = Cluster({"a": [], "b": []}, blocks, fault=answered)
+    cluster = Cluster({"a": [], "b": []}, blocks, fault=respond)
     cluster.gatherer().metadata(ReadRequest(ReadOp.SAMPLES, TENANT, matchers_to_json(()), 0, 1000))
     assert read == ["merged"]
 
@@ -266,11 +266,11 @@ def with_blocks_of_three(damaged: str, owners: str = "abc", at: ReadOp = ReadOp.
     blocks = [head(f"block-{owner}", owner, 1, 2) for owner in "abc"]
 
     def fault(source: str, request: ReadRequest) -> ReadReply | None:
-        asked = {block.part_id for block in request.blocks}
-        found = [f"block-{one} checksum differs" for one in damaged if f"block-{one}" in asked]
+        requested = {block.part_id for block in request.blocks}
+        found = [f"block-{one} checksum differs" for one in damaged if f"block-{one}" in requested]
         if source != BUCKET or not found or request.op not in (at, ReadOp.MERGE):
             return None
-        readable = [one for one in blocks if one.part_id in asked and one.part_id[-1] not in damaged]
+        readable = [one for one in blocks if one.part_id in requested and one.part_id[-1] not in damaged]
         return msgspec.structs.replace(execute_read(request, list(map(view_of, readable))), damaged=found)
 
     refs = [BlockRef(one.part_id, TENANT, "team-a", 1, one.owner if one.owner in owners else "") for one in blocks]

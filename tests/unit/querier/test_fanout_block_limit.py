@@ -33,7 +33,7 @@ class BlocksInABucket:
     def __init__(self, blocks: int, held: int = 0) -> None:
         self.everything: list[Part] = [head(number) for number in range(blocks)]
         self.held = self.everything[:held]
-        self.asked: list[str] = []
+        self.queried: list[str] = []
 
     def read_set(self, tenant: str) -> ReadSet:
         return ReadSet(("a",), (), {"a": "zone-a"}, 1)
@@ -47,7 +47,7 @@ class BlocksInABucket:
     def ask(
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, can_do_without: CanDoWithout
     ) -> Mapping[str, ReadReply]:
-        self.asked += requests
+        self.queried += requests
         return {
             source: execute_read(
                 request,
@@ -67,19 +67,19 @@ def label_names(gatherer: QueryFanout) -> FanoutResult:
     return gatherer.metadata(ReadRequest(ReadOp.LABEL_NAMES, TENANT, matchers_to_json(()), 0, 1000))
 
 
-@pytest.mark.parametrize("ask", [merge, label_names])
+@pytest.mark.parametrize("query", [merge, label_names])
 def test_one_block_more_than_allowed_is_rejected_and_the_bucket_is_not_asked(
-    ask: Callable[[QueryFanout], FanoutResult],
+    query: Callable[[QueryFanout], FanoutResult],
 ) -> None:
     bucket = BlocksInABucket(4)
     with pytest.raises(QueryRejectedError) as caught:
-        ask(QueryFanout(bucket, bucket, bucket, 1.0, max_blocks=3))
+        query(QueryFanout(bucket, bucket, bucket, 1.0, max_blocks=3))
     assert caught.value.rejection.reason is Reason.QUERY_LIMIT
     assert "4 blocks" in caught.value.rejection.message
     assert "query_max_blocks is 3" in caught.value.rejection.message
-    assert BUCKET not in bucket.asked
-    ask(QueryFanout(bucket, bucket, bucket, 1.0, max_blocks=4))
-    assert BUCKET in bucket.asked
+    assert BUCKET not in bucket.queried
+    query(QueryFanout(bucket, bucket, bucket, 1.0, max_blocks=4))
+    assert BUCKET in bucket.queried
 
 
 def test_blocks_that_an_ingester_still_holds_do_not_count() -> None:

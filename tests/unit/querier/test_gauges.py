@@ -47,7 +47,7 @@ def pushed(pods: Sequence[Pod], seconds: float, holders: str = "a") -> MemorySou
     return sources
 
 
-def asked(sources: MemorySources, seconds: float) -> tuple[Querier, Selection]:
+def querier_for(sources: MemorySources, seconds: float) -> tuple[Querier, Selection]:
     limits = Limits(max_query_lookback_ns=0, max_query_length_ns=0)
     return sources.querier(limits), Selection((TENANT,), (), TYPE, NOW_MS - round(1000 * seconds), NOW_MS)
 
@@ -78,7 +78,7 @@ CASES = {
 @pytest.mark.parametrize(("pods", "average"), CASES.values(), ids=CASES)
 def test_a_flame_graph_and_a_timeline_have_the_average(pods: Sequence[Pod], average: float, holders: str) -> None:
     seconds = 24 * HOUR
-    querier, selection = asked(pushed(pods, seconds, holders), seconds)
+    querier, selection = querier_for(pushed(pods, seconds, holders), seconds)
     graph = querier.merge_stacktraces(selection, 0).value
     assert graph.total == pytest.approx(average, rel=0.005, abs=0.5)
     assert [one.value for one in querier.gauge_averages(selection, ()).value] == [pytest.approx(average, rel=0.005)]
@@ -88,7 +88,7 @@ def test_a_flame_graph_and_a_timeline_have_the_average(pods: Sequence[Pod], aver
 
 def test_each_function_has_the_value_of_its_pod() -> None:
     pods = [(100, every(0, HOUR, 15)), (50, every(0, HOUR, 60)), (7, every(0, HOUR, 300))]
-    querier, selection = asked(pushed(pods, HOUR), HOUR)
+    querier, selection = querier_for(pushed(pods, HOUR), HOUR)
     merged = querier.merge_by_name(selection, None).value
     assert read_names(merged) == {("main", f"of_{pod}"): held for pod, (held, _) in enumerate(pods)}
 
@@ -104,7 +104,7 @@ def test_labelled_samples_count_only_while_they_are_in_the_profile() -> None:
         if number % 10 == 3:
             of_request = tuple(sorted((*labels, ("path", "/cart"))))
             sources.add("a", Group(samples(handle=(50,)), 2 * number + 1, time_ns, of_request, kind))
-    querier, selection = asked(sources, HOUR)
+    querier, selection = querier_for(sources, HOUR)
     selection = replace(selection, profile_type=parse_profile_type("goroutine:goroutine:count:cpu:nanoseconds"))
     assert read_names(querier.merge_by_name(selection, None).value) == {("main",): 200, ("handle",): 5}
     assert [one.value for one in querier.gauge_averages(selection, ()).value] == [205]
@@ -112,14 +112,14 @@ def test_labelled_samples_count_only_while_they_are_in_the_profile() -> None:
 
 def test_a_constant_gauge_is_constant_at_each_step_however_far_profiles_are_apart() -> None:
     pods = [(100, every(-43, HOUR, 15)), (50, every(-393, HOUR, 300))]
-    querier, selection = asked(pushed(pods, HOUR, "a+b"), HOUR)
+    querier, selection = querier_for(pushed(pods, HOUR, "a+b"), HOUR)
     [line] = querier.select_series(selection, 20_000, (), None, average=False).value
     assert (set(line.values), len(line.values)) == ({150.0}, 181)
 
 
 def test_lines_add_up_to_the_whole_where_pods_replace_each_other() -> None:
     pods = [(100, every(0, 900, 15)), (100, every(900, 3600, 15)), (30, every(0, 3600, 15))]
-    querier, selection = asked(pushed(pods, HOUR), HOUR)
+    querier, selection = querier_for(pushed(pods, HOUR), HOUR)
     lines = querier.select_series(selection, 1_200_000, ("pod",), None, average=False).value
     by_pod = {dict(line.labels)["pod"]: dict(zip(line.timestamps_ms, line.values, strict=True)) for line in lines}
     first_ms = selection.start_ms + 1_200_000
@@ -129,7 +129,7 @@ def test_lines_add_up_to_the_whole_where_pods_replace_each_other() -> None:
 
 def test_replicas_with_holes_change_nothing() -> None:
     pods = [(100, every(0, HOUR, 15)), (50, every(0, HOUR, 15))]
-    querier, selection = asked(pushed(pods, HOUR, "aaab"), HOUR)
+    querier, selection = querier_for(pushed(pods, HOUR, "aaab"), HOUR)
     assert querier.merge_stacktraces(selection, 0).value.total == 150
 
 
@@ -168,7 +168,7 @@ def test_results_do_not_depend_on_where_rows_are_stored(seed: int) -> None:
     groups = uneven_profiles(rng)
     together = MemorySources()
     together.add("a", *groups)
-    (one, everything), (many, _) = asked(together, 6 * HOUR), asked(scattered(groups, rng), 6 * HOUR)
+    (one, everything), (many, _) = querier_for(together, 6 * HOUR), querier_for(scattered(groups, rng), 6 * HOUR)
     for matchers in ((), (Matcher("route", "=", "/a"),), (Matcher("route", "!=", "/a"), Matcher("pod", "=", "x"))):
         start_ms = everything.start_ms + rng.randrange(2 * HOUR * 1000)
         selection = replace(everything, matchers=matchers, start_ms=start_ms, end_ms=start_ms + HOUR * 1000)
@@ -186,13 +186,13 @@ def test_a_selected_sample_label_is_averaged_over_the_time_of_its_process() -> N
         labels = (("__name__", "memory"), ("__sample_labels__", "route"), ("route", route), ("service_name", "shop"))
         time_ns = NOW_MS * 10**6 - (HOUR - at) * 10**9
         sources.add(route, Group(samples(main=(400,)), number, time_ns, labels, HEAP))
-    querier, selection = asked(sources, HOUR)
-    answer = querier.merge_stacktraces(replace(selection, matchers=(Matcher("route", "=", "/rare"),)), 0)
-    assert (answer.value.total, answer.profiles) == (100, 60)
+    querier, selection = querier_for(sources, HOUR)
+    result = querier.merge_stacktraces(replace(selection, matchers=(Matcher("route", "=", "/rare"),)), 0)
+    assert (result.value.total, result.profiles) == (100, 60)
 
 
 def test_end_of_a_live_timeline_does_not_dip_while_profiles_are_in_flight() -> None:
-    querier, selection = asked(pushed([(100, every(2, 590, 15)), (50, every(11, 580, 15))], 600), 600)
+    querier, selection = querier_for(pushed([(100, every(2, 590, 15)), (50, every(11, 580, 15))], 600), 600)
     [line] = querier.select_series(selection, 5_000, (), None, average=False).value
     assert line.values[-8:] == [150.0] * 8
 
@@ -208,14 +208,14 @@ class EarlierSources(MemorySources):
 
 def test_while_ingesters_are_upgraded_the_average_is_about_right() -> None:
     sources = EarlierSources(pushed(CASES["for hours"][0], 24 * HOUR, "a+b").heads)
-    querier, selection = asked(sources, 24 * HOUR)
+    querier, selection = querier_for(sources, 24 * HOUR)
     assert querier.merge_stacktraces(selection, 0).value.total == pytest.approx(150, rel=0.5)
     [line] = querier.select_series(selection, 1000 * HOUR, (), None, average=False).value
     assert line.values[1:-1] == [pytest.approx(150, rel=0.5)] * (len(line.values) - 2)
 
 
 def test_profiles_can_be_added_up_as_before() -> None:
-    querier, selection = asked(pushed(CASES["two pods"][0], HOUR), HOUR)
+    querier, selection = querier_for(pushed(CASES["two pods"][0], HOUR), HOUR)
     selection = replace(selection, adds_up=True)
     assert querier.merge_stacktraces(selection, 0).value.total == 600
     [line] = querier.select_series(selection, 1000 * HOUR, (), None, average=True).value
@@ -224,7 +224,7 @@ def test_profiles_can_be_added_up_as_before() -> None:
 
 def test_sides_of_a_comparison_are_averages() -> None:
     pods = [(100, every(0, HOUR, 15)), (50, every(0, HOUR, 60))]
-    querier, selection = asked(pushed(pods, HOUR), HOUR)
+    querier, selection = querier_for(pushed(pods, HOUR), HOUR)
     half = replace(selection, end_ms=selection.start_ms + 1_800_000)
     found = querier.compare(half, selection, 0.01).value
     assert (found.left.total, found.right.total, found.findings, found.why_unsure) == (150, 150, (), "")

@@ -19,7 +19,7 @@ from ingest.storage.head.head import Head
 from tests.support.profiles.stack_model import plain
 from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, MemorySources
 from tests.support.storage.pushes import ALWAYS, Group, Sample, push, read_names, samples
-from tests.unit.querier.test_gauges import HEAP, asked
+from tests.unit.querier.test_gauges import HEAP, querier_for
 from tests.unit.querier.test_service import selection
 
 HOUR = selection(NOW_MS - HOUR_MS, NOW_MS)
@@ -85,7 +85,7 @@ def test_spike_of_memory_in_use_keeps_its_height() -> None:
     for minute in range(1, 31):
         held = {"spike": (900,)} if minute in (7, 20) else {"usual": (100,)}
         sources.add("a", Group(samples(**held), minute, ago(minute), labels, HEAP))
-    querier, sel = asked(sources, 3600)
+    querier, sel = querier_for(sources, 3600)
     merged = querier.merge_by_name(within(sel, 500, 1000), None)
     assert (read_names(merged.value), merged.profiles) == ({("spike",): 900}, 2)
     assert querier.merge_stacktraces(within(sel, 1000, 2000), 0).value.total == 0

@@ -127,20 +127,20 @@ def test_paging_does_not_change_the_result(parts, text, when, is_head_old):
 
 @pytest.mark.usefixtures("small_pages")
 def test_two_pages_are_read_ahead_and_no_more(parts):
-    answered = threading.Semaphore(0)
+    replied = threading.Semaphore(0)
 
-    class Telling(Sources):
-        def samples(self, *asked):
-            answer = super().samples(*asked)
-            answered.release()
-            return answer
+    class Reporting(Sources):
+        def samples(self, *arguments):
+            result = super().samples(*arguments)
+            replied.release()
+            return result
 
-    sources = Telling(*parts)
+    sources = Reporting(*parts)
     pages = StoredSamples(lambda: sources, ("a",)).pages([[]], 0, DAYS * DAY_MS, MINUTE_MS, MINUTE_MS)
 
     next(pages)
 
-    assert all(answered.acquire(timeout=10) for _ in ("weights", "the page", "the next", "the one after"))
+    assert all(replied.acquire(timeout=10) for _ in ("weights", "the page", "the next", "the one after"))
     pages.close()
     assert len(sources.sent) == 4
 
@@ -151,18 +151,18 @@ def test_source_missing_from_a_later_page_is_reported(parts):
 
     class Failing(Sources):
         def samples(self, selection, op, names, page):
-            answer = super().samples(selection, op, names, page)
+            outcome = super().samples(selection, op, names, page)
             is_last = page.stretch.after and not page.stretch.until
-            return QueryResult(answer.value, missing, 0) if is_last else answer
+            return QueryResult(outcome.value, missing, 0) if is_last else outcome
 
-    def ask():
+    def query():
         sources = Failing(*parts)
         return result(StoredSamples(lambda: sources, ("a",)), "sum(x_total)", EVERY_MINUTE)
 
     with pytest.raises(UnavailableError, match="ingester-2"):
-        ask()
+        query()
     with accepting_gaps() as gaps:
-        ask()
+        query()
     assert gaps == [missing]
 
 

@@ -54,10 +54,10 @@ class Profile:
 
     def entries(self, kind: ExemplarKind, choice: SampleFilter) -> list[tuple[int, int]]:
         """Return (value, span) of whatever of this profile can stand for a point."""
-        kept = [(span, value) for span, value in self.values if not choice.spans or span in choice.spans]
+        remaining = [(span, value) for span, value in self.values if not choice.spans or span in choice.spans]
         if kind is ExemplarKind.SPAN:
-            return [(value, span) for span, value in kept if span]
-        return [(sum(value for _, value in kept), 0)] if kept else []
+            return [(value, span) for span, value in remaining if span]
+        return [(sum(value for _, value in remaining), 0)] if remaining else []
 
     @property
     def point_ms(self) -> int:

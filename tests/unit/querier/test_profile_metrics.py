@@ -57,7 +57,7 @@ def sources() -> MemorySources:
     return made
 
 
-def ask(
+def evaluate_query(
     sources: MemorySources, query: str, when: Range = NOW, missing: Sequence[Span] = ()
 ) -> dict[tuple, list[float]]:
     limits = Limits(max_query_lookback_ns=0, max_query_length_ns=0)
@@ -66,29 +66,29 @@ def ask(
 
 
 def test_cpu_time_becomes_cores_with_all_labels_of_the_series(sources: MemorySources) -> None:
-    assert ask(sources, f'sum by (pod) (profile_value{{profile_type="{CPU_ID}"}})') == {
+    assert evaluate_query(sources, f'sum by (pod) (profile_value{{profile_type="{CPU_ID}"}})') == {
         (("pod", "a"),): [0.5],
         (("pod", "b"),): [0.5],
     }
     when = Range(END_MS - 5 * MINUTE_MS, END_MS, MINUTE_MS)
-    assert ask(sources, f'sum(profile_value{{profile_type="{CPU_ID}",pod=~"a|b"}})', when) == {(): [1.0] * 6}
+    assert evaluate_query(sources, f'sum(profile_value{{profile_type="{CPU_ID}",pod=~"a|b"}})', when) == {(): [1.0] * 6}
 
 
 def test_memory_in_use_does_not_depend_on_the_number_of_profiles(sources: MemorySources) -> None:
-    asked = 'sum by (host) (profile_value{profile_type=~"memory:.*"})'
-    assert ask(sources, asked) == {(("host", "0"),): [100.0], (("host", "1"),): [300.0]}
+    expression = 'sum by (host) (profile_value{profile_type=~"memory:.*"})'
+    assert evaluate_query(sources, expression) == {(("host", "0"),): [100.0], (("host", "1"),): [300.0]}
     missing = [Span(END_MS - MS_PER_HOUR, END_MS)]
     named = 'sum(profile_function_total{function="main",profile_type=~"memory:.*"})'
-    assert ask(sources, named, missing=missing) == {(): [400.0]}
+    assert evaluate_query(sources, named, missing=missing) == {(): [400.0]}
 
 
 def test_a_function_has_its_cores_by_hour_and_by_release(sources: MemorySources) -> None:
     query = f'profile_function_{{}}{{{{function="work",profile_type="{CPU_ID}"}}}}'
     when = Range(END_MS - MS_PER_HOUR + 5 * MINUTE_MS, END_MS, 10 * MINUTE_MS)
-    (own,) = ask(sources, f"sum by (version) ({query.format('self')})", when).items()
+    (own,) = evaluate_query(sources, f"sum by (version) ({query.format('self')})", when).items()
     assert own == ((("version", "1.5"),), [0.5] * 6)
     share = f"{query.format('total')} / on (service_name) {query.format('self')}"
-    assert list(ask(sources, share).values()) == [[2.0]]
+    assert list(evaluate_query(sources, share).values()) == [[2.0]]
 
 
 def test_hours_without_rollups_are_read_from_profiles(sources: MemorySources) -> None:
@@ -102,9 +102,9 @@ def test_hours_without_rollups_are_read_from_profiles(sources: MemorySources) ->
     expected = {"self": 1 / 300, "total": 3 / 300, "share": 0.75}
     for name, value in expected.items():
         metric = f"profile_function_{name}"
-        assert ask(sources, metric + selector, missing=missing) == {(("__name__", metric), *named): [value]}
+        assert evaluate_query(sources, metric + selector, missing=missing) == {(("__name__", metric), *named): [value]}
     when = Range(END_MS - 5 * MINUTE_MS, END_MS, 5 * MINUTE_MS)
-    assert ask(sources, f"sum(profile_function_share{selector})", when, missing) == {(): [0.0, 0.75]}
+    assert evaluate_query(sources, f"sum(profile_function_share{selector})", when, missing) == {(): [0.0, 0.75]}
 
 
 def test_a_function_is_not_looked_for_in_hundreds_of_releases(sources: MemorySources) -> None:
@@ -113,7 +113,7 @@ def test_a_function_is_not_looked_for_in_hundreds_of_releases(sources: MemorySou
         sources.add("a", Group(samples(main=1), 100 + number, (END_MS - MINUTE_MS) * 10**6, labels, CPU))
     query = f'profile_function_self{{function="main",profile_type="{CPU_ID}"}}'
     with pytest.raises(QueryError, match="too many services and releases"):
-        ask(sources, query, missing=[Span(END_MS - MS_PER_HOUR, END_MS)])
+        evaluate_query(sources, query, missing=[Span(END_MS - MS_PER_HOUR, END_MS)])
 
 
 @pytest.mark.parametrize("seconds", [15, 60, 120, 300])
@@ -127,7 +127,9 @@ def test_one_core_is_one_core_while_pods_and_releases_replace_each_other(metric:
         busy = samples(main=(1, seconds * 10**9))
         sources.add("ab"[number % 2], Group(busy, number, (END_MS - ago * 1000) * 10**6, labels, CPU, seconds * 10**9))
     when = Range(END_MS - 20 * MINUTE_MS, END_MS, MINUTE_MS)
-    found = ask(sources, f'sum({metric}profile_type="{CPU_ID}"}})', when, [Span(END_MS - MS_PER_HOUR, END_MS)])
+    found = evaluate_query(
+        sources, f'sum({metric}profile_type="{CPU_ID}"}})', when, [Span(END_MS - MS_PER_HOUR, END_MS)]
+    )
     assert found == {(): pytest.approx([1.0] * 21, abs=1e-4)}
 
 
@@ -136,12 +138,14 @@ def test_a_series_ends_at_the_first_step_without_a_profile() -> None:
     labels = (("__name__", "process_cpu"), ("service_name", "shop"))
     sources.add("a", Group(samples(main=(1, 60 * 10**9)), 1, (END_MS - 3 * MINUTE_MS) * 10**6, labels, CPU, 60 * 10**9))
     when = Range(END_MS - 3 * MINUTE_MS, END_MS, MINUTE_MS)
-    assert ask(sources, f'sum(profile_value{{profile_type="{CPU_ID}"}}) or vector(0)', when) == {(): [0, 1, 0, 0]}
+    assert evaluate_query(sources, f'sum(profile_value{{profile_type="{CPU_ID}"}}) or vector(0)', when) == {
+        (): [0, 1, 0, 0]
+    }
 
 
 def test_function_metric_requires_a_function(sources: MemorySources) -> None:
     with pytest.raises(QueryError, match="requires a function"):
-        ask(sources, "profile_function_self")
+        evaluate_query(sources, "profile_function_self")
 
 
 def test_labels_of_matching_series_are_listed(sources: MemorySources) -> None:

@@ -39,20 +39,20 @@ def groups(layout: str) -> list[QuorumGroup]:
 class Run:
     """Drives a plan: ``delays`` by source or zone, ``failing`` sources answer with an error after theirs."""
 
-    asking: QuorumReadTracker
+    tracker: QuorumReadTracker
     delays: Mapping[str, float] = field(default_factory=dict)
     failing: Collection[str] = ()
     deadline: float = 30.0
-    asked_at: dict[str, float] = field(default_factory=dict)
+    queried_at: dict[str, float] = field(default_factory=dict)
     ended_at: float = 0.0
 
     def go(self) -> Run:
         now, pending = 0.0, dict[str, float]()
-        step = self.asking.started(now)
+        step = self.tracker.started(now)
         while True:
             for source in step.ask:
-                assert source not in self.asked_at, "nobody is asked twice"
-                self.asked_at[source] = now
+                assert source not in self.queried_at, "nobody is asked twice"
+                self.queried_at[source] = now
                 pending[source] = now + self.delays.get(source, self.delays.get(source[0], 0.01))
             if step.done:
                 break
@@ -60,19 +60,19 @@ class Run:
             source = min(pending, key=pending.__getitem__, default="")
             if source and pending[source] <= wake:
                 now = pending.pop(source)
-                step = self.asking.answered(source, source not in self.failing and source[0] not in self.failing, now)
+                step = self.tracker.answered(source, source not in self.failing and source[0] not in self.failing, now)
             elif wake >= self.deadline:
                 now = self.deadline
                 break
             else:
                 now = wake
-                step = self.asking.waited(now)
+                step = self.tracker.waited(now)
         self.ended_at = now
         return self
 
 
 @pytest.mark.parametrize(
-    ("layout", "needed", "delays", "failing", "asked", "complete"),
+    ("layout", "needed", "delays", "failing", "queried", "complete"),
     [
         pytest.param("a1 b1 c1", 3, {}, "", "a0@0 b0@0 c0@0", True, id="all are needed"),
         pytest.param("a1 b1 c1", 3, {}, "b", "a0@0 b0@0 c0@0", False, id="all are needed and one fails"),
@@ -94,12 +94,12 @@ class Run:
     ],
 )
 def test_queried_sources_and_their_timing(
-    layout: str, needed: int, delays: dict[str, float], failing: str, asked: str, complete: bool
+    layout: str, needed: int, delays: dict[str, float], failing: str, queried: str, complete: bool
 ) -> None:
     run = Run(QuorumReadTracker(groups(layout), needed, HEDGE), delays, failing).go()
-    expected = {word[:2]: float(word[3:] or 0) for word in asked.split()}
-    assert run.asked_at == pytest.approx(expected, abs=0.02)
-    assert run.asking.is_complete is complete
+    expected = {word[:2]: float(word[3:] or 0) for word in queried.split()}
+    assert run.queried_at == pytest.approx(expected, abs=0.02)
+    assert run.tracker.is_complete is complete
 
 
 def test_complete_result_waits_for_no_further_source() -> None:
@@ -166,7 +166,7 @@ class Cluster:
 
     parts: dict[str, list[Part | Head]]
     blocks_in_bucket: list[BlockRef] = field(default_factory=list)
-    silent: Collection[str] = ""
+    unresponsive: Collection[str] = ""
     damaged: str = ""
     missing: tuple[MissingSource, ...] = ()
     asked: list[tuple[str, ReadOp]] = field(default_factory=list)
@@ -191,17 +191,17 @@ class Cluster:
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, can_do_without: CanDoWithout
     ) -> Mapping[str, ReadReply | str]:
         return {
-            source: "no response" if source in self.silent else self.reply(source, request)
+            source: "no response" if source in self.unresponsive else self.reply(source, request)
             for source, request in requests.items()
         }
 
     def query_quorum(
-        self, requests: Mapping[str, ReadRequest], timeout_seconds: float, asking: QuorumReadTracker
+        self, requests: Mapping[str, ReadRequest], timeout_seconds: float, tracker: QuorumReadTracker
     ) -> Mapping[str, ReadReply | str]:
-        run = Run(asking, dict.fromkeys(self.silent, NEVER), self.damaged).go()
+        run = Run(tracker, dict.fromkeys(self.unresponsive, NEVER), self.damaged).go()
         return {
-            source: "no response within 30.0 s" if source in self.silent else self.reply(source, requests[source])
-            for source in run.asked_at
+            source: "no response within 30.0 s" if source in self.unresponsive else self.reply(source, requests[source])
+            for source in run.queried_at
         }
 
     def gatherer(self) -> QueryFanout:
@@ -243,14 +243,14 @@ def test_two_zones_of_three_answer_and_the_third_is_neither_asked_nor_missing() 
 @pytest.mark.parametrize("holders", ["ab", "ac", "bc"])
 def test_result_has_everything_that_two_of_three_zones_acknowledged(holders: str) -> None:
     parts = {name: [head(f"head-{name}", name, 1, *([2] if name in holders else []))] for name in "abc"}
-    for silent in ("", "a", "b", "c"):
-        gathered = Cluster(dict(parts), silent=silent).read()
+    for unresponsive in ("", "a", "b", "c"):
+        gathered = Cluster(dict(parts), unresponsive=unresponsive).read()
         assert profiles(gathered) == 2
         assert gathered.sources.complete
 
 
 def test_a_silent_zone_is_replaced_by_the_third_and_named() -> None:
-    cluster = Cluster(three(1), silent="a")
+    cluster = Cluster(three(1), unresponsive="a")
     gathered = cluster.read()
     assert cluster.digested() == {"b", "c"}
     assert [one.name for one in gathered.sources.missing] == ["a"]
@@ -258,7 +258,7 @@ def test_a_silent_zone_is_replaced_by_the_third_and_named() -> None:
 
 
 def test_two_silent_zones_make_the_answer_incomplete() -> None:
-    gathered = Cluster(three(1), silent="ab").read()
+    gathered = Cluster(three(1), unresponsive="ab").read()
     assert profiles(gathered) == 1
     assert not gathered.sources.complete
 
@@ -297,7 +297,7 @@ def test_block_evicted_before_its_zone_was_queried_is_read_from_the_bucket() -> 
 
 def test_bucket_outage_falls_back_to_uploaded_blocks_on_ingesters() -> None:
     parts = {"a": [head("head-a", "a", 1)], "b": [head("head-b", "b", 1)], "c": [head("block-c", "c", 1, 2)]}
-    cluster = Cluster(parts, [BlockRef("block-c", TENANT, TENANT, 1)], silent=[BUCKET])
+    cluster = Cluster(parts, [BlockRef("block-c", TENANT, TENANT, 1)], unresponsive=[BUCKET])
     gathered = cluster.read()
     assert profiles(gathered) == 2
     assert gathered.sources.complete

@@ -36,21 +36,21 @@ class Copies(MemorySources):
         return ReadSet(tuple(sorted(self.heads)), (), {name: ZONES[name] for name in self.heads}, 3)
 
     def query_quorum(
-        self, requests: Mapping[str, ReadRequest], timeout_seconds: float, asking: QuorumReadTracker
+        self, requests: Mapping[str, ReadRequest], timeout_seconds: float, tracker: QuorumReadTracker
     ) -> Mapping[str, ReadReply | str]:
-        self.asked += 1
+        self.calls += 1
         found: dict[str, ReadReply | str] = {}
-        step = asking.started(0.0)
+        step = tracker.started(0.0)
         for source in step.ask:
             request = requests[source]
             if not self.knows_ahead:
                 request = msgspec.structs.replace(request, ahead=None)
             found[source] = execute_read_ahead(request, [self.heads[source].snapshot()])
-            asking.answered(source, True, 0.0)
+            tracker.answered(source, True, 0.0)
         return found
 
     def read(self, request: ReadRequest = REQUEST) -> FanoutResult:
-        self.asked = 0
+        self.calls = 0
         minimized = MinimizedReads(self, 1.0, "zone-1")
         return QueryFanout(self, self, self, 1.0, max_blocks=100, minimized=minimized).rows(request, 1)
 
@@ -77,10 +77,10 @@ def test_copies_that_agree_are_read_in_one_round() -> None:
     for owner in ZONES:
         sources.add(owner, *PROFILES)
     found = sources.read()
-    assert sources.asked == 1
+    assert sources.calls == 1
     sources.knows_ahead = False
     again = sources.read()
-    assert sources.asked == 2, "an older ingester is asked again"
+    assert sources.calls == 2, "an older ingester is asked again"
     assert (found.rows, total(found)) == (again.rows, total(again))
     assert found.rows
 
@@ -92,7 +92,7 @@ def test_large_data_is_not_read_ahead(monkeypatch: pytest.MonkeyPatch) -> None:
     rows = sources.read().rows
     monkeypatch.setattr(read, "AHEAD_ROWS", rows - 1)
     assert sources.read().rows == rows
-    assert sources.asked == 2
+    assert sources.calls == 2
 
 
 @pytest.mark.parametrize("op", [ReadOp.MERGE, ReadOp.POINTS, ReadOp.VALUES])

@@ -35,7 +35,7 @@ class Scene:
     last_seen_ms: dict[str, int] = field(default_factory=dict)
     compared: list[tuple[Selection, Selection]] = field(default_factory=list)
     messages: list[Message] = field(default_factory=list)
-    told: set[tuple[str, Release]] = field(default_factory=set)
+    notified: set[tuple[str, Release]] = field(default_factory=set)
 
     def profile_types(self, tenants, start_ms, end_ms):
         return QueryResult((HEAP, CPU), SourceReport(), 0)
@@ -53,10 +53,10 @@ class Scene:
         return QueryResult(tuple(lines), SourceReport(), 0)
 
     def has(self, tenant, release):
-        return (tenant, release) in self.told
+        return (tenant, release) in self.notified
 
     def add(self, tenant, release):
-        self.told.add((tenant, release))
+        self.notified.add((tenant, release))
 
     def send(self, message: Message) -> bool:
         self.messages.append(message)
@@ -102,7 +102,7 @@ def test_names_in_a_message_neither_notify_nor_link_and_stay_as_they_are_for_pro
 )
 def test_nobody_is_told_before_there_is_something_to_say(scene: Scene) -> None:
     scene.look()
-    assert (scene.messages, scene.told) == ([], set())
+    assert (scene.messages, scene.notified) == ([], set())
 
 
 def test_what_did_not_arrive_is_sent_again() -> None:

@@ -86,19 +86,19 @@ def selection(hours: int, *matchers: Matcher) -> Selection:
 
 
 def test_releases_of_a_short_range_come_from_profiles(sources):
-    answer = Releases(sources.querier(), Sums(())).of(selection(1), "version")
-    [release] = answer.value
+    result = Releases(sources.querier(), Sums(())).of(selection(1), "version")
+    [release] = result.value
     assert (release.service_name, release.value, release.before) == ("shop", "2", "1")
     assert 0 <= NOW_MS - 30 * 60_000 - release.first_seen_ms <= HOUR_MS // 120
-    assert (answer.profiles, answer.sources.complete) == (59, True)
+    assert (result.profiles, result.sources.complete) == (59, True)
 
 
 def test_long_range_reads_profiles_only_where_rollups_are_missing(sources):
     sources.add("a", profile(600, "1"))
     sources.add("b", profile(600, "1"))
     sums = Sums((Span(NOW_MS - HOUR_MS, NOW_MS),))
-    answer = Releases(sources.querier(), sums).of(selection(720, Matcher("service_name", "=", "shop")), "version")
-    assert (answer.profiles, sums.asked) == (59, 1)
+    result = Releases(sources.querier(), sums).of(selection(720, Matcher("service_name", "=", "shop")), "version")
+    assert (result.profiles, sums.asked) == (59, 1)
 
 
 @pytest.mark.parametrize(

@@ -25,7 +25,7 @@ class Tenant:
         self.written: list[int] = [0]
         self.stored = set()
         self.ring, self.seconds, self.reads = 1, 0.0, 0
-        self.kept = ResultsCache(self.state, lambda: self.seconds)
+        self.cache = ResultsCache(self.state, lambda: self.seconds)
 
     def write(self, pod: str, time_ms: int, value: float) -> None:
         self.samples[pod, time_ms] = value
@@ -52,12 +52,12 @@ class Tenant:
             np.array([self.samples[key] for key in keys], np.float64),
         )
 
-    def ask(self, query: str, when: Range = HOUR, tenant: str = "shop") -> int:
+    def query(self, query: str, when: Range = HOUR, tenant: str = "shop") -> int:
         """Return the number of cached steps, after comparing result and infos with a fresh evaluation."""
         evaluator, fresh = Evaluator(self, when), Evaluator(self, when)
         expected = fresh.evaluate(parse(query))
         self.reads = 0
-        found, known = self.kept.evaluate(tenant, query, parse, evaluator)
+        found, known = self.cache.evaluate(tenant, query, parse, evaluator)
         assert points(found) == points(expected)
         assert (evaluator.notes.infos, evaluator.notes.warnings) == (fresh.notes.infos, fresh.notes.warnings)
         return known
@@ -90,15 +90,15 @@ def test_moving_dashboard_matches_a_fresh_one_under_any_writes_and_deletions(que
             case 2 | 3 | 4:
                 tenant.write("a", now_ms - chance.choice([0, 1, 30_000]), now_ms / 1000)
         length_ms = chance.choice([60, 60, 60, 60, 30, 90]) * MINUTE_MS
-        known += tenant.ask(query, Range(now_ms - length_ms, now_ms, MINUTE_MS))
+        known += tenant.query(query, Range(now_ms - length_ms, now_ms, MINUTE_MS))
     assert known > 80 * 20
 
 
 def test_repeated_query_reads_nothing_and_a_moved_query_reads_only_new_steps() -> None:
     tenant = Tenant()
-    assert (tenant.ask("x"), tenant.ask("x"), tenant.reads) == (0, 61, 0)
+    assert (tenant.query("x"), tenant.query("x"), tenant.reads) == (0, 61, 0)
     tenant.write("a", NOW_MS + 1, 1.0)
-    assert tenant.ask("x", Range(HOUR.start_ms + MINUTE_MS, NOW_MS + MINUTE_MS, MINUTE_MS)) == 60
+    assert tenant.query("x", Range(HOUR.start_ms + MINUTE_MS, NOW_MS + MINUTE_MS, MINUTE_MS)) == 60
 
 
 @pytest.mark.parametrize(
@@ -115,25 +115,25 @@ def test_repeated_query_reads_nothing_and_a_moved_query_reads_only_new_steps() -
 )
 def test_results_that_depend_on_the_range_or_profiles_or_have_warnings_are_not_cached(query: str) -> None:
     tenant = Tenant()
-    assert [tenant.ask(query), tenant.ask(query)] == [0, 0]
+    assert [tenant.query(query), tenant.query(query)] == [0, 0]
 
 
 def test_cache_misses_for_other_tenants_steps_and_rings_and_for_old_results() -> None:
     tenant = Tenant()
-    tenant.ask("x")
-    assert tenant.ask("x", tenant="other") == 0
-    assert tenant.ask("x", Range(HOUR.start_ms + 1, NOW_MS, MINUTE_MS)) == 0
-    assert tenant.ask("x", Range(HOUR.start_ms, NOW_MS, 2 * MINUTE_MS)) == 0
+    tenant.query("x")
+    assert tenant.query("x", tenant="other") == 0
+    assert tenant.query("x", Range(HOUR.start_ms + 1, NOW_MS, MINUTE_MS)) == 0
+    assert tenant.query("x", Range(HOUR.start_ms, NOW_MS, 2 * MINUTE_MS)) == 0
     tenant.ring += 1
-    assert [tenant.ask("x"), tenant.ask("x")] == [0, 61]
+    assert [tenant.query("x"), tenant.query("x")] == [0, 61]
     tenant.seconds += MAX_AGE_SECONDS - 1
     tenant.write("a", NOW_MS, 1.0)
-    assert tenant.ask("x") == 60
+    assert tenant.query("x") == 60
     tenant.seconds += 1
-    assert tenant.ask("x") == 0
+    assert tenant.query("x") == 0
 
 
 def test_full_cache_evicts_the_oldest_results() -> None:
     tenant = Tenant()
-    tenant.kept = ResultsCache(tenant.state, lambda: 0.0, max_bytes=8000)
-    assert [tenant.ask(query) for query in ("x", "x + 1", "x + 2", "x + 2", "x")] == [0, 0, 0, 61, 0]
+    tenant.cache = ResultsCache(tenant.state, lambda: 0.0, max_bytes=8000)
+    assert [tenant.query(query) for query in ("x", "x + 1", "x + 2", "x + 2", "x")] == [0, 0, 0, 61, 0]

@@ -50,16 +50,16 @@ def sources() -> MemorySources:
 def test_a_range_that_breaks_a_rule_is_rejected(
     sources: MemorySources, start_ms: int, end_ms: int, reason: Reason
 ) -> None:
-    with pytest.raises(QueryRejectedError) as refused:
+    with pytest.raises(QueryRejectedError) as raised:
         sources.querier(A_DAY_OF_A_WEEK).merge_stacktraces(selection(start_ms, end_ms), 0)
-    assert refused.value.rejection.reason is reason
+    assert raised.value.rejection.reason is reason
     assert sources.asked == 0
 
 
 def test_unreadable_range_is_rejected_and_not_reported_as_empty(sources: MemorySources) -> None:
     querier = sources.querier(A_DAY_OF_A_WEEK)
     old = selection(1000, 4000)
-    for ask in (
+    for run_query in (
         lambda: querier.merge_stacktraces(old, 0),
         lambda: querier.merge_profile(old, None),
         lambda: querier.diff(old, selection(NOW_MS - HOUR_MS, NOW_MS), 0),
@@ -69,17 +69,17 @@ def test_unreadable_range_is_rejected_and_not_reported_as_empty(sources: MemoryS
         lambda: querier.series(old, ()),
         lambda: querier.cost(old),
     ):
-        with pytest.raises(QueryRejectedError, match="max_query_lookback") as refused:
-            ask()
-        assert refused.value.rejection.reason is Reason.QUERY_LIMIT
-        assert "1970-01-01 00:00 UTC" in refused.value.rejection.message
+        with pytest.raises(QueryRejectedError, match="max_query_lookback") as raised:
+            run_query()
+        assert raised.value.rejection.reason is Reason.QUERY_LIMIT
+        assert "1970-01-01 00:00 UTC" in raised.value.rejection.message
     assert sources.asked == 0
 
 
 def test_a_range_that_reaches_beyond_the_lookback_is_moved_up(sources: MemorySources) -> None:
     limits = Limits(max_query_lookback_ns=2 * NS_PER_HOUR, max_query_length_ns=NS_PER_DAY)
-    answer = sources.querier(limits).merge_stacktraces(selection(1000, NOW_MS), 0)
-    assert answer.value.total == 7
+    result = sources.querier(limits).merge_stacktraces(selection(1000, NOW_MS), 0)
+    assert result.value.total == 7
 
 
 def test_any_range_can_be_asked_for_by_default(sources: MemorySources) -> None:
@@ -108,10 +108,10 @@ def test_a_number_of_nodes_that_breaks_a_rule_is_rejected(
     sources: MemorySources, max_nodes: int, reason: Reason
 ) -> None:
     query = selection(NOW_MS - 2 * HOUR_MS, NOW_MS)
-    for ask in (sources.querier().merge_stacktraces, sources.querier().merge_profile):
-        with pytest.raises(QueryRejectedError) as refused:
-            ask(query, max_nodes)
-        assert refused.value.rejection.reason is reason
+    for run_query in (sources.querier().merge_stacktraces, sources.querier().merge_profile):
+        with pytest.raises(QueryRejectedError) as raised:
+            run_query(query, max_nodes)
+        assert raised.value.rejection.reason is reason
 
 
 def test_truncation_keeps_the_total(sources: MemorySources) -> None:
@@ -147,7 +147,7 @@ TIMES = st.integers(-(2**63), 2**63 - 1) | st.sampled_from(
 )
 STEPS = st.integers(1, 10**12)
 
-ASK: dict[str, Callable[[Querier, Selection, int], object]] = {
+QUERIES: dict[str, Callable[[Querier, Selection, int], object]] = {
     "label_names": lambda querier, sel, step: querier.label_names(sel),
     "merge_stacktraces": lambda querier, sel, step: querier.merge_stacktraces(sel, 0),
     "merge_profile": lambda querier, sel, step: querier.merge_profile(sel, None),
@@ -160,7 +160,7 @@ ASK: dict[str, Callable[[Querier, Selection, int], object]] = {
 }
 
 
-@pytest.mark.parametrize("method", ASK)
+@pytest.mark.parametrize("method", QUERIES)
 @pytest.mark.parametrize("limits", [Limits(), UNLIMITED], ids=["limited", "unlimited"])
 @given(start_ms=TIMES, end_ms=TIMES, step_ms=STEPS)
 def test_any_numeric_parameters_give_a_result_or_a_rejection(
@@ -169,7 +169,7 @@ def test_any_numeric_parameters_give_a_result_or_a_rejection(
     sources = MemorySources()
     sources.add("a", Group(samples(main=1), number=1, time_ns=NOW_MS * 1_000_000))
     with contextlib.suppress(QueryRejectedError):
-        ASK[method](sources.querier(limits), Selection((TENANT,), (), TYPE, start_ms, end_ms), step_ms)
+        QUERIES[method](sources.querier(limits), Selection((TENANT,), (), TYPE, start_ms, end_ms), step_ms)
 
 
 @given(start_ms=st.integers(-(2**63) // 10**6 + 2, NOW_MS), step_ms=STEPS)
@@ -195,7 +195,7 @@ def profile(number: int, offset_ms: int, value: int, region: str = "eu") -> Grou
     )
 
 
-def ask(
+def run_query(
     sources: MemorySources, group_by: tuple[str, ...] = (), limit: int | None = None, average: bool = False
 ) -> QueryResult[tuple[TimeSeries, ...]]:
     selection = Selection((TENANT,), (), TYPE, START, START + 4 * STEP)
@@ -221,7 +221,7 @@ def points(series: TimeSeries) -> list[tuple[int, float]]:
 def test_a_row_belongs_to_the_point_at_or_after_it(offset_ms: int, point: int | None) -> None:
     sources = MemorySources()
     sources.add("a", profile(1, offset_ms, 5))
-    found = [points(series) for series in ask(sources).value]
+    found = [points(series) for series in run_query(sources).value]
     assert found == ([] if point is None else [[(point, 5.0)]])
 
 
@@ -230,22 +230,22 @@ def test_a_row_within_the_millisecond_of_a_point_belongs_to_it(point: int) -> No
     """Points are told in milliseconds, and a client that asks from the very time of a profile on gets it there."""
     sources = MemorySources()
     sources.add("a", replace(profile(1, point, 5), time_ns=(START + point) * 1_000_000 + 999_999))
-    assert [points(series) for series in ask(sources).value] == [[(point, 5.0)]]
+    assert [points(series) for series in run_query(sources).value] == [[(point, 5.0)]]
 
 
 def test_steps_without_rows_are_left_out_and_rows_of_one_step_are_summed_or_averaged() -> None:
     sources = MemorySources()
     sources.add("a", profile(1, 1, 2), profile(2, 2, 4), profile(3, 3 * STEP, 10))
-    assert points(ask(sources).value[0]) == [(STEP, 6.0), (3 * STEP, 10.0)]
-    assert points(ask(sources, average=True).value[0]) == [(STEP, 3.0), (3 * STEP, 10.0)]
+    assert points(run_query(sources).value[0]) == [(STEP, 6.0), (3 * STEP, 10.0)]
+    assert points(run_query(sources, average=True).value[0]) == [(STEP, 3.0), (3 * STEP, 10.0)]
 
 
 def test_groups_carry_only_the_labels_asked_for_and_the_largest_comes_first() -> None:
     sources = MemorySources()
     sources.add("a", profile(1, 1, 2, "eu"), profile(2, 1, 9, "us"))
-    found = ask(sources, ("region", "nothing")).value
+    found = run_query(sources, ("region", "nothing")).value
     assert [series.labels for series in found] == [(("region", "us"),), (("region", "eu"),)]
-    assert [series.labels for series in ask(sources, ("region",), limit=1).value] == [(("region", "us"),)]
+    assert [series.labels for series in run_query(sources, ("region",), limit=1).value] == [(("region", "us"),)]
 
 
 def test_a_step_below_a_millisecond_is_rejected() -> None:
@@ -272,5 +272,5 @@ def test_replicas_with_any_holes_give_the_timeline_of_a_naive_sum(
         if -STEP < offset_ms <= 4 * STEP:
             group = expected.setdefault(region, {})
             group[point] = group.get(point, 0) + value
-    found = {series.labels[0][1]: dict(points(series)) for series in ask(sources, ("region",)).value}
+    found = {series.labels[0][1]: dict(points(series)) for series in run_query(sources, ("region",)).value}
     assert found == {region: {at: float(total) for at, total in group.items()} for region, group in expected.items()}

@@ -49,14 +49,14 @@ def _release(release: str) -> Selection:
 
 
 def test_replicas_count_once_and_the_cause_is_named() -> None:
-    answer = _filled(MemorySources()).querier().compare(_release("1"), _release("2"), 0.01)
-    found = answer.value
+    result = _filled(MemorySources()).querier().compare(_release("1"), _release("2"), 0.01)
+    found = result.value
     assert (found.verdict, found.findings[0].function, found.findings[0].is_certain) == (
         ComparisonVerdict.SLOWER, "load_tax", True,
     )  # fmt: skip
     assert found.findings[0].right_share == pytest.approx(900 / 1900)
     assert (found.left.profiles, found.left.total, found.right.total) == (20, 20_000, 38_000)
-    assert (answer.profiles, answer.sources.complete) == (40, True)
+    assert (result.profiles, result.sources.complete) == (40, True)
 
 
 def test_an_ingester_of_an_older_version_makes_the_answer_unsure() -> None:

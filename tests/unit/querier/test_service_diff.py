@@ -34,11 +34,11 @@ def sources() -> MemorySources:
 
 
 def test_two_releases_share_the_same_nodes(sources: MemorySources) -> None:
-    answer = sources.querier().diff(_release("1"), _release("2"), 0)
-    diff = answer.value
+    result = sources.querier().diff(_release("1"), _release("2"), 0)
+    diff = result.value
     assert (diff.names, diff.left_total, diff.right_total, diff.max_self) == (["total", "a", "c", "b"], 3, 12, 8)
     assert diff.levels[2].tolist() == [0, 1, 1, 0, 4, 4, 3, 0, 2, 2, 0, 8, 8, 2]
-    assert (answer.profiles, answer.sources.asked, answer.sources.complete) == (3, ("a", "b"), True)
+    assert (result.profiles, result.sources.asked, result.sources.complete) == (3, ("a", "b"), True)
 
 
 def test_the_types_of_the_sides_may_differ_and_a_side_may_be_empty(sources: MemorySources) -> None:
@@ -51,6 +51,6 @@ def test_the_types_of_the_sides_may_differ_and_a_side_may_be_empty(sources: Memo
 def test_a_difference_is_cut_and_bounded_like_a_flame_graph(sources: MemorySources) -> None:
     querier = sources.querier(Limits(max_flamegraph_nodes_max=100))
     assert "other" in querier.diff(_release("1"), _release("2"), 1).value.names
-    with pytest.raises(QueryRejectedError) as refused:
+    with pytest.raises(QueryRejectedError) as raised:
         querier.diff(_release("1"), _release("2"), 101)
-    assert refused.value.rejection.reason is Reason.FLAMEGRAPH_LIMIT
+    assert raised.value.rejection.reason is Reason.FLAMEGRAPH_LIMIT

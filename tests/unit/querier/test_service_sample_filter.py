@@ -84,9 +84,9 @@ def test_stacks_and_totals_match_the_sample_filter(
     sources: MemorySources, choice: SampleFilter, expected: dict[str, int], profiles: int
 ) -> None:
     querier = sources.querier()
-    answer = querier.merge_by_name(selection(choice), None)
-    assert read_names(answer.value) == {tuple(path.split("/")): value for path, value in expected.items()}
-    assert answer.profiles == profiles
+    result = querier.merge_by_name(selection(choice), None)
+    assert read_names(result.value) == {tuple(path.split("/")): value for path, value in expected.items()}
+    assert result.profiles == profiles
     series = querier.select_series(selection(choice), HOUR_MS, (), None, average=False).value
     assert sum(value for line in series for value in line.values) == sum(expected.values())
 
@@ -118,8 +118,8 @@ def test_each_side_of_a_diff_has_its_own_sample_filter(sources: MemorySources) -
 
 def test_a_profile_for_the_go_compiler_has_few_frames(sources: MemorySources) -> None:
     choice = SampleFilter(keep_locations=1)
-    answer = sources.querier().merge_by_name(selection(choice), None)
-    assert read_names(answer.value) == {("work",): 3, ("wait",): 30, ("other",): 300}
+    result = sources.querier().merge_by_name(selection(choice), None)
+    assert read_names(result.value) == {("work",): 3, ("wait",): 30, ("other",): 300}
     profile = profile_pb2.Profile.FromString(sources.querier().merge_profile(selection(choice), None).value)
     assert sorted((len(one.location_id), one.value[0]) for one in profile.sample) == [(1, 3), (1, 30), (1, 300)]
 

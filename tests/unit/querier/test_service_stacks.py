@@ -27,8 +27,8 @@ def sources() -> MemorySources:
 
 
 def stacks(sel: Selection, max_nodes: int | None, limits: Limits | None = None) -> dict[tuple[str, ...], int]:
-    answer = sources().querier(limits).merge_by_name(sel, max_nodes)
-    return {tuple(one.functions[0][0] for one in path): value for path, value in read_profile(answer.value).items()}
+    result = sources().querier(limits).merge_by_name(sel, max_nodes)
+    return {tuple(one.functions[0][0] for one in path): value for path, value in read_profile(result.value).items()}
 
 
 def test_all_stacks_are_there_once() -> None:
@@ -47,9 +47,9 @@ def test_no_bound_at_all_differs_from_the_default() -> None:
 
 
 def test_a_bound_above_the_limit_is_rejected() -> None:
-    with pytest.raises(QueryRejectedError) as refused:
+    with pytest.raises(QueryRejectedError) as raised:
         stacks(ALL, 10_000_000, Limits(max_flamegraph_nodes_max=5))
-    assert refused.value.rejection.reason is Reason.FLAMEGRAPH_LIMIT
+    assert raised.value.rejection.reason is Reason.FLAMEGRAPH_LIMIT
 
 
 def test_no_match_gives_an_empty_profile() -> None:

@@ -32,8 +32,8 @@ def test_the_extent_spans_heads_and_blocks() -> None:
     sources.stored = STORED
     assert sources.querier().extent(TENANT).value == Extent(NOW_MS - 5 * HOUR_MS, NOW_MS - 1_000)
     sources.heads.clear()
-    answer = sources.querier().extent(TENANT)
-    assert answer.value == Extent(NOW_MS - 5 * HOUR_MS, NOW_MS - HOUR_MS)
+    result = sources.querier().extent(TENANT)
+    assert result.value == Extent(NOW_MS - 5 * HOUR_MS, NOW_MS - HOUR_MS)
 
 
 def cost(sources: MemorySources, *matchers: Matcher) -> QueryCost:

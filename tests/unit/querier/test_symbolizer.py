@@ -26,13 +26,13 @@ BUILD_ID = "abcdef01"
 class Names:
     """Knows one address, or has no database."""
 
-    is_away: bool = False
+    is_down: bool = False
 
     def has_any(self, tenants: Sequence[str]) -> bool:
         return True
 
     def frames(self, tenants: Sequence[str], places: Sequence[CodeAddress]) -> Sequence[Sequence[NativeFrame]]:
-        if self.is_away:
+        if self.is_down:
             raise UnavailableError("no database")
         assert tenants == (TENANT,)
         known = (NativeFrame("add", "_Z3add", "shop.cpp", 7), NativeFrame("total", "", "shop.cpp", 20))
@@ -65,7 +65,7 @@ def test_known_address_is_symbolized_and_unknown_address_stays_raw() -> None:
 
 
 def test_without_a_database_nothing_is_symbolized() -> None:
-    assert stacks(Names(is_away=True)) == {"main;shop+0x10": 1, "main;shop+0x20": 2}
+    assert stacks(Names(is_down=True)) == {"main;shop+0x10": 1, "main;shop+0x20": 2}
 
 
 def test_a_frame_filter_may_name_functions_that_only_symbols_know() -> None:

@@ -30,8 +30,8 @@ def test_the_cause_is_named_and_drawn(minute: int) -> None:
     pushed_ms = NOW_MS - HOUR_MS + minute * 60_000 + 30_000
     querier = hour_until(pushed_ms).querier()
     reporter = Reporter(querier, querier, TENANT, "version", (), lambda: True)
-    for asked_ms in (pushed_ms + 10_000, pushed_ms + 540_000):
-        first, *_ = reporter.report("checkout", Period.of(asked_ms - 7 * 24 * HOUR_MS, asked_ms)).events
+    for queried_ms in (pushed_ms + 10_000, pushed_ms + 540_000):
+        first, *_ = reporter.report("checkout", Period.of(queried_ms - 7 * 24 * HOUR_MS, queried_ms)).events
         assert first.added_cores is not None
         cause = first.explanation.functions[0]
         assert (first.of.release.value, cause.function, cause.change) == ("1.5.0", "load_tax_rate", "new")

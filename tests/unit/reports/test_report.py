@@ -66,22 +66,22 @@ def test_cost_of_a_change_is_computed_at_equal_load(after: dict[str, float], add
 
 
 @pytest.mark.parametrize(
-    ("hour", "told"),
+    ("hour", "reported"),
     [
         (-1, "Its last release, 1.5, began Sun 2023-12-31 23:00 UTC."),
         (0, "This release replaced 1.4 at about Mon 2024-01-01 00:00 UTC."),
         (160, "This release replaced 1.4 at about Sun 2024-01-07 16:00 UTC."),
     ],
 )
-def test_release_belongs_to_the_week_in_which_it_began(hour: int, told: str) -> None:
-    assert written(Fortnight().release("shop", hour).report()).sections[0].sentences[0].startswith(told)
+def test_release_belongs_to_the_week_in_which_it_began(hour: int, reported: str) -> None:
+    assert written(Fortnight().release("shop", hour).report()).sections[0].sentences[0].startswith(reported)
 
 
 def test_rolled_back_release_is_reported_in_both_directions() -> None:
     fortnight = Fortnight().run("shop", range(-168, 20), version="1.4").run("shop", range(40, 168), version="1.4")
     report = fortnight.run("shop", range(20, 40), {**USUAL, "tax": 2.0}, version="1.5").report()
-    told = [(one.of.release and one.of.release.value, one.explanation.found.verdict) for one in report.events]
-    assert told == [("1.5", ComparisonVerdict.SLOWER), ("1.4", ComparisonVerdict.FASTER)]
+    reported = [(one.of.release and one.of.release.value, one.explanation.found.verdict) for one in report.events]
+    assert reported == [("1.5", ComparisonVerdict.SLOWER), ("1.4", ComparisonVerdict.FASTER)]
 
 
 def test_unchanged_and_inconclusive_releases_are_distinguished() -> None:
@@ -173,9 +173,9 @@ def test_a_comparison_that_fails_leaves_the_figures_and_says_why() -> None:
 
 def test_figures_that_lack_a_source_are_no_report() -> None:
     fortnight = Fortnight().run("shop", BOTH)
-    away = SourceReport(("a", "b"), (MissingSource("b", "silent"),), complete=False)
+    incomplete = SourceReport(("a", "b"), (MissingSource("b", "silent"),), complete=False)
     with pytest.raises(UnavailableError, match="b"):
-        fortnight.report(querier=MemoryQuerier(fortnight.rows, END_MS, away))
+        fortnight.report(querier=MemoryQuerier(fortnight.rows, END_MS, incomplete))
 
 
 def test_a_week_before_that_the_limits_forbid_is_unknown() -> None:

@@ -42,9 +42,9 @@ class Scene:
         times = START_MS + MINUTE_MS * np.arange(len(self.loads))
         values = np.array(self.loads, np.float64)
         values[np.isnan(values)] = STALE.view(np.float64)
-        kept = (times > start_ms) & (times <= end_ms)
+        remaining = (times > start_ms) & (times <= end_ms)
         labels = (("__name__", "load"), ("job", "shop"))
-        return Series([labels], np.array([0, kept.sum()]), times[kept], values[kept])
+        return Series([labels], np.array([0, remaining.sum()]), times[remaining], values[remaining])
 
     def ask(self, expr: str, when: Range) -> Value:
         if self.trouble is not None:
@@ -133,8 +133,8 @@ def test_results_that_the_labels_of_a_rule_make_equal_are_an_error() -> None:
 
 
 def test_templates_can_run_queries() -> None:
-    asked = """{{ query "load * 2" | first | value }} {{ query "sum(" }}"""
-    rule = f"{{name: g, query_offset: 0s, rules: [{{alert: A, expr: load, annotations: {{a: '{asked}'}}}}]}}"
+    expression = """{{ query "load * 2" | first | value }} {{ query "sum(" }}"""
+    rule = f"{{name: g, query_offset: 0s, rules: [{{alert: A, expr: load, annotations: {{a: '{expression}'}}}}]}}"
     (alert,) = Scene(rule, [3]).at(0)
     assert alert.annotations[0][1].startswith("<error expanding template: invalid query")
     (alert,) = Scene(rule.replace('"sum("', '"load"'), [3]).at(0)
@@ -231,12 +231,12 @@ def test_rules_stay_due_while_their_samples_cannot_be_written_but_alerts_do_not_
 
 
 def test_missed_evaluations_use_one_query_and_only_the_last_renders_templates() -> None:
-    scene, asked = Scene(ALERT.replace("{{$value}}", "{{query `load` | first | value}}") % "", range(3, 30)), []
+    scene, expression = Scene(ALERT.replace("{{$value}}", "{{query `load` | first | value}}") % "", range(3, 30)), []
     scene.at(0)
-    answer = scene.ask
-    scene.ask = lambda expr, when: asked.append(expr) or answer(expr, when)
+    evaluate_query = scene.ask
+    scene.ask = lambda expr, when: expression.append(expr) or evaluate_query(expr, when)
     (alert,) = scene.at(20)
-    assert (asked, alert.annotations) == (["load > 2", "load"], (("summary", "shop: 23"),))
+    assert (expression, alert.annotations) == (["load > 2", "load"], (("summary", "shop: 23"),))
 
 
 def test_the_lag_is_how_long_a_moment_has_been_due() -> None:

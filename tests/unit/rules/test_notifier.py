@@ -30,20 +30,20 @@ NOBODY_WAITS_LONGER_SECONDS = 20
 
 
 @dataclass
-class Kept:
+class StateRecorder:
     """The stored state of a group."""
 
     states: States = field(default_factory=dict)
     is_newest: bool = True
     tries: threading.Semaphore = field(default_factory=lambda: threading.Semaphore(0))
-    kept: threading.Event = field(default_factory=threading.Event)
+    saved: threading.Event = field(default_factory=threading.Event)
 
     def is_latest(self) -> bool:
         return self.is_newest
 
     def keep(self, states: States) -> None:
         self.states = dict(states)
-        self.kept.set()
+        self.saved.set()
 
     def try_again(self) -> None:
         self.tries.release()
@@ -53,50 +53,50 @@ class Kept:
 class Chat:
     """A fake alert receiver."""
 
-    heard: list[str] = field(default_factory=list)
+    received: list[str] = field(default_factory=list)
     is_there: Callable[[], bool] = lambda: True
-    refuses: str = ""
+    error: str = ""
 
     def send(self, _about: AlertOrigin, alerts: Sequence[Alert], _now_ms: int) -> bool:
         if not self.is_there():
             raise ReceiverUnavailableError
-        is_taken = dict(alerts[0].labels)["alertname"] != self.refuses
+        is_taken = dict(alerts[0].labels)["alertname"] != self.error
         if is_taken:
-            self.heard += [alert.state[0] for alert in alerts]
+            self.received += [alert.state[0] for alert in alerts]
         return is_taken
 
 
-@pytest.mark.parametrize(("again_ms", "told"), [(None, "fr"), (MINUTE_MS, "fffrr")])
+@pytest.mark.parametrize(("again_ms", "expected"), [(None, "fr"), (MINUTE_MS, "fffrr")])
 def test_receivers_are_notified_once_or_repeatedly_and_get_missed_notifications(
-    again_ms: int | None, told: str
+    again_ms: int | None, expected: str
 ) -> None:
-    chat, kept = Chat(), Kept()
+    chat, store = Chat(), StateRecorder()
     receiver = Receiver("chat", again_ms, chat.send)
     for minute, alert in enumerate([FIRING] * 4 + [RESOLVED] * 2):
         chat.is_there = lambda minute=minute: minute != 0
-        before = kept.states["rule"].alerts[0].told if kept.states else {}
+        before = store.states["rule"].alerts[0].told if store.states else {}
         states = {"rule": RuleState(alerts=(msgspec.structs.replace(alert, told=before),))}
-        kept.states = states
+        store.states = states
         with nullcontext() if minute else pytest.raises(ReceiverUnavailableError):
-            PendingNotifications(ABOUT, states, minute * MINUTE_MS, kept).tell(receiver)
-        assert is_known(kept.states, ["chat"]) is (minute != 0)
-    assert "".join(chat.heard) == told
+            PendingNotifications(ABOUT, states, minute * MINUTE_MS, store).tell(receiver)
+        assert is_known(store.states, ["chat"]) is (minute != 0)
+    assert "".join(chat.received) == expected
 
 
 def test_newer_notifications_take_precedence() -> None:
     chat = Chat()
-    news = PendingNotifications(ABOUT, {"rule": RuleState(alerts=(FIRING,))}, 0, Kept(is_newest=False))
+    news = PendingNotifications(ABOUT, {"rule": RuleState(alerts=(FIRING,))}, 0, StateRecorder(is_newest=False))
     news.tell(Receiver("chat", None, chat.send))
-    assert chat.heard == []
+    assert chat.received == []
 
 
 def test_rejected_alert_does_not_block_other_alerts() -> None:
-    chat, kept = Chat(refuses="Busy"), Kept()
+    chat, store = Chat(error="Busy"), StateRecorder()
     other = msgspec.structs.replace(FIRING, labels=(("alertname", "Slow"),))
     states = {name: RuleState(alerts=(alert,)) for name, alert in (("a", FIRING), ("b", other))}
-    PendingNotifications(ABOUT, states, 0, kept).tell(Receiver("chat", None, chat.send))
-    assert chat.heard == ["f"]
-    assert [bool(state.alerts[0].told) for state in kept.states.values()] == [False, True]
+    PendingNotifications(ABOUT, states, 0, store).tell(Receiver("chat", None, chat.send))
+    assert chat.received == ["f"]
+    assert [bool(state.alerts[0].told) for state in store.states.values()] == [False, True]
 
 
 def test_hanging_receiver_blocks_no_other_and_its_notifications_are_retried() -> None:
@@ -109,25 +109,25 @@ def test_hanging_receiver_blocks_no_other_and_its_notifications_are_retried() ->
 
     hanging, well = Chat(is_there=hang), Chat()
     messengers = [Notifier(Receiver(name, None, chat.send)) for name, chat in (("a", hanging), ("b", well))]
-    groups = [Kept({"rule": RuleState(alerts=(FIRING,))}) for _ in range(3)]
+    groups = [StateRecorder({"rule": RuleState(alerts=(FIRING,))}) for _ in range(3)]
 
-    def tell(number: int) -> None:
+    def notify(number: int) -> None:
         news = PendingNotifications(ABOUT, groups[number].states, 0, groups[number])
         for messenger in messengers:
             messenger.take(number, news)
 
-    tell(0)
+    notify(0)
     assert began.wait(NOBODY_WAITS_LONGER_SECONDS)
-    tell(1)
-    tell(2)
-    for kept in groups:
-        assert kept.kept.wait(NOBODY_WAITS_LONGER_SECONDS)
-        assert set(kept.states["rule"].alerts[0].told) == {"b"}
+    notify(1)
+    notify(2)
+    for store in groups:
+        assert store.saved.wait(NOBODY_WAITS_LONGER_SECONDS)
+        assert set(store.states["rule"].alerts[0].told) == {"b"}
     end.set()
-    for kept in groups:
-        assert kept.tries.acquire(timeout=NOBODY_WAITS_LONGER_SECONDS)
+    for store in groups:
+        assert store.tries.acquire(timeout=NOBODY_WAITS_LONGER_SECONDS)
     hanging.is_there = lambda: True
-    groups[1].kept.clear()
-    tell(1)
-    assert groups[1].kept.wait(NOBODY_WAITS_LONGER_SECONDS)
-    assert hanging.heard == ["f"]
+    groups[1].saved.clear()
+    notify(1)
+    assert groups[1].saved.wait(NOBODY_WAITS_LONGER_SECONDS)
+    assert hanging.received == ["f"]

@@ -34,13 +34,13 @@ class Receivers:
     groups: list[StoredRuleGroup]
     again_ms: int | None = MINUTE_MS
     is_unchanged_now: bool = True
-    heard: list[int] = field(default_factory=list)
+    received: list[int] = field(default_factory=list)
 
     def __post_init__(self) -> None:
         self.receiver = Receiver("manager", self.again_ms, self.send)
 
     def send(self, _about: AlertOrigin, alerts: Sequence[Alert], now_ms: int) -> bool:
-        self.heard += [now_ms] * len(alerts)
+        self.received += [now_ms] * len(alerts)
         return True
 
     def take(self, group: int, news: PendingNotifications) -> None:
@@ -51,12 +51,12 @@ class Receivers:
     def firing(self) -> Sequence[StoredRuleGroup]:
         return self.groups
 
-    def is_unchanged(self, _kept: StoredRuleGroup) -> bool:
+    def is_unchanged(self, _group: StoredRuleGroup) -> bool:
         return self.is_unchanged_now
 
 
 @pytest.mark.parametrize(
-    ("told_ms", "changes", "heard"),
+    ("told_ms", "changes", "received"),
     [
         pytest.param(NOW_MS - MINUTE_MS, {}, [NOW_MS], id="a minute ago"),
         pytest.param(NOW_MS - MINUTE_MS // 2, {}, [], id="a moment ago"),
@@ -65,14 +65,14 @@ class Receivers:
     ],
 )
 def test_alert_is_resent_to_receivers_that_expire_alerts(
-    told_ms: int, changes: dict[str, object], heard: list[int]
+    told_ms: int, changes: dict[str, object], received: list[int]
 ) -> None:
     receivers = replace(Receivers([firing(told_ms)]), **changes)
     repeat(receivers, [receivers], lambda tenant, every_ms: AlertOrigin("", tenant, every_ms))
-    assert receivers.heard == heard
+    assert receivers.received == received
 
 
 def test_all_firing_alerts_are_sent_at_startup() -> None:
     receivers = Receivers([firing(NOW_MS - 1)])
     repeat(receivers, [receivers], lambda tenant, every_ms: AlertOrigin("", tenant, every_ms), is_start=True)
-    assert receivers.heard == [NOW_MS]
+    assert receivers.received == [NOW_MS]

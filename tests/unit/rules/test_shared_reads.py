@@ -25,10 +25,10 @@ class Source:
     """Series with as many samples as their number."""
 
     most_series: int = 99
-    asked: list[str] = field(default_factory=list)
+    queried: list[str] = field(default_factory=list)
 
     def select(self, alternatives: Sequence[Sequence[Matcher]], start_ms: int, end_ms: int) -> Series:
-        self.asked.append(selector_text(alternatives[0]))
+        self.queried.append(selector_text(alternatives[0]))
         rows = [row for row, labels in enumerate(LABELS) if any(select_labels(one, labels) for one in alternatives)]
         if len(rows) > self.most_series:
             raise TooManySamplesError("too many")
@@ -58,7 +58,7 @@ def test_a_family_of_selectors_is_learnt_and_then_takes_one_read() -> None:
         reads = SharedReads(lambda _, source=source: source, (), families)
         check(reads, 'a{job="j0"}', 'a{job="j0"}', 'a{job="j0",pod=""}', 'a{job="j1"}', 'a{job="j2"}', 'a{job="none"}')
         check(reads, 'a{job!="j3",pod=~"p[0-5]|"}', 'a{pod!~"p1"}', 'a{zone=""}', "a")
-        assert source.asked == reads_taken
+        assert source.queried == reads_taken
 
 
 def test_sparse_selector_family_is_read_per_selector(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -66,7 +66,7 @@ def test_sparse_selector_family_is_read_per_selector(monkeypatch: pytest.MonkeyP
     source, families = Source(), {}
     for _ in range(2):
         check(SharedReads(lambda _: source, (), families), 'a{pod="p1"}', 'a{pod="p2"}')
-    assert source.asked[2:] == ['{__name__="a", pod="p1"}', '{__name__="a", pod="p2"}']
+    assert source.queried[2:] == ['{__name__="a", pod="p1"}', '{__name__="a", pod="p2"}']
 
 
 def test_other_tenants_ranges_and_what_may_have_been_written_in_part_are_read_anew() -> None:
@@ -78,7 +78,7 @@ def test_other_tenants_ranges_and_what_may_have_been_written_in_part_are_read_an
     reads.wrote("shop", recorded(9), is_stored=False)
     check(reads, "a")
     check(reads, "a", tenant="other")
-    assert len(source.asked) == 4
+    assert len(source.queried) == 4
 
 
 def test_recorded_samples_are_merged_into_earlier_shared_reads() -> None:
@@ -93,31 +93,31 @@ def test_recorded_samples_are_merged_into_earlier_shared_reads() -> None:
     found = reads.of("shop").select([parse_selector('a{job=~"j1|new",pod!="p5"}')], 0, 9)
     assert (found.labels, found.offsets.tolist()) == (recorded(0).labels, [0, 2, 3])
     assert (found.times_ms.tolist(), found.values.tolist()) == ([5, 9, 5], [7, 1, 8])
-    assert len(source.asked) == 2
+    assert len(source.queried) == 2
 
 
 def test_small_metrics_are_read_together_from_the_second_round_on_until_they_are_too_much() -> None:
-    families, asked = {}, []
+    families, requested = {}, []
     for most_series in (99, 99, 8):
         source = Source(most_series)
         check(SharedReads(lambda _, source=source: source, (), families), "a", "computed", "none", 'a{job="j1"}')
-        asked.append([text.removeprefix("{__name__").removesuffix("}") for text in source.asked])
+        requested.append([text.removeprefix("{__name__").removesuffix("}") for text in source.queried])
     alone, together = ['="a"', '="computed"', '="none"'], ['=~"a|computed|none"']
-    assert asked == [alone, together, together + alone]
+    assert requested == [alone, together, together + alone]
 
 
 def test_computed_metric_is_queried_per_rule() -> None:
     source = Source()
     selectors = ["computed", *(f'computed{{job="j{number}"}}' for number in range(4))]
     check(SharedReads(lambda _: source, {"computed"}, {}), *selectors, *selectors)
-    assert source.asked == [selector_text(parse_selector(text)) for text in selectors]
+    assert source.queried == [selector_text(parse_selector(text)) for text in selectors]
 
 
 def test_a_metric_that_is_too_large_to_share_fails_no_rule_and_is_not_tried_again() -> None:
     source, families = Source(most_series=2), {}
     for _ in range(2):
         check(SharedReads(lambda _: source, (), families), *(f'a{{job="j{number}"}}' for number in range(4)))
-    assert source.asked.count('{__name__="a"}') == 1
+    assert source.queried.count('{__name__="a"}') == 1
     with pytest.raises(TooManySamplesError):
         check(SharedReads(lambda _: source, (), families), "a")
 
@@ -128,7 +128,7 @@ def test_reads_over_the_budget_are_evicted(monkeypatch: pytest.MonkeyPatch) -> N
     reads = SharedReads(lambda _: source, (), {})
     for end_ms in (1, 2, 2, 1):
         check(reads, "a", end_ms=end_ms)
-    assert len(source.asked) == 3
+    assert len(source.queried) == 3
 
 
 def test_series_that_are_taken_from_a_shared_read_keep_their_histograms() -> None:

@@ -33,7 +33,7 @@ class Records:
 
     due: list[StoredRuleGroup]
     lost: str = ""
-    kept: dict[str, StoredRuleGroup] = field(default_factory=dict)
+    stored: dict[str, StoredRuleGroup] = field(default_factory=dict)
     due_ms: dict[str, int] = field(default_factory=dict)
     forgotten: list[str] = field(default_factory=list)
 
@@ -46,32 +46,32 @@ class Records:
     def until_due_ms(self) -> int | None:
         return min((one - NOW_MS for one in self.due_ms.values()), default=None)
 
-    def hold(self, kept: StoredRuleGroup, after_ms: int) -> bool:
-        return self.is_latest(kept)
+    def hold(self, group: StoredRuleGroup, after_ms: int) -> bool:
+        return self.is_latest(group)
 
-    def keep(self, kept: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
-        if self.is_latest(kept):
-            self.save_notifications(kept, state)
-            self.due_ms[kept.group.name] = due_ms
-        return self.is_latest(kept)
+    def keep(self, group: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
+        if self.is_latest(group):
+            self.save_notifications(group, state)
+            self.due_ms[group.group.name] = due_ms
+        return self.is_latest(group)
 
-    def is_latest(self, kept: StoredRuleGroup) -> bool:
-        return kept.group.name != self.lost
+    def is_latest(self, group: StoredRuleGroup) -> bool:
+        return group.group.name != self.lost
 
-    def save_notifications(self, kept: StoredRuleGroup, state: bytes) -> None:
-        self.kept[kept.group.name] = replace(kept, state=state)
+    def save_notifications(self, group: StoredRuleGroup, state: bytes) -> None:
+        self.stored[group.group.name] = replace(group, state=state)
 
-    def reschedule(self, kept: StoredRuleGroup, due_ms: int) -> None:
-        self.due_ms[kept.group.name] = due_ms
+    def reschedule(self, group: StoredRuleGroup, due_ms: int) -> None:
+        self.due_ms[group.group.name] = due_ms
 
-    def forget(self, kept: StoredRuleGroup) -> None:
-        self.forgotten.append(kept.group.name)
+    def forget(self, group: StoredRuleGroup) -> None:
+        self.forgotten.append(group.group.name)
 
 
-class Away(Records):
+class Unavailable(Records):
     """A database that becomes unavailable after a group is claimed."""
 
-    def keep(self, kept: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
+    def keep(self, group: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
         raise RetryLaterError("The database is unavailable.")
 
 
@@ -82,8 +82,8 @@ class Scene:
     records: Records
     takes_seconds: float = 0.0
     seconds: float = 0.0
-    asked: list[str] = field(default_factory=list)
-    heard: list[str] = field(default_factory=list)
+    queries: list[str] = field(default_factory=list)
+    received: list[str] = field(default_factory=list)
     delays: list[float] = field(default_factory=list)
     claims: Claims = field(default_factory=Claims)
 
@@ -94,11 +94,11 @@ class Scene:
         news.tell(self.receiver)
 
     def send(self, about: AlertOrigin, alerts: Sequence[Alert], _now_ms: int) -> bool:
-        self.heard += [f"{about.tenant}: {alert.state}" for alert in alerts]
+        self.received += [f"{about.tenant}: {alert.state}" for alert in alerts]
         return True
 
     def ask(self, _tenant: str, expr: str, when: Range) -> Value:
-        self.asked.append(expr)
+        self.queries.append(expr)
         self.seconds += self.takes_seconds
         if expr == "vector(0)":
             raise ZeroDivisionError
@@ -132,15 +132,15 @@ def test_every_group_is_evaluated_though_one_has_a_defect() -> None:
 def test_receiver_is_notified_and_the_delivery_is_stored() -> None:
     scene = Scene(Records([group("a")]))
     scene.run()
-    assert scene.heard == ["shop: firing"]
-    (state,) = scene.records.kept["a"].states().values()
+    assert scene.received == ["shop: firing"]
+    (state,) = scene.records.stored["a"].states().values()
     assert [set(alert.told) for alert in state.alerts] == [{"chat"}]
 
 
 def test_worker_that_lost_a_group_sends_no_notification() -> None:
     scene = Scene(Records([group("a")], lost="a"))
     scene.run()
-    assert (scene.asked, scene.heard, scene.records.kept) == (["vector(1)"], [], {})
+    assert (scene.queries, scene.received, scene.records.stored) == (["vector(1)"], [], {})
 
 
 def test_group_lost_during_a_long_evaluation_runs_no_more_queries() -> None:
@@ -148,13 +148,13 @@ def test_group_lost_during_a_long_evaluation_runs_no_more_queries() -> None:
     long = replace(group("a"), group=parse_group(f"{{name: a, rules: [{rules}]}}"))
     scene = Scene(Records([long], lost="a"), takes_seconds=40)
     scene.run()
-    assert len(scene.asked) == 2
+    assert len(scene.queries) == 2
 
 
 def test_run_ends_when_the_database_is_unavailable() -> None:
-    scene = Scene(Away([group(f"g{number}") for number in range(9)]))
+    scene = Scene(Unavailable([group(f"g{number}") for number in range(9)]))
     assert scene.run() is None
-    assert (len(scene.asked), scene.heard) == (4, [])
+    assert (len(scene.queries), scene.received) == (4, [])
     assert len(scene.records.due) == 5
 
 
@@ -174,7 +174,7 @@ def test_groups_are_evaluated_side_by_side_those_of_other_tenants_first() -> Non
     scene = Meeting(Records([*many, *(group(name, tenant=name) for name in ("b", "c", "d"))]))
     scene.run()
     assert {*scene.tenants[:4]} == {"large", "b", "c", "d"}
-    assert len(scene.records.kept) == 8
+    assert len(scene.records.stored) == 8
 
 
 def test_stopping_worker_hands_over_its_groups_and_claims_no_more() -> None:
@@ -200,10 +200,10 @@ def test_evaluation_lag_of_a_group_is_reported() -> None:
 def test_a_deleted_group_is_forgotten_once_its_receivers_know(is_deleted: bool) -> None:
     scene = Scene(Records([group("a")]))
     scene.run()
-    after = replace(scene.records.kept["a"], is_deleted=is_deleted, now_ms=NOW_MS + MINUTE_MS)
+    after = replace(scene.records.stored["a"], is_deleted=is_deleted, now_ms=NOW_MS + MINUTE_MS)
     scene.records.due = [replace(after, group=parse_group("{name: a}")) if is_deleted else after]
     scene.run()
-    assert scene.heard == ["shop: firing", *["shop: resolved"] * is_deleted]
+    assert scene.received == ["shop: firing", *["shop: resolved"] * is_deleted]
     assert scene.records.forgotten == ["a"] * is_deleted
 
 
@@ -225,7 +225,7 @@ def test_without_groups_there_is_no_next_round() -> None:
 
 
 @pytest.mark.parametrize(
-    ("expr", "offset", "away_minutes", "up_seconds", "waits_ms"),
+    ("expr", "offset", "down_minutes", "up_seconds", "waits_ms"),
     [
         ("profile_value", "null", 3, 10, 20_000),
         ("profile_value", "null", 3, 31, 0),
@@ -236,14 +236,14 @@ def test_without_groups_there_is_no_next_round() -> None:
     ],
 )
 def test_after_startup_rules_wait_for_senders_to_flush_their_backlog(
-    expr: str, offset: str, away_minutes: int, up_seconds: int, waits_ms: int
+    expr: str, offset: str, down_minutes: int, up_seconds: int, waits_ms: int
 ) -> None:
     first = Scene(Records([group("a", expr, offset=offset)]))
     first.run(started_seconds=0)
-    now_ms = NOW_MS + away_minutes * MINUTE_MS
-    later = Scene(Records([replace(first.records.kept["a"], now_ms=now_ms)]))
+    now_ms = NOW_MS + down_minutes * MINUTE_MS
+    later = Scene(Records([replace(first.records.stored["a"], now_ms=now_ms)]))
 
     later.run(started_seconds=-up_seconds)
 
-    assert first.asked, "a new group has nothing to lose"
-    assert (0 if later.asked else later.records.due_ms["a"] - now_ms) == waits_ms
+    assert first.queries, "a new group has nothing to lose"
+    assert (0 if later.queries else later.records.due_ms["a"] - now_ms) == waits_ms

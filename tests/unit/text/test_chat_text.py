@@ -41,9 +41,9 @@ def test_words_and_numbers_are_left_alone(text: str) -> None:
 )
 def test_other_text_becomes_code_without_active_chat_syntax(text: str) -> None:
     for escape in (SLACK, OTHERS):
-        told = escape(text)
-        assert re.fullmatch(r"`[^`\n]+`", told)
-        assert not ACTED_ON.search(told)
+        escaped = escape(text)
+        assert re.fullmatch(r"`[^`\n]+`", escaped)
+        assert not ACTED_ON.search(escaped)
     assert not set("<>") & set(SLACK(text))
 
 

@@ -29,11 +29,11 @@ WRITTEN = json.loads((Path(__file__).parents[2] / "page" / "written_times.json")
 NOW_NS = WRITTEN["now_ms"] * 1_000_000
 
 
-@pytest.mark.parametrize(("text", "moment_ms"), WRITTEN["times"])
-def test_a_time_is_read_as_the_pages_read_it(text: str, moment_ms: int):
+@pytest.mark.parametrize(("text", "time_ms"), WRITTEN["times"])
+def test_a_time_is_read_as_the_pages_read_it(text: str, time_ms: int):
     timestamp_ns = parse_time_ns(text, NOW_NS)
     assert timestamp_ns is not None
-    assert timestamp_ns // 1_000_000 == moment_ms
+    assert timestamp_ns // 1_000_000 == time_ms
 
 
 @pytest.mark.parametrize("text", WRITTEN["no_times"])
@@ -135,7 +135,7 @@ def test_a_limit_of_time_names_its_unit():
 
 
 @pytest.mark.parametrize(
-    ("refusal", "words"),
+    ("message", "words"),
     [
         (no_count("300.000"), "ambiguous: write 300 or 300000."),
         (no_count("1e3"), "write 1000."),
@@ -147,8 +147,8 @@ def test_a_limit_of_time_names_its_unit():
         (no_size("big"), "write 65536, 64KiB or 2GiB."),
     ],
 )
-def test_a_rejection_says_what_to_write(refusal: str, words: str):
-    assert refusal.endswith(words)
+def test_a_rejection_says_what_to_write(message: str, words: str):
+    assert message.endswith(words)
 
 
 def test_percentages_have_no_thousands():

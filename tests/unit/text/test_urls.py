@@ -55,19 +55,19 @@ def test_invalid_url_is_rejected_without_showing_its_password(text: str, why: st
 
 def test_url_secrets_echoed_by_a_server_are_redacted() -> None:
     address = parse_address("https://root:p%40ss@chat.example/services/T0001/Abcdefgh1234?token=xyz9")
-    told = address.hidden_in("no services at /services/T0001/Abcdefgh1234?token=xyz9 for root:p@ss of chat.example")
-    assert told == "no services at /services/(hidden)/(hidden)?token=(hidden) for (hidden):(hidden) of chat.example"
+    message = address.hidden_in("no services at /services/T0001/Abcdefgh1234?token=xyz9 for root:p@ss of chat.example")
+    assert message == "no services at /services/(hidden)/(hidden)?token=(hidden) for (hidden):(hidden) of chat.example"
     assert "Abcdefgh1234" not in repr(address)
 
 
-def ask_with_the_command(url: str) -> object:
+def request_with_the_command(url: str) -> object:
     try:
         return Server(url).request("GET", "/ready").status
     except ServerUnreachableError as error:
         return error.message
 
 
-def ask_with_the_demo(url: str) -> object:
+def request_with_the_demo(url: str) -> object:
     with closing(PushClient(url, "", lambda _: True)) as client:
         return client.is_ready()
 
@@ -75,8 +75,8 @@ def ask_with_the_demo(url: str) -> object:
 #: Whoever talks to a server whose address a person wrote; each returns what it says of it.
 CALLERS: dict[str, Callable[[str], object]] = {
     "debuginfod": lambda url: download(url, "ab", io.BytesIO(), 100),
-    "the command": ask_with_the_command,
-    "the demo": ask_with_the_demo,
+    "the command": request_with_the_command,
+    "the demo": request_with_the_demo,
 }
 
 
@@ -87,6 +87,6 @@ def test_every_client_authenticates_and_never_prints_the_password(call: Callable
         call(url)
     ((_, headers, _),) = server.requests
     assert headers["Authorization"] == f"Basic {base64.b64encode(b'root:p@ssword').decode()}"
-    told = str(call(url))  # nobody is there any more
-    assert "refused" in told or "does not respond" in told
-    assert "ssword" not in told
+    message = str(call(url))  # nobody is there any more
+    assert "refused" in message or "does not respond" in message
+    assert "ssword" not in message

@@ -75,8 +75,8 @@ class Desk:
         self.run(go, "mod", "init", "burn")
         self.run(go, "get", ".")
         self.run(go, "build", ".", **QUICK_GO)
-        asked = ("list", "-m", "-f", "{{.Version}}", module) if module else ("env", "GOVERSION")
-        self.version = self.run(go, *asked).lstrip("gov")
+        arguments = ("list", "-m", "-f", "{{.Version}}", module) if module else ("env", "GOVERSION")
+        self.version = self.run(go, *arguments).lstrip("gov")
 
     def java(self, *options: str, **variables: str) -> None:
         self.run(require("java"), *options, "-cp", str(java_classes(HERE / "Burn.java")), "Burn", **variables)

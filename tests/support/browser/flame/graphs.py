@@ -20,7 +20,7 @@ from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.profiles.uploads import read_upload
 
 RECORDINGS = Path(__file__).resolve().parents[4] / "ingest" / "demo" / "recordings"
-Answer = dict[str, Any]
+Result = dict[str, Any]
 
 
 def read(data: bytes) -> StackProfile:
@@ -36,19 +36,19 @@ def recorded(pattern: str) -> StackProfile:
     return merge_profiles([read(path.read_bytes()) for path in sorted(RECORDINGS.glob(pattern))])
 
 
-def graph_response(profile: StackProfile) -> Answer:
+def graph_response(profile: StackProfile) -> Result:
     """Return the server's untruncated flame graph response for a profile."""
     graph = build_flamegraph(profile, 0)
     return {"names": graph.names, "levels": [level.tolist() for level in graph.levels]}
 
 
-def diff_response(left: StackProfile, right: StackProfile) -> Answer:
+def diff_response(left: StackProfile, right: StackProfile) -> Result:
     """Return the server's untruncated diff response for two profiles."""
     graph = build_diff(left, right, 0)
     return {"names": graph.names, "levels": [level.tolist() for level in graph.levels]}
 
 
-def stacks_of(graph: Answer) -> Iterator[tuple[tuple[str, ...], int]]:
+def stacks_of(graph: Result) -> Iterator[tuple[tuple[str, ...], int]]:
     """Yield each path of names with a self value, and that value."""
     above: list[tuple[int, int, tuple[str, ...]]] = []
     for depth, level in enumerate(graph["levels"]):
@@ -65,7 +65,7 @@ def stacks_of(graph: Answer) -> Iterator[tuple[tuple[str, ...], int]]:
         above = here
 
 
-def large_graph(nodes: int) -> Answer:
+def large_graph(nodes: int) -> Result:
     """Return a deterministic graph of at least the given size, made by splicing Go and Java stacks.
 
     Names, depths and branching come from the recordings. Only the caller-callee pairs are artificial.
@@ -86,7 +86,7 @@ def large_graph(nodes: int) -> Answer:
     raise AssertionError("not reached")
 
 
-def deep(levels: int) -> Answer:
+def deep(levels: int) -> Result:
     """Return one stack of the given depth. Each frame has a self value, and the leaf has half of the total."""
     names = ["total", *(f"frame_{depth}" for depth in range(1, levels + 1))]
     rows = [[depth, 2 * levels - depth, levels if depth == levels else 1, depth] for depth in range(levels + 1)]

@@ -12,7 +12,7 @@ from ingest.profiles.formats.parameters import IngestParameters, parse_parameter
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Rejection
 
-Answer = list[ConvertedProfile] | Rejection
+ConversionResult = list[ConvertedProfile] | Rejection
 #: (function, line), from the leaf to the root.
 Stack = tuple[tuple[str, int], ...]
 Labels = tuple[tuple[str, str], ...]
@@ -31,19 +31,19 @@ def parameters(sample_rate: int = 100) -> IngestParameters:
     return parsed
 
 
-def convert(data: bytes, labels: bytes = b"", sample_rate: int = 100, limits: Limits = LIMITS) -> Answer:
+def convert(data: bytes, labels: bytes = b"", sample_rate: int = 100, limits: Limits = LIMITS) -> ConversionResult:
     """Return the profiles of a recording, or the rejection."""
     try:
         return convert_jfr(data, labels, parameters(sample_rate), limits)
-    except ConversionError as refused:
-        return refused.rejection
+    except ConversionError as error:
+        return error.rejection
 
 
 def message_of(pprof: bytes) -> profile_pb2.Profile:
     return profile_pb2.Profile.FromString(pprof)
 
 
-def sums_of(result: Answer) -> Sums:
+def sums_of(result: ConversionResult) -> Sums:
     """Return the values of all profiles of a recording, omitting zeros and empty profiles."""
     assert isinstance(result, list), result
     sums: Sums = {}

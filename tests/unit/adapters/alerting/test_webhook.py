@@ -30,26 +30,26 @@ from tests.support.cluster.cluster import free_port
 def test_message_is_delivered_when_the_receiver_accepts_it(status: int, problem: str, advice: str) -> None:
     with serving(ScriptedResponse(status, "no /T0001x", (("Location", "/elsewhere"),))) as chat:
         address = parse_address(f"{chat.url}/T0001x")
-        answer = post(address, "/alerts", {"text": "é"}, {"X-Scope-OrgID": "a"})
+        result = post(address, "/alerts", {"text": "é"}, {"X-Scope-OrgID": "a"})
     ((path, headers, body),) = chat.requests
     assert (path, headers["X-Scope-OrgID"], json.loads(body)) == ("/T0001x/alerts", "a", {"text": "é"})
-    assert answer.status == status
-    assert bool(answer.problem) is bool(problem)
-    assert problem in answer.problem
-    assert advice in answer.advice
-    assert answer.said in ('"no /(hidden)"', "")
+    assert result.status == status
+    assert bool(result.problem) is bool(problem)
+    assert problem in result.problem
+    assert advice in result.advice
+    assert result.said in ('"no /(hidden)"', "")
 
 
 def test_unreachable_receiver_reports_the_system_error() -> None:
-    answer = post(parse_address(f"http://127.0.0.1:{free_port()}/secret7"), "", {}, {})
-    assert answer.problem == "The receiver cannot be reached: Connection refused."
+    result = post(parse_address(f"http://127.0.0.1:{free_port()}/secret7"), "", {}, {})
+    assert result.problem == "The receiver cannot be reached: Connection refused."
 
 
 def test_unresponsive_server_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(webhook, "_READ_SECONDS", 0.1)
-    with socket.create_server(("127.0.0.1", 0)) as silent:
-        answer = post(parse_address(f"http://127.0.0.1:{silent.getsockname()[1]}"), "", {}, {})
-    assert answer == DeliveryResult(problem="The receiver did not respond in time.", advice=webhook._AWAY)
+    with socket.create_server(("127.0.0.1", 0)) as unresponsive:
+        result = post(parse_address(f"http://127.0.0.1:{unresponsive.getsockname()[1]}"), "", {}, {})
+    assert result == DeliveryResult(problem="The receiver did not respond in time.", advice=webhook._AWAY)
 
 
 def test_endless_response_still_counts_as_a_response() -> None:
@@ -61,6 +61,6 @@ def test_endless_response_still_counts_as_a_response() -> None:
 
     with socket.create_server(("127.0.0.1", 0)) as endless, ThreadPoolExecutor(1) as pool:
         begun = pool.submit(begin, endless)
-        answer = post(parse_address(f"http://127.0.0.1:{endless.getsockname()[1]}"), "", {}, {})
+        result = post(parse_address(f"http://127.0.0.1:{endless.getsockname()[1]}"), "", {}, {})
         begun.result().close()
-    assert answer == DeliveryResult(200, "ok")
+    assert result == DeliveryResult(200, "ok")

@@ -11,34 +11,36 @@ TTL_SECONDS, PATIENCE_SECONDS = 3600, 60
 NOW_MS = 10_000_000
 
 
-def heard(age_seconds: float | None, waiting: int = 0) -> StatusSnapshot:
+def status_snapshot(age_seconds: float | None, waiting: int = 0) -> StatusSnapshot:
     """Return the status for a given age of the last run; None means that no run was recorded."""
     return StatusSnapshot({}, None if age_seconds is None else round(1000 * (TTL_SECONDS - age_seconds)), waiting)
 
 
 @pytest.mark.parametrize(
-    ("found", "away"),
+    ("found", "unavailable"),
     [
-        (heard(60), {}),
-        (heard(61), {Service.BEAT: NOW_MS - 61_000}),
-        (heard(61, waiting=4), {Service.WORKER: NOW_MS - 61_000}),
-        (heard(None), {}),
+        (status_snapshot(60), {}),
+        (status_snapshot(61), {Service.BEAT: NOW_MS - 61_000}),
+        (status_snapshot(61, waiting=4), {Service.WORKER: NOW_MS - 61_000}),
+        (status_snapshot(None), {}),
     ],
 )
-def test_waiting_messages_identify_the_missing_component(found: StatusSnapshot, away: dict[Service, int]) -> None:
+def test_waiting_messages_identify_the_missing_component(
+    found: StatusSnapshot, unavailable: dict[Service, int]
+) -> None:
     work = PeriodicWork(TTL_SECONDS, PATIENCE_SECONDS, listens_anew=False)
-    assert work.away(found, NOW_MS) == away
+    assert work.away(found, NOW_MS) == unavailable
 
 
 def test_grace_period_restarts_with_the_process_and_after_a_redis_outage() -> None:
     work = PeriodicWork(TTL_SECONDS, PATIENCE_SECONDS)
     for second in range(0, 64, 2):
-        away = work.away(heard(None), NOW_MS + 1000 * second)
-        assert bool(away) == (second > PATIENCE_SECONDS)
-    assert away == {Service.BEAT: NOW_MS}
+        unavailable = work.away(status_snapshot(None), NOW_MS + 1000 * second)
+        assert bool(unavailable) == (second > PATIENCE_SECONDS)
+    assert unavailable == {Service.BEAT: NOW_MS}
     later_ms = NOW_MS + 300_000
-    assert work.away(heard(280), later_ms) == {}
-    assert work.away(heard(282), later_ms + 2000) == {}
+    assert work.away(status_snapshot(280), later_ms) == {}
+    assert work.away(status_snapshot(282), later_ms + 2000) == {}
 
 
 @pytest.mark.parametrize(

@@ -39,10 +39,10 @@ class Sizes:
     """A tenant's shard size; records the requested look-back."""
 
     size: int
-    asked_ms: int = 0
+    lookback_requested_ms: int = 0
 
     def read_size(self, tenant: str, lookback_ms: int) -> int:
-        self.asked_ms = lookback_ms
+        self.lookback_requested_ms = lookback_ms
         return self.size
 
 
@@ -125,7 +125,7 @@ def test_placement_fails_with_a_reason_until_settings_are_loaded() -> None:
 
 
 @pytest.mark.parametrize(
-    ("states", "asked", "missing"),
+    ("states", "queried", "missing"),
     [
         pytest.param("AAA", ["i0", "i1", "i2"], [], id="all are well"),
         pytest.param("ASA", ["i0", "i2"], ["i1"], id="one is silent"),
@@ -134,9 +134,9 @@ def test_placement_fails_with_a_reason_until_settings_are_loaded() -> None:
         pytest.param("APA", ["i0", "i1", "i2"], [], id="one is pending after a restart"),
     ],
 )
-def test_queried_and_missing_ingesters(states: str, asked: list[str], missing: list[str]) -> None:
+def test_queried_and_missing_ingesters(states: str, queried: list[str], missing: list[str]) -> None:
     found = readers(spaced(states)).read_set(TENANT)
-    assert list(found.instances) == asked
+    assert list(found.instances) == queried
     assert [one.name for one in found.missing] == missing
 
 
@@ -167,7 +167,7 @@ def test_unknown_shard_size_0_queries_all_ingesters() -> None:
 def test_look_back_covers_data_that_is_not_uploaded_yet(waiting_ms: int | None, expected_ms: int) -> None:
     sizes, oldest = Sizes(3), Oldest(None if waiting_ms is None else NOW_MS - waiting_ms)
     RingReaders(FixedRing(snapshot(old_ring(6), zones=True)), sizes, oldest, LOOKBACK_SECONDS).read_set(TENANT)
-    assert sizes.asked_ms == expected_ms
+    assert sizes.lookback_requested_ms == expected_ms
 
 
 def test_previous_owner_is_queried_until_its_data_is_in_the_bucket() -> None:
@@ -176,7 +176,7 @@ def test_previous_owner_is_queried_until_its_data_is_in_the_bucket() -> None:
     ]
     members = [replace(one, registered_ms=NOW_MS - 3 * HOUR_MS if one.id == "b" else 1) for one in ring]
 
-    def asked(oldest_ms: int | None) -> set[str]:
+    def queried(oldest_ms: int | None) -> set[str]:
         source = FixedRing(snapshot(members, factor=1))
         return set(RingReaders(source, Sizes(1), Oldest(oldest_ms), LOOKBACK_SECONDS).read_set(tenant).instances)
 
@@ -185,5 +185,5 @@ def test_previous_owner_is_queried_until_its_data_is_in_the_bucket() -> None:
         for name in (f"tenant-{number}" for number in range(100))
         if set(write_shard(snapshot(members, factor=1), name, 1).ring.instances) == {"b"}
     )
-    assert asked(None) == {"b"}
-    assert asked(NOW_MS - 4 * HOUR_MS) == {"b", "c"}
+    assert queried(None) == {"b"}
+    assert queried(NOW_MS - 4 * HOUR_MS) == {"b", "c"}

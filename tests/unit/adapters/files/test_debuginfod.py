@@ -42,8 +42,8 @@ def test_available_file_is_downloaded_and_missing_or_oversized_file_is_reported(
     sink = io.BytesIO()
     assert download(url, "abcdef01", sink, 1000) is None
     assert sink.getvalue() == b"\x7fELF and more"
-    refused = [download(url, "abcdef02", sink, 1000), download(url, "abcdef01", sink, 3)]
-    assert [one.reason if one else None for one in refused] == [Reason.NOT_FOUND, Reason.BODY_TOO_LARGE]
+    rejected = [download(url, "abcdef02", sink, 1000), download(url, "abcdef01", sink, 3)]
+    assert [one.reason if one else None for one in rejected] == [Reason.NOT_FOUND, Reason.BODY_TOO_LARGE]
 
 
 def test_a_redirect_is_followed(url: str) -> None:
@@ -62,6 +62,6 @@ def test_a_failure_does_not_mean_that_the_file_is_missing(url: str, build_id: st
 def test_unreachable_server_does_not_raise() -> None:
     with ThreadingHTTPServer(("127.0.0.1", 0), Debuginfod) as server:
         free = server.server_port
-    refused = download(f"http://127.0.0.1:{free}", "abcdef01", io.BytesIO(), 1000)
-    assert refused is not None
-    assert refused.reason is Reason.NO_ANSWER
+    rejected = download(f"http://127.0.0.1:{free}", "abcdef01", io.BytesIO(), 1000)
+    assert rejected is not None
+    assert rejected.reason is Reason.NO_ANSWER

@@ -61,9 +61,9 @@ def test_worker_returns_the_result_of_the_function(readers: Callable[..., Reader
     text = (BodyFormat.GROUPS, parameters, DEFAULT_LIMITS)
     assert pool.call(import_file, FILE, HINTS, DEFAULT_LIMITS, "") == import_file(FILE, HINTS, DEFAULT_LIMITS, "")
     assert pool.call(convert_text, FILE, *text) == convert_text(FILE, *text)
-    refused = pool.call(import_file, b"nonsense", HINTS, DEFAULT_LIMITS, "")
-    assert refused == import_file(b"nonsense", HINTS, DEFAULT_LIMITS, "")
-    assert isinstance(refused, Rejection)
+    rejected = pool.call(import_file, b"nonsense", HINTS, DEFAULT_LIMITS, "")
+    assert rejected == import_file(b"nonsense", HINTS, DEFAULT_LIMITS, "")
+    assert isinstance(rejected, Rejection)
     (process,) = below() - before
     inspected = pool.call(inspect_file, FILE, HINTS, DEFAULT_LIMITS, 100, "")
     expected = inspect_file(FILE, HINTS, DEFAULT_LIMITS, 100, "")
@@ -83,10 +83,10 @@ def test_file_over_the_resource_limit_is_rejected_and_the_next_file_is_read(
     readers: Callable[..., ReaderProcesses], limits: dict[str, int], words: str
 ) -> None:
     pool = readers(**limits, processes=1)
-    refused = pool.call(import_file, long_file(), HINTS, replace(DEFAULT_LIMITS, max_profile_size_bytes=1 << 30), "")
-    assert isinstance(refused, Rejection)
-    assert refused.reason is Reason.PROFILE_SIZE_LIMIT
-    assert words in refused.message
+    rejected = pool.call(import_file, long_file(), HINTS, replace(DEFAULT_LIMITS, max_profile_size_bytes=1 << 30), "")
+    assert isinstance(rejected, Rejection)
+    assert rejected.reason is Reason.PROFILE_SIZE_LIMIT
+    assert words in rejected.message
     assert isinstance(pool.call(import_file, FILE, HINTS, DEFAULT_LIMITS, ""), ImportedFile)
 
 
@@ -98,10 +98,10 @@ def test_a_caller_beyond_the_limit_is_rejected_without_waiting(readers: Callable
 
 
 def test_caller_that_waits_too_long_is_asked_to_retry(readers: Callable[..., ReaderProcesses]) -> None:
-    refused = readers(processes=1, wait_seconds=0.0)
-    refused._free.acquire()
+    rejected = readers(processes=1, wait_seconds=0.0)
+    rejected._free.acquire()
     started = time.monotonic()
-    answer = refused.call(import_file, FILE, HINTS, DEFAULT_LIMITS, "")
-    assert isinstance(answer, Rejection)
-    assert answer.reason is Reason.DEADLINE
+    result = rejected.call(import_file, FILE, HINTS, DEFAULT_LIMITS, "")
+    assert isinstance(result, Rejection)
+    assert result.reason is Reason.DEADLINE
     assert time.monotonic() - started < 5

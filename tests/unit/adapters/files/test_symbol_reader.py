@@ -79,9 +79,9 @@ int main(int count, char **) {
 def test_a_function_that_the_compiler_split_keeps_its_name(tmp_path: Path, debug: str) -> None:
     (tmp_path / "split.cpp").write_text(SPLIT)
     run([require("g++"), "-O2", debug, "split.cpp", "-o", "split"], tmp_path)
-    told = subprocess.run([require("nm"), "split"], cwd=tmp_path, capture_output=True, text=True, check=True).stdout
-    addresses = {name: int(address, 16) for address, _, name in re.findall(r"^(\w+) (\w) (_Z5total\S*)$", told, re.M)}
-    assert any(name.endswith(".cold") for name in addresses), told
+    output = subprocess.run([require("nm"), "split"], cwd=tmp_path, capture_output=True, text=True, check=True).stdout
+    addresses = {name: int(address, 16) for address, _, name in re.findall(r"^(\w+) (\w) (_Z5total\S*)$", output, re.M)}
+    assert any(name.endswith(".cold") for name in addresses), output
 
     found = find_frames(symbols(tmp_path / "split"), [(address, False) for address in addresses.values()])
 
@@ -94,8 +94,8 @@ def test_go_function_name_may_look_like_a_split_suffix(tmp_path: Path) -> None:
     source = "package main\n//go:noinline\nfunc cold(n int) int { return n * n }\nfunc main() { println(cold(10)) }\n"
     (tmp_path / "main.go").write_text(source)
     run([require("go"), "build", "-o", "program", "main.go"], tmp_path)
-    told = subprocess.run([require("nm"), "program"], cwd=tmp_path, capture_output=True, text=True, check=True).stdout
-    (address,) = re.findall(r"^(\w+) \w main\.cold$", told, re.M)
+    output = subprocess.run([require("nm"), "program"], cwd=tmp_path, capture_output=True, text=True, check=True).stdout
+    (address,) = re.findall(r"^(\w+) \w main\.cold$", output, re.M)
 
     found = find_frames(symbols(tmp_path / "program"), [(int(address, 16), False)])
 
@@ -121,9 +121,9 @@ def test_split_and_cloned_functions_are_recognised_by_suffix(symbol: str, whole:
 
 def test_a_stripped_program_and_a_damaged_one_are_rejected(tmp_path: Path) -> None:
     made = program("shop.cpp")
-    refused = make_symbols(bytes(made.stripped))
-    assert isinstance(refused, Rejection)
-    assert "stripped" in refused.message
+    rejected = make_symbols(bytes(made.stripped))
+    assert isinstance(rejected, Rejection)
+    assert "stripped" in rejected.message
     cut = tmp_path / "cut"
     cut.write_bytes(made.whole.read_bytes()[:3000])
     assert isinstance(make_symbols(bytes(cut)), Rejection)

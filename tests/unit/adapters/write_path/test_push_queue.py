@@ -41,9 +41,9 @@ class Line:
 
     def execute_each(self, *commands: Command) -> list[Any]:
         self.asked.append([str(command[0]) for command in commands])
-        return [self._answer(*command) for command in commands]
+        return [self._reply(*command) for command in commands]
 
-    def _answer(self, name: str, key: str, *arguments: Any) -> Any:
+    def _reply(self, name: str, key: str, *arguments: Any) -> Any:
         if name in self.refused:
             return redis.ResponseError("refused")
         match name:

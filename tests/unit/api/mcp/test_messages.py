@@ -29,17 +29,17 @@ class Echo:
         return {"content": [dict(arguments)]} if name == "echo" else None
 
 
-def ask(method: str, params: dict[str, Any] | None = None, **headers: str) -> McpResponse:
+def call(method: str, params: dict[str, Any] | None = None, **headers: str) -> McpResponse:
     message = {"jsonrpc": "2.0", "id": 7, "method": method, "params": params or {}}
     return reply_to(
         json.dumps(message).encode(), {name.replace("_", "-"): text for name, text in headers.items()}, Echo()
     )
 
 
-def ask_alone(method: str, params: dict[str, Any] | None = None, **changed: str) -> McpResponse:
+def call_stateless(method: str, params: dict[str, Any] | None = None, **changed: str) -> McpResponse:
     """Send a request as a client without a handshake does."""
     said = {"mcp_protocol_version": MODERN[0], "mcp_method": method, **changed}
-    return ask(method, {"_meta": META, **(params or {})}, **said)
+    return call(method, {"_meta": META, **(params or {})}, **said)
 
 
 def error_of(reply: McpResponse) -> int:
@@ -49,42 +49,42 @@ def error_of(reply: McpResponse) -> int:
     return code
 
 
-@pytest.mark.parametrize("asked", [*HANDSHAKE, "1999-01-01", None])
-def test_a_handshake_ends_with_the_version_of_the_client_or_else_the_newest(asked: str | None) -> None:
-    reply = ask("initialize", {"protocolVersion": asked, "capabilities": {}})
+@pytest.mark.parametrize("requested", [*HANDSHAKE, "1999-01-01", None])
+def test_a_handshake_ends_with_the_version_of_the_client_or_else_the_newest(requested: str | None) -> None:
+    reply = call("initialize", {"protocolVersion": requested, "capabilities": {}})
     assert reply.document is not None
-    assert reply.document["result"]["protocolVersion"] == (asked if asked in HANDSHAKE else HANDSHAKE[0])
+    assert reply.document["result"]["protocolVersion"] == (requested if requested in HANDSHAKE else HANDSHAKE[0])
 
 
 def test_after_a_handshake_tools_are_listed_and_called_without_a_session() -> None:
     version = {"mcp_protocol_version": HANDSHAKE[0]}
-    assert ask("tools/list", **version) == (200, {"jsonrpc": "2.0", "id": 7, "result": {"tools": [{"name": "echo"}]}})
-    called = ask("tools/call", {"name": "echo", "arguments": {"a": 1}}, **version)
+    assert call("tools/list", **version) == (200, {"jsonrpc": "2.0", "id": 7, "result": {"tools": [{"name": "echo"}]}})
+    called = call("tools/call", {"name": "echo", "arguments": {"a": 1}}, **version)
     assert called.document is not None
     assert called.document["result"]["content"] == [{"a": 1}]
-    assert ask("ping", **version) == (200, {"jsonrpc": "2.0", "id": 7, "result": {}})
+    assert call("ping", **version) == (200, {"jsonrpc": "2.0", "id": 7, "result": {}})
 
 
 def test_stateless_request_gets_a_complete_response() -> None:
-    found = ask_alone("server/discover").document
+    found = call_stateless("server/discover").document
     assert found is not None
     assert MODERN[0] in found["result"]["supportedVersions"]
-    called = ask_alone("tools/call", {"name": "echo", "arguments": {"a": 1}}, mcp_name="echo").document
+    called = call_stateless("tools/call", {"name": "echo", "arguments": {"a": 1}}, mcp_name="echo").document
     assert called is not None
     assert (called["result"]["resultType"], called["result"]["content"]) == ("complete", [{"a": 1}])
 
 
 def test_headers_that_contradict_the_body_are_rejected() -> None:
-    assert error_of(ask_alone("tools/list", mcp_method="tools/call")) == -32020
-    assert error_of(ask_alone("tools/call", {"name": "echo"}, mcp_name="other")) == -32020
-    assert error_of(ask_alone("tools/list", mcp_protocol_version=HANDSHAKE[0])) == -32020
+    assert error_of(call_stateless("tools/list", mcp_method="tools/call")) == -32020
+    assert error_of(call_stateless("tools/call", {"name": "echo"}, mcp_name="other")) == -32020
+    assert error_of(call_stateless("tools/list", mcp_protocol_version=HANDSHAKE[0])) == -32020
 
 
 def test_unknown_version_error_lists_the_supported_versions() -> None:
     unknown = {"_meta": {**META, "io.modelcontextprotocol/protocolVersion": "2099-01-01"}}
     for reply in (
-        ask("tools/list", unknown, mcp_protocol_version="2099-01-01", mcp_method="tools/list"),
-        ask("tools/list", mcp_protocol_version="2099-01-01"),
+        call("tools/list", unknown, mcp_protocol_version="2099-01-01", mcp_method="tools/list"),
+        call("tools/list", mcp_protocol_version="2099-01-01"),
     ):
         assert (reply.status, error_of(reply)) == (400, -32022)
         assert reply.document is not None
@@ -92,17 +92,17 @@ def test_unknown_version_error_lists_the_supported_versions() -> None:
 
 
 def test_a_request_without_its_envelope_is_rejected() -> None:
-    reply = ask("tools/list", mcp_protocol_version=MODERN[0], mcp_method="tools/list")
+    reply = call("tools/list", mcp_protocol_version=MODERN[0], mcp_method="tools/list")
     assert (reply.status, error_of(reply)) == (400, -32602)
 
 
 @pytest.mark.parametrize(
     ("reply", "status", "code"),
     [
-        pytest.param(ask("resources/list"), 200, -32601, id="a method of before"),
-        pytest.param(ask_alone("resources/list"), 404, -32601, id="a method of now"),
-        pytest.param(ask("tools/call", {"name": "none"}), 200, -32602, id="a tool"),
-        pytest.param(ask("tools/call", {"name": "echo", "arguments": [1]}), 200, -32602, id="arguments in a list"),
+        pytest.param(call("resources/list"), 200, -32601, id="a method of before"),
+        pytest.param(call_stateless("resources/list"), 404, -32601, id="a method of now"),
+        pytest.param(call("tools/call", {"name": "none"}), 200, -32602, id="a tool"),
+        pytest.param(call("tools/call", {"name": "echo", "arguments": [1]}), 200, -32602, id="arguments in a list"),
     ],
 )
 def test_unknown_method_or_tool_is_a_protocol_error(reply: McpResponse, status: int, code: int) -> None:

@@ -8,7 +8,7 @@ from ingest.api.prometheus.names import unescaped
 
 
 @pytest.mark.parametrize(
-    ("asked", "stored"),
+    ("requested", "stored"),
     [
         ("job", "job"),
         ("U__http_2e_status__code", "http.status_code"),
@@ -16,5 +16,5 @@ from ingest.api.prometheus.names import unescaped
         ("U__half_2", "U__half_2"),
     ],
 )
-def test_an_escaped_name_is_read_as_it_is_stored(asked: str, stored: str) -> None:
-    assert unescaped(asked) == stored
+def test_an_escaped_name_is_read_as_it_is_stored(requested: str, stored: str) -> None:
+    assert unescaped(requested) == stored

@@ -36,12 +36,12 @@ class Taking(BaseHTTPRequestHandler):
     """Records the pushes that it receives; unavailable once."""
 
     pushes: list[tuple[dict[str, list[str]], profile_pb2.Profile]] = []
-    refusals = [503]
+    rejections = [503]
     has_one = threading.Event()
 
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers["Content-Length"]))
-        status = self.refusals.pop() if self.refusals else 200
+        status = self.rejections.pop() if self.rejections else 200
         if status == 200:
             self.pushes.append((parse_qs(urlsplit(self.path).query), profile_pb2.Profile.FromString(body)))
             self.has_one.set()

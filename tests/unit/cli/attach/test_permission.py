@@ -20,5 +20,5 @@ from ingest.cli.attach.permission import Circumstances, what_it_needs
     ],
 )
 def test_error_names_the_missing_permission(found: Circumstances, words: list[str]) -> None:
-    told = what_it_needs(7, found, ["/bin/phlare", "attach", "7", "--service", "a b"])
-    assert all(word in told for word in words), told
+    reported = what_it_needs(7, found, ["/bin/phlare", "attach", "7", "--service", "a b"])
+    assert all(word in reported for word in words), reported

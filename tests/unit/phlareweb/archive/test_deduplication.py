@@ -120,15 +120,15 @@ def test_each_profile_is_shown_once_for_any_bucket_content(bucket: Path) -> None
 
 
 def test_the_queries_of_the_documentation(bucket: Path) -> None:
-    asked = queries()
+    executed = queries()
     checkout = [number for number in range(COUNT) if number % 3 == 1]
     of_stack = [sum(milliseconds(number, at) for number in checkout) * 10**6 for at in range(len(STACKS))]
     with phlareweb.open(bucket) as stored:
-        found = stored.sql(asked["What is stored?"]).fetchall()
+        found = stored.sql(executed["What is stored?"]).fetchall()
         assert [(service, kind, count) for service, kind, count, *_ in found] == [
             (service, kind, 40) for service in SERVICES for kind in ("cpu", "samples")
         ]
-        found = stored.sql(asked["Which functions need most CPU time?"]).fetchall()
+        found = stored.sql(executed["Which functions need most CPU time?"]).fetchall()
         assert {name: (own, total) for name, own, total in found} == {
             "main": (0, sum(of_stack[:4])),
             "work": (of_stack[1], sum(of_stack[:3])),
@@ -136,12 +136,12 @@ def test_the_queries_of_the_documentation(bucket: Path) -> None:
             "idle": (of_stack[3], of_stack[3]),
             "init": (of_stack[4], of_stack[4]),
         }
-        found = stored.sql(asked["How does it change over time?"]).fetchall()
+        found = stored.sql(executed["How does it change over time?"]).fetchall()
         assert len(found) == 8
         assert sum(seconds for _, seconds in found) == pytest.approx(sum(of_stack) / 1e9)
-        found = stored.sql(asked["What did the largest profile do?"]).fetchall()
+        found = stored.sql(executed["What did the largest profile do?"]).fetchall()
         assert dict(found) == {";".join(names): milliseconds(COUNT - 1, at) * 10**6 for at, names in enumerate(STACKS)}
-        found = stored.sql(asked["What changed between two versions?"]).fetchall()
+        found = stored.sql(executed["What changed between two versions?"]).fetchall()
         assert {name for name, *_ in found} == {"work", "parse", "idle", "init", "[unknown]"}
         assert sum(before for _, before, *_ in found) == pytest.approx(100)
         assert sum(points for *_, points in found) == pytest.approx(0, abs=1e-9)

@@ -21,21 +21,21 @@ def listening(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("answer", "expected"),
+    ("reply", "expected"),
     [
         pytest.param(b"+PONG\r\n", True, id="ready"),
         pytest.param(b"-LOADING\r\n", False, id="still loading"),
         pytest.param(b"", False, id="closed at once"),
     ],
 )
-def test_redis_is_ready_when_it_says_pong(listening, answer, expected):
+def test_redis_is_ready_when_it_says_pong(listening, reply, expected):
     server, path = listening
 
     def serve() -> None:
         connection, _ = server.accept()
         with connection:
             connection.recv(64)
-            connection.sendall(answer)
+            connection.sendall(reply)
 
     thread = threading.Thread(target=serve)
     thread.start()
@@ -74,11 +74,11 @@ def test_a_server_has_started_when_each_of_its_processes_has_however_it_is():
 
 
 def test_slow_probe_does_not_block_and_its_result_counts_once():
-    go, answers = threading.Event(), iter([True, False])
+    go, results = threading.Event(), iter([True, False])
 
     def slow() -> bool:
         assert go.wait(10)
-        return next(answers)
+        return next(results)
 
     probe = probes.Background(slow)
 

@@ -46,8 +46,8 @@ def causes(found: Comparison) -> list[str]:
     ],
 )  # fmt: skip
 def test_the_function_that_grew_by_itself_is_the_cause(changed: Stacks, cause: str, said: str) -> None:
-    found, told = compared(BASE, BASE | changed)
-    assert (found.verdict, causes(found), told) == (ComparisonVerdict.SLOWER, [cause], said)
+    found, summary = compared(BASE, BASE | changed)
+    assert (found.verdict, causes(found), summary) == (ComparisonVerdict.SLOWER, [cause], said)
     assert found.findings[0].is_certain
     assert {one.function for one in found.findings if one.is_certain} > {cause}
 
@@ -62,21 +62,21 @@ def test_a_caller_that_few_samples_met_before_is_not_what_is_new(seen: int) -> N
 
 def test_what_was_removed_is_named_with_what_it_had() -> None:
     less = {stack: value for stack, value in BASE.items() if "dumps" not in stack} | {"main;serve;checkout;pay": 10}
-    found, told = compared(BASE, less)
-    assert (found.verdict, told) == (ComparisonVerdict.FASTER, "dumps is gone: it had 20 % of CPU, called from pay.")
+    found, summary = compared(BASE, less)
+    assert (found.verdict, summary) == (ComparisonVerdict.FASTER, "dumps is gone: it had 20 % of CPU, called from pay.")
 
 
 def test_a_renamed_function_is_no_regression() -> None:
     renamed = {stack.replace("dumps", "encode"): value for stack, value in BASE.items()}
-    found, told = compared(BASE, renamed)
+    found, summary = compared(BASE, renamed)
     assert (found.verdict, causes(found)) == (ComparisonVerdict.CHANGED, [])
-    assert told == "encode took the place of dumps and costs as much."
+    assert summary == "encode took the place of dumps and costs as much."
 
 
 def test_equal_releases_are_equal() -> None:
-    found, told = compared(BASE, {stack: 3 * value for stack, value in BASE.items()})
+    found, summary = compared(BASE, {stack: 3 * value for stack, value in BASE.items()})
     assert (found.verdict, found.findings, found.why_unsure) == (ComparisonVerdict.EQUAL, (), "")
-    assert told == "No function certainly changed by 1 % of CPU or more."
+    assert summary == "No function certainly changed by 1 % of CPU or more."
 
 
 def test_too_little_to_tell_is_said_and_not_taken_for_equal() -> None:

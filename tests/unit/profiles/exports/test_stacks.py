@@ -117,9 +117,9 @@ def test_duckdb_reads_the_parquet_without_our_code(tmp_path) -> None:
         ("app.handle", 2_000_000_000, 3), ("app.idle", 1_000_000_000, 2), ("net/http.serve", 500_000_000, 2),
         ("main", 5_000_000, 1),
     ]  # fmt: skip
-    told = dict(duckdb.sql(f"SELECT key, value FROM parquet_kv_metadata('{path}')").fetchall())
-    assert told[b"phlare.profile_type"] == CAPTION.profile_type.id.encode()
-    assert (told[b"phlare.export"], told[b"phlare.start_ms"]) == (b"1", b"1700000000000")
+    metadata = dict(duckdb.sql(f"SELECT key, value FROM parquet_kv_metadata('{path}')").fetchall())
+    assert metadata[b"phlare.profile_type"] == CAPTION.profile_type.id.encode()
+    assert (metadata[b"phlare.export"], metadata[b"phlare.start_ms"]) == (b"1", b"1700000000000")
 
 
 @pytest.mark.parametrize(
@@ -134,10 +134,10 @@ def test_duckdb_reads_the_parquet_without_our_code(tmp_path) -> None:
 def test_oversized_export_is_rejected_before_it_is_built(export, monkeypatch) -> None:
     monkeypatch.setattr(stacks_module, "MAX_FRAMES", 7)
     monkeypatch.setattr(collapsed_module, "MAX_BYTES", 61)
-    refused = export(build_profile(STACKS))
-    assert isinstance(refused, Rejection)
-    assert refused.reason is Reason.QUERY_LIMIT
-    assert "max_nodes" in refused.message
+    rejected = export(build_profile(STACKS))
+    assert isinstance(rejected, Rejection)
+    assert rejected.reason is Reason.QUERY_LIMIT
+    assert "max_nodes" in rejected.message
     monkeypatch.setattr(stacks_module, "MAX_FRAMES", 8)
     monkeypatch.setattr(collapsed_module, "MAX_BYTES", 200)
     assert isinstance(export(build_profile(STACKS)), bytes)

@@ -68,10 +68,10 @@ def test_projecting_first_changes_nothing(source: list, max_nodes: int) -> None:
 @given(plain_stacks, st.integers(-1, 12))
 def test_hidden_nodes_are_reported(source: list, max_nodes: int) -> None:
     tree = model.tree_of(named_sums(source))
-    kept = model.cut(tree, model.least_total(tree, max_nodes)).below()
+    remaining = model.cut(tree, model.least_total(tree, max_nodes)).below()
     graph = build_flamegraph(build_profile(source), max_nodes)
-    assert graph.hidden == sum(node.value for node in kept if node.name == model.REST)
-    assert graph.hidden_nodes == len(tree.below()) - sum(node.name != model.REST for node in kept)
+    assert graph.hidden == sum(node.value for node in remaining if node.name == model.REST)
+    assert graph.hidden_nodes == len(tree.below()) - sum(node.name != model.REST for node in remaining)
 
 
 FAN = [(plain("r", "a"), 5), (plain("r", "b"), 3), (plain("r", "c"), 3), (plain("r", "d"), 1), (plain("r"), 2)]

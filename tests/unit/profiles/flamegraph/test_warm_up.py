@@ -38,8 +38,8 @@ def test_real_use_after_the_warm_up_compiles_nothing(module: ModuleType) -> None
     profile = merge_profiles([build_profile(source), build_profile([(plain(*(f"f{at}" for at in range(99))), 1)])])
     pruned = prune(profile.symbols, profile.node_self)
     subset(profile.symbols, profile.node_self > 0, depth_first=True)
-    for answer in (build_flamegraph, encode_tree, call_graph):
-        answer(pruned, 2)
+    for build in (build_flamegraph, encode_tree, call_graph):
+        build(pruned, 2)
     build_diff(pruned, profile, 2)
     for listing in (collapsed, top_functions):
         listing(profile)

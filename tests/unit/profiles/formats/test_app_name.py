@@ -56,14 +56,14 @@ def test_names_that_are_read(text: str, app: str, labels: dict[str, str]):
     ],
 )
 def test_names_that_are_rejected(text: str, says: str | None):
-    answer = parse_app_name(text)
+    result = parse_app_name(text)
     if says is None:
-        assert answer == AppName("app", {})
+        assert result == AppName("app", {})
         return
-    assert isinstance(answer, Rejection)
-    assert answer.reason is Reason.BAD_REQUEST
-    assert says in answer.message
-    assert len(answer.message) < 300
+    assert isinstance(result, Rejection)
+    assert result.reason is Reason.BAD_REQUEST
+    assert says in result.message
+    assert len(result.message) < 300
 
 
 @pytest.mark.parametrize(
@@ -121,5 +121,5 @@ def read_by_character(text: str) -> AppName | None:
 
 @given(st.text("ab.{}=, \"'", max_size=25))
 def test_parser_matches_a_character_scanner(text: str):
-    answer = parse_app_name(text)
-    assert (None if isinstance(answer, Rejection) else answer) == read_by_character(text)
+    result = parse_app_name(text)
+    assert (None if isinstance(result, Rejection) else result) == read_by_character(text)

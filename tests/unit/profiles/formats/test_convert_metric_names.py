@@ -15,9 +15,9 @@ NONE = ("", "")
 
 
 def parameters(name: str, rate: str = "100") -> IngestParameters:
-    answer = parse_parameters({"name": name, "sampleRate": rate, "spyName": "gospy"}, 1)
-    assert isinstance(answer, IngestParameters)
-    return answer
+    result = parse_parameters({"name": name, "sampleRate": rate, "spyName": "gospy"}, 1)
+    assert isinstance(result, IngestParameters)
+    return result
 
 
 @pytest.mark.parametrize(
@@ -50,9 +50,9 @@ def parameters(name: str, rate: str = "100") -> IngestParameters:
 def test_types(
     app: str, service: str, metric: str, sample_type: tuple[str, str], period_type: tuple[str, str], value: int
 ):
-    answer = convert_body(BodyFormat.GROUPS, {"": b"a 1\n"}, parameters(app), DEFAULT_LIMITS)
-    assert isinstance(answer, list)
-    (one,) = answer
+    result = convert_body(BodyFormat.GROUPS, {"": b"a 1\n"}, parameters(app), DEFAULT_LIMITS)
+    assert isinstance(result, list)
+    (one,) = result
     profile = profile_of(one)
     text = profile.string_table
     assert types_of(one) == [sample_type]
@@ -64,26 +64,26 @@ def test_types(
 
 
 def test_without_a_sample_rate_samples_stay_counts():
-    answer = convert_body(BodyFormat.GROUPS, {"": b"a 1\n"}, parameters("app.cpu", "0"), DEFAULT_LIMITS)
-    assert isinstance(answer, list)
-    assert types_of(answer[0]) == [("samples", "count")]
-    assert folded(answer[0]) == {"a": 1}
-    assert profile_of(answer[0]).period == 0
+    result = convert_body(BodyFormat.GROUPS, {"": b"a 1\n"}, parameters("app.cpu", "0"), DEFAULT_LIMITS)
+    assert isinstance(result, list)
+    assert types_of(result[0]) == [("samples", "count")]
+    assert folded(result[0]) == {"a": 1}
+    assert profile_of(result[0]).period == 0
 
 
 @pytest.mark.parametrize("app", ["app.v2", "app.", "app.CPU"])
 def test_unknown_name_suffix_is_a_bad_request(app: str):
-    answer = convert_body(BodyFormat.GROUPS, {"": b"a 1\n"}, parameters(app), DEFAULT_LIMITS)
-    assert isinstance(answer, Rejection)
-    assert answer.reason is Reason.BAD_REQUEST
-    assert "itimer" in answer.message
+    result = convert_body(BodyFormat.GROUPS, {"": b"a 1\n"}, parameters(app), DEFAULT_LIMITS)
+    assert isinstance(result, Rejection)
+    assert result.reason is Reason.BAD_REQUEST
+    assert "itimer" in result.message
 
 
 def test_the_users_labels_come_on_top():
     name = "app.cpu{service_name=mine,region=eu,pyroscope_spy=other,__name__=x}"
-    answer = convert_body(BodyFormat.GROUPS, {"": b"a 1\n"}, parameters(name), DEFAULT_LIMITS)
-    assert isinstance(answer, list)
-    assert dict(answer[0].labels) == {
+    result = convert_body(BodyFormat.GROUPS, {"": b"a 1\n"}, parameters(name), DEFAULT_LIMITS)
+    assert isinstance(result, list)
+    assert dict(result[0].labels) == {
         "__name__": "process_cpu", "service_name": "mine", "app_name": "app", "region": "eu", "__delta__": "false",
         "pyroscope_spy": "other",
     }  # fmt: skip

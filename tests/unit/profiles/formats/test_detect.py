@@ -110,10 +110,10 @@ def test_known_formats(data: bytes, found: FileFormat) -> None:
     ],
 )
 def test_unsupported_format_is_rejected_with_a_message(data: bytes, says: str) -> None:
-    with pytest.raises(ConversionError) as refusal:
+    with pytest.raises(ConversionError) as error:
         detect(data)
-    assert refusal.value.rejection.reason is Reason.MALFORMED_PROFILE
-    assert says in refusal.value.rejection.message
+    assert error.value.rejection.reason is Reason.MALFORMED_PROFILE
+    assert says in error.value.rejection.message
 
 
 def test_a_format_may_be_named() -> None:

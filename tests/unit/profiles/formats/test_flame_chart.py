@@ -193,14 +193,14 @@ def test_largest_calls_and_threads_are_kept_and_the_rest_is_reported() -> None:
 
 
 def test_a_picture_that_is_said_to_be_text_is_rejected() -> None:
-    refused = flame_chart_of_file(b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR", DEFAULT_LIMITS, "perf_script", MAX_BARS)
-    assert isinstance(refused, Rejection)
-    assert "is a text format" in refused.message
+    rejected = flame_chart_of_file(b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR", DEFAULT_LIMITS, "perf_script", MAX_BARS)
+    assert isinstance(rejected, Rejection)
+    assert "is a text format" in rejected.message
 
 
 def test_a_file_without_times_has_no_threads_and_one_of_years_is_rejected() -> None:
     assert read(b"main;work 3\n").threads == []
     years = json.dumps({"traceEvents": [span("a", 0, 1), span("b", 10**11, 1)]}).encode()
-    refused = flame_chart_of_file(years, DEFAULT_LIMITS, "", MAX_BARS)
-    assert isinstance(refused, Rejection)
-    assert "104 days" in refused.message
+    rejected = flame_chart_of_file(years, DEFAULT_LIMITS, "", MAX_BARS)
+    assert isinstance(rejected, Rejection)
+    assert "104 days" in rejected.message

@@ -29,16 +29,16 @@ stacks = st.dictionaries(st.lists(names, min_size=1, max_size=4).map(";".join), 
 def converted(
     body_format: BodyFormat, body: bytes, parameters: IngestParameters = NO_RATE, limits: Limits = DEFAULT_LIMITS
 ) -> ConvertedProfile:
-    answer = convert_body(body_format, {"": body}, parameters, limits)
-    assert isinstance(answer, list), answer
-    (one,) = answer
+    result = convert_body(body_format, {"": body}, parameters, limits)
+    assert isinstance(result, list), result
+    (one,) = result
     return one
 
 
 def refusal(body_format: BodyFormat, body: bytes, limits: Limits = DEFAULT_LIMITS) -> Rejection:
-    answer = convert_body(body_format, {"": body}, NO_RATE, limits)
-    assert isinstance(answer, Rejection)
-    return answer
+    result = convert_body(body_format, {"": body}, NO_RATE, limits)
+    assert isinstance(result, Rejection)
+    return result
 
 
 def node(name: bytes, value: int, *children: bytes) -> bytes:
@@ -169,8 +169,8 @@ SMALL = Limits(max_profile_size_bytes=1000, max_profile_stacktrace_samples=10, m
     ],
 )
 def test_bounds(body_format: BodyFormat, body: bytes, reason: Reason | None):
-    answer = convert_body(body_format, {"": body}, NO_RATE, SMALL)
-    assert (answer.reason if isinstance(answer, Rejection) else None) is reason
+    result = convert_body(body_format, {"": body}, NO_RATE, SMALL)
+    assert (result.reason if isinstance(result, Rejection) else None) is reason
 
 
 def test_deep_stacks_retain_one_frame_for_the_distributor_to_cut():

@@ -12,9 +12,9 @@ NOW_NS = 1_700_000_000_123_456_789
 
 
 def parameters(**query: str) -> IngestParameters:
-    answer = parse_parameters({"name": "app", **query}, NOW_NS)
-    assert isinstance(answer, IngestParameters)
-    return answer
+    result = parse_parameters({"name": "app", **query}, NOW_NS)
+    assert isinstance(result, IngestParameters)
+    return result
 
 
 def test_defaults():

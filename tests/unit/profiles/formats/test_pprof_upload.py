@@ -37,9 +37,9 @@ def convert(parts: dict[str, bytes], spy: str = "unknown") -> list[ConvertedProf
 
 def converted(profile: Profile | bytes, spy: str = "unknown", **parts: bytes) -> ConvertedProfile:
     data = profile if isinstance(profile, bytes) else profile.encode()
-    answer = convert({"profile": data, **parts} if parts else {"": data}, spy)
-    assert isinstance(answer, list), answer
-    (one,) = answer
+    result = convert({"profile": data, **parts} if parts else {"": data}, spy)
+    assert isinstance(result, list), result
+    (one,) = result
     return one
 
 
@@ -155,10 +155,10 @@ def test_functions_of_scripting_languages_are_named_with_their_file(spy: str, st
     ],
 )
 def test_invalid_uploads_are_rejected(parts: dict[str, bytes], reason: Reason, says: str):
-    answer = convert(parts)
-    assert isinstance(answer, Rejection)
-    assert answer.reason is reason
-    assert says in answer.message
+    result = convert(parts)
+    assert isinstance(result, Rejection)
+    assert result.reason is reason
+    assert says in result.message
 
 
 def test_a_config_may_give_no_name():

@@ -40,22 +40,22 @@ values = st.recursive(
 )
 
 
-def read_or_refusal(data: bytes) -> Any:
+def read_or_rejection(data: bytes) -> Any:
     try:
         return MarshalReader(data).read()
-    except ConversionError as refusal:
-        return refusal.rejection
+    except ConversionError as error:
+        return error.rejection
 
 
 @given(values, st.integers(2, 4))
 def test_marshal_output_is_read(value: Any, version: int) -> None:
-    read = read_or_refusal(marshal.dumps(value, version))
+    read = read_or_rejection(marshal.dumps(value, version))
     assert read == value or (isinstance(read, Rejection) and "too deep" in read.message)
 
 
 @given(st.binary(max_size=60), st.sampled_from([b"{", b"\xfb)\x03", b"(", b"\xa9\x02r"]))
 def test_any_bytes_are_read_or_rejected(data: bytes, begin: bytes) -> None:
-    read = read_or_refusal(begin + data)
+    read = read_or_rejection(begin + data)
     assert not isinstance(read, Rejection) or read.reason is Reason.MALFORMED_PROFILE
 
 

@@ -49,9 +49,9 @@ def convert(
 
 
 def converted(body: bytes, name: str = "app", rate: str = "100") -> list[ConvertedProfile]:
-    answer = convert(body, name, rate)
-    assert isinstance(answer, list), answer
-    return answer
+    result = convert(body, name, rate)
+    assert isinstance(result, list), result
+    return result
 
 
 def test_events_give_the_time_between_them_to_the_open_stack():
@@ -152,17 +152,17 @@ def test_large_whole_numbers_keep_every_digit():
     ],
 )
 def test_malformed_file_is_rejected(body: bytes, says: str):
-    answer = convert(body)
-    assert isinstance(answer, Rejection)
-    assert answer.reason is Reason.MALFORMED_PROFILE
-    assert says in answer.message
+    result = convert(body)
+    assert isinstance(result, Rejection)
+    assert result.reason is Reason.MALFORMED_PROFILE
+    assert says in result.message
 
 
 def test_too_many_stacks_are_noticed_while_reading():
     body = file(sampled(samples=[[0], [1], [2], [99]], weights=[1, 1, 1, 1]))
-    refused = convert(body, limits=Limits(max_profile_stacktrace_samples=2))
-    assert isinstance(refused, Rejection)
-    assert refused.reason is Reason.SAMPLES_LIMIT, "what is damaged behind them is never reached"
+    rejected = convert(body, limits=Limits(max_profile_stacktrace_samples=2))
+    assert isinstance(rejected, Rejection)
+    assert rejected.reason is Reason.SAMPLES_LIMIT, "what is damaged behind them is never reached"
 
 
 def test_deep_events_cost_no_more_than_their_number():

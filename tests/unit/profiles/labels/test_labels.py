@@ -36,7 +36,7 @@ def prepared(*pairs: tuple[str, str], limits: Limits = DEFAULT_LIMITS) -> Labels
     return found
 
 
-def refused(*pairs: tuple[str, str], limits: Limits = DEFAULT_LIMITS) -> Rejection:
+def rejected(*pairs: tuple[str, str], limits: Limits = DEFAULT_LIMITS) -> Rejection:
     found = prepare_series_labels(pairs, limits)
     assert isinstance(found, Rejection), found
     return found
@@ -89,11 +89,11 @@ def test_tenant_rules_see_invalid_labels_and_may_fix_them() -> None:
 def test_labels_passed_to_rules_are_bounded_text_without_duplicates(
     pairs: list[tuple[str, str]], reason: Reason
 ) -> None:
-    assert refused(*pairs, NAME, SERVICE, limits=Limits(ingestion_relabeling_rules=RULES)).reason is reason
+    assert rejected(*pairs, NAME, SERVICE, limits=Limits(ingestion_relabeling_rules=RULES)).reason is reason
 
 
 @pytest.mark.parametrize(
-    ("session", "kept"),
+    ("session", "expected"),
     [
         pytest.param("0a00000000000000", "0200000000000000", id="ten in little-endian modulo four"),
         pytest.param("ffffffffffffffff", "0300000000000000", id="the highest number"),
@@ -103,9 +103,9 @@ def test_labels_passed_to_rules_are_bounded_text_without_duplicates(
         pytest.param("0a", None, id="too short"),
     ],
 )
-def test_with_sessions_allowed_a_session_is_folded_to_one_of_them(session: str, kept: str | None) -> None:
+def test_with_sessions_allowed_a_session_is_folded_to_one_of_them(session: str, expected: str | None) -> None:
     found = prepared(NAME, SERVICE, ("__session_id__", session), limits=Limits(max_sessions_per_series=4))
-    assert dict(found).get("__session_id__") == kept
+    assert dict(found).get("__session_id__") == expected
 
 
 def test_the_fourth_session_of_three_allowed_ones_is_the_first_again() -> None:
@@ -164,7 +164,7 @@ def test_names_with_dots_and_other_scripts_are_kept_as_they_are() -> None:
     ],
 )
 def test_labels_that_break_a_rule_are_rejected(pairs: list[tuple[str, str]], limits: Limits, reason: Reason) -> None:
-    assert refused(*pairs, limits=limits).reason == reason
+    assert rejected(*pairs, limits=limits).reason == reason
 
 
 @pytest.mark.parametrize(
@@ -181,7 +181,7 @@ def test_labels_just_within_a_limit_are_kept(pairs: list[tuple[str, str]], limit
 
 
 @pytest.mark.parametrize(
-    ("name", "count", "limits", "is_kept"),
+    ("name", "count", "limits", "is_retained"),
     [
         ("target_info", 80, DEFAULT_LIMITS, True),
         ("kube_pod_info", 36, DEFAULT_LIMITS, True),
@@ -191,11 +191,11 @@ def test_labels_just_within_a_limit_are_kept(pairs: list[tuple[str, str]], limit
     ],
 )
 def test_series_of_metrics_that_are_only_labels_may_have_more(
-    name: str, count: int, limits: Limits, is_kept: bool
+    name: str, count: int, limits: Limits, is_retained: bool
 ) -> None:
     labels = sort_labels([("__name__", name), *((f"l{at}", "x") for at in range(count - 1))])
     found = validate_metric_labels(labels, limits)
-    assert (found is None) is is_kept
+    assert (found is None) is is_retained
     assert found is None or found.reason is Reason.MAX_LABEL_NAMES_PER_SERIES
 
 
@@ -206,7 +206,7 @@ def test_no_labels_are_missing_labels() -> None:
 
 
 def test_a_message_shows_the_labels_the_actual_and_the_allowed_value() -> None:
-    message = refused(NAME, SERVICE, ("x", "y" * 13), limits=LONG_VALUE).message
+    message = rejected(NAME, SERVICE, ("x", "y" * 13), limits=LONG_VALUE).message
     assert '{__name__="process_cpu", service_name="web", x="yyyyyyyyyyyyy"}' in message
     assert "13 bytes" in message
     assert "at most 12" in message
@@ -227,7 +227,7 @@ LONG_VALUE = Limits(max_label_value_length=12)
     ],
 )
 def test_a_message_stays_short_and_can_be_sent(pairs: list[tuple[str, str]]) -> None:
-    message = refused(*pairs).message
+    message = rejected(*pairs).message
     assert len(message.encode()) < 4000
 
 

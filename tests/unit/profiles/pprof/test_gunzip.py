@@ -13,7 +13,7 @@ from ingest.profiles.reasons import Reason, Rejection
 TEXT = os.urandom(500) * 4
 
 
-def refused(data: bytes, max_bytes: int, max_ratio: int = 256) -> Reason | None:
+def rejected(data: bytes, max_bytes: int, max_ratio: int = 256) -> Reason | None:
     result = gunzip_bounded(data, max_bytes, max_ratio)
     return result.reason if isinstance(result, Rejection) else None
 
@@ -29,7 +29,7 @@ def refused(data: bytes, max_bytes: int, max_ratio: int = 256) -> Reason | None:
 )
 def test_the_content_comes_back_when_it_just_fits(data: bytes) -> None:
     assert gunzip_bounded(data, len(TEXT)) == TEXT
-    assert refused(data, len(TEXT) - 1) is Reason.DECOMPRESSED_TOO_LARGE
+    assert rejected(data, len(TEXT) - 1) is Reason.DECOMPRESSED_TOO_LARGE
 
 
 def test_empty_gzip_is_empty() -> None:
@@ -49,17 +49,17 @@ def test_empty_gzip_is_empty() -> None:
     ],
 )
 def test_damaged_gzip_is_rejected(data: bytes) -> None:
-    assert refused(data, 1 << 20) is Reason.BAD_GZIP
+    assert rejected(data, 1 << 20) is Reason.BAD_GZIP
 
 
 def test_gzip_cut_at_any_byte_is_rejected() -> None:
     whole = gzip.compress(TEXT)
     for size in range(2, len(whole)):
-        assert refused(whole[:size], 1 << 20) is Reason.BAD_GZIP, size
+        assert rejected(whole[:size], 1 << 20) is Reason.BAD_GZIP, size
 
 
 def test_a_bomb_stops_at_the_ratio_and_small_repetition_passes() -> None:
     bomb = gzip.compress(b"\0" * (1 << 24))
-    assert refused(bomb, 1 << 30) is Reason.DECOMPRESSED_TOO_LARGE
-    assert refused(bomb, 1 << 30, 1032) is None
-    assert refused(gzip.compress(b"\0" * (1 << 20)), 1 << 30) is None
+    assert rejected(bomb, 1 << 30) is Reason.DECOMPRESSED_TOO_LARGE
+    assert rejected(bomb, 1 << 30, 1032) is None
+    assert rejected(gzip.compress(b"\0" * (1 << 20)), 1 << 30) is None

@@ -103,7 +103,7 @@ def test_a_negative_value_costs_only_itself() -> None:
 
 
 @pytest.mark.parametrize(
-    ("sent", "kept"),
+    ("sent", "expected"),
     [
         pytest.param("Grüße".encode("latin-1"), "Gr\ufffd\ufffde", id="latin-1"),
         pytest.param(b"\xff", "\ufffd", id="bytes that are no text"),
@@ -114,12 +114,12 @@ def test_a_negative_value_costs_only_itself() -> None:
         pytest.param("a😀".encode()[:-1] + b"b", "a\ufffdb", id="a torn character in the middle"),
     ],
 )
-def test_a_text_that_is_not_utf_8_costs_its_damaged_characters_only(sent: bytes, kept: str) -> None:
-    assert sent.decode("utf-8", "replace") == kept, "Python counts mistakes the same way"
+def test_a_text_that_is_not_utf_8_costs_its_damaged_characters_only(sent: bytes, expected: str) -> None:
+    assert sent.decode("utf-8", "replace") == expected, "Python counts mistakes the same way"
     data = Profile([Sample((MAIN,), (1,)), Sample((MAIN, WORK), (2,), (("city", "Köln"),))]).encode()
     prepared = prepare(data.replace(message(6, b"work"), message(6, sent)))
-    assert drawn(prepared) == {("main",): 1, ("main", kept): 2}
-    assert (prepared.dropped, prepared.damaged_text) == ({"damaged_texts": 1}, kept)
+    assert drawn(prepared) == {("main",): 1, ("main", expected): 2}
+    assert (prepared.dropped, prepared.damaged_text) == ({"damaged_texts": 1}, expected)
     assert [dict(group.labels).get("city") for group in prepared.groups] == [None, "Köln"]
 
 
@@ -140,7 +140,7 @@ def test_of_a_deep_stack_the_root_side_is_kept() -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "kept"),
+    ("name", "expected"),
     [
         pytest.param("abcdefgh", "efgh", id="the last bytes are kept"),
         pytest.param("abcd", "abcd", id="a string of just the limit is whole"),
@@ -148,12 +148,12 @@ def test_of_a_deep_stack_the_root_side_is_kept() -> None:
         pytest.param("xx€€", "€", id="a character of three bytes is not torn"),
     ],
 )
-def test_a_long_string_keeps_its_end(name: str, kept: str) -> None:
+def test_a_long_string_keeps_its_end(name: str, expected: str) -> None:
     limits = replace(ANY_TIME, max_profile_symbol_value_length=4)
     profile = Profile([Sample(((name, "", 0),), (1,))], types=(("cpu", "ns"),), period_type=("cpu", "ns"))
     prepared = prepare(profile.encode(), limits)
-    assert node_stacks(prepared.symbols)[-1] == (kept,)
-    assert prepared.dropped.get("truncated_strings", 0) == (name != kept)
+    assert node_stacks(prepared.symbols)[-1] == (expected,)
+    assert prepared.dropped.get("truncated_strings", 0) == (name != expected)
 
 
 def test_equal_frames_of_a_mapping_with_functions_merge_whatever_their_address() -> None:

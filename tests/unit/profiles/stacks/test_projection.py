@@ -144,25 +144,30 @@ def test_call_site_may_end_among_inlined_frames() -> None:
 def test_a_subset_holds_the_marked_nodes_and_their_ancestors(source: list, depth_first: bool, random) -> None:
     symbols = build_profile(source, junk="unused").symbols
     used = np.array([random.random() < 0.3 for _ in range(symbols.node_count)])
-    kept, node_map = subset(symbols, used, depth_first=depth_first)
-    check_conventions(kept)
+    remaining, node_map = subset(symbols, used, depth_first=depth_first)
+    check_conventions(remaining)
     wanted = {node_path(symbols, node)[:depth] for node in np.flatnonzero(used).tolist() for depth in range(9)} | {()}
-    assert {node_path(kept, node) for node in range(kept.node_count)} == wanted
-    assert kept.node_count == len(wanted)
+    assert {node_path(remaining, node) for node in range(remaining.node_count)} == wanted
+    assert remaining.node_count == len(wanted)
     for node, target in enumerate(node_map.tolist()):
         assert (target == NONE) == (node_path(symbols, node) not in wanted)
-        assert target == NONE or node_path(kept, target) == node_path(symbols, node)
+        assert target == NONE or node_path(remaining, target) == node_path(symbols, node)
 
 
 @given(stacks)
 def test_nothing_unused_stays_in_a_subset(source: list) -> None:
     profile = build_profile([*source, (plain("only here"), 0)], junk="unused")
-    kept = prune(profile.symbols, profile.node_self).symbols
-    assert set(kept.node_location[1:].tolist()) == set(range(len(kept.location_mapping)))
-    assert set(kept.line_function.tolist()) == set(range(len(kept.function_name)))
-    assert {0, *kept.location_mapping.tolist()} == set(range(len(kept.mapping_start)))
-    named = (kept.function_name, kept.function_system_name, kept.function_filename, kept.mapping_filename)
-    assert {0, *np.concatenate(named).tolist()} == set(range(kept.string_count))
+    remaining = prune(profile.symbols, profile.node_self).symbols
+    assert set(remaining.node_location[1:].tolist()) == set(range(len(remaining.location_mapping)))
+    assert set(remaining.line_function.tolist()) == set(range(len(remaining.function_name)))
+    assert {0, *remaining.location_mapping.tolist()} == set(range(len(remaining.mapping_start)))
+    named = (
+        remaining.function_name,
+        remaining.function_system_name,
+        remaining.function_filename,
+        remaining.mapping_filename,
+    )
+    assert {0, *np.concatenate(named).tolist()} == set(range(remaining.string_count))
 
 
 @given(stacks, st.booleans())
@@ -175,8 +180,8 @@ def test_pruning_keeps_every_stack_that_has_a_value(source: list, depth_first: b
 @given(stacks)
 def test_depth_first_every_subtree_is_one_run(source: list) -> None:
     symbols = build_profile(source).symbols
-    kept, _ = subset(symbols, np.ones(symbols.node_count, bool), depth_first=True)
-    paths = [node_path(kept, node) for node in range(kept.node_count)]
+    remaining, _ = subset(symbols, np.ones(symbols.node_count, bool), depth_first=True)
+    paths = [node_path(remaining, node) for node in range(remaining.node_count)]
     for node, path in enumerate(paths):
         below = [at for at, other in enumerate(paths) if other[: len(path)] == path]
         assert below == list(range(node, node + len(below)))

@@ -28,11 +28,11 @@ def naive(stacks: Stacks, max_nodes: int) -> Stacks:
     if max_nodes < 1 or len(totals) <= max_nodes:
         return stacks
     threshold = max(sorted(totals.values(), reverse=True)[max_nodes - 1], 1)
-    kept = {path for path, total in totals.items() if total >= threshold}
+    remaining = {path for path, total in totals.items() if total >= threshold}
     result: Stacks = {}
     for path, value in stacks.items():
         where = path
-        while where and where not in kept:
+        while where and where not in remaining:
             where = where[:-1]
         target = path if where == path else (*where, OTHER)
         result[target] = result.get(target, 0) + value

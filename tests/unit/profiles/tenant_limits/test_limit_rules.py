@@ -59,41 +59,41 @@ def test_a_bound_itself_may_be_set(changes: dict[str, int]) -> None:
 HELD_NS = 80 * 60 * 10**9
 
 
-def kept_for(period_ns: int, **changes: Any) -> Limits:
+def retained_for(period_ns: int, **changes: Any) -> Limits:
     return replace(DEFAULT_LIMITS, compactor_blocks_retention_period_ns=period_ns, **changes)
 
 
 @pytest.mark.parametrize(
-    ("limits", "is_refused"),
+    ("limits", "is_rejected"),
     [
-        pytest.param(kept_for(0), False, id="for ever"),
-        pytest.param(kept_for(NS_PER_HOUR + HELD_NS), False, id="the shortest"),
-        pytest.param(kept_for(NS_PER_HOUR + HELD_NS - 1), True, id="shorter"),
-        pytest.param(kept_for(1), True, id="next to nothing"),
+        pytest.param(retained_for(0), False, id="for ever"),
+        pytest.param(retained_for(NS_PER_HOUR + HELD_NS), False, id="the shortest"),
+        pytest.param(retained_for(NS_PER_HOUR + HELD_NS - 1), True, id="shorter"),
+        pytest.param(retained_for(1), True, id="next to nothing"),
         pytest.param(
-            kept_for(NS_PER_DAY, reject_older_than_ns=NS_PER_DAY), True, id="no longer than profiles are taken"
+            retained_for(NS_PER_DAY, reject_older_than_ns=NS_PER_DAY), True, id="no longer than profiles are taken"
         ),
         pytest.param(
-            kept_for(2 * NS_PER_DAY, reject_older_than_ns=NS_PER_DAY), False, id="longer than profiles are taken"
+            retained_for(2 * NS_PER_DAY, reject_older_than_ns=NS_PER_DAY), False, id="longer than profiles are taken"
         ),
-        pytest.param(kept_for(HELD_NS, reject_older_than_ns=0), False, id="where every age is taken"),
-        pytest.param(kept_for(HELD_NS - 1, reject_older_than_ns=0), True, id="while ingesters may have them"),
+        pytest.param(retained_for(HELD_NS, reject_older_than_ns=0), False, id="where every age is taken"),
+        pytest.param(retained_for(HELD_NS - 1, reject_older_than_ns=0), True, id="while ingesters may have them"),
     ],
 )
-def test_a_retention_period_covers_the_way_of_a_profile_into_the_bucket(limits: Limits, is_refused: bool) -> None:
+def test_a_retention_period_covers_the_way_of_a_profile_into_the_bucket(limits: Limits, is_rejected: bool) -> None:
     found = retention_contradiction(limits, HELD_NS)
-    assert (found is not None) is is_refused
+    assert (found is not None) is is_rejected
 
 
 def test_the_period_of_a_rule_covers_it_too() -> None:
-    limits = kept_for(30 * NS_PER_DAY, compactor_retention_rules='{a="1"} 3d\n{env="staging"} 1h\n{a="2"} 0')
+    limits = retained_for(30 * NS_PER_DAY, compactor_retention_rules='{a="1"} 3d\n{env="staging"} 1h\n{a="2"} 0')
     sentence = retention_contradiction(limits, HELD_NS)
     assert sentence is not None
     assert 'the period of {env="staging"} (1h) is below 140m' in sentence
 
 
 def test_a_rejected_retention_period_names_both_times() -> None:
-    sentence = retention_contradiction(kept_for(NS_PER_HOUR), HELD_NS)
+    sentence = retention_contradiction(retained_for(NS_PER_HOUR), HELD_NS)
     assert sentence is not None
     assert "compactor_blocks_retention_period (1h) is below 140m" in sentence
     assert sentence.endswith(".")

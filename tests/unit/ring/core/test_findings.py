@@ -56,7 +56,7 @@ def test_each_mismatch_has_a_message(
         assert finding.sentence.endswith(".")
 
 
-def refused_share(ring: Snapshot) -> float:
+def rejected_share(ring: Snapshot) -> float:
     sets = ring.replica_sets(list(range(0, 2**32, 2**26)), WRITE, NOW_MS)
     return sum(isinstance(one, RingRejection) for one in sets) / len(sets)
 
@@ -74,7 +74,7 @@ def test_impossible_means_that_every_key_is_rejected_and_nothing_else_does(
     ring = snapshot(members, factor, aware)
     found = placement_findings(ring.rules, [member.zone for member in members])
     is_impossible = any(finding.weight is I for finding in found)
-    assert refused_share(ring) == (1.0 if is_impossible else 0.0)
+    assert rejected_share(ring) == (1.0 if is_impossible else 0.0)
 
 
 def test_ignored_zones_are_reported() -> None:

@@ -80,8 +80,8 @@ class TestStart:
         assert set(step.membership.entry.tokens) < set(held)
 
     def test_the_registration_is_kept_with_the_entry_and_new_without(self) -> None:
-        kept = lifecycle.start(plan(), view(mine((1, 2, 3, 4), "A", registered_ms=5)), (), 0, RNG)
-        assert kept.membership.entry.registered_ms == 5
+        retained = lifecycle.start(plan(), view(mine((1, 2, 3, 4), "A", registered_ms=5)), (), 0, RNG)
+        assert retained.membership.entry.registered_ms == 5
         unknown = lifecycle.start(plan(), view(mine((1, 2, 3, 4), "A", registered_ms=0)), (), 0, RNG)
         assert unknown.membership.entry.registered_ms == 0
         fresh = lifecycle.start(plan(), view(), (1, 2, 3, 4), 0, RNG)
@@ -150,11 +150,11 @@ class TestJoin:
     def test_tokens_lost_while_observing_are_replaced_and_observed_again(self) -> None:
         before = self.pending(tokens_per_instance=5, observe_period_ms=300)
         joining = lifecycle.look(before, view(before.entry), 1000, RNG).membership
-        kept, lost = joining.entry.tokens[:2], joining.entry.tokens[2:]
+        retained, lost = joining.entry.tokens[:2], joining.entry.tokens[2:]
         thief = instance("a-lower-id", lost)
         again = lifecycle.look(joining, view(joining.entry, thief), 1300, RNG).membership
         assert (again.state, again.due_ms()) == (J, 1600)
-        assert set(kept) < set(again.entry.tokens)
+        assert set(retained) < set(again.entry.tokens)
         assert not set(lost) & set(again.entry.tokens)
         assert len(again.entry.tokens) == 5
         assert lifecycle.look(again, view(again.entry, thief), 1600, RNG).membership.state is A

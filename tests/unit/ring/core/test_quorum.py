@@ -43,7 +43,7 @@ def test_every_order_of_every_outcome_equals_the_naive_count(replicas: int) -> N
 
 
 @pytest.mark.parametrize(
-    ("outcomes", "answers_needed", "verdict"),
+    ("outcomes", "acks_needed", "verdict"),
     [
         pytest.param((OK, OK, SERVER), 2, QuorumOutcome.OK, id="the third answer is not awaited"),
         pytest.param((SERVER, OK, OK), 3, QuorumOutcome.OK, id="one failed replica fails nothing"),
@@ -58,10 +58,10 @@ def test_every_order_of_every_outcome_equals_the_naive_count(replicas: int) -> N
         pytest.param((OK, CLIENT, SERVER), 3, QuorumOutcome.FAILED_SERVER, id="one success is no quorum"),
     ],
 )
-def test_three_replicas(outcomes: tuple[str, ...], answers_needed: int, verdict: QuorumOutcome) -> None:
+def test_three_replicas(outcomes: tuple[str, ...], acks_needed: int, verdict: QuorumOutcome) -> None:
     verdicts = feed(KeyTracker(3, 1), outcomes)
-    assert verdicts.index(verdict) + 1 == answers_needed
-    assert verdicts[: answers_needed - 1] == [QuorumOutcome.PENDING] * (answers_needed - 1)
+    assert verdicts.index(verdict) + 1 == acks_needed
+    assert verdicts[: acks_needed - 1] == [QuorumOutcome.PENDING] * (acks_needed - 1)
 
 
 @pytest.mark.parametrize("factor", [1, 2, 3, 4, 5])
@@ -82,8 +82,8 @@ def test_with_every_factor_and_extended_set_a_success_needs_a_majority_of_the_se
             verdict = feed(KeyTracker(healthy, found.max_errors), outcomes)[-1]
             assert (verdict is QuorumOutcome.OK) == (outcomes.count(OK) >= majority), outcomes
             assert verdict is not QuorumOutcome.PENDING
-            refused = outcomes.count(CLIENT) > found.max_errors
-            assert refused or verdict is not QuorumOutcome.FAILED_CLIENT, "refused only if that many replicas refuse"
+            rejected = outcomes.count(CLIENT) > found.max_errors
+            assert rejected or verdict is not QuorumOutcome.FAILED_CLIENT, "refused only if that many replicas refuse"
 
 
 def test_without_tolerance_the_first_error_decides() -> None:

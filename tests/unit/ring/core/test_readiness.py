@@ -26,7 +26,7 @@ def test_one_active_instance_is_ready_until_its_heartbeat_is_old(later_ms: int, 
 
 
 @pytest.mark.parametrize(
-    ("members", "asked", "reason"),
+    ("members", "queried", "reason"),
     [
         pytest.param([instance("a")], "a", "The instance a has no tokens.", id="alone and without tokens"),
         pytest.param([instance("a"), instance("b", (1,))], "b", None, id="a second one with a token"),
@@ -35,5 +35,5 @@ def test_one_active_instance_is_ready_until_its_heartbeat_is_old(later_ms: int, 
         ),
     ],
 )
-def test_instance_without_tokens_is_not_ready(members: list[Instance], asked: str, reason: str | None) -> None:
-    assert why_not_ready(RingDesc.of(members), asked, NOW_MS, TEN_SECONDS_MS, check_ring=True) == reason
+def test_instance_without_tokens_is_not_ready(members: list[Instance], queried: str, reason: str | None) -> None:
+    assert why_not_ready(RingDesc.of(members), queried, NOW_MS, TEN_SECONDS_MS, check_ring=True) == reason

@@ -70,9 +70,9 @@ def test_a_rejection_counts_what_was_needed_and_what_was_found(
     factor: int, health: str, needed: int, found: str
 ) -> None:
     walked = [instance(f"i{n}") for n in range(len(health))]
-    refusal = quorum_set(walked, [sign == "+" for sign in health], factor, False)
-    assert isinstance(refusal, RingRejection)
-    assert refusal.message == f"At least {needed} healthy instances are needed, {found}."
+    rejection = quorum_set(walked, [sign == "+" for sign in health], factor, False)
+    assert isinstance(rejection, RingRejection)
+    assert rejection.message == f"At least {needed} healthy instances are needed, {found}."
 
 
 def test_rejection_reports_required_found_and_unhealthy_instances() -> None:
@@ -112,7 +112,7 @@ def test_effect_of_instance_states_on_the_replica_set(
 
 
 @pytest.mark.parametrize(
-    ("states", "operation", "asked", "absent"),
+    ("states", "operation", "queried", "absent"),
     [
         pytest.param("AAAAA", WRITE, "i0 i1 i2", "", id="all there"),
         pytest.param("SAAAA", WRITE, "i1 i2", "i0", id="a silent one is still a member"),
@@ -122,11 +122,11 @@ def test_effect_of_instance_states_on_the_replica_set(
     ],
 )
 def test_active_instance_without_heartbeat_is_in_the_set_but_not_contacted(
-    states: str, operation: Operation, asked: str, absent: str
+    states: str, operation: Operation, queried: str, absent: str
 ) -> None:
     found = snapshot(spaced(states)).replica_sets([5], operation, NOW_MS)[0]
     assert isinstance(found, ReplicaSet)
-    assert (" ".join(found.ids), " ".join(one.id for one in found.absent)) == (asked, absent)
+    assert (" ".join(found.ids), " ".join(one.id for one in found.absent)) == (queried, absent)
 
 
 def test_an_empty_ring_rejects_every_key_and_says_so() -> None:
@@ -209,12 +209,12 @@ def test_while_nothing_is_lost_every_quorum_that_acknowledged_has_a_survivor(
     ring = snapshot(random_ring(count, zones), 3, aware)
     zone_of = {one.id: one.zone for one in ring.instances}
     groups = [set(group) for size in range(count + 1) for group in combinations(zone_of, size)]
-    away = [group for group in groups if nothing_is_lost(group, zone_of if aware else {}, 3)]
-    assert max(map(len, away)) == (count // len(zones) if aware else 1)
+    unavailable = [group for group in groups if nothing_is_lost(group, zone_of if aware else {}, 3)]
+    assert max(map(len, unavailable)) == (count // len(zones) if aware else 1)
     for found in ring.replica_sets(KEYS[:50], WRITE, NOW_MS):
         assert isinstance(found, ReplicaSet)
         for acked in combinations(found.ids, found.min_success):
-            assert not any(group.issuperset(acked) for group in away)
+            assert not any(group.issuperset(acked) for group in unavailable)
 
 
 def test_bulk_lookup_equals_lookup_per_key() -> None:

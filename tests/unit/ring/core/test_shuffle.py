@@ -288,8 +288,8 @@ class TestMemory:
     def test_after_a_change_of_read_only_the_shard_is_found_anew(self) -> None:
         ring = snapshot(random_ring(10))
         chosen = next(iter(ring.shuffle_shard("tenant-1", 3).instances))
-        told = replace(chosen, read_only=True, read_only_updated_ms=NOW_MS)
-        after = ring.updated(with_instance(ring.ring, told)).shuffle_shard("tenant-1", 3)
+        reported = replace(chosen, read_only=True, read_only_updated_ms=NOW_MS)
+        after = ring.updated(with_instance(ring.ring, reported)).shuffle_shard("tenant-1", 3)
         assert chosen.id not in after.ring.instances
         assert len(after) == 3
 

@@ -64,7 +64,7 @@ def test_a_draw_that_hits_a_taken_token_is_repeated() -> None:
 
 
 @pytest.mark.parametrize(
-    ("claimant", "other", "kept"),
+    ("claimant", "other", "is_same"),
     [
         pytest.param(("a", "A"), ("b", "A"), True, id="the lower id keeps it"),
         pytest.param(("b", "A"), ("a", "A"), False, id="the higher id loses it"),
@@ -73,10 +73,10 @@ def test_a_draw_that_hits_a_taken_token_is_repeated() -> None:
         pytest.param(("a", "L"), ("b", "L"), True, id="of two that leave the lower id keeps it"),
     ],
 )
-def test_winner_of_a_token_conflict(claimant: tuple[str, str], other: tuple[str, str], kept: bool) -> None:
+def test_winner_of_a_token_conflict(claimant: tuple[str, str], other: tuple[str, str], is_same: bool) -> None:
     mine, theirs = instance(claimant[0], (1,), claimant[1]), instance(other[0], (1,), other[1])
-    assert keeps_token(mine, theirs) is kept
-    assert keeps_token(theirs, mine) is not kept
+    assert keeps_token(mine, theirs) is is_same
+    assert keeps_token(theirs, mine) is not is_same
 
 
 def test_a_leaver_keeps_only_the_tokens_nobody_joined_with() -> None:

@@ -46,13 +46,13 @@ def bytes_of(blocks: list[Block]) -> tuple[int, int]:
 def test_symbols_go_first_then_blocks_the_least_recently_read_before_others(blocks: list[Block]) -> None:
     with_symbols, without = bytes_of(blocks)
     bound = 2 * with_symbols + 4 * without
-    kept = OpenBlocks(bound)
+    cache = OpenBlocks(bound)
     for block in blocks[:6]:
         load(block)
-        kept.was_read(block)
-        assert kept.memory_bytes <= bound
+        cache.was_read(block)
+        assert cache.memory_bytes <= bound
     assert [block.has_symbols for block in blocks[:6]] == [False] * 4 + [True] * 2
-    assert all(kept.get("alice", block.part_id) is block for block in blocks[:6])
+    assert all(cache.get("alice", block.part_id) is block for block in blocks[:6])
     few = OpenBlocks(2 * without)
     for block in blocks[:3]:
         block.forget_symbols()
@@ -62,28 +62,28 @@ def test_symbols_go_first_then_blocks_the_least_recently_read_before_others(bloc
 
 def test_tenant_with_the_most_memory_is_evicted_first(blocks: list[Block]) -> None:
     with_symbols, without = bytes_of(blocks)
-    kept = OpenBlocks(3 * with_symbols + 5 * without)
+    cache = OpenBlocks(3 * with_symbols + 5 * without)
     for block in (blocks[8], *blocks[:8]):
         load(block)
-        kept.was_read(block)
+        cache.was_read(block)
     assert blocks[8].has_symbols
-    assert kept.get("bob", blocks[8].part_id) is blocks[8]
-    assert kept.get("bob", blocks[0].part_id) is None
+    assert cache.get("bob", blocks[8].part_id) is blocks[8]
+    assert cache.get("bob", blocks[0].part_id) is None
 
 
 def test_block_larger_than_the_limit_is_read_but_not_cached(blocks: list[Block]) -> None:
-    kept = OpenBlocks(1)
+    cache = OpenBlocks(1)
     load(blocks[0])
-    kept.was_read(blocks[0])
-    assert kept.memory_bytes == 0
+    cache.was_read(blocks[0])
+    assert cache.memory_bytes == 0
     load(blocks[0])
 
 
 def test_a_closed_block_takes_nothing(blocks: list[Block]) -> None:
-    kept = OpenBlocks(1 << 30)
+    cache = OpenBlocks(1 << 30)
     for block in blocks[:2]:
         load(block)
-        kept.was_read(block)
-        kept.close(block.part_id)
-    assert kept.memory_bytes == 0
-    assert kept.get("alice", blocks[0].part_id) is None
+        cache.was_read(block)
+        cache.close(block.part_id)
+    assert cache.memory_bytes == 0
+    assert cache.get("alice", blocks[0].part_id) is None

@@ -75,7 +75,7 @@ def change_meta(change: Callable[[dict[str, Any]], object], *, resign: bool) -> 
     return damage
 
 
-def cut_and_tell_nobody(directory: Path) -> None:
+def truncate_silently(directory: Path) -> None:
     """Cut a file and correct the size in the meta, so that only the file itself can tell."""
     truncate(directory / "stacks.parquet")
     size = (directory / "stacks.parquet").stat().st_size
@@ -102,7 +102,7 @@ def overwritten(data: bytes) -> Callable[[Path], None]:
 DAMAGES = [
     *(pytest.param(lambda at, p=p: (at / p).unlink(), p, "No such file", id=f"{p} is missing") for p in FORMATS),
     *(pytest.param(lambda at, p=p: truncate(at / p), p, "meta.json says", id=f"{p} is cut") for p in FORMATS),
-    pytest.param(cut_and_tell_nobody, "stacks.parquet", "footer", id="a file is cut and the meta agrees"),
+    pytest.param(truncate_silently, "stacks.parquet", "footer", id="a file is cut and the meta agrees"),
     pytest.param(lambda at: (at / META).unlink(), META, "No such file", id="the meta is missing"),
     pytest.param(lambda at: truncate(at / META), META, "not JSON", id="the meta is cut"),
     pytest.param(overwritten(b"[1]"), META, "not a JSON object", id="the meta is a list"),
@@ -140,7 +140,7 @@ def test_flipped_byte_is_detected_or_changes_no_result(written: Path, block: Pat
     expected = read_all(written)
     whole = (written / path).read_bytes()
     chance = random.Random(path)
-    told = 0
+    reported = 0
     for position in chance.sample(range(len(whole)), min(40, len(whole))):
         damaged = bytearray(whole)
         damaged[position] ^= 1 << chance.randrange(8)
@@ -148,8 +148,8 @@ def test_flipped_byte_is_detected_or_changes_no_result(written: Path, block: Pat
         try:
             assert read_all(block) == expected, f"byte {position} of {path} changed the answer"
         except BlockDamagedError:
-            told += 1
-    assert told >= 20
+            reported += 1
+    assert reported >= 20
 
 
 def test_the_meta_survives_its_own_text(written: Path) -> None:

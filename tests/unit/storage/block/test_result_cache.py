@@ -43,7 +43,7 @@ def blocks(tmp_path: Path) -> list[Block]:
     return [block_of(map(group, range(4 * at, 4 * at + 4)), tmp_path, ulid) for at, ulid in enumerate(ULIDS)]
 
 
-def question(blocks: list[Block], op: ReadOp, **more: object) -> ReadRequest:
+def read_request(blocks: list[Block], op: ReadOp, **more: object) -> ReadRequest:
     parts = [PartSelection(block.part_id, whole=block.series.fingerprints().tobytes()) for block in blocks]
     request = ReadRequest(op, "team-a", "[]", 0, 1000, parts=parts, labels=["pod"], step_ns=7, floors=[0] * 20)
     return msgspec.structs.replace(request, **more)
@@ -53,7 +53,7 @@ def fresh(blocks: list[Block]) -> list[Block]:
     return [Block.open(block.directory) for block in blocks]
 
 
-def take_files_away(blocks: list[Block]) -> None:
+def remove_files(blocks: list[Block]) -> None:
     """Remove the data files, so that a block can respond only from its cache."""
     for block in blocks:
         for path in block.directory.glob("*.parquet"):
@@ -62,11 +62,11 @@ def take_files_away(blocks: list[Block]) -> None:
 
 @pytest.mark.parametrize("op", [ReadOp.DIGESTS, ReadOp.MERGE, ReadOp.PROJECT, ReadOp.LABEL_NAMES, ReadOp.LABEL_VALUES])
 def test_repeated_query_reads_no_file_for_any_range(blocks: list[Block], op: ReadOp) -> None:
-    request = question(blocks, op)
+    request = read_request(blocks, op)
     first = execute_on_blocks(request, blocks, [])
     for block in blocks:
         block.forget_symbols()
-    take_files_away(blocks)
+    remove_files(blocks)
     later = msgspec.structs.replace(request, start_ns=-50, end_ns=111)
     assert execute_on_blocks(later, blocks, []) == first
 
@@ -75,12 +75,12 @@ def test_repeated_query_reads_no_file_for_any_range(blocks: list[Block], op: Rea
 def test_different_queries_have_separate_cache_entries(blocks: list[Block], op: ReadOp) -> None:
     for more in ({}, *DIFFERENCES, {}):
         for block, unread in zip(blocks, fresh(blocks), strict=True):
-            request = question([block], op, **more)
+            request = read_request([block], op, **more)
             assert execute_on_blocks(request, [block], []) == execute_read(request, [unread]), more
 
 
 def test_unreadable_block_is_named_and_retried(blocks: list[Block]) -> None:
-    request = question(blocks, ReadOp.MERGE)
+    request = read_request(blocks, ReadOp.MERGE)
     broken = blocks[1].directory / "profiles.parquet"
     content = broken.read_bytes()
     broken.write_bytes(b"?" * len(content))
@@ -92,35 +92,35 @@ def test_unreadable_block_is_named_and_retried(blocks: list[Block]) -> None:
 
 
 def test_missing_blocks_are_all_reported_as_gone(blocks: list[Block]) -> None:
-    assert execute_on_blocks(question(blocks, ReadOp.MERGE), [], []) == ReadReply(gone=ULIDS)
+    assert execute_on_blocks(read_request(blocks, ReadOp.MERGE), [], []) == ReadReply(gone=ULIDS)
 
 
 def test_cached_results_count_as_block_memory_and_are_evicted_with_the_block(blocks: list[Block]) -> None:
-    execute_on_blocks(question(blocks, ReadOp.LABEL_NAMES), blocks, [])
+    execute_on_blocks(read_request(blocks, ReadOp.LABEL_NAMES), blocks, [])
     before = blocks[0].memory_bytes
     assert blocks[0].answers.memory_bytes > 0
-    assert execute_on_blocks(question(blocks, ReadOp.LABEL_VALUES), blocks, []).strings == ["0", "1"]
+    assert execute_on_blocks(read_request(blocks, ReadOp.LABEL_VALUES), blocks, []).strings == ["0", "1"]
     assert blocks[0].memory_bytes > before
     blocks[0].forget()
     assert blocks[0].memory_bytes == blocks[0].answers.memory_bytes == 0
 
 
 def test_moving_ranges_do_not_fill_the_cache(blocks: list[Block]) -> None:
-    execute_on_blocks(question(blocks, ReadOp.DIGESTS), blocks, [])
+    execute_on_blocks(read_request(blocks, ReadOp.DIGESTS), blocks, [])
     before = blocks[0].answers.memory_bytes
-    execute_on_blocks(question(blocks, ReadOp.DIGESTS, end_ns=2000, origin_ns=3, step_ns=9), blocks, [])
-    execute_on_blocks(question(blocks, ReadOp.DIGESTS, start_ns=5), blocks[:1], [])
+    execute_on_blocks(read_request(blocks, ReadOp.DIGESTS, end_ns=2000, origin_ns=3, step_ns=9), blocks, [])
+    execute_on_blocks(read_request(blocks, ReadOp.DIGESTS, start_ns=5), blocks[:1], [])
     assert blocks[0].answers.memory_bytes == before > 0
 
 
 def test_result_cache_is_bounded_and_evicts_least_recently_used() -> None:
-    kept = BlockResultCache(3000)
+    cache = BlockResultCache(3000)
     for name in (b"a", b"b"):
-        kept.put(name, bytes(1000))
-    kept.get(b"a")
-    kept.put(b"c", bytes(1000))
-    assert [kept.get(name) is not None for name in (b"a", b"b", b"c")] == [True, False, True]
-    kept.put(b"d", bytes(3000))
-    assert [kept.get(name) is not None for name in (b"a", b"c", b"d")] == [True, True, False]
-    kept.clear()
-    assert kept.memory_bytes == 0
+        cache.put(name, bytes(1000))
+    cache.get(b"a")
+    cache.put(b"c", bytes(1000))
+    assert [cache.get(name) is not None for name in (b"a", b"b", b"c")] == [True, False, True]
+    cache.put(b"d", bytes(3000))
+    assert [cache.get(name) is not None for name in (b"a", b"c", b"d")] == [True, True, False]
+    cache.clear()
+    assert cache.memory_bytes == 0

@@ -68,10 +68,10 @@ def test_files_that_arrived_before_are_skipped_and_one_of_another_size_is_put_ag
 
 
 def test_small_file_is_uploaded_without_an_existence_check(block: Path) -> None:
-    asked: list[str] = []
-    bucket = MemoryBucket(before=lambda operation, key: asked.append(key) if operation == "size" else None)
+    requested: list[str] = []
+    bucket = MemoryBucket(before=lambda operation, key: requested.append(key) if operation == "size" else None)
     ship_block(block, bucket, PREFIX, lambda meta: None)
-    assert asked == [f"{PREFIX}/{BLOCK_ID}/{name}" for name in LARGE]
+    assert requested == [f"{PREFIX}/{BLOCK_ID}/{name}" for name in LARGE]
 
 
 class Crash(BaseException):
@@ -165,16 +165,16 @@ def test_an_error_of_the_bucket_reaches_the_caller_and_what_arrived_stays_for_th
 
 
 def test_upload_works_without_read_permission_and_reports_missing_write_permission(block: Path) -> None:
-    refused = {"get", "size"}
+    failing = {"get", "size"}
 
-    def refuse(operation: str, key: str) -> None:
-        if operation in refused:
+    def fail(operation: str, key: str) -> None:
+        if operation in failing:
             raise AccessDeniedError(f"{operation} of {key}")
 
-    bucket = MemoryBucket(before=refuse)
+    bucket = MemoryBucket(before=fail)
     assert ship_block(block, bucket, PREFIX, lambda meta: None).objects_put == 4
     assert bucket.objects == whole(block)
-    refused.add("put")
+    failing.add("put")
     with pytest.raises(AccessDeniedError, match="put of"):
         ship_block(block, bucket, PREFIX, lambda meta: pytest.fail("visible"))
 

@@ -53,9 +53,9 @@ def test_a_block_that_does_not_fit_is_rejected_before_any_of_its_data_is_read(
 
     for name in ("_load_series", "_row_columns", "symbols"):
         monkeypatch.setattr(Block, name, read)
-    with pytest.raises(CompactionTooLargeError, match=why) as refused:
+    with pytest.raises(CompactionTooLargeError, match=why) as raised:
         compact(blocks[::-1], NS_PER_HOUR, tmp_path / "out", ulids(), bounds=replace(BOUNDS, **{bound: most}))
-    assert refused.value.block == LARGE
+    assert raised.value.block == LARGE
     assert not (tmp_path / "out").exists()
 
 
@@ -65,9 +65,9 @@ def test_oversized_data_of_one_service_at_one_timestamp_is_rejected(
     monkeypatch.setattr(writer, "ROW_GROUP_ROWS", 10)
     crowd = [Group(samples(main__work=1), number, 7) for number in range(9)]
     block = block_of(crowd, tmp_path / "sources", LARGE)
-    with pytest.raises(CompactionTooLargeError, match="more than 17 rows at a single timestamp") as refused:
+    with pytest.raises(CompactionTooLargeError, match="more than 17 rows at a single timestamp") as raised:
         compact([block], NS_PER_HOUR, tmp_path, ulids(), bounds=replace(BOUNDS, rows=17, rows_read=17))
-    assert refused.value.block == LARGE
+    assert raised.value.block == LARGE
 
 
 @pytest.mark.parametrize(

@@ -71,7 +71,7 @@ def test_head_and_block_hold_each_sample_once_for_any_input(tmp_path: Path, monk
             [Matcher("zone", "=", "")],
             [Matcher("zone", "!=", "")],
         ):
-            kept = {
+            remaining = {
                 name: inside
                 for name, points in expected.items()
                 if all(
@@ -80,9 +80,9 @@ def test_head_and_block_hold_each_sample_once_for_any_input(tmp_path: Path, monk
                 )
                 and (inside := [point for point in points if 20 <= point[0] <= 60])
             }
-            assert read(one, *matchers, range_ms=(20, 60)) == kept
+            assert read(one, *matchers, range_ms=(20, 60)) == remaining
             found = {dict(labels)["__name__"] for labels in one.label_sets(matchers)}
-            assert found >= {name.split(";")[0] for name in kept}
+            assert found >= {name.split(";")[0] for name in remaining}
     assert 6_000 < part.block.memory_bytes <= 12_000
     part.block.forget()
     assert part.block.memory_bytes == 0

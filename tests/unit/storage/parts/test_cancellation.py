@@ -37,8 +37,8 @@ def test_read_without_a_watcher_continues() -> None:
 
 
 def test_watcher_polls_periodically_and_stops_after_cancellation() -> None:
-    answers = [True, False, True]
+    results = [True, False, True]
     times = iter([0.0, 0.9, 1.0, 1.9, 2.0, 9.0])
-    is_wanted = CancellationCheck(lambda: answers.pop(0), 1.0, lambda: next(times))
+    is_wanted = CancellationCheck(lambda: results.pop(0), 1.0, lambda: next(times))
     assert [is_wanted() for _ in range(5)] == [True, True, True, False, False]
-    assert answers == [True]
+    assert results == [True]

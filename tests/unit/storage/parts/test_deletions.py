@@ -69,7 +69,7 @@ def parts(request: pytest.FixtureRequest, tmp_path: Path) -> tuple[Part, Part]:
     return Block.open(tmp_path / "with" / PART), Block.open(tmp_path / "without" / PART)
 
 
-def ask(part: Part, op: ReadOp, deleted: list[Deletion], **more: object) -> ReadReply:
+def read(part: Part, op: ReadOp, deleted: list[Deletion], **more: object) -> ReadReply:
     whole = [PartSelection(PART, u64_bytes(part.series.fingerprints()))]
     request = ReadRequest(op, "team-a", "[]", *ALWAYS, parts=whole, step_ns=7, deleted=deleted)
     return execute_read(msgspec.structs.replace(request, **more), [part])
@@ -91,15 +91,15 @@ def ask(part: Part, op: ReadOp, deleted: list[Deletion], **more: object) -> Read
 def test_result_equals_that_of_a_part_without_the_deleted_profiles(
     parts: tuple[Part, Part], op: ReadOp, more: dict[str, object]
 ) -> None:
-    wanted = ask(parts[1], op, [], **more)
-    assert ask(parts[0], op, DELETIONS, **more) == wanted
+    wanted = read(parts[1], op, [], **more)
+    assert read(parts[0], op, DELETIONS, **more) == wanted
 
 
 def test_deleted_stacks_are_not_in_a_flame_graph(parts: tuple[Part, Part]) -> None:
-    found = [ask(part, ReadOp.MERGE, deleted) for part, deleted in zip(parts, (DELETIONS, []), strict=True)]
+    found = [read(part, ReadOp.MERGE, deleted) for part, deleted in zip(parts, (DELETIONS, []), strict=True)]
     sums = [read_names(decode_stack_profile(reply.profile)) for reply in found]
     assert sums[0] == sums[1]
-    assert found[0].rows == found[1].rows < ask(parts[0], ReadOp.MERGE, []).rows
+    assert found[0].rows == found[1].rows < read(parts[0], ReadOp.MERGE, []).rows
 
 
 def test_requests_pass_between_processes_that_know_deletions_and_earlier_ones() -> None:

@@ -48,7 +48,7 @@ def part(request: pytest.FixtureRequest, tmp_path: Path) -> Part:
     return Block.open(tmp_path / IDENTITY.ulid)
 
 
-def _asked(part: Part, functions: bool) -> ReadReply:
+def _read(part: Part, functions: bool) -> ReadReply:
     matchers = '[["__type__","=","samples"]]'
     whole = PartSelection(part.part_id, u64_bytes(part.series.fingerprints()))
     request = ReadRequest(
@@ -59,7 +59,7 @@ def _asked(part: Part, functions: bool) -> ReadReply:
 
 
 def test_every_value_is_in_a_step_and_in_an_instance_and_recursion_counts_once(part: Part) -> None:
-    [sums] = _asked(part, functions=True).functions
+    [sums] = _read(part, functions=True).functions
     names = [*sums.names, "all"]
     columns = (i64_column(column).tolist() for column in (sums.cell, sums.function, sums.total))
     by_step: dict[int, dict[str, int]] = {}
@@ -74,6 +74,6 @@ def test_every_value_is_in_a_step_and_in_an_instance_and_recursion_counts_once(p
 
 
 def test_the_stacks_are_those_of_any_merge(part: Part) -> None:
-    plain, told = _asked(part, functions=False), _asked(part, functions=True)
-    assert read_names(decode_stack_profile(told.profile)) == read_names(decode_stack_profile(plain.profile))
-    assert (plain.functions, msgspec.structs.replace(told, functions=[], profile=b"").rows) == ([], plain.rows)
+    plain, reported = _read(part, functions=False), _read(part, functions=True)
+    assert read_names(decode_stack_profile(reported.profile)) == read_names(decode_stack_profile(plain.profile))
+    assert (plain.functions, msgspec.structs.replace(reported, functions=[], profile=b"").rows) == ([], plain.rows)

@@ -18,7 +18,7 @@ from ingest.storage.rollups import flamegraphs
 from ingest.storage.rollups.flamegraph_reader import FlameGraphFile, RollupCell
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.storage.pushes import read_names
-from tests.unit.storage.rollups.test_functions import CPU_TYPE, KEPT, day_block
+from tests.unit.storage.rollups.test_functions import CPU_TYPE, RETAINED, day_block
 
 SERVICE = "service-1"
 Sums = dict[tuple[str, ...], int]
@@ -32,7 +32,7 @@ def small_pieces(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def written(block: Block, folder: Path) -> FlameGraphFile:
     path = folder / "flamegraphs"
-    flamegraphs.write_flamegraphs(block, KEPT, path)
+    flamegraphs.write_flamegraphs(block, RETAINED, path)
     return FlameGraphFile(path)
 
 
@@ -77,16 +77,16 @@ def test_small_frames_become_others_and_the_sum_stays(
     monkeypatch.setattr(flamegraphs, "BLOCK_NODES", 3)
     file = written(day, tmp_path)
     cells = list(file.cells(NS_PER_DAY, CPU_TYPE, SERVICE))
-    kept = of_file(file, cells)
+    remaining = of_file(file, cells)
     whole = Counter[tuple[str, ...]]()
     for cell in cells:
         whole.update(of_rows(day, cell)[0])
-    assert sum(kept.values()) == whole.total()
-    assert len(kept) < len(whole)
-    assert {stack[-1] for stack in kept} > {"other"}
+    assert sum(remaining.values()) == whole.total()
+    assert len(remaining) < len(whole)
+    assert {stack[-1] for stack in remaining} > {"other"}
 
 
-@pytest.mark.parametrize(("weights", "kept"), [([9, 5, 5, 1, 1], 3), ([9, 5, 5, 5, 5, 5, 5], 1), ([5, 1], 2)])
-def test_frames_are_dropped_when_too_many_have_equal_weight(weights: list[int], kept: int) -> None:
+@pytest.mark.parametrize(("weights", "remaining"), [([9, 5, 5, 1, 1], 3), ([9, 5, 5, 5, 5, 5, 5], 1), ([5, 1], 2)])
+def test_frames_are_dropped_when_too_many_have_equal_weight(weights: list[int], remaining: int) -> None:
     least = flamegraphs._least_weight(np.array(weights), 2)
-    assert np.count_nonzero(np.array(weights) >= least) == kept
+    assert np.count_nonzero(np.array(weights) >= least) == remaining

@@ -29,7 +29,7 @@ from tests.support.storage.memory_bucket import MemoryBucket
 from tests.support.storage.merging import block_of, ulids
 from tests.support.storage.pushes import CPU, Group, Sample
 
-KEPT = ("region", "version")
+RETAINED = ("region", "version")
 CPU_TYPE = "cpu:cpu:nanoseconds:cpu:nanoseconds"
 #: service, type, kept labels, hour, function (None for all) -> self, total, profiles
 Sums = dict[tuple[str, str, Labels, int, str | None], tuple[int, int, int]]
@@ -63,10 +63,10 @@ def counted(groups: Iterable[Group]) -> Sums:
     found: dict[tuple[str, str, Labels, int, str | None], list[int]] = defaultdict(lambda: [0, 0, 0])
     for one in groups:
         labels = dict(one.labels)
-        kept = tuple(pair for pair in one.labels if pair[0] in KEPT)
+        remaining = tuple(pair for pair in one.labels if pair[0] in RETAINED)
         for at, sample_type in enumerate(CPU):
             profile_type = f"cpu:{sample_type.name}:{sample_type.unit}:cpu:nanoseconds"
-            key = (labels["service_name"], profile_type, kept, one.time_ns // NS_PER_HOUR * NS_PER_HOUR)
+            key = (labels["service_name"], profile_type, remaining, one.time_ns // NS_PER_HOUR * NS_PER_HOUR)
             present: set[str | None] = set()
             for sample in one.samples:
                 names = [name for place in sample.stack for name, _, _ in reversed(place.functions)]
@@ -101,7 +101,7 @@ def day_block(numbers: Iterable[int], folder: Path) -> Block:
 def written(day: Block, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The sums of 96 profiles over half a day."""
     path = tmp_path_factory.mktemp("written") / "functions"
-    functions.write_functions(day, KEPT, path)
+    functions.write_functions(day, RETAINED, path)
     return path
 
 
@@ -110,7 +110,7 @@ def written(day: Block, tmp_path_factory: pytest.TempPathFactory) -> Path:
 def test_sums_are_those_of_a_dictionary(numbers: list[int]) -> None:
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder, "functions")
-        functions.write_functions(day_block(numbers, Path(folder)), KEPT, path)
+        functions.write_functions(day_block(numbers, Path(folder)), RETAINED, path)
         found, rows = read(path)
         assert found == counted(map(group, numbers))
         assert rows == len(found), "each key is there once"
@@ -121,7 +121,7 @@ def test_a_file_that_is_written_in_pieces_has_the_same_sums(
 ) -> None:
     monkeypatch.setattr(functions, "MAX_ENTRIES", 20)
     path = tmp_path / "functions"
-    functions.write_functions(day, KEPT, path)
+    functions.write_functions(day, RETAINED, path)
     found, rows = read(path)
     assert found == counted(map(group, range(96)))
     assert rows > len(found), "the bound was not reached"

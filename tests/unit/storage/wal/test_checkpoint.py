@@ -60,13 +60,13 @@ def content(directory: Path) -> list[tuple[int, bytes]]:
     return [(record.segment, bytes(record.data)) for record in LogReplay(directory, newest, True, DISK)]
 
 
-def kept(*numbers: int) -> Iterator[tuple[int, Buffer]]:
+def records(*numbers: int) -> Iterator[tuple[int, Buffer]]:
     yield from ((1, b"record %d" % number) for number in numbers)
 
 
 def test_a_checkpoint_comes_before_the_segments_after_it_and_stands_for_those_up_to_it(tmp_path: Path) -> None:
     fill(tmp_path, 4)
-    write_checkpoint(tmp_path, 3, kept(1, 3), 100, DISK)
+    write_checkpoint(tmp_path, 3, records(1, 3), 100, DISK)
     assert content(tmp_path) == [
         (CHECKPOINT_SEGMENT, b"record 1"),
         (CHECKPOINT_SEGMENT, b"record 3"),
@@ -76,25 +76,25 @@ def test_a_checkpoint_comes_before_the_segments_after_it_and_stands_for_those_up
 
 
 def test_many_records_make_a_checkpoint_of_several_segments_in_their_order(tmp_path: Path) -> None:
-    write_checkpoint(tmp_path, 3, kept(*range(200)), 2000, DISK)
+    write_checkpoint(tmp_path, 3, records(*range(200)), 2000, DISK)
     assert len(list_segments(tmp_path / checkpoint_name(3))) > 2
-    assert [data for _, data in content(tmp_path)] == [data for _, data in kept(*range(200))]
+    assert [data for _, data in content(tmp_path)] == [data for _, data in records(*range(200))]
 
 
 def test_an_unfinished_checkpoint_and_older_ones_are_removed_and_never_read(tmp_path: Path) -> None:
     fill(tmp_path, 4)
-    write_checkpoint(tmp_path, 1, kept(1), 100, DISK)
-    write_checkpoint(tmp_path, 2, kept(2), 100, DISK)
+    write_checkpoint(tmp_path, 1, records(1), 100, DISK)
+    write_checkpoint(tmp_path, 2, records(2), 100, DISK)
     (tmp_path / checkpoint_name(2)).rename(tmp_path / (checkpoint_name(2) + ".tmp"))
     assert [data for _, data in content(tmp_path)] == [b"record 1", b"record 2", b"record 3", b"record 4"]
     assert not list(tmp_path.glob("*.tmp"))
-    write_checkpoint(tmp_path, 3, kept(3), 100, DISK)
+    write_checkpoint(tmp_path, 3, records(3), 100, DISK)
     assert [data for _, data in content(tmp_path)] == [b"record 3", b"record 4"]
     assert list_checkpoints(tmp_path) == [3]
 
 
 def test_segments_begun_after_a_checkpoint_have_higher_numbers_even_when_no_segment_is_left(tmp_path: Path) -> None:
-    write_checkpoint(tmp_path, 7, kept(1), 100, DISK)
+    write_checkpoint(tmp_path, 7, records(1), 100, DISK)
     writer = WalWriter(tmp_path, 100, after=settle_checkpoints(tmp_path, DISK))
     assert writer.append([(1, b"new")]).segment == 8
     writer.close()
@@ -102,7 +102,7 @@ def test_segments_begun_after_a_checkpoint_have_higher_numbers_even_when_no_segm
 
 
 def test_damage_in_a_checkpoint_is_reported_and_kept_beside_that_of_segments(tmp_path: Path) -> None:
-    write_checkpoint(tmp_path, 7, kept(1, 2), 1000, DISK)
+    write_checkpoint(tmp_path, 7, records(1, 2), 1000, DISK)
     (segment,) = (tmp_path / checkpoint_name(7)).glob("*.wal")
     data = bytearray(segment.read_bytes())
     data[data.index(b"record 1")] ^= 1
@@ -119,18 +119,18 @@ def test_disk_failure_leaves_the_wal_unchanged(tmp_path: Path, method: str) -> N
     files = FaultyFiles()
     files.failing[method] = errno.EIO
     with pytest.raises((WalError, OSError)):
-        write_checkpoint(tmp_path, 3, kept(1), 100, files)
+        write_checkpoint(tmp_path, 3, records(1), 100, files)
     assert not list(tmp_path.glob("checkpoint.*"))
     assert [data for _, data in content(tmp_path)] == [b"record 1", b"record 2", b"record 3", b"record 4"]
     files.failing.clear()
-    write_checkpoint(tmp_path, 3, kept(1), 100, files)
+    write_checkpoint(tmp_path, 3, records(1), 100, files)
     assert [data for _, data in content(tmp_path)] == [b"record 1", b"record 4"]
 
 
 def replace_and_cut(directory: Path, files: CrashingFiles) -> None:
     """Do what an ingester does: write the checkpoint, delete what it stands for, and discard the older one."""
     writer = WalWriter(directory, 100, files, after=1)
-    write_checkpoint(directory, 3, kept(1, 3), 100, files)
+    write_checkpoint(directory, 3, records(1, 3), 100, files)
     writer.truncate_before(4)
     discard_checkpoint(directory, 1, files)
 
@@ -141,7 +141,7 @@ def test_a_crash_before_any_call_leaves_all_or_what_the_checkpoint_kept(tmp_path
     seen = []
     for calls in itertools.count():
         directory = tmp_path / str(calls)
-        write_checkpoint(directory, 1, kept(1), 100, DISK)
+        write_checkpoint(directory, 1, records(1), 100, DISK)
         fill(directory, 4)
         try:
             replace_and_cut(directory, CrashingFiles(calls))

@@ -179,7 +179,7 @@ DAMAGES: dict[str, tuple[bytes, str]] = {
 }  # fmt: skip
 
 
-def refused(data: bytes, labels: bytes = b"") -> Rejection:
+def rejected(data: bytes, labels: bytes = b"") -> Rejection:
     result = convert(data, labels)
     assert isinstance(result, Rejection), result
     return result
@@ -191,19 +191,19 @@ def test_the_recording_that_is_damaged_below_is_whole() -> None:
 
 @pytest.mark.parametrize(("data", "message"), DAMAGES.values(), ids=DAMAGES)
 def test_a_damaged_recording_is_refused_with_what_and_where(data: bytes, message: str) -> None:
-    rejection = refused(data)
+    rejection = rejected(data)
 
     assert rejection.reason is Reason.MALFORMED_PROFILE
     assert message in rejection.message
 
 
 def test_gzip_that_is_damaged_is_refused_as_such() -> None:
-    assert refused(gzip.compress(WHOLE)[:-3]).reason is Reason.BAD_GZIP
+    assert rejected(gzip.compress(WHOLE)[:-3]).reason is Reason.BAD_GZIP
 
 
 def test_every_prefix_is_refused() -> None:
     for end in range(0, len(WHOLE), 3):
-        assert refused(WHOLE[:end]).reason is Reason.MALFORMED_PROFILE
+        assert rejected(WHOLE[:end]).reason is Reason.MALFORMED_PROFILE
 
 
 def test_a_changed_byte_gets_an_orderly_answer() -> None:
@@ -254,7 +254,7 @@ BOUNDS: dict[str, tuple[Callable[[], bytes], Reason, str]] = {
 
 @pytest.mark.parametrize(("make", "reason", "message"), BOUNDS.values(), ids=BOUNDS)
 def test_what_a_recording_may_have_is_bounded(make: Callable[[], bytes], reason: Reason, message: str) -> None:
-    rejection = refused(make())
+    rejection = rejected(make())
 
     assert rejection.reason is reason
     assert message in rejection.message

@@ -150,9 +150,9 @@ def _parses(request: Request, *parts: bytes) -> bool:
 
 @pytest.mark.parametrize("data", [b"", b"\x0a\x00", b"\x12\x00", Request().encoded()])
 def test_nothing_useful_is_never_a_success(data: bytes) -> None:
-    told = convert_otlp(data, MAX_BYTES)
-    assert isinstance(told, Rejection)
-    assert told.reason is Reason.NO_PROFILES
+    result = convert_otlp(data, MAX_BYTES)
+    assert isinstance(result, Rejection)
+    assert result.reason is Reason.NO_PROFILES
 
 
 def test_a_profile_without_samples_is_counted_as_empty() -> None:
@@ -201,9 +201,9 @@ def test_everything_is_bounded(
     monkeypatch: pytest.MonkeyPatch, name: str, bound: int, reason: Reason, says: str
 ) -> None:
     monkeypatch.setattr(decode, name, bound)
-    told = convert_otlp(good().encoded(), MAX_BYTES)
-    assert isinstance(told, Rejection)
-    assert (told.reason, says in told.message) == (reason, True), told.message
+    result = convert_otlp(good().encoded(), MAX_BYTES)
+    assert isinstance(result, Rejection)
+    assert (result.reason, says in result.message) == (reason, True), result.message
 
 
 def test_samples_are_bounded_over_all_profiles(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -211,9 +211,9 @@ def test_samples_are_bounded_over_all_profiles(monkeypatch: pytest.MonkeyPatch) 
     for _ in range(60):
         profile_of(request).samples.add().CopyFrom(sample_of(request))
     monkeypatch.setattr(decode, "MAX_ROWS", 50)
-    told = convert_otlp(request.encoded(), MAX_BYTES)
-    assert isinstance(told, Rejection)
-    assert told.reason is Reason.SAMPLES_LIMIT
+    result = convert_otlp(request.encoded(), MAX_BYTES)
+    assert isinstance(result, Rejection)
+    assert result.reason is Reason.SAMPLES_LIMIT
 
 
 def test_one_long_stack_of_many_samples_is_bounded_before_it_is_written() -> None:
@@ -238,9 +238,9 @@ def test_many_profiles_over_one_dictionary_are_bounded(monkeypatch: pytest.Monke
     stack = request.stack(*range(1, 3), *[request.location("f" * 20_000)])
     for _ in range(30):
         request.profile().samples.add(stack_index=stack, values=[1])
-    told = convert_otlp(request.encoded(), MAX_BYTES)
-    assert isinstance(told, Rejection)
-    assert told.reason is Reason.BODY_SIZE_LIMIT_EXCEEDED
+    result = convert_otlp(request.encoded(), MAX_BYTES)
+    assert isinstance(result, Rejection)
+    assert result.reason is Reason.BODY_SIZE_LIMIT_EXCEEDED
 
 
 @pytest.mark.parametrize(("mappings", "most"), [(500_000, 40), (3_900_000, 30)])

@@ -100,24 +100,24 @@ def test_releases_before_1_8_are_rejected_by_name(name: str) -> None:
     profile = OLD[name]
     scope = b"\x12" + bytes([len(profile)]) + profile
     resource = b"\x12" + bytes([len(scope)]) + scope
-    told = convert_otlp(b"\x0a" + bytes([len(resource)]) + resource + b"\x12\x02\x2a\x00", 1000)
-    assert isinstance(told, Rejection)
-    assert (told.reason, "before 1.8" in told.message) == (Reason.MALFORMED_PROFILE, True)
+    result = convert_otlp(b"\x0a" + bytes([len(resource)]) + resource + b"\x12\x02\x2a\x00", 1000)
+    assert isinstance(result, Rejection)
+    assert (result.reason, "before 1.8" in result.message) == (Reason.MALFORMED_PROFILE, True)
 
 
 def test_a_request_without_a_dictionary_is_older_still() -> None:
     made = Request()
     made.profile().samples.add(values=[1])
     made.message.ClearField("dictionary")
-    told = convert_otlp(made.encoded(), 1000)
-    assert isinstance(told, Rejection)
-    assert "before 1.8" in told.message
+    result = convert_otlp(made.encoded(), 1000)
+    assert isinstance(result, Rejection)
+    assert "before 1.8" in result.message
 
 
 def test_samples_of_both_revisions_are_rejected() -> None:
     made = Request("previous")
     made.profile().samples.add(values=[1], attribute_indices=[1])
     request_of_both = made.encoded() + request("current", [([5], 1, [], 0)])
-    told = convert_otlp(request_of_both, 1000)
-    assert isinstance(told, Rejection)
-    assert "match no supported OTLP release" in told.message
+    result = convert_otlp(request_of_both, 1000)
+    assert isinstance(result, Rejection)
+    assert "match no supported OTLP release" in result.message

@@ -34,8 +34,8 @@ def printed(path: Path) -> list[dict[str, Any]]:
         plain.write(gzip.decompress(path.read_bytes()))
         plain.flush()
         command = ["jfr", "print", "--json", "--stack-depth", "4096", "--events", ",".join(VALUES), plain.name]
-        answer = subprocess.run(command, check=True, capture_output=True)
-    events: list[dict[str, Any]] = json.loads(answer.stdout)["recording"]["events"]
+        result = subprocess.run(command, check=True, capture_output=True)
+    events: list[dict[str, Any]] = json.loads(result.stdout)["recording"]["events"]
     return events
 
 
