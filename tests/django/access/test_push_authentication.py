@@ -118,14 +118,14 @@ def test_the_admin_token_pushes_to_the_named_tenant(site: Site) -> None:
 
 
 def test_before_tokens_are_loaded_a_client_is_asked_to_retry(site: Site) -> None:
-    unread = TokenTable(Database(away=True), lambda: 0)
+    unread = TokenTable(Database(is_down=True), lambda: 0)
     with override(token_table=unread):
         status, headers, _ = push(AUTHORIZATION=f"Bearer {site.tokens[Persona.PUSH_TOKEN]}")
     assert (status, headers["Phlare-Reason"]) == (503, Reason.DATABASE_UNAVAILABLE.value)
 
 
 def test_a_process_that_never_loaded_the_tokens_is_not_ready(site: Site, settings) -> None:  # type: ignore[no-untyped-def]
-    with override(token_table=TokenTable(Database(away=True), lambda: 0)):
+    with override(token_table=TokenTable(Database(is_down=True), lambda: 0)):
         assert access_problems() == ["API tokens have not been loaded yet: the database is unavailable."]
         settings.ACCESS_ENABLED = False
         assert access_problems() == []

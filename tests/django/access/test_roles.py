@@ -66,7 +66,7 @@ def test_a_user_with_two_tenants_names_one_or_chooses_one(site: Site) -> None:
     assert status(client, "GET", LABELS, **{"X-Scope-OrgID": "theirs"}) == 200
     assert client.post("/api/v1/whoami/tenant?tenant=ours").json()["tenant"] == "ours"
     assert status(client, "GET", LABELS) == 200
-    assert site.querier.asked[-1][1].tenants == ("ours",)
+    assert site.querier.queries[-1][1].tenants == ("ours",)
     assert status(client, "POST", PUSH) == 403
     assert site.distributor.pushes == []
     assert status(client, "POST", "/api/v1/whoami/tenant?tenant=elsewhere") == 403
@@ -78,12 +78,12 @@ def test_two_tenants_are_read_together_only_with_a_role_in_each(site: Site) -> N
     both = {"X-Scope-OrgID": "theirs|ours"}
     client = signed_in(user("ada", ours=Role.MEMBER, theirs=Role.MEMBER))
     assert status(client, "GET", LABELS, **both) == 200
-    assert site.querier.asked[-1][1].tenants == ("ours", "theirs")
-    queries_before = len(site.querier.asked)
+    assert site.querier.queries[-1][1].tenants == ("ours", "theirs")
+    queries_before = len(site.querier.queries)
     assert status(signed_in(user("joe", ours=Role.ADMIN)), "GET", LABELS, **both) == 403
     for persona in (Persona.QUERY_TOKEN, Persona.STRANGER):
         assert site.call(persona, "GET", LABELS, tenant="ours|theirs").status_code == 403
-    assert len(site.querier.asked) == queries_before
+    assert len(site.querier.queries) == queries_before
 
 
 @pytest.mark.parametrize(
@@ -163,7 +163,7 @@ def test_in_single_tenant_mode_a_role_in_another_tenant_is_ignored(site: Site, s
     settings.INGEST = dataclasses.replace(current.INGEST, multitenancy_enabled=False)
     assert status(signed_in(user("ada", ours=Role.ADMIN)), "GET", LABELS) == 403
     assert status(signed_in(user("joe", anonymous=Role.MEMBER)), "GET", LABELS, **{"X-Scope-OrgID": "ours"}) == 200
-    assert site.querier.asked[-1][1].tenants == ("anonymous",)
+    assert site.querier.queries[-1][1].tenants == ("anonymous",)
 
 
 def test_a_session_needs_the_csrf_token_for_anything_but_a_plain_read(site: Site) -> None:

@@ -30,7 +30,7 @@ def test_each_caller_gets_the_outcome_in_the_table(site: Site, kind: Kind) -> No
                 assert response.json()["code"] in ("unauthenticated", "permission_denied"), where
         if IN not in wanted.values():
             assert not site.office.ring.changes, where
-            assert not site.office.ingesters.told, where
+            assert not site.office.ingesters.commands, where
             assert not site.distributor.pushes, where
 
 

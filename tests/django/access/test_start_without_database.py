@@ -62,7 +62,7 @@ def started(database: Database, client: redis.Redis) -> TokenTable:
 
 
 def started_without_database(client: redis.Redis) -> TokenTable:
-    return started(Database(away=True), client)
+    return started(Database(is_down=True), client)
 
 
 def works(table: TokenTable) -> tuple[bool, bool]:
@@ -78,10 +78,10 @@ def test_a_process_gets_the_tokens_that_another_process_has_loaded(database: Dat
 
 def test_the_database_replaces_the_copy_when_it_returns(database: Database, client: redis.Redis) -> None:
     started(database, client)
-    database.away = True
+    database.is_down = True
     table = started(database, client)
     del database.tokens[ONE.digest]
-    database.away = False
+    database.is_down = False
     table.refresh()
     assert works(table) == (False, True)
 
@@ -92,7 +92,7 @@ def test_a_process_without_the_database_sees_a_revocation_and_does_not_undo_it(
     cut_off = started(database, client)
     del database.tokens[ONE.digest]
     started(database, client)
-    database.away = True
+    database.is_down = True
     cut_off.refresh()
     assert works(cut_off) == works(started_without_database(client)) == (False, True)
 
@@ -115,7 +115,7 @@ def test_a_copy_from_before_a_clock_reset_is_replaced_only_from_the_database(cli
 
 def test_a_copy_that_redis_lost_is_restored_without_the_database(database: Database, client: redis.Redis) -> None:
     table = started(database, client)
-    database.away = True
+    database.is_down = True
     client.flushall()
     table.refresh()
     assert works(started_without_database(client)) == (True, True)
@@ -163,14 +163,14 @@ def test_a_process_gets_the_last_limits_and_shards_and_reads_the_whole_ring(clie
     database.pass_time(60)
     database.set_size("ours", 6)  # readers may not have seen the change yet
     RedisCopy(client, "settings", TenantRecords).offer(RecordsSnapshot(database.load(), database.now_ms), is_fresh=True)
-    database.away = True
+    database.is_down = True
     copy = RedisCopy(client, "settings", TenantRecords)
     late = TenantSettings(DEFAULT_LIMITS, database, True, lambda: database.seconds, copy)
     assert not late.refresh()
     assert late.limits("ours").max_label_names_per_series == 7
     assert (late.write_size("ours"), late.write_size("others"), late.read_size("ours", 0)) == (3, 0, 0)
 
-    database.away, database.limits = False, {}
+    database.is_down, database.limits = False, {}
     database.pass_time(60)
     assert late.refresh()
     assert (late.write_size("ours"), late.read_size("ours", 0)) == (6, 6)

@@ -106,7 +106,7 @@ class World:
         found["pushes"] = tenants.count("theirs") + [cause.tenant for cause in self.noted].count("theirs")
         found["tests of receivers"] = [tenant for tenant, _ in self.site.receivers.tests].count("theirs")
         found["calls of its Alertmanager"] = len(self.alertmanager.requests)
-        found["questions"] = [call for call in self.site.querier.asked if "theirs" in repr(call)]
+        found["questions"] = [call for call in self.site.querier.queries if "theirs" in repr(call)]
         return found
 
 

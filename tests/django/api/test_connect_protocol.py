@@ -221,7 +221,7 @@ def test_the_headers_of_the_protocol_are_checked(site: Site, headers: dict[str, 
     ],
 )
 def test_querier_exceptions_become_json_errors(site: Site, error: Exception, status: int, code: str) -> None:
-    site.querier.refuse = error
+    site.querier.error = error
     response = site.call(TYPES, querier_pb2.ProfileTypesRequest(start=1, end=2))
     assert (response.status_code, response.json()["code"], response["Content-Type"]) == (
         status,
@@ -233,7 +233,7 @@ def test_querier_exceptions_become_json_errors(site: Site, error: Exception, sta
 
 def test_responses_are_compressed_only_when_accepted_and_worthwhile(site: Site) -> None:
     names = tuple(f"label_{index}" for index in range(500))
-    site.querier.label_names = lambda sel: site.querier._answer(names)  # type: ignore[method-assign]
+    site.querier.label_names = lambda sel: site.querier._result(names)  # type: ignore[method-assign]
     path = "querier.v1.QuerierService/LabelNames"
     plain = site.call(path, {})
     packed = site.call(path, {}, **{"Accept-Encoding": "deflate, gzip;q=0.5"})

@@ -134,13 +134,13 @@ def test_an_empty_selection_gives_a_file_without_stacks(filled: Site, form: Expo
 def test_the_number_of_nodes_reaches_the_querier(filled: Site, form: str) -> None:
     export(filled, form)
     export(filled, form, max_nodes=2)
-    parameters = [call[2] for call in filled.querier.asked[-2:]]
+    parameters = [call[2] for call in filled.querier.queries[-2:]]
     assert parameters == ([0, 2] if form in ("svg", "html") else [None, 2])
 
 
 def test_a_call_graph_is_drawn_from_the_untruncated_profile(filled: Site) -> None:
     assert content(filled, "dot", max_nodes=1).count(b"N1") == 1
-    assert filled.querier.asked[-1][2] is None
+    assert filled.querier.queries[-1][2] is None
 
 
 @pytest.mark.parametrize(

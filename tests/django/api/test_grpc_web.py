@@ -118,7 +118,7 @@ def test_damaged_framing_returns_200_with_the_status_in_the_trailers(site: Site,
     status, message = rejected(site.post(TYPES, body, WEB, **headers))
 
     assert (status, says in message) == (expected, True), message
-    assert site.querier.asked == []
+    assert site.querier.queries == []
 
 
 @pytest.mark.parametrize("body", [b"%%%", b"AAAA AAAA", b"A", b"AAA", b"=", b"AAAA====", "ä".encode()])

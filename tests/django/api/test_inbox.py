@@ -106,7 +106,7 @@ def test_an_invalid_query_is_rejected(site: Site, inbox: FixedInbox, parameters:
 
 
 def test_without_redis_the_response_reports_the_outage(site: Site, inbox: FixedInbox) -> None:
-    inbox.is_away = True
+    inbox.is_down = True
     response = site.get("inbox")
     assert response.status_code == 503
     assert "Redis cannot be reached" in response.json()["message"]
@@ -117,7 +117,7 @@ def test_a_tenant_reads_only_its_own_inbox(site: Site, inbox: FixedInbox, settin
     assert site.client.get("/api/v1/inbox", headers={"X-Scope-OrgID": "team-a"}).status_code == 200
     assert site.client.get("/api/v1/inbox", headers={"X-Scope-OrgID": "team-a|team-b"}).status_code == 400
     assert site.client.get("/api/v1/inbox").status_code == 401
-    assert inbox.asked == ["team-a"]
+    assert inbox.queries == ["team-a"]
 
 
 def test_every_push_is_recorded_with_its_endpoint_client_and_labels(site: Site) -> None:

@@ -65,7 +65,7 @@ def test_a_timestamp_is_the_same_in_every_notation_and_endpoint(site: Site, form
     text = written(time_ms)[form]
     assert site.get("series", **{"from": text}).status_code == 200
     assert site.client.get("/pyroscope/render", {"query": CPU + "{}", "from": text}).status_code == 200
-    starts = [call[1].start_ms for call in site.querier.asked if call[0] in ("series", "merge_stacktraces")]
+    starts = [call[1].start_ms for call in site.querier.queries if call[0] in ("series", "merge_stacktraces")]
     uploaded = site.client.post("/api/v1/upload", pprof(), content_type="x/y", query_params={"time": text})
     assert uploaded.status_code == 200, uploaded.content
     assert ingest(site, b"a;b 3\n", **{"from": text}).status_code == 200
@@ -133,7 +133,7 @@ def rest(path: str, parameter: str, at: int) -> Place:
 
     def read(site: Site, text: str) -> Any:
         response = site.get(path, query=CPU + "{}", **{parameter: text})
-        return site.querier.asked[-1][at] if response.status_code == 200 else response.json()["message"]
+        return site.querier.queries[-1][at] if response.status_code == 200 else response.json()["message"]
 
     return read
 

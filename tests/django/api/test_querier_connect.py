@@ -146,7 +146,7 @@ def test_an_empty_flame_graph_has_its_root(filled: Site) -> None:
 def test_both_key_styles_are_read_in_one_message(filled: Site) -> None:
     body = over_the_hour(filled, profile_typeID=CPU, labelSelector="{}", max_nodes=7)
     assert filled.query("SelectMergeStacktraces", body).status_code == 200
-    assert filled.querier.asked[-1][2] == 7
+    assert filled.querier.queries[-1][2] == 7
 
 
 BAD_QUERIES = [
@@ -209,7 +209,7 @@ def test_a_timeline_has_points_in_milliseconds_and_only_the_labels_grouped_by(fi
     [point] = second["points"]
     assert point["value"] == 4
     assert filled.now_ms <= int(point["timestamp"]) < filled.now_ms + 15_000
-    assert filled.querier.asked[-1][2:] == (15_000, ("service_name",), None, False)
+    assert filled.querier.queries[-1][2:] == (15_000, ("service_name",), None, False)
 
 
 def sides(site: Site, left: object, right: object, **more: object) -> dict[str, object]:
@@ -226,7 +226,7 @@ def test_a_diff_is_the_same_in_both_codecs(filled: Site) -> None:
     labels = {"__name__": "process_cpu", "service_name": "web"}
     assert filled.call(PUSH, push_request(more, labels=labels)).status_code == 200
     as_json = filled.query("Diff", sides(filled, "api", "web", maxNodes=7)).json()
-    assert filled.querier.asked[-1][2] == 7
+    assert filled.querier.queries[-1][2] == 7
     graph = as_json["flamegraph"]
     assert (graph["total"], graph["leftTicks"], graph["rightTicks"], graph["maxSelf"]) == ("12", "4", "8", "4")
     assert graph["names"][:2] == ["total", "a"]
@@ -273,13 +273,13 @@ def test_each_format_has_its_own_response_field(filled: Site) -> None:
     assert reply() == reply(format="PROFILE_FORMAT_FLAMEGRAPH") == reply(format=1)
     tree = reply(format="PROFILE_FORMAT_TREE", maxNodes=100)
     assert list(tree) == ["tree"]
-    assert filled.querier.asked[-1][0:3:2] == ("merge_tree", 100)
+    assert filled.querier.queries[-1][0:3:2] == ("merge_tree", 100)
     assert sum(stacks_of_tree(base64.b64decode(str(tree["tree"]))).values()) == 4
     dot = reply(format="PROFILE_FORMAT_DOT")
     assert list(dot) == ["dot"]
     assert str(dot["dot"]).startswith("digraph")
     pprof_response = reply(format="PROFILE_FORMAT_PPROF", max_nodes=7)
-    assert filled.querier.asked[-1][0:3:2] == ("merge_profile", 7)
+    assert filled.querier.queries[-1][0:3:2] == ("merge_profile", 7)
     assert pprof_response == {"pprof": {"profile": filled.query("SelectMergeProfile", body).json()}}
 
 
@@ -334,7 +334,7 @@ def test_a_sample_selection_reaches_the_querier(filled: Site) -> None:
 
     def choice(method: str, more: dict[str, object]) -> SampleFilter:
         assert filled.query(method, body | more).status_code == 200
-        selection = filled.querier.asked[-1][1]
+        selection = filled.querier.queries[-1][1]
         assert isinstance(selection, Selection)
         return selection.choice
 
@@ -352,7 +352,7 @@ def test_a_sample_selection_reaches_the_querier(filled: Site) -> None:
 def test_a_span_profile_is_a_flame_graph_or_a_tree(filled: Site) -> None:
     body = over_the_hour(filled, profileTypeID=CPU, labelSelector="{}", spanSelector=["9a517183f26a089d"])
     assert list(filled.query("SelectMergeSpanProfile", body | {"maxNodes": 9}).json()) == ["flamegraph"]
-    assert filled.querier.asked[-1][2] == 9
+    assert filled.querier.queries[-1][2] == 9
     assert list(filled.query("SelectMergeSpanProfile", body | {"format": 2}).json()) == ["tree"]
     assert filled.query("SelectMergeSpanProfile", body | {"format": 4}).status_code == 501
 
@@ -365,7 +365,7 @@ def test_a_heatmap_counts_in_buckets(filled: Site) -> None:
     (series,) = filled.query("SelectHeatmap", body).json()["series"]
     assert [sum(slot["counts"]) for slot in series["slots"]] == [1, 1]
     assert len(series["slots"][0]["yMin"]) == 20
-    assert filled.querier.asked[-1][2:] == (60_000, ("service_name",), 3, "span", True)
+    assert filled.querier.queries[-1][2:] == (60_000, ("service_name",), 3, "span", True)
 
 
 @pytest.mark.parametrize(
@@ -393,7 +393,7 @@ def test_an_invalid_time_query_is_an_invalid_argument(filled: Site, method: str,
 def test_a_step_counts_whole_milliseconds(filled: Site, step: float, milliseconds: int) -> None:
     body = over_the_hour(filled, profileTypeID=CPU, labelSelector="{}", step=step)
     assert filled.query("SelectSeries", body).status_code == 200
-    assert filled.querier.asked[-1][2] == milliseconds
+    assert filled.querier.queries[-1][2] == milliseconds
 
 
 def test_statistics_say_whether_there_is_any_profile(site: Site, filled: Site) -> None:
@@ -422,7 +422,7 @@ def test_query_cost_is_reported_by_scope(filled: Site, query: str, name: str | N
     assert (long["componentType"], long["profileBytes"]) == ("Long term storage", "6")
     impact = {"totalBytesInTimeRange": "11", "totalQueriedSeries": "2", "deduplicationNeeded": True}
     assert response["queryImpact"] == impact
-    selection = filled.querier.asked[-1][1]
+    selection = filled.querier.queries[-1][1]
     assert isinstance(selection, Selection)
     assert [(one.name, one.value) for one in selection.matchers][:1] == ([(name, value)] if name else [])
 

@@ -61,7 +61,7 @@ def test_a_timeline_by_label_has_a_line_for_each_value(filled: Site) -> None:
     document = render(filled, query=CPU + "{}", groupBy=["service_name", "region"], **range_of(filled)).json()
     assert {name: sum(line["samples"]) for name, line in document["groups"].items()} == {"web": 4, "cart": 40}
     assert sum(document["timeline"]["samples"]) == 0
-    assert filled.querier.asked[-1][2:] == (15_000, ("service_name",), 500, False)
+    assert filled.querier.queries[-1][2:] == (15_000, ("service_name",), 500, False)
 
 
 def test_series_without_the_label_are_grouped_under_an_asterisk(filled: Site) -> None:
@@ -75,7 +75,7 @@ def test_series_without_the_label_are_grouped_under_an_asterisk(filled: Site) ->
 )
 def test_the_default_aggregation_is_the_sum(filled: Site, parameters: dict, average: bool) -> None:
     render(filled, query=CPU + "{}", **parameters, **range_of(filled))
-    assert filled.querier.asked[-1][-1] is average
+    assert filled.querier.queries[-1][-1] is average
 
 
 def test_an_incomplete_result_is_an_error(filled: Site) -> None:
@@ -98,7 +98,7 @@ def test_no_data_gives_a_document_without_names(filled: Site) -> None:
 
 def test_both_ends_default_to_now(filled: Site) -> None:
     assert render(filled, query=CPU + "{}").status_code == 200
-    selection = filled.querier.asked[0][1]
+    selection = filled.querier.queries[0][1]
     assert selection.start_ms == pytest.approx(selection.end_ms, abs=1000)
     assert selection.end_ms == pytest.approx(filled.now_ms, abs=60_000)
 
@@ -112,7 +112,7 @@ def test_both_ends_default_to_now(filled: Site) -> None:
 )  # fmt: skip
 def test_the_node_limit_is_used_if_it_is_a_number(filled: Site, parameters: dict, nodes: int) -> None:
     render(filled, query=CPU + "{}", **parameters, **range_of(filled))
-    assert filled.querier.asked[0][2] == nodes
+    assert filled.querier.queries[0][2] == nodes
 
 
 @pytest.mark.parametrize("times", [("seconds", 1000), ("milliseconds", 1), ("nanoseconds", 1_000_000)])
@@ -147,9 +147,9 @@ def test_a_call_graph_is_text_for_graphviz(filled: Site) -> None:
     response = render(filled, query=CPU + '{service_name="web"}', format="dot", **range_of(filled))
     assert response["Content-Type"] == "text/plain; charset=utf-8"
     assert response.content.startswith(b"digraph profile {")
-    assert filled.querier.asked[-1][2] == 512
+    assert filled.querier.queries[-1][2] == 512
     render(filled, query=CPU + "{}", format="dot", maxNodes=900, **range_of(filled))
-    assert filled.querier.asked[-1][2] == 900
+    assert filled.querier.queries[-1][2] == 900
 
 
 def test_an_empty_call_graph_is_empty_text(filled: Site) -> None:
@@ -185,7 +185,7 @@ def test_two_queries_are_one_document(filled: Site) -> None:
     assert (document["leftTicks"], document["rightTicks"], document["flamebearer"]["numTicks"]) == (4, 40, 44)
     assert document["flamebearer"]["levels"][1] == [0, 4, 0, 0, 40, 0, 1]
     assert document["timeline"] is None
-    assert filled.querier.asked[-1][2] == 16384
+    assert filled.querier.queries[-1][2] == 16384
 
 
 def test_two_types_are_not_compared(filled: Site) -> None:
@@ -249,4 +249,4 @@ def test_gauges_are_summed_if_the_installation_is_configured_to(filled: Site, se
     render(filled, query=HEAP + "{}", **range_of(filled))
     times = {"start": filled.now_ms - HOUR_MS, "end": filled.now_ms}
     filled.query("SelectMergeStacktraces", {"profileTypeID": HEAP, "labelSelector": "{}", **times})
-    assert [selection.is_gauge for _, selection, *_ in filled.querier.asked] == [not sums] * 3
+    assert [selection.is_gauge for _, selection, *_ in filled.querier.queries] == [not sums] * 3

@@ -220,7 +220,7 @@ def test_profiles_spans_and_a_call_site_are_chosen_by_repeated_parameters(filled
     chosen = {"profile_id": IDS, "span": ["000000000000002a"], "call_site": ["main", "a,b"]}
     path, _, rest = path.partition("?")
     assert filled.get(path, query=CPU, **chosen, **dict(parse_qsl(rest))).status_code == 200
-    selection = filled.querier.asked[-1][1]
+    selection = filled.querier.queries[-1][1]
     assert isinstance(selection, Selection)
     assert selection.choice == SampleFilter(
         profile_ids=(bytes.fromhex(IDS[0].replace("-", "")), bytes.fromhex(IDS[1])),
@@ -233,7 +233,7 @@ def test_profiles_spans_and_a_call_site_are_chosen_by_repeated_parameters(filled
 def test_an_area_of_the_heatmap_and_libraries_are_chosen_by_parameters(filled: Site, path: str) -> None:
     chosen = {"hide": ["library:json", "file:C:/a.py"], "focus": "library:re", "frames": "file"}
     assert filled.get(path, query=CPU, min_value=3, max_value=9, counted="span", **chosen).status_code == 200
-    selection = filled.querier.asked[-1][1]
+    selection = filled.querier.queries[-1][1]
     assert isinstance(selection, Selection)
     assert selection.choice.band == Band(3, 9, ExemplarKind.SPAN)
     hidden = frozenset({(OriginKind.LIBRARY, "json"), (OriginKind.FILE, "C:/a.py")})
@@ -266,7 +266,7 @@ def test_a_heatmap_counts_and_names_the_largest(filled: Site) -> None:
             "labels": {"service_name": "api"},
         }
     ]
-    assert filled.querier.asked[-1][-2:] == (ExemplarKind.SPAN, True)
+    assert filled.querier.queries[-1][-2:] == (ExemplarKind.SPAN, True)
 
 
 def test_a_download_is_a_gzipped_pprof(filled: Site) -> None:
@@ -328,7 +328,7 @@ def test_a_range_accepts_the_parameter_names_of_prometheus_and_grafana(filled: S
     ends = {start: "2026-01-31T08:00Z", end: "2026-01-31T09:00Z"}
     path, query = ("compare", "left_query") if start.startswith("left_") else ("top", "query")
     response = filled.get(path, **{query: CPU + "{}", "right_query": CPU + "{}", **ends})
-    selection = filled.querier.asked[0][1]
+    selection = filled.querier.queries[0][1]
     assert (response.status_code, selection.start_ms, selection.end_ms) == (200, 1_769_846_400_000, 1_769_850_000_000)
 
 
@@ -343,7 +343,7 @@ def test_contradictory_parameters_are_rejected(filled: Site) -> None:
 def test_list_parameters_may_be_repeated(filled: Site) -> None:
     for query in ("labels=service_name&labels=__type__", "labels=service_name,__type__"):
         assert filled.client.get(f"/api/v1/series?{query}").status_code == 200
-        assert filled.querier.asked[-1][-1] == ("service_name", "__type__")
+        assert filled.querier.queries[-1][-1] == ("service_name", "__type__")
 
 
 def test_ignored_parameters_are_named_in_the_response(filled: Site) -> None:
@@ -385,14 +385,14 @@ def test_an_invalid_choice_lists_the_valid_choices(filled: Site) -> None:
 
 
 def test_without_any_source_the_response_is_503(filled: Site) -> None:
-    filled.querier.refuse = UnavailableError("no ring")
+    filled.querier.error = UnavailableError("no ring")
     response = filled.get("labels")
     assert (response.status_code, response.json()["message"]) == (503, "no ring")
     assert response["Retry-After"]
 
 
 def test_an_internal_error_returns_500_in_json_without_details(filled: Site) -> None:
-    filled.querier.refuse = RuntimeError("secret detail")
+    filled.querier.error = RuntimeError("secret detail")
     response = filled.get("labels")
     assert (response.status_code, response.json()["code"]) == (500, "internal")
     assert "secret" not in response.content.decode()

@@ -111,7 +111,7 @@ def test_the_form_reports_errors(client: Client, scene: RingAdminSetup, form: di
 
 
 def test_an_unavailable_store_is_a_server_error(client: Client, scene: RingAdminSetup) -> None:
-    scene.ring.is_away = True
+    scene.ring.is_down = True
     response = client.post("/ring", {"forget": "silent"}, headers=AUTHORIZED)
     assert response.status_code == 503
     assert "Retry-After" in response

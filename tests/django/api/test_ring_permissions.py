@@ -58,7 +58,7 @@ def basic(name: str, password: str) -> str:
 
 
 def untouched(scene: RingAdminSetup) -> bool:
-    return not (scene.ring.changes or scene.ingesters.told or scene.audit.lines)
+    return not (scene.ring.changes or scene.ingesters.commands or scene.audit.lines)
 
 
 def test_every_administration_route_is_in_the_table() -> None:

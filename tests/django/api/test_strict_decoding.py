@@ -28,7 +28,7 @@ def test_a_frame_filter_is_read_with_the_field_numbers_that_grafana_sends(site: 
     conditions = field(1, b"main") + field(2, b"idle") + field(3, b"^json") + field(4, b"sleep$")
     response = site.query("SelectMergeStacktraces", binary_query(site, field(7, field(3, conditions))), codec="proto")
     assert response.status_code == 200
-    assert site.querier.asked[-1][1].choice.frame_filter == FrameFilter(("main",), ("idle",), ("^json",), ("sleep$",))
+    assert site.querier.queries[-1][1].choice.frame_filter == FrameFilter(("main",), ("idle",), ("^json",), ("sleep$",))
 
 
 @pytest.mark.parametrize(
@@ -52,7 +52,7 @@ def test_unknown_json_is_rejected_by_name(site: Site, more: dict[str, object], c
     error = site.query("SelectMergeStacktraces", query(site, **more)).json()
     assert error["code"] == code
     assert named in error["message"]
-    assert not site.querier.asked
+    assert not site.querier.queries
 
 
 @pytest.mark.parametrize(

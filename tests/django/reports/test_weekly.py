@@ -89,9 +89,9 @@ def test_an_undelivered_report_is_retried_after_an_hour_and_a_rejected_report_is
 
 def test_a_report_that_cannot_be_built_is_built_later(settings: Any) -> None:
     with chat(settings, TAKEN) as (script, querier):
-        querier.refuse = UnavailableError("No ingester answers.")
+        querier.error = UnavailableError("No ingester answers.")
         send_weekly(MONDAY_MS)
-        querier.refuse = None
+        querier.error = None
         send_weekly(MONDAY_MS + 2 * CLAIM_MS)
     assert notifications(script) == [("a", END_MS), ("b", END_MS)]
 

@@ -65,7 +65,7 @@ class Scene:
         OrmCatalogue().add(json.loads(block.to_json()), escape_component(block.tenant))
         return block
 
-    def keep(self, tenant: str, period_ns: int | None) -> None:
+    def set_period(self, tenant: str, period_ns: int | None) -> None:
         """Set the period of a tenant; None is the default."""
         row, _ = Tenant.objects.get_or_create(name=tenant)
         setattr(row, PERIOD, column_value(BY_COLUMN[PERIOD], period_ns))

@@ -75,7 +75,7 @@ def test_a_kill_before_any_operation_leaves_no_partial_block_and_later_runs_fini
         BlockRecord.objects.all().delete()
         scene.bucket.objects.clear()
         doomed, young = [scene.upload(meta(number, 31)) for number in (1, 2)], scene.upload(meta(3, 20))
-        scene.keep("ours", THIRTY_DAYS)
+        scene.set_period("ours", THIRTY_DAYS)
         for _ in range(["mark", "delete", "forget"].index(stage)):
             scene.round()
             scene.pass_days(1)
@@ -98,12 +98,12 @@ def test_a_kill_before_any_operation_leaves_no_partial_block_and_later_runs_fini
 
 def test_a_started_deletion_is_finished_even_if_the_period_has_grown(scene: Scene) -> None:
     block = scene.upload(meta(1, 31))
-    scene.keep("ours", THIRTY_DAYS)
+    scene.set_period("ours", THIRTY_DAYS)
     scene.round()
     scene.pass_days(1)
     assert killed_round(scene, 5)
     assert 0 < len(scene.objects(block)) < 7
-    scene.keep("ours", 0)
+    scene.set_period("ours", 0)
     scene.round()
     assert scene.objects(block) == []
     assert scene.readable() == set()
@@ -111,13 +111,13 @@ def test_a_started_deletion_is_finished_even_if_the_period_has_grown(scene: Scen
 
 def test_extending_the_period_during_a_run_stops_its_deletions(scene: Scene) -> None:
     blocks = [scene.upload(meta(number, 31)) for number in range(4)]
-    scene.keep("ours", THIRTY_DAYS)
+    scene.set_period("ours", THIRTY_DAYS)
     scene.round()
     scene.pass_days(1)
 
     def lengthen(operation: str, key: str) -> None:
         if operation == "delete":
-            scene.keep("ours", 0)
+            scene.set_period("ours", 0)
 
     bucket = MemoryBucket(before=lengthen)
     bucket.objects = scene.bucket.objects
@@ -130,7 +130,7 @@ def test_extending_the_period_during_a_run_stops_its_deletions(scene: Scene) -> 
 def test_a_failure_in_one_tenant_does_not_stop_other_tenants(scene: Scene) -> None:
     theirs, ours = scene.upload(meta(1, 31, "broken")), scene.upload(meta(2, 31))
     for tenant in ("ours", "broken"):
-        scene.keep(tenant, THIRTY_DAYS)
+        scene.set_period(tenant, THIRTY_DAYS)
     scene.round()
     scene.pass_days(1)
 
@@ -150,7 +150,7 @@ def test_a_failure_in_one_tenant_does_not_stop_other_tenants(scene: Scene) -> No
 
 def test_two_concurrent_runs_delete_and_count_a_block_once(scene: Scene) -> None:
     block = scene.upload(meta(1, 31))
-    scene.keep("ours", THIRTY_DAYS)
+    scene.set_period("ours", THIRTY_DAYS)
     scene.round()
     scene.pass_days(1)
     inner: list[int] = []
@@ -170,7 +170,7 @@ def test_two_concurrent_runs_delete_and_count_a_block_once(scene: Scene) -> None
 
 def test_a_database_that_cannot_be_read_deletes_nothing(scene: Scene) -> None:
     block = scene.upload(meta(1, 31))
-    scene.keep("ours", THIRTY_DAYS)
+    scene.set_period("ours", THIRTY_DAYS)
     scene.round()
     scene.pass_days(1)
 

@@ -36,7 +36,7 @@ def test_without_a_period_nothing_is_deleted(scene: Scene) -> None:
 
 def test_a_block_is_hidden_then_deleted_then_forgotten_and_a_younger_one_stays(scene: Scene) -> None:
     old, young = scene.upload(meta(1, 31)), scene.upload(meta(2, 25))
-    scene.keep("ours", THIRTY_DAYS)
+    scene.set_period("ours", THIRTY_DAYS)
     assert scene.round() == RetentionResult(marked=1)
     assert scene.readable() == {young.ulid}
     assert len(scene.objects(old)) == 7
@@ -56,7 +56,7 @@ def test_a_block_is_hidden_then_deleted_then_forgotten_and_a_younger_one_stays(s
 
 def test_query_totals_match_the_blocks_that_queries_read(scene: Scene) -> None:
     scene.upload(meta(1, 31)), scene.upload(meta(2, 25))
-    scene.keep("ours", THIRTY_DAYS)
+    scene.set_period("ours", THIRTY_DAYS)
     scene.round()
     assert OrmCatalogue().totals("ours", 0, 2**62).blocks == 1
 
@@ -64,10 +64,10 @@ def test_query_totals_match_the_blocks_that_queries_read(scene: Scene) -> None:
 @pytest.mark.parametrize("longer_ns", [0, 60 * DAY_NS])
 def test_extending_the_period_within_the_delay_restores_everything(scene: Scene, longer_ns: int) -> None:
     block = scene.upload(meta(1, 31))
-    scene.keep("ours", THIRTY_DAYS)
+    scene.set_period("ours", THIRTY_DAYS)
     scene.round()
     scene.pass_days(0.99)
-    scene.keep("ours", longer_ns)
+    scene.set_period("ours", longer_ns)
     scene.pass_days(5)
     assert scene.round() == RetentionResult(unmarked=1)
     assert scene.readable() == {block.ulid}
@@ -77,7 +77,7 @@ def test_extending_the_period_within_the_delay_restores_everything(scene: Scene,
 
 def test_the_default_applies_to_tenants_without_a_period_but_not_to_unlimited_tenants(scene: Scene) -> None:
     ours, theirs = scene.upload(meta(1, 31)), scene.upload(meta(2, 31, "Team B"))
-    scene.keep("ours", 0)
+    scene.set_period("ours", 0)
     with override_settings(LIMITS=replace(DEFAULT_LIMITS, compactor_blocks_retention_period_ns=THIRTY_DAYS)):
         for _ in range(3):
             scene.round()
@@ -89,9 +89,9 @@ def test_the_default_applies_to_tenants_without_a_period_but_not_to_unlimited_te
 
 def test_an_invalid_period_deletes_nothing_and_is_reported(scene: Scene) -> None:
     block = scene.upload(meta(1, 31))
-    scene.keep("ours", THIRTY_DAYS)
+    scene.set_period("ours", THIRTY_DAYS)
     scene.round()
-    scene.keep("ours", DAY_NS // 24)  # as after the maximum head age was raised
+    scene.set_period("ours", DAY_NS // 24)  # as after the maximum head age was raised
     scene.pass_days(5)
     done = scene.round()
     assert (done.unmarked, done.deleted, done.failed) == (1, 0, 1)
@@ -100,7 +100,7 @@ def test_an_invalid_period_deletes_nothing_and_is_reported(scene: Scene) -> None
 
 
 def test_nothing_but_the_folder_of_the_block_is_touched(scene: Scene) -> None:
-    scene.keep("ours", THIRTY_DAYS)
+    scene.set_period("ours", THIRTY_DAYS)
     old = scene.upload(meta(1, 31))
     beside = [
         f"ours/{old.ulid}x/meta.json",
@@ -131,7 +131,7 @@ def test_a_row_that_does_not_match_its_block_deletes_nothing(
     block, other = scene.upload(meta(1, 10)), scene.upload(meta(2, 31))
     theirs = f"theirs/{block.ulid}/profiles.parquet"
     scene.bucket.put(theirs, b"theirs")
-    scene.keep("ours", THIRTY_DAYS)
+    scene.set_period("ours", THIRTY_DAYS)
     BlockRecord.objects.filter(ulid=block.ulid).update(**{"max_time_ns": START_NS - 31 * DAY_NS, **wrong})
     scene.round()
     scene.pass_days(1)
@@ -148,7 +148,7 @@ def test_a_row_that_does_not_match_its_block_deletes_nothing(
 
 def test_a_block_with_a_damaged_meta_is_left_for_inspection(scene: Scene) -> None:
     block = scene.upload(meta(1, 31))
-    scene.keep("ours", THIRTY_DAYS)
+    scene.set_period("ours", THIRTY_DAYS)
     scene.round()
     scene.bucket.objects[folder_of(block) + "meta.json"] = b"{"
     scene.pass_days(1)
@@ -161,7 +161,7 @@ def test_a_block_with_a_damaged_meta_is_left_for_inspection(scene: Scene) -> Non
 def test_each_run_that_deleted_something_is_audited(scene: Scene) -> None:
     scene.upload(meta(1, 31)), scene.upload(meta(2, 32)), scene.upload(meta(3, 31, "theirs"))
     for tenant in ("ours", "theirs"):
-        scene.keep(tenant, THIRTY_DAYS)
+        scene.set_period(tenant, THIRTY_DAYS)
     for _ in range(4):
         scene.round()
         scene.pass_days(1)
@@ -177,7 +177,7 @@ def test_each_run_that_deleted_something_is_audited(scene: Scene) -> None:
 
 def test_an_implausible_clock_changes_nothing(scene: Scene) -> None:
     scene.upload(meta(1, 31))
-    scene.keep("ours", THIRTY_DAYS)
+    scene.set_period("ours", THIRTY_DAYS)
     with pytest.raises(ClockSkewError, match="301 s apart"):
         scene.round(wall_ns=lambda: scene.now_ns - 301 * 10**9)
     assert set(scene.states().values()) == {"kept"}
@@ -186,7 +186,7 @@ def test_an_implausible_clock_changes_nothing(scene: Scene) -> None:
 def test_a_run_that_is_out_of_time_leaves_the_rest_to_the_next_run(scene: Scene) -> None:
     for number in range(6):
         scene.upload(meta(number, 31))
-    scene.keep("ours", THIRTY_DAYS)
+    scene.set_period("ours", THIRTY_DAYS)
     scene.round()
     scene.pass_days(1)
     looks = iter(range(100))
@@ -200,7 +200,7 @@ def test_a_run_that_is_out_of_time_leaves_the_rest_to_the_next_run(scene: Scene)
 
 def test_a_rebuild_does_not_restore_blocks_pending_deletion(scene: Scene) -> None:
     marked, deleting = scene.upload(meta(1, 31)), scene.upload(meta(2, 31))
-    scene.keep("ours", THIRTY_DAYS)
+    scene.set_period("ours", THIRTY_DAYS)
     scene.round()
     BlockRecord.objects.filter(ulid=deleting.ulid).update(state="deleting")
     scene.bucket.delete(folder_of(deleting) + "meta.json")
@@ -212,7 +212,7 @@ def test_a_rebuild_does_not_restore_blocks_pending_deletion(scene: Scene) -> Non
 
 def test_a_reuploaded_expired_block_stays_hidden_and_is_deleted_again(scene: Scene) -> None:
     block = scene.upload(meta(1, 31))
-    scene.keep("ours", THIRTY_DAYS)
+    scene.set_period("ours", THIRTY_DAYS)
     scene.round()
     scene.pass_days(1)
     scene.round()

@@ -25,12 +25,12 @@ def queries_of_a_round(scene: Scene) -> int:
 
 def test_tenants_without_anything_due_cost_no_queries(scene: Scene) -> None:
     scene.upload(meta(0, 40, "team-0"))
-    scene.keep("team-0", 50 * DAY_NS)
+    scene.set_period("team-0", 50 * DAY_NS)
     alone = queries_of_a_round(scene)
     for number in range(1, 30):
         scene.upload(meta(number, 40, f"team-{number}"))
         if number % 2:
-            scene.keep(f"team-{number}", 50 * DAY_NS)
+            scene.set_period(f"team-{number}", 50 * DAY_NS)
     assert queries_of_a_round(scene) == alone
 
 
@@ -49,7 +49,7 @@ def test_exactly_the_tenants_with_candidates_or_an_invalid_setting_are_due(scene
         state = choose.choice([BlockState.KEPT, BlockState.KEPT, *BlockState])
         BlockRecord.objects.filter(ulid=block.ulid).update(state=state, state_since_ms=since_ns // 10**6)
         if choose.random() < 0.7:
-            scene.keep(tenant, choose.choice([None, 0, DAY_NS, 10 * DAY_NS, 30 * DAY_NS]))
+            scene.set_period(tenant, choose.choice([None, 0, DAY_NS, 10 * DAY_NS, 30 * DAY_NS]))
     records = OrmRetention()
     waited = dict.fromkeys(BlockState, START_NS - DAY_NS)
     with override_settings(LIMITS=replace(DEFAULT_LIMITS, compactor_blocks_retention_period_ns=30 * DAY_NS)):

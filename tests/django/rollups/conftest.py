@@ -76,7 +76,7 @@ class Scene:
     bucket: MemoryBucket = field(default_factory=MemoryBucket)
     now_ns: int = START_NS + 2 * NS_PER_DAY
     new_ulid: Callable[[], str] = field(default_factory=ulids)
-    asked: list[tuple[ReadOp, int]] = field(default_factory=list)  #: bucket reads, and the number of blocks in each
+    reads: list[tuple[ReadOp, int]] = field(default_factory=list)  #: bucket reads, and the number of blocks in each
 
     def upload(self, groups: Iterable[Group], owners: Iterable[str] = "abc") -> None:
         """Put the same block of some ingesters into the bucket and the catalogue."""
@@ -113,7 +113,7 @@ class Scene:
                     _at(records, self), self.bucket, HELD_NS, DELAY_NS, lambda: self.now_ns, GRACE_NS, folder_of
                 ).round(10**12)
 
-    def keep_blocks(self, days: int) -> None:
+    def retain_blocks(self, days: int) -> None:
         """Set the tenant's block retention period."""
         Tenant.objects.create(name=TENANT, **{PERIOD: column_value(BY_COLUMN[PERIOD], days * NS_PER_DAY)})
 
@@ -161,7 +161,7 @@ class Scene:
         replies = dict.fromkeys(requests, ReadReply())
         if BUCKET in requests:
             request = requests[BUCKET]
-            self.asked.append((request.op, len(request.blocks)))
+            self.reads.append((request.op, len(request.blocks)))
             replies[BUCKET] = execute_on_blocks(request, cache.each(request.blocks, []), [])
         return replies
 

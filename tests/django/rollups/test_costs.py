@@ -80,7 +80,7 @@ def test_rollups_serve_compacted_blocks_and_profiles_serve_the_last_hours(days: 
     assert cores(found["libraries"], "library") == LIBRARIES
     assert (found["cores"], found["service_count"], found["profiles"]) == (7, 2, 8)
     assert [row["services"] for row in found["libraries"]] == [2, 1, 2, 1]
-    assert [blocks for op, blocks in days.asked if op is ReadOp.MERGE] == [1]
+    assert [blocks for op, blocks in days.reads if op is ReadOp.MERGE] == [1]
 
 
 @pytest.mark.parametrize(
@@ -104,7 +104,7 @@ def test_the_rollups_of_a_week_are_read_once(days: Scene) -> None:
         for key in [key for key in days.bucket.list("") if key.endswith(COSTS)]:
             days.bucket.delete(key)
         assert Client().get("/api/v1/costs", RANGE, headers={"X-Scope-OrgID": TENANT}).json() == before
-    assert [blocks for op, blocks in days.asked if op is ReadOp.MERGE] == [1, 1]
+    assert [blocks for op, blocks in days.reads if op is ReadOp.MERGE] == [1, 1]
 
 
 def test_functions_with_the_same_name_in_two_libraries_stay_separate(days: Scene) -> None:
@@ -196,7 +196,7 @@ def test_the_average_of_a_service_begins_with_its_own_first_profile(scene: Scene
 
 def test_costs_remain_when_retention_has_deleted_every_profile(days: Scene) -> None:
     days.compact()
-    days.keep_blocks(7)
+    days.retain_blocks(7)
     days.retain(30)
     assert not BlockRecord.objects.filter(state="kept").exists()
     assert cores(get(days)["libraries"], "library") == LIBRARIES

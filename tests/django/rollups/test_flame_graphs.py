@@ -60,8 +60,8 @@ def week(scene: Scene, merged: list[Merged]) -> Scene:
 
 def merged_blocks(scene: Scene) -> int:
     """Return from how many blocks rows were read since the last call."""
-    found = sum(blocks for op, blocks in scene.asked if op is ReadOp.MERGE)
-    scene.asked.clear()
+    found = sum(blocks for op, blocks in scene.reads if op is ReadOp.MERGE)
+    scene.reads.clear()
     return found
 
 
@@ -121,7 +121,7 @@ def test_deleted_profiles_are_in_no_flame_graph_before_and_after_they_are_remove
 
 
 def test_hourly_data_stays_when_the_profiles_expire(week: Scene) -> None:
-    week.keep_blocks(days=30)
+    week.retain_blocks(days=30)
     week.retain(days=40)
     assert not BlockRecord.objects.exists()
     whole = week.flame_graph(0, WEEK)
@@ -133,7 +133,7 @@ def test_hourly_data_stays_when_the_profiles_expire(week: Scene) -> None:
 
 
 def test_hours_of_expired_blocks_are_omitted_if_they_may_have_deleted_profiles(week: Scene) -> None:
-    week.keep_blocks(days=30)
+    week.retain_blocks(days=30)
     delete(week, '{pod="none"}', 0, DAY)
     week.now_ns += NS_PER_HOUR
     assert week.compact() == ["done"]
@@ -149,7 +149,7 @@ def test_a_lost_file_is_harmless_while_profiles_exist_and_is_reported_afterwards
     lost = RollupRecord.objects.filter(state="kept")[0].ulid
     week.bucket.delete(f"{TENANT}/rollups/{lost}/{FLAMEGRAPHS_1H}")
     assert week.flame_graph(0, WEEK).value.total == 15 * len(MINUTES)
-    week.keep_blocks(days=30)
+    week.retain_blocks(days=30)
     week.retain(days=40)
     result = week.flame_graph(0, WEEK)
     assert result.value.total == 15 * (len(MINUTES) - 6)

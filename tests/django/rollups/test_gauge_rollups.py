@@ -70,9 +70,9 @@ def forget_times(scene: Scene, folder: Path) -> None:
 
 def test_a_gauge_is_the_sum_over_instances(week: Scene) -> None:
     assert [total(week, *between) for between in RANGES] == [150] * 3
-    week.asked.clear()
-    assert (total(week, 0, 30 * DAY), {op for op, _ in week.asked}) == (150, {ReadOp.DIGESTS}), "no profile is read"
-    week.keep_blocks(days=30)
+    week.reads.clear()
+    assert (total(week, 0, 30 * DAY), {op for op, _ in week.reads}) == (150, {ReadOp.DIGESTS}), "no profile is read"
+    week.retain_blocks(days=30)
     week.retain(days=40)
     assert not BlockRecord.objects.exists()
     assert [total(week, *between) for between in RANGES] == [150] * 3
@@ -87,8 +87,8 @@ def test_the_history_of_a_function_has_averages(week: Scene) -> None:
 def test_rollups_of_earlier_versions_count_as_one_process_per_release(week: Scene, tmp_path: Path) -> None:
     forget_times(week, tmp_path)
     assert [total(week, *between) for between in RANGES] == [150] * 3
-    assert {op for op, _ in week.asked} >= {ReadOp.DIGESTS, ReadOp.MERGE}, "the profiles are there"
-    week.keep_blocks(days=30)
+    assert {op for op, _ in week.reads} >= {ReadOp.DIGESTS, ReadOp.MERGE}, "the profiles are there"
+    week.retain_blocks(days=30)
     week.retain(days=40)
     assert [total(week, *between) for between in RANGES] == [150] * 3
     [line] = week.history("cache", profile_type=TYPE).lines
@@ -123,7 +123,7 @@ def test_late_profiles_do_not_count_on_top_of_those_that_bridged_their_gaps(scen
     assert total(scene, 0, 30 * DAY) == 100
     assert scene.compact() == ["done", "done"]
     assert (hourly(scene), scene.history("cache", profile_type=TYPE).repeated) == ({100}, ())
-    scene.keep_blocks(days=30)
+    scene.retain_blocks(days=30)
     scene.retain(days=40)
     assert total(scene, 0, 30 * DAY) == 100
 

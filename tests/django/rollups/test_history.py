@@ -135,7 +135,7 @@ def test_a_cancelled_history_query_stops(scene: Scene) -> None:
 
 
 def test_the_history_outlives_the_profiles_and_has_its_own_retention(scene: Scene) -> None:
-    scene.keep_blocks(days=30)
+    scene.retain_blocks(days=30)
     scene.upload(profile(minute) for minute in (0, 30))
     scene.compact()
     scene.retain(days=40)

@@ -8,7 +8,7 @@ from tests.django.rollups.conftest import Scene, profile
 
 
 def test_a_rebuild_restores_the_history_also_of_expired_profiles(scene: Scene) -> None:
-    scene.keep_blocks(days=30)
+    scene.retain_blocks(days=30)
     scene.upload([profile(0)])
     scene.compact()
     scene.retain(days=40)

@@ -20,7 +20,7 @@ TOTAL = 15 * len(PROFILES)
 
 
 def expire(scene: Scene) -> None:
-    scene.keep_blocks(7)
+    scene.retain_blocks(7)
     scene.retain(10)
     Tenant.objects.all().delete()
     assert not BlockRecord.objects.filter(state="kept").exists()

@@ -88,7 +88,7 @@ def test_unreadable_profiles_are_not_reported_as_healthy(client: Client, inbox: 
 
 def test_without_redis_the_page_shows_the_other_findings_and_the_outage(client: Client, inbox: FixedInbox) -> None:
     judged()
-    inbox.is_away = True
+    inbox.is_down = True
     found = page(client)
     assert "shop 1.5 got slower" in found
     assert "Redis cannot be reached" in found

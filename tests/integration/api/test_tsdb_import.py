@@ -85,8 +85,8 @@ def test_a_snapshot_gives_equal_results_and_is_imported_once(shared_cluster: Clu
         assert said == shared_cluster.manage("import_metrics", "--again", str(snapshot))
 
         pair = Pair(theirs, Api(f"http://127.0.0.1:{shared_cluster.port}/prometheus"), end + 4 * 3600)
-        over_time = {"start": start, "end": pair.moment, "step": 50}
+        over_time = {"start": start, "end": pair.timestamp, "step": 50}
         found = {one: difference(pair, "query_range", {"query": one, **over_time}) for one in EXPRESSIONS}
         every = '{__name__=~"moved_total|moved_heat"}[1d]'
-        found[every] = difference(pair, "query", {"query": every, "time": pair.moment})
+        found[every] = difference(pair, "query", {"query": every, "time": pair.timestamp})
     assert {name: what for name, what in found.items() if what} == {}

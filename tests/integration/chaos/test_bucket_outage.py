@@ -24,7 +24,7 @@ def test_a_bucket_outage_rejects_no_push(tmp_path: Path) -> None:
         outcome = run_fault(
             cluster, "object storage is away", store.gate.shut, store.gate.open, fault_seconds(12, 600), ingesters=3
         )
-        assert outcome.refused == 0, outcome
+        assert outcome.rejected == 0, outcome
         assert '"maintenance_failed"' in cluster.log(), "no upload was due while the bucket was away"
         cluster.manage("flush")
         wait_for(lambda: _uploaded(store) == _listed(cluster) > 0, 120, "every block is uploaded and in the catalogue")

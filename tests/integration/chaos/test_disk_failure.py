@@ -79,10 +79,10 @@ def test_pushes_survive_one_full_disk(cluster: Cluster, small_disk: Path) -> Non
                 return
 
     outcome = run_fault(cluster, "a disk is full", fill, ballast.unlink, fault_seconds(8, 60), ingesters=3)
-    assert outcome.refused == 0, outcome
+    assert outcome.rejected == 0, outcome
 
 
 def test_pushes_survive_one_slow_disk(cluster: Cluster, folder: Path) -> None:
     switch = folder / "slow"
     outcome = run_fault(cluster, "a disk is slow", switch.touch, switch.unlink, fault_seconds(8, 60), ingesters=3)
-    assert outcome.refused == 0, outcome
+    assert outcome.rejected == 0, outcome

@@ -42,7 +42,7 @@ def test_pushes_survive_a_zone_that_hangs_beyond_its_heartbeat_timeout(cluster: 
         lasting_seconds=fault_seconds(12, 90),
         ingesters=INGESTERS,
     )
-    assert outcome.refused == 0, outcome
+    assert outcome.rejected == 0, outcome
 
 
 def test_pushes_survive_a_killed_zone(cluster: Cluster) -> None:
@@ -54,4 +54,4 @@ def test_pushes_survive_a_killed_zone(cluster: Cluster) -> None:
         lasting_seconds=fault_seconds(2, 10),
         ingesters=INGESTERS,
     )
-    assert outcome.refused == 0, outcome
+    assert outcome.rejected == 0, outcome

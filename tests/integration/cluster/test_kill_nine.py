@@ -61,7 +61,7 @@ def test_every_acknowledged_profile_is_stored_exactly_once(cluster: Cluster) -> 
 
 
 def _one_round(cluster: Cluster, number: int, victim: str, rng: random.Random, book: PushLedger) -> int:
-    rejected_before = book.refused
+    rejected_before = book.rejected
     with Pushers(cluster, book, str(number)) as pushers:
         time.sleep(rng.uniform(0.5, ROUND_SECONDS / 2))
         if victim == "everything":
@@ -71,7 +71,7 @@ def _one_round(cluster: Cluster, number: int, victim: str, rng: random.Random, b
             cluster.kill(victim)
         time.sleep(ROUND_SECONDS / 2)
         pushers.wait_for_more(1, 60)
-    return book.refused - rejected_before
+    return book.rejected - rejected_before
 
 
 def _check(cluster: Cluster, book: PushLedger, started_ms: int) -> None:

@@ -66,7 +66,7 @@ class QueryClient:
 
     def _respond(self, request: ReadRequest) -> ReadReply:
         with reading_while(lambda: not self.leave.is_set()):
-            reply = self._sources.read({BUCKET: request}, 300.0, lambda _source: False)[BUCKET]
+            reply = self._sources.ask({BUCKET: request}, 300.0, lambda _source: False)[BUCKET]
         assert isinstance(reply, ReadReply), reply
         return reply
 

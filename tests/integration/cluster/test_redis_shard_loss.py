@@ -87,11 +87,11 @@ def test_killing_one_queue_redis_is_reported_and_affects_no_push(
         pushers.wait_for_more(20, PATIENCE_SECONDS)
     found = audit(cluster, book, started_ms)
     print(
-        f"{len(book.acknowledged)} acknowledged, {book.refused} refused, {found}",
+        f"{len(book.acknowledged)} acknowledged, {book.rejected} refused, {found}",
         *(text for _, text in output),
         sep="\n",
     )
-    assert (found.is_clean, book.refused) == (True, 0)
+    assert (found.is_clean, book.rejected) == (True, 0)
 
     assert [shown["health"][key] for key in ("state", "pushes", "queries")] == ["degraded", "all", "all"]
     down = {one["name"] for one in shown["status"]["components"] if one["health"] == "down"}

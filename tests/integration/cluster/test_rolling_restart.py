@@ -40,5 +40,5 @@ def test_a_rolling_restart_rejects_loses_and_duplicates_nothing(cluster: Cluster
             wait_for(lambda: has_caught_up(cluster), RECOVERY_SECONDS, "the ingester drains its queue")
 
     outcome = run_fault(cluster, "rolling restart", restart_all, lambda: None, 0.0, INGESTERS)
-    assert outcome.refused == 0, outcome
+    assert outcome.rejected == 0, outcome
     assert "killing it" not in cluster.log(), "every ingester ended by itself"

@@ -65,7 +65,7 @@ def test_a_removed_ingester_uploads_everything_leaves_the_ring_and_is_not_restar
         pushers.wait_for_more(30, 60)
         assert act(cluster, "POST", f"instances/{LEAVER}/shutdown")[1]["outcome"] == "unchanged"
     wait_for(lambda: has_caught_up(cluster), 120, "every queue is drained")
-    assert book.refused == 0, book.answers
+    assert book.rejected == 0, book.answers
     found = audit(cluster, book, started_ms)
     assert found.is_clean, (found.lost[:5], found.doubled[:5])
     assert cluster.processes()[LEAVER] == pids, "its process stays and was not started again"

@@ -62,9 +62,9 @@ def test_a_clock_that_is_a_minute_off_changes_nothing(fleet: Fleet, host: str, s
     finally:
         fleet.stop(host)
         start()
-    verdict.told(f"clock of {host} {skew_seconds:+d} s")
+    verdict.report(f"clock of {host} {skew_seconds:+d} s")
     verdict.assert_nothing_lost_or_doubled()
-    assert not traffic.refusals, traffic.refusals[:5]
+    assert not traffic.rejections, traffic.rejections[:5]
     fleet.wait_until_whole()
     fleet.wait_until_ready()
     assert abs(fleet.clock_offset_seconds(host)) < SKEW_SECONDS / 2

@@ -55,9 +55,9 @@ def test_rejections_are_clear_and_stop_after_the_outage(
             lambda: all(map(fleet.is_caught_up, INGESTERS)), RECOVERY_SECONDS, "every ingester has caught up"
         )
     verdict = traffic.verdict()
-    slowest = max((rejection.seconds for rejection in traffic.refusals), default=0.0)
-    verdict.told(trouble.__name__, pushes_again_seconds=pushed, recovered_seconds=recovered, slowest_refusal=slowest)
+    slowest = max((rejection.seconds for rejection in traffic.rejections), default=0.0)
+    verdict.report(trouble.__name__, pushes_again_seconds=pushed, recovered_seconds=recovered, slowest_refusal=slowest)
     verdict.assert_nothing_lost_or_doubled()
-    assert traffic.refusals, "nothing was noticed"
-    unclear = [rejection for rejection in traffic.refusals if rejection.status != 503 or not rejection.retry_after]
+    assert traffic.rejections, "nothing was noticed"
+    unclear = [rejection for rejection in traffic.rejections if rejection.status != 503 or not rejection.retry_after]
     assert not unclear, unclear[:5]

@@ -56,6 +56,6 @@ def test_pushes_continue_and_queries_fail_with_a_reason(fleet: Fleet) -> None:
             lambda: query_service(fleet, traffic.service)[0] == 200, RECOVERY_SECONDS, "queries are answered again"
         )
     verdict = traffic.verdict()
-    verdict.told("data_away", slowest_refusal=rejected_seconds, recovered_seconds=recovered)
+    verdict.report("data_away", slowest_refusal=rejected_seconds, recovered_seconds=recovered)
     verdict.assert_nothing_lost_or_doubled()
-    assert not traffic.refusals, traffic.refusals[:5]
+    assert not traffic.rejections, traffic.rejections[:5]

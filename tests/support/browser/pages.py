@@ -70,7 +70,7 @@ class PagePool:
         #: stop.
         self.shared: set[str] = set()
         self._given: list[TrackedPage] = []
-        self._kept: list[TrackedPage] = []
+        self._pages: list[TrackedPage] = []
 
     def open(
         self, address: str, size: tuple[int, int], expected: tuple[str, ...] = (), is_own: bool = False, **media: Any
@@ -80,11 +80,11 @@ class PagePool:
         Set ``is_own`` if the test changes the page permanently, with a fake clock, an init script or a slow network.
         """
         is_own = is_own or address not in self.shared
-        one = None if is_own else next((one for one in self._kept if one.address == address), None)
+        one = None if is_own else next((one for one in self._pages if one.address == address), None)
         if one is None:
             one = TrackedPage(self._browser.new_page(base_url=address), address, is_own=is_own)
         else:
-            self._kept.remove(one)
+            self._pages.remove(one)
         self._given.append(one)
         one.expected = expected
         one.page.set_viewport_size(in_pixels(size))
@@ -101,6 +101,6 @@ class PagePool:
                 one.page.close()
             else:
                 one.forget()
-                self._kept.append(one)
+                self._pages.append(one)
         for one in given:
             one.verdict()

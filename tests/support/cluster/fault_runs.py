@@ -44,7 +44,7 @@ class FaultOutcome:
     harm: str
     lasted_seconds: float
     acknowledged: int
-    refused: int
+    rejected: int
     lost: int
     doubled: int
     recovered_after_seconds: float
@@ -78,7 +78,7 @@ def run_fault(
         harm=harm,
         lasted_seconds=round(healed - harmed, 1),
         acknowledged=len(book.acknowledged),
-        refused=book.refused,
+        rejected=book.rejected,
         lost=len(found.lost),
         doubled=len(found.doubled),
         recovered_after_seconds=round(recovered - healed, 1),

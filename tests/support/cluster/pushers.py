@@ -26,7 +26,7 @@ class PushLedger:
     service: str = "chaos"  #: service of the profiles and samples, unique per ledger
     attempted: set[str] = field(default_factory=set)
     acknowledged: set[str] = field(default_factory=set)
-    refused: int = 0  #: error responses and requests without a response
+    rejected: int = 0  #: error responses and requests without a response
     answers: dict[int, int] = field(default_factory=dict)  #: count per HTTP status; 0 = no response
 
 
@@ -93,7 +93,7 @@ class Pushers:
             if status == 200:
                 self._book.acknowledged.add(mark)
             else:
-                self._book.refused += 1
+                self._book.rejected += 1
         return status == 200
 
 

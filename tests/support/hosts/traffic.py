@@ -48,7 +48,7 @@ class Traffic:
     service: str
     acknowledged: set[str] = field(default_factory=set)
     attempted: set[str] = field(default_factory=set)
-    refusals: list[RejectedPush] = field(default_factory=list)
+    rejections: list[RejectedPush] = field(default_factory=list)
     #: Seconds each acknowledged push took.
     latencies: list[float] = field(default_factory=list)
     started_ms: int = field(default_factory=lambda: time.time_ns() // 1_000_000)
@@ -97,7 +97,7 @@ class Traffic:
         wait_for(is_complete, 120, "a query returns a complete result")
         return TrafficAudit(
             acknowledged=len(self.acknowledged),
-            refused=len(self.refusals),
+            refused=len(self.rejections),
             lost=len(self.acknowledged - found.keys()),
             doubled=sum(count != 1 for count in found.values()),
             strange=len(found.keys() - self.attempted),
@@ -132,7 +132,7 @@ class Traffic:
             else:
                 lowered = {name.lower(): value for name, value in headers.items()}
                 said = body[:300].decode(errors="replace")
-                self.refusals.append(RejectedPush(status, said, lowered.get("retry-after", ""), seconds))
+                self.rejections.append(RejectedPush(status, said, lowered.get("retry-after", ""), seconds))
         return status == 200
 
 
@@ -147,7 +147,7 @@ class TrafficAudit:
     strange: int  #: found but never pushed
     slowest_seconds: float  #: of the acknowledged pushes
 
-    def told(self, scenario: str, **seconds: float) -> None:
+    def report(self, scenario: str, **seconds: float) -> None:
         """Print the figures as one JSON line."""
         figures = {name: getattr(self, name) for name in self.__slots__}
         print(json.dumps({"scenario": scenario, **figures, **{k: round(v, 1) for k, v in seconds.items()}}), flush=True)
@@ -171,6 +171,6 @@ def assert_pushes_unaffected(fleet: Fleet, trouble: Callable[[Fleet, Traffic], N
         )
         traffic.wait_for_more(10)
     verdict = traffic.verdict()
-    verdict.told(trouble.__name__, recovered_seconds=recovered)
+    verdict.report(trouble.__name__, recovered_seconds=recovered)
     verdict.assert_nothing_lost_or_doubled()
-    assert not traffic.refusals, traffic.refusals[:5]
+    assert not traffic.rejections, traffic.rejections[:5]

@@ -53,10 +53,10 @@ class CompactingCluster:
     bucket: dict[str, HeldPart] = field(default_factory=dict)  #: replaced blocks stay readable for a while
     kept: set[str] = field(default_factory=set)
     replaced: set[str] = field(default_factory=set)
-    away: Collection[str] = ()
+    unavailable: Collection[str] = ()
     deletions: Sequence[Deletion] = ()
     between: Callable[[], None] = lambda: None
-    asked: list[tuple[str, ReadOp]] = field(default_factory=list)
+    requests: list[tuple[str, ReadOp]] = field(default_factory=list)
     made: int = 0
 
     def new_part(self, owner: str, groups: Iterable[Group] = ()) -> HeldPart:
@@ -122,8 +122,8 @@ class CompactingCluster:
     ) -> Mapping[str, ReadReply | str]:
         replies: dict[str, ReadReply | str] = {}
         for source, request in requests.items():
-            self.asked.append((source, request.op))
-            if source in self.away:
+            self.requests.append((source, request.op))
+            if source in self.unavailable:
                 replies[source] = "no answer"
             elif source == BUCKET:
                 replies[source] = joined([self.read_slice(one) for one in sliced(request)])

@@ -133,8 +133,8 @@ class FixedInbox:
     """An inbox that holds what a test puts into it."""
 
     kept: list[InboxRow] = field(default_factory=list)
-    asked: list[str] = field(default_factory=list)
-    is_away: bool = False
+    queries: list[str] = field(default_factory=list)
+    is_down: bool = False
 
     def add(self, cause: Cause, item: ItemResult) -> None:
         document = decode_document(encode_document(cause, LatestPush(5_000, 99, item)))
@@ -150,8 +150,8 @@ class FixedInbox:
         ]
 
     def rows(self, tenant: str) -> list[InboxRow]:
-        self.asked.append(tenant)
-        if self.is_away:
+        self.queries.append(tenant)
+        if self.is_down:
             raise UnavailableError("Redis cannot be reached: gone")
         return self.kept
 
@@ -235,8 +235,8 @@ class MemoryQuerier:
     rows: list[Row]
     now_ms: int
     sources: SourceReport = field(default_factory=lambda: SourceReport(("ingester-1",)))
-    refuse: Exception | None = None
-    asked: list[tuple[object, ...]] = field(default_factory=list)
+    error: Exception | None = None
+    queries: list[tuple[object, ...]] = field(default_factory=list)
 
     def costs(self, selection: Selection, choice: object) -> QueryResult[tuple[()]]:
         """Return no costs: tests of costs use the real querier."""
@@ -355,9 +355,9 @@ class MemoryQuerier:
         return self._result(Heatmap([0] * 20, (HeatmapSeries((), slots),)), len(rows))
 
     def _rows(self, operation: str, sel: Selection, *more: object, before_ms: int = 0) -> Iterator[Row]:
-        self.asked.append((operation, sel, *more))
-        if self.refuse is not None:
-            raise self.refuse
+        self.queries.append((operation, sel, *more))
+        if self.error is not None:
+            raise self.error
         if operation not in ("profile_types", "label_names", "label_values", "series", "cost") and not (
             sel.start_ms and sel.end_ms
         ):

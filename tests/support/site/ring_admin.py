@@ -37,10 +37,10 @@ class MemoryRing:
     entries: dict[str, RingEntry]
     now_ms: int = 5000
     changes: list[str] = field(default_factory=list)
-    is_away: bool = False
+    is_down: bool = False
 
     def find(self, instance: str) -> RingEntry | None:
-        if self.is_away:
+        if self.is_down:
             raise ServiceUnreachableError("Redis is away")
         return self.entries.get(instance)
 
@@ -69,13 +69,13 @@ class ScriptedIngesters:
 
     answer: ActionResult = field(default=AS_YOU_WISH)
     heard: set[str] = field(default_factory=set)
-    told: list[tuple[str, IngesterCommand, float]] = field(default_factory=list)
+    commands: list[tuple[str, IngesterCommand, float]] = field(default_factory=list)
 
     def has_recent_status(self, instance: str) -> bool:
         return instance in self.heard
 
     def tell(self, instance: str, order: IngesterCommand, timeout_seconds: float) -> ActionResult:
-        self.told.append((instance, order, timeout_seconds))
+        self.commands.append((instance, order, timeout_seconds))
         details = {name: value for name, value in self.answer.details.items() if order in _COMMANDS[name]}
         return replace(self.answer, details=details)
 
@@ -96,10 +96,10 @@ class MemoryAudit:
     """Lines of (actor, action, instance, outcome, detail)."""
 
     lines: list[tuple[str, RingAction, str, str, str]] = field(default_factory=list)
-    is_away: bool = False
+    is_down: bool = False
 
     def begin(self, actor: Actor, action: RingAction, instance: str) -> int:
-        if self.is_away:
+        if self.is_down:
             raise ServiceUnreachableError("the audit log cannot be written")
         self.lines.append((actor.name, action, instance, "begun", ""))
         return len(self.lines) - 1

@@ -24,16 +24,16 @@ class MemoryTokenBucketStore:
     """The buckets of all tenants."""
 
     clock: Clock
-    away: bool = False
-    asked: int = 0
+    is_down: bool = False
+    calls: int = 0
     #: token count, and the time of its last update
     levels: dict[str, tuple[float, float]] = field(default_factory=dict)
 
     def lend(
         self, tenant: str, need_bytes: int, want_bytes: int, rate_bytes_per_second: int, burst_bytes: int
     ) -> Lease | None:
-        self.asked += 1
-        if self.away:
+        self.calls += 1
+        if self.is_down:
             return None
         level, at_seconds = self.levels.get(tenant, (burst_bytes, self.clock.seconds))
         level = min(burst_bytes, level + (self.clock.seconds - at_seconds) * rate_bytes_per_second)
@@ -47,8 +47,8 @@ class MemoryRegistry:
     """The series of all tenants, each with the last window it was registered in."""
 
     clock: Clock
-    away: bool = False
-    asked: list[int] = field(default_factory=list)  #: the groups in each request
+    is_down: bool = False
+    calls: list[int] = field(default_factory=list)  #: the groups in each request
     last_window: dict[tuple[str, int], int] = field(default_factory=dict)
 
     def active(self, tenant: str) -> int:
@@ -56,9 +56,9 @@ class MemoryRegistry:
         return sum(one == tenant and last >= window - 1 for (one, _), last in self.last_window.items())
 
     def register(self, tenant: str, groups: Sequence[GroupSeries], limit: int) -> Registration | None:
-        if self.away:
+        if self.is_down:
             return None
-        self.asked.append(len(groups))
+        self.calls.append(len(groups))
         window = int(self.clock.seconds // WINDOW_SECONDS)
         rejected = []
         for index, group in enumerate(groups):

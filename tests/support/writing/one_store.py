@@ -23,11 +23,11 @@ class OneStore(ScriptedIngesters):
         self.ingesters = Ingesters(folder)
         self.ingesters.window_ns, self.ingesters.config = WINDOW_MS * 10**6, {"head_max_age_ns": 10**9}
         self.store = self.ingesters.open()
-        self.is_away = False
+        self.is_down = False
 
     def publish(self, batch: Batch) -> Mapping[str, AckCode]:
         self.batches.append(batch)
-        if self.is_away:
+        if self.is_down:
             return dict.fromkeys(batch.messages, AckCode.LOG_FAILED)
         codes = dict(zip(batch.payloads, self.store.commit(list(batch.payloads.values())), strict=True))
         for instance in batch.messages:

@@ -45,23 +45,23 @@ def test_action_on_an_unknown_ingester_is_not_found_and_audited(action: RingActi
     assert result.outcome is ActionOutcome.NOT_FOUND
     assert scene.audit.lines[0][3] == "not found"
     assert scene.ring.changes == []
-    assert scene.ingesters.told == []
+    assert scene.ingesters.commands == []
 
 
 @pytest.mark.parametrize("action", list(RingAction))
 def test_action_is_not_performed_if_auditing_fails(action: RingAction) -> None:
     scene = office()
-    scene.audit.is_away = True
+    scene.audit.is_down = True
     assert ACTIONS[action](scene.actions, "a").outcome is ActionOutcome.UNAVAILABLE
     assert scene.ring.changes == []
-    assert scene.ingesters.told == []
+    assert scene.ingesters.commands == []
     assert scene.queues.settled == []
 
 
 @pytest.mark.parametrize("action", list(RingAction))
 def test_without_redis_the_audit_log_records_the_failure(action: RingAction) -> None:
     scene = office()
-    scene.ring.is_away = True
+    scene.ring.is_down = True
     assert ACTIONS[action](scene.actions, "a").outcome is ActionOutcome.UNAVAILABLE
     assert scene.audit.lines[0][3:] == ("unavailable", "Redis is away")
 
@@ -107,7 +107,7 @@ def test_uploads_get_a_longer_timeout_than_queries() -> None:
     scene.actions.flush(WHO, "a", wait=False)
     scene.actions.shutdown(WHO, "a")
     scene.actions.prepared("a")
-    assert scene.ingesters.told == [
+    assert scene.ingesters.commands == [
         ("a", IngesterCommand.FLUSH_AND_WAIT, 60.0),
         ("a", IngesterCommand.FLUSH, 1.0),
         ("a", IngesterCommand.SHUTDOWN, 60.0),
@@ -126,7 +126,7 @@ def test_uploads_get_a_longer_timeout_than_queries() -> None:
 def test_unregistering_is_switched_on_off_and_back(unregister: bool | None, order: IngesterCommand) -> None:
     scene = office()
     scene.actions.set_unregister_on_shutdown(WHO, "a", unregister)
-    assert scene.ingesters.told[0][1] is order
+    assert scene.ingesters.commands[0][1] is order
 
 
 def test_ingester_that_left_the_ring_takes_commands_while_its_process_is_alive() -> None:

@@ -51,7 +51,7 @@ def on(*redises: str, zones: bool = True, copies: int = 3) -> Snapshot:
     return snapshot(placed, copies, zones=zones)
 
 
-UNREACHABLE, FULL, UNKNOWN = (
+DEAD, FULL, UNKNOWN = (
     RedisFault(RedisFaultKind.AWAY, NOW_MS - 7_000),
     RedisFault(RedisFaultKind.FULL),
     RedisFault(RedisFaultKind.UNKNOWN),
@@ -97,14 +97,14 @@ FAULTS = {
     ),
     "one copy survives no loss anyway": (facts(on("x", "x", "y", copies=1)), HealthState.OK, ALL, ALL, []),
     "the Redis of one zone is away": (
-        facts(on("x", "y", "z"), redis_faults={"x": UNREACHABLE}, words={"i0": CUT_OFF}), HealthState.DEGRADED, ALL, ALL,
+        facts(on("x", "y", "z"), redis_faults={"x": DEAD}, words={"i0": CUT_OFF}), HealthState.DEGRADED, ALL, ALL,
         ["Redis x does not respond, so no pushes reach i0. Start that Redis", "PHLARE_QUEUE_REDIS_URLS"],
     ),
     "the Redis of two zones is away": (
-        facts(on("x", "x", "y"), redis_faults={"x": UNREACHABLE}), HealthState.DOWN, NONE, ALL, ["no pushes reach i0, i1."]
+        facts(on("x", "x", "y"), redis_faults={"x": DEAD}), HealthState.DOWN, NONE, ALL, ["no pushes reach i0, i1."]
     ),
     "a Redis is away, and an ingester on another": (
-        facts(on("x", "y", "z"), redis_faults={"x": UNREACHABLE}, words={"i1": DISK}), HealthState.DOWN, NONE, ALL,
+        facts(on("x", "y", "z"), redis_faults={"x": DEAD}, words={"i1": DISK}), HealthState.DOWN, NONE, ALL,
         ["no pushes reach i0.", "i1 stores no pushes"],
     ),
     "one Redis of several is full": (
@@ -170,8 +170,8 @@ def test_each_fault_is_reported_with_a_remedy(
 
 
 def test_a_lost_redis_is_one_cause_since_it_was_lost() -> None:
-    found = judge(facts(on("x", "y", "z"), redis_faults={"x": UNREACHABLE}, words={"i0": CUT_OFF}))
-    assert ([cause.kind for cause in found.causes], found.since_ms) == (["redis-away"], UNREACHABLE.since_ms)
+    found = judge(facts(on("x", "y", "z"), redis_faults={"x": DEAD}, words={"i0": CUT_OFF}))
+    assert ([cause.kind for cause in found.causes], found.since_ms) == (["redis-away"], DEAD.since_ms)
 
 
 def takers(ring: Snapshot, tenant: str, size: int, rejecting: frozenset[str]) -> list[bool]:

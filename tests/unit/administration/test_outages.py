@@ -14,8 +14,8 @@ class Scene:
     """A database that answers or not, and a clock."""
 
     now_seconds: float = 100.0
-    is_away: bool = False
-    asked: int = 0
+    is_down: bool = False
+    calls: int = 0
     outages: Outages = field(init=False)
 
     def __post_init__(self) -> None:
@@ -23,8 +23,8 @@ class Scene:
         self.outages = Outages(checks, lambda: self.now_seconds, lambda: round(self.now_seconds * 1000))
 
     def ask(self) -> str:
-        self.asked += 1
-        if self.is_away:
+        self.calls += 1
+        if self.is_down:
             raise ConnectionError
         return ""
 
@@ -34,20 +34,20 @@ class Scene:
 
 
 def test_second_failed_check_starts_an_outage_dated_from_the_first() -> None:
-    scene = Scene(is_away=True)
+    scene = Scene(is_down=True)
     assert scene.away(0) == {}
     assert scene.away(2) == {Service.DATABASE: 100_000}
     assert scene.away(2) == {Service.DATABASE: 100_000}
-    scene.is_away = False
+    scene.is_down = False
     assert scene.away(2) == {}
 
 
 def test_single_failed_check_is_not_an_outage() -> None:
-    scene = Scene(is_away=True)
+    scene = Scene(is_down=True)
     scene.away(0)
-    scene.is_away = False
+    scene.is_down = False
     assert scene.away(2) == {}
-    scene.is_away = True
+    scene.is_down = True
     assert scene.away(PERIOD_SECONDS) == {}
 
 
@@ -55,6 +55,6 @@ def test_healthy_service_is_checked_rarely() -> None:
     scene = Scene()
     for _ in range(5):
         scene.away(PERIOD_SECONDS / 5)
-    assert scene.asked == 1
+    assert scene.calls == 1
     scene.away(PERIOD_SECONDS / 5)
-    assert scene.asked == 2
+    assert scene.calls == 2

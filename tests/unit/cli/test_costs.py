@@ -17,7 +17,7 @@ RESPONSE = {
 
 def test_a_library_has_a_table_of_services_and_one_of_callers(monkeypatch: pytest.MonkeyPatch) -> None:
     served, result = run(monkeypatch, RESPONSE, "--total", command="costs")
-    assert served.asked == {"library": "work", "order": "total", "from": "now-24h", "until": "now", "limit": "20"}
+    assert served.parameters == {"library": "work", "order": "total", "from": "now-24h", "until": "now", "limit": "20"}
     assert [" ".join(line.split()).lower() for line in result.stdout.splitlines()] == [
         "self cores total cores self a month service",
         "2.000 3.000 58.40 shop\\x1b",

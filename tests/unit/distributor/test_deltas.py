@@ -60,9 +60,9 @@ def test_deltas_are_summed_in_time_order_and_duplicates_count_once(scene: Scene)
 
 def test_a_push_that_failed_stores_its_total_when_it_is_repeated(scene: Scene) -> None:
     scene.push(sold({1: 5}))
-    scene.is_away = True
+    scene.is_down = True
     assert scene.push(sold({2: 1})).failed
-    scene.is_away = False
+    scene.is_down = False
     assert scene.push(sold({2: 1})).ok
     assert scene.by_second() == {1: 5, 2: 6}
 

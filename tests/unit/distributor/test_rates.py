@@ -82,25 +82,25 @@ def test_rate_of_zero_is_unlimited_and_skips_the_shared_bucket(
     limiter: RateLimiter, lender: MemoryTokenBucketStore
 ) -> None:
     assert taken(limiter, 10**9, replace(LIMITS, ingestion_rate_bytes_per_second=0), pushes=10) == 10
-    assert lender.asked == 0
+    assert lender.calls == 0
 
 
 def test_most_pushes_skip_the_shared_bucket(limiter: RateLimiter, lender: MemoryTokenBucketStore) -> None:
     limits = replace(LIMITS, ingestion_rate_bytes_per_second=1 << 20, ingestion_burst_bytes=8 << 20)
     assert taken(limiter, 1000, limits, pushes=1000) == 1000
-    assert lender.asked <= 10
+    assert lender.calls <= 10
 
 
 def test_rejected_tenant_causes_no_lookup_until_its_push_could_pass(
     limiter: RateLimiter, lender: MemoryTokenBucketStore, clock: Clock
 ) -> None:
     taken(limiter, 1000)
-    calls = lender.asked
+    calls = lender.calls
     for _ in range(100):
         assert limiter.take("team-a", 1000, LIMITS) is not None
     clock.seconds += 0.9
     assert limiter.take("team-a", 1000, LIMITS) is not None
-    assert lender.asked == calls
+    assert lender.calls == calls
 
 
 def test_lowered_rate_applies_at_once_to_borrowed_tokens(limiter: RateLimiter, lender: MemoryTokenBucketStore) -> None:
@@ -123,13 +123,13 @@ def test_underestimated_push_is_charged_to_the_next_push(limiter: RateLimiter, c
 def test_unavailable_bucket_store_fails_open_and_is_retried_once_per_second(
     limiter: RateLimiter, lender: MemoryTokenBucketStore, clock: Clock
 ) -> None:
-    lender.away = True
+    lender.is_down = True
     assert taken(limiter, BURST, pushes=100) == 100
-    assert lender.asked == 1
+    assert lender.calls == 1
     clock.seconds += UNAVAILABLE_SECONDS
     assert taken(limiter, BURST, pushes=100) == 100
-    assert lender.asked == 2
-    lender.away = False
+    assert lender.calls == 2
+    lender.is_down = False
     clock.seconds += UNAVAILABLE_SECONDS
     assert taken(limiter, BURST) == 1
 

@@ -150,15 +150,15 @@ def test_series_is_looked_up_once_per_window_and_every_time_while_the_registry_i
         message = b"".join(series({"__name__": name}, [(NOW_MS, 1.0)]) for name in names)
         return sum(sum(one.dropped.values()) for one in samples.push("team-a", message, "push").items)
 
-    registry.away = True
+    registry.is_down = True
     assert rejected("a", "b", "c") == 0
-    registry.away = False
+    registry.is_down = False
     clock.seconds += UNAVAILABLE_SECONDS
     assert [rejected("a"), rejected("a", "b", "c"), rejected("b", "a"), rejected("c")] == [0, 1, 0, 1]
-    assert registry.asked == [1, 2, 1], "only what is new or was refused"
+    assert registry.calls == [1, 2, 1], "only what is new or was refused"
     clock.seconds += WINDOW_SECONDS
     assert [rejected("a", "b"), rejected("a", "b")] == [0, 0]
-    assert registry.asked[3:] == [2]
+    assert registry.calls[3:] == [2]
 
 
 @pytest.mark.parametrize(

@@ -76,7 +76,7 @@ def test_series_seen_by_one_distributor_is_known_to_the_others(tenant: Tenant) -
 def test_known_series_needs_no_registry_lookup(tenant: Tenant) -> None:
     for _ in range(5):
         tenant.push(one_series(0))
-    assert tenant.registry.asked == [1]
+    assert tenant.registry.calls == [1]
 
 
 def test_every_series_is_looked_up_again_when_a_window_ends(tenant: Tenant) -> None:
@@ -84,7 +84,7 @@ def test_every_series_is_looked_up_again_when_a_window_ends(tenant: Tenant) -> N
         tenant.push(one_series(0))
         tenant.push(one_series(1))
         tenant.clock.seconds += WINDOW_SECONDS
-    assert tenant.registry.asked == [1, 1] * 3
+    assert tenant.registry.calls == [1, 1] * 3
 
 
 def test_idle_series_frees_its_slot_after_two_windows(tenant: Tenant) -> None:
@@ -134,15 +134,15 @@ def test_series_of_a_split_profile_are_stored_up_to_the_limit(tenant: Tenant) ->
 def test_one_rejected_series_does_not_affect_the_rest_of_the_request(tenant: Tenant) -> None:
     outcomes = [item.outcome for item in tenant.push(*[one_series(number) for number in range(5)])]
     assert outcomes == [Outcome.STORED] * 3 + [Outcome.REJECTED] * 2
-    assert tenant.registry.asked == [5]
+    assert tenant.registry.calls == [5]
 
 
 def test_unavailable_registry_fails_open_and_series_are_looked_up_later(tenant: Tenant) -> None:
-    tenant.registry.away = True
+    tenant.registry.is_down = True
     assert [tenant.outcome(number) for number in range(9)] == [Outcome.STORED] * 9
-    tenant.registry.away = False
+    tenant.registry.is_down = False
     assert tenant.outcome(0) is Outcome.STORED
-    assert tenant.registry.asked == []
+    assert tenant.registry.calls == []
     tenant.clock.seconds += UNAVAILABLE_SECONDS
     assert [tenant.outcome(number) for number in range(4)] == [Outcome.STORED] * 3 + [Outcome.REJECTED]
 
@@ -150,7 +150,7 @@ def test_unavailable_registry_fails_open_and_series_are_looked_up_later(tenant: 
 def test_registry_is_not_used_without_a_limit() -> None:
     tenant = Tenant(limit=0)
     assert [tenant.outcome(number) for number in range(9)] == [Outcome.STORED] * 9
-    assert tenant.registry.asked == []
+    assert tenant.registry.calls == []
     tenant.ingesters.batcher.close()
 
 

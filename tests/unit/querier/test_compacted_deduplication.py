@@ -41,8 +41,8 @@ def test_a_day_half_in_compacted_blocks_and_half_on_ingesters_is_read_without_id
     counted, gathered = cluster.read(0, DAY)
     assert counted == {f"p{number}": 1 for number in range(48)}
     assert gathered.sources.complete
-    assert ReadOp.IDENTITIES not in {op for _, op in cluster.asked}
-    merged = [source for source, op in cluster.asked if op is ReadOp.MERGE]
+    assert ReadOp.IDENTITIES not in {op for _, op in cluster.requests}
+    merged = [source for source, op in cluster.requests if op is ReadOp.MERGE]
     assert len(merged) == 2, "the bucket, and one of three ingesters that agree"
     assert BUCKET in merged
 
@@ -53,7 +53,7 @@ def test_a_late_profile_within_compacted_hours_makes_only_its_own_series_dispute
         cluster.store(owner, profile(100, 6 * HOUR + 7, service=0))
     counted, _ = cluster.read(0, DAY)
     assert counted == {f"p{number}": 1 for number in (*range(48), 100)}
-    assert ReadOp.IDENTITIES in {op for _, op in cluster.asked}
+    assert ReadOp.IDENTITIES in {op for _, op in cluster.requests}
 
 
 @pytest.mark.parametrize("unavailable", [(), (BUCKET,), ("a",)])
@@ -63,7 +63,7 @@ def test_deleted_profiles_count_nowhere_wherever_copies_of_them_are(unavailable:
     cluster.store("b", late)
     counted, _ = cluster.read(10 * HOUR, DAY)
     matchers = matchers_to_json([Matcher("service_name", "=", "service-0")])
-    cluster.deletions, cluster.away = [Deletion(matchers, 5 * HOUR, 20 * HOUR)], unavailable
+    cluster.deletions, cluster.unavailable = [Deletion(matchers, 5 * HOUR, 20 * HOUR)], unavailable
     found, _ = cluster.read(10 * HOUR, DAY)
     assert found == {f"p{number}": 1 for number in range(20, 48) if number % 2 or number >= 40}
     assert len(found) == len(counted) - 10
@@ -73,7 +73,7 @@ def test_deleted_profiles_count_nowhere_wherever_copies_of_them_are(unavailable:
 
 def test_without_the_bucket_ingesters_answer_from_the_copies_that_compaction_replaced() -> None:
     cluster = half_a_day_compacted()
-    cluster.away = (BUCKET,)
+    cluster.unavailable = (BUCKET,)
     counted, gathered = cluster.read(0, DAY)
     assert counted == {f"p{number}": 1 for number in range(20, 48)}
     assert not gathered.sources.complete
@@ -121,7 +121,7 @@ def test_profiles_count_once_under_any_uploads_evictions_and_compactions(seed: i
         chance.random.choice((chance.push, chance.push, chance.push, chance.move))()
     moves = iter([chance.move] * 2)  # while the query runs
     chance.cluster.between = lambda: next(moves, lambda: None)()
-    chance.cluster.away = chance.random.choice(((), (), ("a",), ("b",)))
+    chance.cluster.unavailable = chance.random.choice(((), (), ("a",), ("b",)))
     counted, gathered = chance.cluster.read(0, DAY, rotation=seed)
     assert counted == {f"p{number}": 1 for number in chance.stored}
     assert gathered.sources.complete

@@ -51,7 +51,7 @@ class Cluster:
     zones: Mapping[str, str] = field(default_factory=lambda: ZONES)
     copies: int = 3
     dispensable: list[list[str]] = field(default_factory=list)
-    asked: list[tuple[str, ReadOp]] = field(default_factory=list)
+    requests: list[tuple[str, ReadOp]] = field(default_factory=list)
 
     def read_set(self, tenant: str) -> ReadSet:
         names = tuple(sorted({*self.parts} - {BUCKET}))
@@ -66,7 +66,7 @@ class Cluster:
         self.dispensable.append(sorted(source for source in requests if can_do_without([source])))
         replies: dict[str, ReadReply | str] = {}
         for source, request in requests.items():
-            self.asked.append((source, request.op))
+            self.requests.append((source, request.op))
             failed = self.fault(source, request)
             replies[source] = (
                 failed if failed is not None else execute_read(request, list(map(view_of, self.parts.get(source, []))))
@@ -87,7 +87,7 @@ class Cluster:
     def read_without(self, failing: Collection[str]) -> FanoutResult:
         """Read while these ingesters answer nothing."""
         self.fault = lambda source, request: "it failed" if source in failing else None
-        self.asked.clear()
+        self.requests.clear()
         return self.read()
 
 
@@ -108,8 +108,8 @@ def test_three_equal_replicas_are_read_once_from_a_single_one() -> None:
     cluster = Cluster(three(1, 2, 3))
     gathered = cluster.read()
     assert gathered.rows == total(gathered) == rows(3)
-    assert [op for _, op in cluster.asked].count(ReadOp.MERGE) == 1
-    assert ReadOp.IDENTITIES not in {op for _, op in cluster.asked}
+    assert [op for _, op in cluster.requests].count(ReadOp.MERGE) == 1
+    assert ReadOp.IDENTITIES not in {op for _, op in cluster.requests}
     assert gathered.sources.complete
 
 
@@ -140,7 +140,7 @@ def test_an_ingester_without_heartbeat_is_not_asked_and_is_named() -> None:
     del parts["c"]
     cluster = Cluster(parts, missing=(MissingSource("c", "no heartbeat for 61 s"),))
     gathered = cluster.read()
-    assert {source for source, _ in cluster.asked} == {"a", "b"}
+    assert {source for source, _ in cluster.requests} == {"a", "b"}
     assert gathered.sources.missing == (MissingSource("c", "no heartbeat for 61 s"),)
     assert gathered.sources.complete
 
@@ -370,7 +370,7 @@ def test_the_other_half_of_a_broken_zone_still_helps() -> None:
     cluster = filled("abcabc", 3)
     gathered = cluster.read_without(["i000"])
     assert gathered.rows == EVERYTHING
-    assert {source for source, op in cluster.asked if op is ReadOp.DIGESTS} == set(cluster.parts)
+    assert {source for source, op in cluster.requests if op is ReadOp.DIGESTS} == set(cluster.parts)
 
 
 def test_rows_are_requested_from_no_more_ingesters_than_needed() -> None:
@@ -380,7 +380,7 @@ def test_rows_are_requested_from_no_more_ingesters_than_needed() -> None:
             labels = (("__name__", "process_cpu"), ("service_name", f"service-{number}"))
             held.append(push(Group(samples(main=1), number, number, labels), tenant=TENANT))
     assert cluster.read().rows == EVERYTHING
-    assert [op for _, op in cluster.asked].count(ReadOp.MERGE) == 1
+    assert [op for _, op in cluster.requests].count(ReadOp.MERGE) == 1
     gathered = cluster.read_without(["i000"])
     assert gathered.rows == EVERYTHING
-    assert [source for source, op in cluster.asked if op is ReadOp.MERGE] == ["i001"]
+    assert [source for source, op in cluster.requests if op is ReadOp.MERGE] == ["i001"]

@@ -169,7 +169,7 @@ class Cluster:
     unresponsive: Collection[str] = ""
     damaged: str = ""
     missing: tuple[MissingSource, ...] = ()
-    asked: list[tuple[str, ReadOp]] = field(default_factory=list)
+    requests: list[tuple[str, ReadOp]] = field(default_factory=list)
 
     def read_set(self, tenant: str) -> ReadSet:
         gone = {one.name for one in self.missing}
@@ -182,7 +182,7 @@ class Cluster:
         return ()
 
     def reply(self, source: str, request: ReadRequest) -> ReadReply:
-        self.asked.append((source, request.op))
+        self.requests.append((source, request.op))
         if source in self.damaged and request.op is ReadOp.DIGESTS:
             return ReadReply(damaged=[f"head-{source} checksum differs"])
         return execute_read(request, list(map(view_of, self.parts.get(source, []))))
@@ -211,7 +211,7 @@ class Cluster:
         return self.gatherer().rows(ReadRequest(ReadOp.MERGE, TENANT, matchers_to_json(()), 0, 1000), 0)
 
     def digested(self) -> set[str]:
-        return {source for source, op in self.asked if op is ReadOp.DIGESTS} - {BUCKET}
+        return {source for source, op in self.requests if op is ReadOp.DIGESTS} - {BUCKET}
 
 
 def head(part_id: str, owner: str, *numbers: int) -> Head:

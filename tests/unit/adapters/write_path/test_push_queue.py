@@ -32,7 +32,7 @@ class Line:
         self.is_late = is_late  #: the messages come when the wait for the first has just ended
         self.payloads = {payload_key(name): payload for name, payload in payloads.items()}
         self.failures = failures
-        self.asked: list[list[str]] = []  #: names of the commands of each round trip
+        self.round_trips: list[list[str]] = []  #: names of the commands of each round trip
         self.refused: tuple[str, ...] = ()  #: commands that the server refuses
         self.answered: list[str] = []  #: whose answers arrived
 
@@ -40,7 +40,7 @@ class Line:
         return self.execute_each(*commands)
 
     def execute_each(self, *commands: Command) -> list[Any]:
-        self.asked.append([str(command[0]) for command in commands])
+        self.round_trips.append([str(command[0]) for command in commands])
         return [self._reply(*command) for command in commands]
 
     def _reply(self, name: str, key: str, *arguments: Any) -> Any:
@@ -63,7 +63,7 @@ class Line:
 
     @property
     def fetches(self) -> int:
-        return self.asked.count(["MGET"])
+        return self.round_trips.count(["MGET"])
 
 
 @dataclass
@@ -95,7 +95,7 @@ def test_acks_of_a_commit_are_pipelined_with_the_next_fetch() -> None:
     scene.queue.take()
     assert scene.line.answered == []
     scene.queue.take()
-    assert scene.line.asked == [["BRPOP", "RPOP"], ["MGET"], ["RPUSH", "EXPIRE", "BRPOP", "RPOP"]]
+    assert scene.line.round_trips == [["BRPOP", "RPOP"], ["MGET"], ["RPUSH", "EXPIRE", "BRPOP", "RPOP"]]
     assert scene.line.answered == ["asker of 1"]
 
 
