@@ -42,7 +42,9 @@ class Function(NamedTuple):
 
 @cache
 def functions() -> list[Function]:
-    """Return all functions. What was parsed is not kept: to look for garbage in it would take longer than parsing."""
+    """Return all functions. The syntax trees are not cached, because garbage collection would take longer
+    than parsing.
+    """
     found = []
     for path in sources():
         for node in statements(ast.parse(path.read_bytes())):

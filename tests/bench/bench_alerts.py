@@ -42,7 +42,7 @@ class Watch:
     """Lets gauges rise, and notes what Alertmanager knows of them. Times are monotonic seconds."""
 
     def __init__(self, registry: CollectorRegistry, alertmanager: str) -> None:
-        self.phase = ""  #: the trouble of the moment
+        self.phase = ""  #: the current fault
         self.is_rising = True
         self.rises: list[float] = []  #: by the number of the gauge
         #: After how many seconds an alert was there, and in which phase; by sender and gauge.

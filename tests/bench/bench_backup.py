@@ -1,7 +1,8 @@
 """Backups under load, restored and counted: ``python -m tests.bench.bench_backup [TENANTS ...]``.
 
 For each number of tenants a cluster gets pushes all the time. One backup meets a bucket that fails, one is killed half
-way, the next completes it. A second cluster then runs on what was restored, and every tenant is asked for its profiles.
+way, the next completes it. A second cluster then runs on what was restored, and every tenant is queried for its
+profiles.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Time and memory of a block worker: ``python -m tests.bench blocks`` prints one JSON line per figure.
 
 A query makes two requests: for the blocks' profiles, then for their merged stacks. Each number of blocks is read by a
-process of its own, which has answered a query over one block before.
+process of its own, which has served a query over one block before.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def ulid(number: int) -> str:
 
 
 def write_blocks(folder: Path) -> None:
-    """Write as many blocks as the largest question reads: an hour of some services each."""
+    """Write as many blocks as the largest query reads. Each block has one hour of several services."""
     for number in range(max(BLOCKS)):
         if number < WRITTEN:
             identity = BlockIdentity(ulid(number), TENANT, "ingester-1", 0)
@@ -87,7 +87,7 @@ def in_order(group: ProfileGroup) -> ProfileGroup:
 
 
 def run_request(cache: BlockCache, request: ReadRequest) -> ReadReply:
-    """Answer as a block worker does."""
+    """Serve a read request as a block worker does."""
     damaged: list[str] = []
     return decode_reply(encode_reply(execute_read(request, cache.each(request.blocks, damaged), damaged)))
 
@@ -112,7 +112,7 @@ def memory_mib(field: str) -> float:
 
 
 def read_blocks(folder: Path, blocks: int) -> None:
-    """Measure one question in this process."""
+    """Measure one query in this process."""
     warm_up_all()
     cache = BlockCache(MemoryBucket(), folder, folder, 1)
     query(cache, 1, "[]")

@@ -1,7 +1,7 @@
 """Native histograms beside the classic ones of the same observations, in one process: ``make bench ARGS=histograms``.
 
-An hour of both is read from remote write, put into a head, written as a block and asked from there. Times are those of
-the processor.
+An hour of both is read from remote write, put into a head, written as a block and queried from the block. All times are
+CPU times.
 """
 
 from __future__ import annotations

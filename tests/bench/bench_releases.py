@@ -40,7 +40,7 @@ CPU, CALLS = "process_cpu:cpu:nanoseconds:cpu:nanoseconds", "calls:calls:count::
 
 
 def call(port: int, route: str) -> bool:
-    """Send one request. Return whether it was answered."""
+    """Send one request. Return whether it got a response."""
     with suppress(OSError), urllib.request.urlopen(f"http://127.0.0.1:{port}/{route}", timeout=60):
         return True
     return False
@@ -66,7 +66,7 @@ def running(cluster: Cluster, service: str, release: str) -> Iterator[int]:
 
 
 def send_traffic(port: int, seed: int) -> int:
-    """Send requests whose mix changes by up to a factor of three per route. Return how many were answered."""
+    """Send requests whose mix changes by up to a factor of three per route. Return the number of responses."""
     rng, completed = random.Random(seed), 0
     for _ in range(SECONDS // MIX_SECONDS):
         weights, end = [rng.uniform(1, 3) for _ in ROUTES], time.monotonic() + MIX_SECONDS

@@ -89,7 +89,7 @@ def sent_bytes(client: redis.Redis) -> int:
 
 
 def measure(name: str, client: redis.Redis, work: Callable[[int], object], rounds: int) -> None:
-    """Report what one of several calls of ``work`` costs both sides, and the bytes of its answer."""
+    """Report the cost per call of ``work`` on both sides, and the size of its response."""
     work(0)
     server, sent, own = server_seconds(client), sent_bytes(client), time.process_time()
     for number in range(rounds):
@@ -101,7 +101,9 @@ def measure(name: str, client: redis.Redis, work: Callable[[int], object], round
 
 
 def follow(socket: str) -> tuple[int, float, float]:
-    """Follow the ring until its last change; returns the whole reads, the moment (monotonic) and the CPU seconds."""
+    """Follow the ring until its last change. Return the number of full reads, the monotonic time and the
+    CPU seconds.
+    """
     with redis.Redis(unix_socket_path=socket) as connection:
         client = RingClient(connection, CONFIG)
         client.store = store = CountingStore(connection, CONFIG.name)

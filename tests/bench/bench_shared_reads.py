@@ -22,7 +22,7 @@ from tests.support.cluster.stored_blocks import OF_TENANTS, PROFILE_TYPE, put_ho
 
 LONG_QUERIES = 10
 GIVEN_UP = 5
-#: How long the askers of the second part wait. Their questions take longer.
+#: How long the clients in the second part wait. Their queries take longer than this.
 PATIENCE_SECONDS = 1
 
 

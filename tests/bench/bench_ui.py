@@ -161,7 +161,7 @@ def first_paints_ms(page: Page) -> tuple[float, float]:
 
 
 def measure_first_paint(browser: Browser, port: int) -> None:
-    """Measure explore on a server that has answered before, in a browser with its files and in one without any."""
+    """Measure Explore on a warm server, in one browser with a filled cache and one with an empty cache."""
     options: dict[str, Any] = {"viewport": {"width": 1400, "height": 900}, "base_url": f"http://127.0.0.1:{port}"}
     warm = browser.new_context(**options)
     for _ in range(RUNS):

@@ -115,7 +115,9 @@ class Connection:
         self.socket.sendall(request)
 
     def receive(self) -> int:
-        """Take what has arrived; returns the status once the answer is whole, else 0. Raises ConnectionError."""
+        """Read the available bytes. Return the status once the response is complete, otherwise 0. Raises
+        ConnectionError.
+        """
         data = self.socket.recv(_RECEIVE_BYTES)
         if not data:
             raise ConnectionError(f"the server at port {self.socket.getpeername()[1]} closed the connection")
@@ -138,10 +140,10 @@ def run(
     on_measuring: Callable[[], None],
     a_second: float = 0.0,
 ) -> dict[str, Any]:
-    """Push over all connections at once, each as soon as its last answer came; returns counts and latencies (s).
+    """Push over all connections concurrently, each right after its previous response. Return counts and latencies (s).
 
-    With ``a_second`` so many are pushed in even steps. One that finds no connection free is late, and its latency
-    counts from when it was due. ``on_measuring`` is called once the warm-up is over.
+    ``a_second`` sets a fixed, evenly spaced push rate. A push that finds no free connection is late, and its latency is
+    measured from its due time. ``on_measuring`` is called after the warm-up.
     """
     selector = selectors.DefaultSelector()
     idle = [Connection(port) for _ in range(connections)]
@@ -183,7 +185,7 @@ def run(
 
 
 def main() -> None:
-    """Run as told by the command line."""
+    """Run with the command-line arguments."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--port", type=int, required=True)
     parser.add_argument("--connections", type=int, default=16)

@@ -127,7 +127,7 @@ class Sampler:
 
 
 def serve(weights: list[float], rng: random.Random) -> None:
-    """Answer the requests of a minute."""
+    """Serve one minute of requests."""
     until = time.thread_time() + PROFILE_SECONDS * sum(weights) / len(weights)
     while time.thread_time() < until:
         rng.choices(REQUESTS, weights)[0](rng)

@@ -15,7 +15,7 @@ from tests.support.browser.explore_page import CHECKOUT, CPU, api_path, explore,
 
 
 def record_requests(page: Page) -> list[str]:
-    """Return the list to which every path that the page asks of the API is added from now on."""
+    """Return a list that collects the path of every later API request of the page."""
     paths: list[str] = []
 
     def note(request: Request) -> None:
@@ -71,7 +71,7 @@ def test_services_types_and_ranges_are_chosen_and_back_goes_back(page: Page) -> 
     expect(page.locator("#range")).to_have_text("Last hour")
 
 
-def test_moments_of_ones_own_are_a_range_and_wrong_ones_are_refused(page: Page) -> None:
+def test_a_custom_range_is_applied_and_an_invalid_range_is_rejected(page: Page) -> None:
     explore(page)
     page.locator("#range").click()
     until = page.get_by_label(controls.TO, exact=True).input_value()
@@ -87,7 +87,7 @@ def test_moments_of_ones_own_are_a_range_and_wrong_ones_are_refused(page: Page) 
     loaded(page)
 
 
-def test_a_part_of_the_timeline_is_drawn_and_only_the_graph_is_asked_for_again(page: Page) -> None:
+def test_selecting_part_of_the_timeline_reloads_only_the_graph(page: Page) -> None:
     explore(page, query=CHECKOUT, type=CPU)
     whole = page.locator("#facts").inner_text()
     expect(page.locator("#services .total").nth(1)).to_have_text(re.compile(r"(s|min)$"))
@@ -201,7 +201,7 @@ def test_groups_have_a_table_from_which_one_is_opened_or_two_are_compared(page: 
     expect(page.locator("#labels .chip")).to_have_count(2)
 
 
-def test_values_of_labels_are_included_left_out_and_taken_away(page: Page) -> None:
+def test_label_values_can_be_included_excluded_and_removed(page: Page) -> None:
     explore(page, query=CHECKOUT, type=CPU)
     page.get_by_role("button", name="region 2").click()
     expect(page.locator(".values li")).to_have_count(2)
@@ -218,7 +218,7 @@ def test_a_menu_that_is_open_stays_open_over_a_refresh(page: Page) -> None:
     page.locator("#labels .label", has_text="region").click()
     find = page.get_by_role("searchbox", name="Filter values of region")
     find.press_sequentially("eu")
-    with page.expect_response(re.compile("/api/v1/series.*query=")):  # the last that asks, for the labels
+    with page.expect_response(re.compile("/api/v1/series.*query=")):  # the last request, which loads the labels
         page.evaluate("document.getElementById('refresh').click()")
     loaded(page)
     expect(find).to_be_focused()
@@ -297,7 +297,7 @@ def test_single_profiles_are_found_in_the_heatmap_and_shown_alone(page: Page) ->
 
 
 @pytest.mark.parametrize(("form", "extension"), [("pprof", ".pb.gz"), ("HTML", ".html"), ("PNG", ".png")])
-def test_what_is_shown_is_taken_away(page: Page, form: str, extension: str) -> None:
+def test_the_current_view_can_be_exported(page: Page, form: str, extension: str) -> None:
     explore(page, query=CHECKOUT, type=CPU)
     page.locator("#export").click()
     with page.expect_download() as started:
@@ -403,7 +403,7 @@ def test_back_and_forward_take_every_step_back_and_again(page: Page) -> None:
         expect(trail).to_have_count(0)
 
 
-def test_the_page_refreshes_itself_until_it_is_told_not_to(open_page: OpenPage) -> None:
+def test_the_page_refreshes_until_auto_refresh_is_turned_off(open_page: OpenPage) -> None:
     page = open_page(is_own=True)
     page.clock.install()
     explore(page, query=CHECKOUT, type=CPU, refresh="30")

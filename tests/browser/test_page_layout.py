@@ -58,7 +58,7 @@ def _trouble(cluster: Cluster) -> None:
 
 
 def settled(page: Page, path: str) -> None:
-    """Open a page and wait until it has asked for what it shows."""
+    """Open a page and wait until it has requested its data."""
     page.goto(f"/{path}")
     if page.locator("#status").count() and path != "upload":  # which has no status before there is a file
         has_status(page, "loaded", "live")
@@ -108,9 +108,7 @@ def test_on_a_phone_no_cell_is_cut_off_or_squeezed(open_page: OpenPage, path: st
 
 
 @pytest.mark.parametrize(("path", "announcement"), [("ring", "#pointed"), ("status", ".own-metric output")])
-def test_what_is_pointed_at_is_told_in_a_place_that_is_kept_for_it(
-    open_page: OpenPage, path: str, announcement: str
-) -> None:
+def test_hover_details_appear_in_reserved_space(open_page: OpenPage, path: str, announcement: str) -> None:
     page = open_page(size=SCREENS[0])
     settled(page, path)
     expect(page.locator("canvas").first).to_be_visible()

@@ -1,4 +1,4 @@
-"""The bar, the theme, the keyboard, and what a page does when the server is slow or away."""
+"""The navigation bar, the theme, the keyboard, and page behaviour while the server is slow or unavailable."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def test_every_page_is_reached_from_the_bar_by_keyboard_alone(page: Page) -> Non
     expect(page).to_have_url(re.compile("/limits$"))
 
 
-def test_a_chosen_theme_is_remembered_and_the_system_decides_before(open_page: OpenPage) -> None:
+def test_the_theme_follows_the_system_until_one_is_chosen_and_saved(open_page: OpenPage) -> None:
     page = open_page(theme="light")
     page.goto("/status")
     root = page.locator("html")
@@ -103,7 +103,7 @@ def test_a_long_wait_says_so_and_can_be_cancelled(page: Page) -> None:
     assert held
 
 
-def test_files_are_named_by_their_content_compressed_and_kept_for_good(open_page: OpenPage) -> None:
+def test_static_files_are_content_hashed_compressed_and_cached_indefinitely(open_page: OpenPage) -> None:
     page = open_page(is_own=True)  # another may have them still
     found = {}
 

@@ -1,7 +1,7 @@
 """Feed damaged input to every parser for as long as you like: ``python -m tests.fuzz.long_run --help``.
 
-An input that ends in anything but an orderly answer, or takes long, is written to the current folder and the run goes
-on.
+An input that ends in anything but a result or a clean rejection, or takes long, is written to the current folder and
+the run goes on.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ def during(seconds: float) -> Iterator[float]:
 
 
 def main() -> int:
-    """Run what the command line asks for; returns the exit code."""
+    """Run with the command-line arguments, and return the exit code."""
     parser = argparse.ArgumentParser(description="Feed damaged input to the parsers.")
     parser.add_argument("targets", nargs="*", help="which parsers; all by default")
     parser.add_argument("--seconds", type=float, default=60.0, help="time for each parser")

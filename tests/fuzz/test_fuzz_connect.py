@@ -63,13 +63,13 @@ def check(site: Site, path: str, body: bytes, codec: str, **headers: str) -> Non
 
 @RELAXED
 @given(path=st.sampled_from(PATHS), body=DOCUMENTS)
-def test_any_json_document_gets_an_answer_of_the_protocol(site: Site, path: str, body: bytes) -> None:
+def test_any_json_document_gets_a_protocol_response(site: Site, path: str, body: bytes) -> None:
     check(site, path, body, "json")
 
 
 @RELAXED
 @given(path=st.sampled_from(PATHS), body=st.binary(max_size=200), codec=st.sampled_from(["json", "proto"]))
-def test_any_bytes_get_an_answer_of_the_protocol(site: Site, path: str, body: bytes, codec: str) -> None:
+def test_any_bytes_get_a_protocol_response(site: Site, path: str, body: bytes, codec: str) -> None:
     check(site, path, body, codec)
 
 
@@ -83,7 +83,7 @@ def _push() -> bytes:
 
 @RELAXED
 @given(at=st.integers(0, 10_000), byte=st.integers(0, 255), cut=st.integers(0, 10_000), packed=st.booleans())
-def test_a_damaged_push_gets_an_answer_of_the_protocol(site: Site, at: int, byte: int, cut: int, packed: bool) -> None:
+def test_a_damaged_push_gets_a_protocol_response(site: Site, at: int, byte: int, cut: int, packed: bool) -> None:
     body = bytearray(gzip.compress(_push(), mtime=0) if packed else _push())
     body[at % len(body)] = byte
     del body[len(body) - cut % len(body) :]

@@ -39,13 +39,13 @@ def test_each_seed_is_a_valid_profile(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(len(SEEDS)))
-def test_a_profile_cut_at_any_byte_is_answered(seed: int) -> None:
+def test_a_profile_cut_at_any_byte_gets_a_response(seed: int) -> None:
     for size in range(len(SEEDS[seed])):
         judge(SEEDS[seed][:size])
 
 
 @pytest.mark.parametrize("seed", range(len(SEEDS)))
-def test_a_profile_with_any_bit_flipped_is_answered(seed: int) -> None:
+def test_a_profile_with_any_bit_flipped_gets_a_response(seed: int) -> None:
     for bit in range(8 * len(SEEDS[seed])):
         damaged = bytearray(SEEDS[seed])
         damaged[bit // 8] ^= 1 << bit % 8
@@ -53,12 +53,12 @@ def test_a_profile_with_any_bit_flipped_is_answered(seed: int) -> None:
 
 
 @given(st.sampled_from(SEEDS), st.integers(0, 1 << 60))
-def test_a_mutated_profile_is_answered(data: bytes, seed: int) -> None:
+def test_a_mutated_profile_gets_a_response(data: bytes, seed: int) -> None:
     judge(mutate(data, Random(seed)))
 
 
 @given(st.binary(max_size=300))
-def test_any_bytes_are_answered(data: bytes) -> None:
+def test_any_bytes_get_a_response(data: bytes) -> None:
     judge(data)
     judge(gzip.compress(data))
 
@@ -96,7 +96,7 @@ BOMBS: dict[str, Callable[[], bytes]] = {
 }
 
 
-def test_a_decompression_bomb_is_refused_for_its_size() -> None:
+def test_a_decompression_bomb_is_rejected_for_its_size() -> None:
     result = judge(gzip.compress(b"\0" * (1 << 26)))
     assert isinstance(result, Rejection)
     assert result.reason is Reason.PROFILE_SIZE_LIMIT
@@ -125,7 +125,7 @@ for name, make in fuzz.BOMBS.items():
 _MEMORY_FACTOR = 64
 
 
-def test_a_bomb_is_answered_soon_and_within_a_constant_of_the_largest_profile() -> None:
+def test_a_bomb_is_rejected_soon_and_within_a_constant_of_the_largest_profile() -> None:
     run = subprocess.run([sys.executable, "-c", _MEASURE], capture_output=True, text=True, check=True)
     found = {name: (int(used), float(seconds)) for name, used, seconds in map(_fields, run.stdout.splitlines())}
     assert found.keys() == BOMBS.keys()

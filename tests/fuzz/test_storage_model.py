@@ -41,7 +41,7 @@ CPU = parse_profile_type("process_cpu:cpu:nanoseconds:cpu:nanoseconds")
 _tenant, _service, _owner = st.sampled_from(TENANTS), st.sampled_from(SERVICES), st.sampled_from(OWNERS)
 _profile = st.tuples(_service, st.sampled_from(NAMES), st.integers(0, 59))
 _majority = st.sampled_from([OWNERS, OWNERS[:2], OWNERS[1:]])
-#: What happens after so many calls of the bucket and the database: a kill, or the bucket is away from then on.
+#: The fault after this many bucket and database calls: a kill, or a permanent bucket outage.
 Trouble = tuple[str, int] | None
 _trouble = st.none() | st.tuples(st.sampled_from(["kill", "away"]), st.integers(0, 60))
 #: Each is the name of a method of Life with its arguments.
@@ -218,5 +218,5 @@ def replay(steps: Iterable[tuple[Any, ...]]) -> None:
 @pytest.mark.django_db
 @settings(max_examples=settings.default.max_examples)
 @given(st.lists(STEPS, min_size=5, max_size=40))
-def test_queries_answer_what_a_dictionary_of_the_profiles_would(steps: list[tuple[Any, ...]]) -> None:
+def test_queries_match_a_dictionary_model(steps: list[tuple[Any, ...]]) -> None:
     replay(steps)

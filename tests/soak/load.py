@@ -36,7 +36,7 @@ _RESPONSE_SECONDS = 60.0
 class Counts:
     """What became of the pushes of one process so far; lives in shared memory."""
 
-    cells: Any  #: float64[4]: accepted, refused, connections lost, seconds waited for accepted pushes
+    cells: Any  #: float64[4]: accepted, rejected, connections lost, seconds waited for accepted pushes
 
     def add(self, cell: int, value: float = 1.0) -> None:
         self.cells[cell] += value
@@ -59,7 +59,7 @@ class _Connection:
         self.socket.sendall(request)
 
     def receive(self) -> int:
-        """Return the status once the answer is whole, else 0. Raises OSError when the connection is gone."""
+        """Return the status once the response is complete, otherwise 0. Raises OSError if the connection is closed."""
         data = self.socket.recv(1 << 16)
         if not data:
             raise ConnectionError("closed")

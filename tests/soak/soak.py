@@ -159,7 +159,7 @@ class Load:
         self._cells: list[Any] = []
 
     def totals(self) -> list[float]:
-        """Return accepted, refused, lost and the seconds waited for those accepted, since the beginning."""
+        """Return the totals of accepted, rejected and lost pushes, and the seconds waited for accepted pushes."""
         return [sum(column) for column in zip(*[cells[:] for cells in self._cells], strict=True)] or [0.0] * 4
 
     @contextmanager
@@ -225,7 +225,7 @@ def _run(cluster: Cluster, arguments: argparse.Namespace) -> dict[str, Any]:
 
 
 def main() -> None:
-    """Run as told by the command line."""
+    """Run with the command-line arguments."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--minutes", type=float, default=60.0)
     parser.add_argument("--rate-fraction", type=float, default=0.5, help="of what is taken at most (default: 0.5)")

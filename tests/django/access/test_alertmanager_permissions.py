@@ -23,7 +23,7 @@ def test_members_get_the_status_without_the_configuration(site: Site, settings) 
             assert (response.json()["uptime"], b"secret" in response.content) == ("long", False)
 
 
-def test_without_the_setting_the_answer_names_it(site: Site) -> None:
+def test_without_the_setting_the_response_names_the_setting(site: Site) -> None:
     response = site.call(Persona.ADMIN, "POST", "/api/v1/alerts", "alertmanager_config: x")
     assert (response.status_code, "PHLARE_ALERTMANAGER_PROGRAM" in response.json()["error"]) == (412, True)
 

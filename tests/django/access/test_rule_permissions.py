@@ -82,7 +82,7 @@ def test_a_file_of_rules_is_read_by_its_mark(site: Site, tmp_path: Path, encodin
     assert "alert: Größe" in site.call(Persona.ADMIN, "GET", f"/{RULES}/shop").content.decode()
 
 
-def test_rules_in_an_unknown_encoding_are_refused_with_line_and_byte(site: Site, tmp_path: Path) -> None:
+def test_rules_in_an_unknown_encoding_are_rejected_with_line_and_byte(site: Site, tmp_path: Path) -> None:
     body, file = GROUP.replace("Three", "Größe").encode("cp1252"), tmp_path / "shop.yaml"
     rejected = site.call(Persona.ADMIN, "POST", f"/{RULES}/shop", body)
     assert rejected.status_code == 400
@@ -187,7 +187,7 @@ def test_a_group_is_edited_as_text_in_the_admin(site: Site) -> None:
     assert RuleGroup.objects.get().definition == ""
 
 
-def test_who_may_change_rules_may_test_who_is_told(site: Site) -> None:
+def test_a_user_who_may_change_rules_may_test_receivers(site: Site) -> None:
     path = "/api/v1/receivers"
     for persona, may_test in ((Persona.MEMBER, False), (Persona.QUERY_TOKEN, False), (Persona.ADMIN, True)):
         shown = site.call(persona, "GET", path).json()

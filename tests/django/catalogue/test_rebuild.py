@@ -163,7 +163,7 @@ def test_objects_that_only_look_like_metas_are_skipped() -> None:
 
 @pytest.mark.parametrize("stale_row", [False, True])
 @pytest.mark.parametrize(("put_at", "add_at"), list(itertools.combinations_with_replacement(range(9), 2)))
-def test_an_upload_at_any_moment_of_a_rebuild_is_not_lost(put_at: int, add_at: int, stale_row: bool) -> None:
+def test_an_upload_at_any_point_of_a_rebuild_is_not_lost(put_at: int, add_at: int, stale_row: bool) -> None:
     """``stale_row``: the catalogue had the block before, and the bucket had lost it."""
     upload = Upload(meta(2), put_at, add_at)
     bucket = upload.bucket = MemoryBucket(before=upload.before)

@@ -158,7 +158,7 @@ def test_the_job_of_a_killed_worker_resumes_within_a_minute_unless_it_kills_agai
         """Let a worker claim the job and then stop renewing its lease."""
         assert scene.jobs.take(job) is not None
         killed_ns = scene.now_ns
-        scene.now_ns -= 1_000_000  # ticks come at the worst moments
+        scene.now_ns -= 1_000_000  # ticks arrive at the worst times
         while not planning.resume() and not (scene.now_ns - killed_ns > 60 * 10**9 and planning.round()):
             scene.now_ns += tick_ns
         return (scene.now_ns - killed_ns) / 1e9

@@ -36,7 +36,7 @@ PAGES = [
 
 @pytest.fixture(autouse=True)
 def _no_profiles() -> Iterator[None]:
-    """Somebody to ask, for the pages that the server fills."""
+    """An empty querier for the server-rendered pages."""
     with processes.override(querier=MemorySources().querier(), tenant_settings=default_settings()):
         yield
 
@@ -66,7 +66,7 @@ def test_no_two_places_of_a_page_have_one_id(client: Client, path: str) -> None:
 
 
 @pytest.mark.django_db
-def test_a_page_tells_the_script_of_all_pages_which_one_it_is(client: Client) -> None:
+def test_a_page_identifies_itself_to_the_shared_script(client: Client) -> None:
     listed = set(re.findall(r"^  (\w+): (?:\(\) => import|onDemand)\(", MAIN.read_text("utf-8"), re.MULTILINE))
     named = {re.findall(r'<body data-page="(\w+)">', client.get(path).content.decode())[0] for path in PAGES}
     assert listed == named - {"docs"}

@@ -82,7 +82,7 @@ def test_garbage_collection_has_its_own_frame(receiver: ProfileReceiver) -> None
     assert receiver.cpu_seconds("[garbage collection]") == pytest.approx(seconds, rel=0.35)
 
 
-def test_names_beyond_ascii_and_lines_are_kept(receiver: ProfileReceiver) -> None:
+def test_names_beyond_ascii_and_lines_are_preserved(receiver: ProfileReceiver) -> None:
     scenario(receiver, "generated_code")
     wait_for(lambda: receiver.cpu_seconds() >= 0.3, 30, "all CPU time arrives")
 

@@ -33,7 +33,9 @@ def test_a_blocking_call_in_one_request_of_50_is_the_top_row(receiver: ProfileRe
 
 
 @pytest.mark.parametrize(("python", "loop"), [(sys.executable, "uvloop"), *[(one, "asyncio") for one in PYTHONS[1:]]])
-def test_code_garbage_collection_and_the_gil_are_told_apart(receiver: ProfileReceiver, python: str, loop: str) -> None:
+def test_code_garbage_collection_and_the_gil_are_distinguished(
+    receiver: ProfileReceiver, python: str, loop: str
+) -> None:
     receiver.profile([python, "loops.py", "causes", loop])
     wait_for(lambda: receiver.total("stalls") >= 4, 30, "four stalls arrive")
 

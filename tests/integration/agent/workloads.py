@@ -1,6 +1,6 @@
 """Ways in which Python programs are run, each with a known amount of work in a function called ``burn``.
 
-The programs are told how much of a processor to take, by its own clock. Who starts them chooses the profiler.
+Each program is given its CPU load, measured by the CPU clock. The caller chooses the profiler.
 """
 
 from __future__ import annotations

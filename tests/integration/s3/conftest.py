@@ -1,4 +1,4 @@
-"""One S3 server for each test that asks for it."""
+"""One S3 server for each test that uses this fixture."""
 
 from __future__ import annotations
 

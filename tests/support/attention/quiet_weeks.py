@@ -17,7 +17,7 @@ from ingest.attention.load import HOURS_OF_WEEK, unusual
 from ingest.attention.memory import growth
 from ingest.attention.thresholds import GROWTH_HOURS, WARM_UP_HOURS, WEEKS
 
-#: Hours of which a judge of the load, and one of memory, is told.
+#: The number of hours that the load detector and the memory detector receive.
 LOAD_HOURS, MEMORY_HOURS = (WEEKS + 1) * HOURS_OF_WEEK, GROWTH_HOURS + WARM_UP_HOURS
 DAY = 24
 

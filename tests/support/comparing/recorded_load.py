@@ -58,7 +58,7 @@ class RecordedLoad:
         return 1 + (factor - 1) * self.on_stack[:, self.functions.index(function)]
 
     def side(self, pods: list[int], start: int, minutes: int, cost: NDArray[np.float64] | float = 1.0) -> Side:
-        """Return what some processes did from a minute on, as the answer of a database."""
+        """Return the activity of some processes from a given minute on, as a query result."""
         samples = self.samples[pods, start : start + minutes]
         values = np.rint(samples * cost * SAMPLE).astype(np.int64)
         node_self = np.zeros(self.symbols.node_count, np.int64)

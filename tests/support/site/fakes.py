@@ -187,7 +187,7 @@ class UnusedLimits:
 
 @dataclass
 class MemoryReceivers:
-    """A webhook ``x`` that refuses alerts, and takes tests; remembers for which tenant and by whom."""
+    """A webhook ``x`` that rejects alerts and accepts test notifications. Records the tenant and the user of each."""
 
     tests: list[tuple[str, str]] = field(default_factory=list)
 
@@ -230,7 +230,7 @@ class MemoryCancelledQueries:
 
 @dataclass
 class MemoryQuerier:
-    """Answers from the rows of a distributor, by scanning them all."""
+    """Serves queries by scanning all rows of a distributor."""
 
     rows: list[Row]
     now_ms: int

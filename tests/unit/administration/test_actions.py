@@ -135,7 +135,7 @@ def test_ingester_that_left_the_ring_takes_commands_while_its_process_is_alive()
     assert scene.actions.shutdown(WHO, "left").is_good
 
 
-def test_an_ingester_that_does_not_answer_is_in_the_audit_log() -> None:
+def test_an_ingester_that_does_not_respond_is_in_the_audit_log() -> None:
     scene = office()
     scene.ingesters.answer = ActionResult(ActionOutcome.NO_ANSWER, "a did not respond within 1 s")
     assert scene.actions.prepare_shutdown(WHO, "a").outcome is ActionOutcome.NO_ANSWER

@@ -58,7 +58,7 @@ DEAD, FULL, UNKNOWN = (
 )
 CUT_OFF = IngesterReport(queue_problem="The ingester's queue on Redis x cannot be read: wrong password")
 
-#: Facts, what can be done, and words that have to be told.
+#: The facts, the expected capabilities, and the text that the status must contain.
 FAULTS = {
     "all is well": (facts(), HealthState.OK, ALL, ALL, []),
     "two are read-only": (

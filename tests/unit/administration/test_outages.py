@@ -11,7 +11,7 @@ from ingest.administration.outages import PERIOD_SECONDS, Outages
 
 @dataclass
 class Scene:
-    """A database that answers or not, and a clock."""
+    """A clock, and a database that can be made unavailable."""
 
     now_seconds: float = 100.0
     is_down: bool = False

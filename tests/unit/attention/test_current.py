@@ -37,7 +37,7 @@ def row(verdict: PushStatus, count: int, at_ms: int = NOW_MS, **more: Any) -> Ro
 REJECTED = {"reason": "malformed_profile", "message": 'not a profile; the series is {a="b"}.'}
 
 
-def test_a_refused_sender_is_told_in_the_words_that_it_got() -> None:
+def test_rejected_sender_is_reported_with_the_message_it_received() -> None:
     hours = [HourCount(NOW_MS // 3_600_000 * 3_600_000, PushStatus.REJECTED, "malformed_profile", 3, 0)]
     (found,) = of_inbox([row(PushStatus.REJECTED, 3, **REJECTED), row(PushStatus.ACCEPTED, 9)], hours, NOW_MS)
     assert found.text == "Profiles of shop are rejected: not a profile"
@@ -46,7 +46,7 @@ def test_a_refused_sender_is_told_in_the_words_that_it_got() -> None:
     assert found.chart.values[-2:] == (0.0, 3.0)
 
 
-def test_a_few_refusals_among_many_and_those_of_this_morning_are_no_news() -> None:
+def test_rare_and_old_rejections_are_not_reported() -> None:
     few = [row(PushStatus.REJECTED, 1, **REJECTED), row(PushStatus.ACCEPTED, 1000)]
     old = [row(PushStatus.REJECTED, 50, NOW_MS - 90 * MINUTE_MS, **REJECTED)]
     ours = [row(PushStatus.FAILED, 50, reason="unknown")]

@@ -84,7 +84,7 @@ def test_it_is_compared_again_with_twice_the_profiles() -> None:
     assert (scene.look(6), scene.compared) == ([], 2)
 
 
-def test_one_that_is_hours_old_is_still_told_until_the_next_begins() -> None:
+def test_old_release_is_still_reported_until_the_next_begins() -> None:
     scene = Scene([release("1.5", 20)])
     scene.look()
     scene.releases = []

@@ -1,4 +1,4 @@
-"""Tests of the command ask the servers that they name, not one that happens to run on this machine."""
+"""Make CLI tests use only the servers that they name, not a server that happens to run on this machine."""
 
 from __future__ import annotations
 

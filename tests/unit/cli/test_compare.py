@@ -31,7 +31,7 @@ def comparison(*findings: dict[str, Any], **more: Any) -> dict[str, Any]:
 
 @pytest.fixture
 def sent_parameters(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
-    """What the server was asked; it answers that ``render`` has three points more."""
+    """The parameters that the server received. The server responds that ``render`` grew by three points."""
     seen: dict[str, str] = {}
 
     def get(_server: Server, path: str, parameters: Parameters = ()) -> dict[str, Any]:
@@ -72,7 +72,7 @@ def test_labels_selectors_and_times_name_a_side(sent_parameters: dict[str, str])
 
 
 @pytest.mark.parametrize("error", [RejectedError(503, "unavailable", "later"), ServerUnreachableError("nobody")])
-def test_a_server_that_does_not_answer_is_no_regression(monkeypatch: pytest.MonkeyPatch, error: Exception) -> None:
+def test_a_server_that_does_not_respond_is_no_regression(monkeypatch: pytest.MonkeyPatch, error: Exception) -> None:
     def get(*_: object, **__: object) -> None:
         raise error
 
@@ -92,7 +92,7 @@ def test_names_stay_text(sent_parameters: dict[str, str]) -> None:
     assert failure.get("message") == r"a`b|c<script>\x1b[31m grew, called from main."
 
 
-def test_what_nobody_can_tell_is_skipped_and_does_not_pass() -> None:
+def test_inconclusive_comparison_is_skipped_and_does_not_pass() -> None:
     unsure = comparison(verdict="unsure", why_unsure="Too few.")
     suite = ElementTree.fromstring(as_junit(unsure, Limit("+", 1)))
     assert (suite.get("failures"), suite.get("skipped")) == ("0", "1")

@@ -1,4 +1,4 @@
-"""Reading what a server answered: its types, its times, its call tree."""
+"""Parsing a server's responses: profile types, times and the call tree."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A binary's debug information is asked for once, checked, and read by a worker."""
+"""A binary's debug information is requested once, validated, and read by a worker."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The client of the demonstration against a real server that answers from a script."""
+"""The demo's client against a real server with scripted responses."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ def test_rejected_part_of_a_stored_profile_is_reported() -> None:
         assert pushed(script.url, Waits()) == DemoPushResult(True, ("invalid_labels",))
 
 
-def test_an_answer_that_is_not_json_is_named_by_its_status() -> None:
+def test_a_response_that_is_not_json_is_named_by_its_status() -> None:
     with serving(ScriptedResponse(404, "not a document")) as script:
         assert pushed(script.url, Waits()) == DemoPushResult(False, ("http_404",))
 

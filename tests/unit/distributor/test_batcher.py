@@ -276,7 +276,7 @@ class StuckWire(Wire):
         return dict.fromkeys(batch.messages, AckCode.UNREACHABLE)
 
 
-def test_while_redis_does_not_answer_one_push_waits_for_it_and_the_others_keep_their_deadline(clock: Clock) -> None:
+def test_while_redis_does_not_respond_one_push_waits_for_it_and_the_others_keep_their_deadline(clock: Clock) -> None:
     wire = StuckWire(clock)
     batcher = new_batcher(wire, clock, max_unresolved_batches=100)
     first, second = one_write(), one_write()

@@ -150,7 +150,7 @@ def test_ack_that_arrives_before_the_lag_is_known_counts(batcher: Batcher, wire:
     assert (wire.discarded, batcher.hinted_batches) == (list(batch.payloads), 0)
 
 
-def test_an_ingester_that_returned_between_two_writes_of_a_batch_gets_one_message_and_counts_where_it_was_asked(
+def test_an_ingester_that_returns_mid_batch_gets_one_message_and_counts_where_it_is_a_replica(
     batcher: Batcher, wire: Wire
 ) -> None:
     batch, [before, after] = send(batcher, wire, C_DOWN, THREE)
@@ -202,7 +202,7 @@ def test_state_of_a_hint_is_a_thousandth_of_a_large_payload(batcher: Batcher, wi
 
 
 @given(seed=st.integers(0, 2**32), unavailable=st.integers(0, 2), behind=st.integers(0, 1))
-def test_in_any_order_of_answers_every_payload_is_discarded_once_and_only_at_the_end(
+def test_in_any_order_of_acks_every_payload_is_discarded_once_and_only_at_the_end(
     seed: int, unavailable: int, behind: int
 ) -> None:
     """Five replicas with a quorum of three. The model: a payload is needed until the last replica acks."""

@@ -34,7 +34,7 @@ def willing() -> Iterator[ScriptedIngesters]:
 
 @pytest.fixture
 def unresponsive() -> Iterator[ScriptedIngesters]:
-    """Three ingesters that answer when a test makes them."""
+    """Three ingesters that acknowledge only when the test triggers it."""
     made = ScriptedIngesters(lambda batch, instance: None)
     yield made
     made.batcher.close()

@@ -185,7 +185,7 @@ def test_a_profile_of_a_new_series_that_was_read_and_not_sent_at_the_deadline_is
     gates[1].open.set()
     coming = iter(gates)
 
-    def now_ns() -> int:  # asked before each push is read
+    def now_ns() -> int:  # called before each push is read
         next(coming).pass_through()
         return NOW_NS
 

@@ -48,7 +48,7 @@ def push_with(codes: Sequence[AckCode], order: Sequence[str]) -> PushResult:
         pytest.param((REJECTS, REJECTS, REJECTS), 400, id="all refuse"),
     ],
 )
-def test_three_replicas_in_every_order_of_their_answers(codes: Sequence[AckCode], expected: int) -> None:
+def test_three_replicas_in_every_order_of_their_acks(codes: Sequence[AckCode], expected: int) -> None:
     for order in permutations("abc"):
         assert statuses(push_with(codes, order)) == [expected], order
 
@@ -81,7 +81,7 @@ def test_every_client_error_ack_maps_to_a_4xx_reason() -> None:
 
 @pytest.mark.parametrize("absent", ["b", "c"])
 def test_one_failure_and_one_replica_that_left_make_no_quorum(absent: str) -> None:
-    """Two of three are asked, none of which may fail."""
+    """Two of three ingesters are used, and neither may fail."""
     present = tuple(sorted({"a", "b", "c"} - {absent}))
     for codes in ((FAILS, OK, OK), (FAILS, FAILS, FAILS)):
         ingesters = ScriptedIngesters(always(*codes), place=lambda placement: ReplicaSet(present, 0))
@@ -90,7 +90,7 @@ def test_one_failure_and_one_replica_that_left_make_no_quorum(absent: str) -> No
 
 
 def test_rejected_series_is_reported_in_any_ack_order_and_the_others_are_stored() -> None:
-    """One key is stored by all, the other refused by all, their answers interleaved at random."""
+    """All replicas store one key and reject the other, with the acks interleaved at random."""
 
     def acknowledge(batch: Batch, instance: str) -> AckCode:
         return REJECTS if instance in "def" else OK

@@ -249,7 +249,7 @@ class TestWhoseQueueIsDue:
         watch.due({"z", "a"}, set(), 5)
         assert watch.due({"z", "a"}, set(), 100) == ["z", "a"]
 
-    def test_a_queue_that_vanished_is_not_remembered(self) -> None:
+    def test_a_queue_that_vanished_is_no_longer_tracked(self) -> None:
         watch = AbsenceWatch(10)
         watch.due({"a"}, set(), 0)
         watch.due(set(), set(), 5)

@@ -111,7 +111,7 @@ def test_each_sample_type_is_a_series(tenant: Tenant) -> None:
     one, other = (replace(heap, time_ns=NOW_NS + number).encode() for number in range(2))
     assert tenant.push(RawSeries(labels, (one,)))[0].outcome is Outcome.STORED
     assert tenant.registry.active("team-a") == 2
-    # Two more would be four of three: the group is refused whole, and counts nothing.
+    # Two more series would exceed the limit of three, so the whole group is rejected and not counted.
     assert tenant.push(RawSeries((*labels, ("pod", "b")), (other,)))[0].outcome is Outcome.REJECTED
     assert tenant.registry.active("team-a") == 2
     assert tenant.outcome(0) is Outcome.STORED
@@ -155,7 +155,7 @@ def test_registry_is_not_used_without_a_limit() -> None:
 
 
 def test_lookup_result_from_an_ended_window_is_not_cached(tenant: Tenant) -> None:
-    """Two pushes at the end of a window: the answer of the later one comes first."""
+    """Two pushes at the end of a window, where the response to the later push arrives first."""
     tenant.push(one_series(0))
     tenant.clock.seconds += WINDOW_SECONDS
     tenant.push(one_series(1))

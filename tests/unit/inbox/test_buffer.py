@@ -144,7 +144,7 @@ def test_zero_capacity_records_nothing_and_reports_no_loss() -> None:
     assert buffer.take() == ({}, 0)
 
 
-def test_the_names_of_many_profiles_are_not_kept() -> None:
+def test_the_names_of_many_profiles_are_not_cached() -> None:
     ids = tuple(map(str, range(2000)))
     (tally,) = noted(ItemResult(0, 0, Outcome.STORED, profile_ids=ids, samples=7)).values()
     assert (tally.latest.item.profile_ids, tally.latest.item.samples) == ((), 7)

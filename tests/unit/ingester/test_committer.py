@@ -85,7 +85,9 @@ def test_concurrent_messages_share_a_flush_and_each_gets_its_own_ack(committer: 
     assert acks == [(f"asker{one}", Ack(f"batch{one}", "a", {f"payload{one}": STORED})) for one in (1, 2)]
 
 
-def test_an_expired_payload_is_answered_as_gone_and_does_not_hold_up_the_others(committer: Committer, log: Log) -> None:
+def test_an_expired_payload_is_acknowledged_as_gone_and_does_not_block_the_others(
+    committer: Committer, log: Log
+) -> None:
     [(_, ack)] = committer.commit([WriteMessage("batch", "reply", {"gone": None, "here": b"x"})])
     assert log.commits == [[b"x"]]
     assert ack.codes == {"gone": bytes([AckCode.PAYLOAD_GONE]), "here": STORED}

@@ -41,7 +41,7 @@ class Disk:
         (0, -1, 100, ["a"]),
         # It is not enough, but all there is.
         (0, 10, 100, ["a", "b", "c"]),
-        # No space has to be kept free.
+        # No minimum of free space.
         (0, 50, 0, []),
     ],
 )

@@ -223,7 +223,7 @@ def test_disk_check_detects_low_space_before_a_push_does(tmp_path: Path) -> None
 
 
 def test_process_with_a_zero_file_size_limit_still_serves_reads(tmp_path: Path) -> None:
-    """The kernel's own refusal: a limit of zero bytes on files that a process writes, set and lifted while it runs."""
+    """A real write error from the kernel: the process's file size limit is set to zero, then lifted."""
     done = subprocess.run(
         [sys.executable, "-m", "tests.support.storage.full_disk_child", str(tmp_path)],
         cwd=ROOT,

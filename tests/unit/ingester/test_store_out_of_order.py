@@ -59,7 +59,7 @@ def test_now_and_a_minute_ago_are_taken_and_an_hour_ago_is_too_old(ingesters: In
 
 
 def test_without_a_window_out_of_order_profiles_are_rejected_but_duplicates_are_not(ingesters: Ingesters) -> None:
-    """Heads need no order within: only what lies before the order that is kept is refused."""
+    """Rows within a head may be unordered. Only rows that are older than the out-of-order window are rejected."""
     ingesters.window_ns = 0
     store = ingesters.open()
     assert store.commit([payload(NOW)]) == [STORED]

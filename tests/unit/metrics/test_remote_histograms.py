@@ -1,4 +1,4 @@
-"""Native histograms of remote write are read as they were sent, or refused one by one; remote read writes them."""
+"""Remote write: native histograms are decoded unchanged or rejected individually. Remote read encodes them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""deploy/kubernetes/upgrade.sh against a ``kubectl`` that answers from variables and notes what would change."""
+"""deploy/kubernetes/upgrade.sh against a fake ``kubectl`` that responds from variables and records all changes."""
 
 from __future__ import annotations
 

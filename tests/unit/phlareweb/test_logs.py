@@ -80,7 +80,7 @@ def test_an_exception_follows_on_its_own_lines(line_of):
         pytest.param(None, "None", id="none"),
     ],
 )
-def test_values_stay_on_their_line_and_can_be_told_apart(value, shown):
+def test_values_stay_on_their_line_and_can_be_distinguished(value, shown):
     line = logs.render_console(None, "info", {"event": "e", "level": "info", "time": "", "key": value})
     assert line.endswith(f"e key={shown}")
 

@@ -1,4 +1,4 @@
-"""A route that was added has a row in the table of who may use it; ``tests/django/access`` asks every row of it."""
+"""Every route has a row in the permission table. ``tests/django/access`` tests every row."""
 
 from __future__ import annotations
 

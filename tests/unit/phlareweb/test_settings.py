@@ -107,5 +107,5 @@ def test_a_default_that_deletes_profiles_on_their_way_to_the_bucket_is_a_mistake
         ({"PHLARE_QUERY_MINIMIZE_ENABLED": "no", "PHLARE_QUERY_HEDGE_SECONDS": "3s"}, "0"),
     ],
 )
-def test_queries_ask_all_ingesters_at_once_by_either_variable(run, variables, seconds):
+def test_queries_contact_all_ingesters_at_once_by_either_variable(run, variables, seconds):
     assert shown(run, "settings.INGEST.query_hedge_seconds", **variables) == seconds

@@ -1,4 +1,4 @@
-"""Retention rules: what is written, which series a rule is for, and how long a block is kept."""
+"""Retention rules: their syntax, the series that a rule matches, and how long a block is retained."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Each rule of a pushed profile refuses with its reason, at its bound and not before."""
+"""Each validation rule rejects a profile with its own reason, exactly at its limit."""
 
 from __future__ import annotations
 
@@ -126,8 +126,8 @@ def test_of_several_faults_the_first_rule_is_named(data: bytes, limits: dict[str
     assert reason(data, replace(Limits(), **limits)) is expected
 
 
-#: One fault for each rule, in the order in which they are judged: bytes to add, limits that make it one, the words that
-#: tell of it. The bytes of one do not mend another.
+#: One fault per rule, in validation order: the bytes to append, the limits that make them invalid, and the expected
+#: message. The bytes of one fault do not repair another.
 FAULTS = (
     (b"", {"reject_older_than_ns": 1}, "ingestion window"),
     (b"", {"max_profile_stacktrace_samples": 1}, "max_profile_stacktrace_samples"),

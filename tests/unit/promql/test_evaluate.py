@@ -17,7 +17,7 @@ class Stored:
     """Two series: a gauge and a counter."""
 
     def select(self, alternatives: object, start_ms: int, end_ms: int) -> Series:
-        """Return those whose name is asked for."""
+        """Return the series with the requested name."""
         names = [name for name in ("heat", "sold_total") if all(one.matches(name) for one in alternatives[0])]
         labels = [(("__name__", name),) for name in names]
         times = np.tile(np.array([1000, 2000]), len(names))

@@ -25,7 +25,7 @@ CORPUS = Path(os.environ.get("PHLARE_CORPUS_DIR") or ROOT.parent / "shared" / "c
 SCRIPTS = sorted((CORPUS.parent / "promql").glob("*.test"))
 #: As exact as Prometheus is with itself.
 TOLERANCE = 1e-6
-#: Cases with another answer, and why.
+#: Cases whose result differs, with the reason.
 OTHERS = dict.fromkeys(
     ("functions.test:523", "aggregators.test:481"),
     "the parser takes a byte such as 0xff, which is no text, for the character with that number",
@@ -38,7 +38,7 @@ Row = tuple[Labels, list[Point | None]]
 
 
 def rows_of(result: Vector | Series | Scalar, case: Case) -> list[Row]:
-    """Return what an answer has at each step, None where it has nothing."""
+    """Return a result's value at each step, or None where it has no value."""
     if isinstance(result, np.ndarray):
         return [((), result.tolist())]
     if isinstance(result, Series):
@@ -88,7 +88,7 @@ def why_noted_wrong(case: Case, notes: Notes) -> str | None:
 
 
 def why_wrong(case: Case, loaded: LoadedSeries) -> str | None:
-    """Return how an answer differs from the one that is expected."""
+    """Describe how a result differs from the expected result."""
     evaluator = Evaluator(loaded, case.when)
     try:
         expression = parse(case.query)

@@ -71,7 +71,7 @@ def test_deleted_profiles_count_nowhere_wherever_copies_of_them_are(unavailable:
         assert "p100" not in cluster.read(0, DAY)[0]
 
 
-def test_without_the_bucket_ingesters_answer_from_the_copies_that_compaction_replaced() -> None:
+def test_without_the_bucket_ingesters_serve_the_replicas_that_compaction_replaced() -> None:
     cluster = half_a_day_compacted()
     cluster.unavailable = (BUCKET,)
     counted, gathered = cluster.read(0, DAY)

@@ -1,4 +1,4 @@
-"""Which sources a query is answered from, and what is missing when some do not answer."""
+"""Which sources serve a query, and what is reported as missing when some sources do not respond."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ Fault = Callable[[str, ReadRequest], ReadReply | str | None]
 
 @dataclass
 class Cluster:
-    """Sources in memory. ``fault`` may answer in a source's place; ``after`` runs after each round of questions."""
+    """In-memory sources. ``fault`` may respond instead of a source; ``after`` runs after each round of requests."""
 
     parts: dict[str, list[Part | Head]]
     blocks: list[BlockRef] = field(default_factory=list)
@@ -85,7 +85,7 @@ class Cluster:
         return self.gatherer().rows(ReadRequest(ReadOp.MERGE, TENANT, matchers_to_json(()), 0, 1000), 0)
 
     def read_without(self, failing: Collection[str]) -> FanoutResult:
-        """Read while these ingesters answer nothing."""
+        """Read while these ingesters do not respond."""
         self.fault = lambda source, request: "it failed" if source in failing else None
         self.requests.clear()
         return self.read()
@@ -119,7 +119,7 @@ def test_replicas_with_different_holes_give_their_union() -> None:
     assert gathered.rows == total(gathered) == rows(3)
 
 
-def test_one_ingester_of_three_zones_that_does_not_answer_is_named_and_nothing_can_be_lost() -> None:
+def test_one_ingester_of_three_zones_that_does_not_respond_is_named_and_nothing_can_be_lost() -> None:
     cluster = Cluster(three(1), fault=lambda source, request: "no answer" if source == "b" else None)
     gathered = cluster.read()
     assert total(gathered) == rows(1)
@@ -127,7 +127,7 @@ def test_one_ingester_of_three_zones_that_does_not_answer_is_named_and_nothing_c
     assert gathered.sources.complete
 
 
-def test_two_ingesters_of_three_that_do_not_answer_make_the_answer_incomplete() -> None:
+def test_two_ingesters_of_three_that_do_not_respond_make_the_result_incomplete() -> None:
     cluster = Cluster(three(1), fault=lambda source, request: "no answer" if source != "a" else None)
     gathered = cluster.read()
     assert total(gathered) == rows(1)
@@ -135,7 +135,7 @@ def test_two_ingesters_of_three_that_do_not_answer_make_the_answer_incomplete() 
     assert not gathered.sources.complete
 
 
-def test_an_ingester_without_heartbeat_is_not_asked_and_is_named() -> None:
+def test_an_ingester_without_heartbeat_is_not_queried_and_is_named() -> None:
     parts = three(1)
     del parts["c"]
     cluster = Cluster(parts, missing=(MissingSource("c", "no heartbeat for 61 s"),))
@@ -160,7 +160,7 @@ def test_a_source_that_fails_after_its_digest_is_replaced_by_another_replica() -
     assert gathered.sources.complete
 
 
-def test_a_head_that_became_a_block_of_the_bucket_between_two_questions_is_found_there() -> None:
+def test_a_head_that_became_a_block_of_the_bucket_between_two_requests_is_found_there() -> None:
     cluster = Cluster({"a": [head("block-1", "a", 1, 2)], BUCKET: [head("block-1", "a", 1, 2)]})
 
     def upload_and_evict() -> None:
@@ -190,7 +190,7 @@ def test_blocks_of_three_replicas_in_the_bucket_count_once() -> None:
     assert total(cluster.read()) == rows(2)
 
 
-def test_a_bucket_that_cannot_be_read_makes_the_answer_incomplete() -> None:
+def test_a_bucket_that_cannot_be_read_makes_the_result_incomplete() -> None:
     cluster = Cluster(
         three(1),
         blocks=[BlockRef("block-x", TENANT, "team-a", 1)],
@@ -248,7 +248,7 @@ def test_a_row_that_arrives_between_plan_and_read_is_never_counted_twice() -> No
     assert total(cluster.read()) in (rows(3), rows(4))
 
 
-def test_blocks_for_which_an_ingester_has_answered_are_not_read_again() -> None:
+def test_blocks_that_an_ingester_has_served_are_not_read_again() -> None:
     read: list[str] = []
 
     def respond(source: str, request: ReadRequest) -> ReadReply:
@@ -292,7 +292,7 @@ def test_block_with_damaged_samples_is_replaced_by_other_replicas() -> None:
 
 
 @pytest.mark.parametrize(("damaged", "owners"), [("ab", "abc"), ("a", "bc")])
-def test_damaged_blocks_of_two_ingesters_or_a_merged_one_leave_the_answer_incomplete(damaged: str, owners: str) -> None:
+def test_damaged_blocks_of_two_ingesters_or_a_merged_one_leave_the_result_incomplete(damaged: str, owners: str) -> None:
     gathered = with_blocks_of_three(damaged, owners)
     assert len(gathered.sources.missing) == len(damaged)
     assert not gathered.sources.complete

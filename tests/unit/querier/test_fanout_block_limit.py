@@ -1,4 +1,4 @@
-"""The bound on the blocks of one query: more are refused before any block worker is asked."""
+"""The block limit of a query is enforced before any request is sent to a block worker."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def label_names(gatherer: QueryFanout) -> FanoutResult:
 
 
 @pytest.mark.parametrize("query", [merge, label_names])
-def test_one_block_more_than_allowed_is_rejected_and_the_bucket_is_not_asked(
+def test_one_block_more_than_allowed_is_rejected_and_the_bucket_is_not_queried(
     query: Callable[[QueryFanout], FanoutResult],
 ) -> None:
     bucket = BlocksInABucket(4)

@@ -59,12 +59,12 @@ def parts(tmp_path_factory):
 
 @dataclass
 class Sources:
-    """An ingester and the workers of the bucket, as a querier asks them."""
+    """An ingester and the block workers, as a querier sees them."""
 
     blocks: dict
     head: SampleHead
     is_head_old: bool = False
-    sent: list[int] = field(default_factory=list)  #: samples in the answers to each question
+    sent: list[int] = field(default_factory=list)  #: the number of samples in the replies to each request
 
     def samples(self, selection, op, _names, page):
         refs = [BlockRef(ulid, "a", "", slices.SLICE_BYTES) for ulid in self.blocks]

@@ -90,7 +90,7 @@ def carry_out(parts: list[Held], rotation: int = 0) -> tuple[Counter[Row], bool]
     return rows_read(settle(plan, identities), parts), not plan.disputed
 
 
-def test_three_agreeing_replicas_are_read_from_one_of_them_without_asking_for_identities() -> None:
+def test_three_agreeing_replicas_are_read_from_one_without_requesting_ids() -> None:
     rows = frozenset({(1, 10, 100), (1, 11, 101), (2, 10, 102)})
     parts = [Held(owner, f"head-{owner}", owner, rows) for owner in ("a", "b", "c")]
     counted, settled = carry_out(parts)

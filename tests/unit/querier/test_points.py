@@ -168,7 +168,7 @@ def test_a_heatmap_counts_every_value_in_its_bucket(
             assert [exemplar.value for exemplar in slot.exemplars] == [best[key] for key in keys]
 
 
-def test_exemplars_are_there_only_when_asked_for() -> None:
+def test_exemplars_are_there_only_when_requested() -> None:
     sources = sources_of([Profile(1, 0, "eu", ((1, 5),))])
     (line,) = sources.querier().select_series(selection(), STEP, (), None, average=False).value
     assert line.exemplars is None

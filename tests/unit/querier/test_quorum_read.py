@@ -37,7 +37,7 @@ def groups(layout: str) -> list[QuorumGroup]:
 
 @dataclass
 class Run:
-    """Drives a plan: ``delays`` by source or zone, ``failing`` sources answer with an error after theirs."""
+    """Drives a plan. ``delays`` are by source or zone, and ``failing`` sources return an error after their delay."""
 
     tracker: QuorumReadTracker
     delays: Mapping[str, float] = field(default_factory=dict)
@@ -143,7 +143,7 @@ def test_required_number_of_zones_or_ingesters(
     assert ReadSet(tuple(instances), gone, by_zone, factor).needed == needed
 
 
-def test_the_own_zone_is_asked_first_and_the_others_take_turns() -> None:
+def test_the_own_zone_is_queried_first_and_the_others_take_turns() -> None:
     members = ReadSet(tuple("abcd"), (), {"a": "w", "b": "x", "c": "y", "d": "z"}, 3)
     orders = [[group.name for group in members.groups((), "y", turn)] for turn in range(4)]
     assert orders == [["y", "w", "x", "z"], ["y", "x", "z", "w"], ["y", "z", "w", "x"], ["y", "z", "w", "x"]]
@@ -162,7 +162,7 @@ def test_a_zone_with_a_stale_or_lost_member_is_not_whole() -> None:
 
 @dataclass
 class Cluster:
-    """Real heads behind a plan; zone and instance have one name. Silent ones never answer."""
+    """Real heads behind a plan. Each instance is named after its zone. Unresponsive instances never reply."""
 
     parts: dict[str, list[Part | Head]]
     blocks_in_bucket: list[BlockRef] = field(default_factory=list)
@@ -230,7 +230,7 @@ def profiles(gathered: FanoutResult) -> int:
     return int(merge_profiles(merged).node_self.sum()) // len(CPU) if merged else 0
 
 
-def test_two_zones_of_three_answer_and_the_third_is_neither_asked_nor_missing() -> None:
+def test_two_zones_of_three_respond_and_the_third_is_neither_queried_nor_missing() -> None:
     cluster = Cluster(three(1, 2, 3))
     gathered = cluster.read()
     assert profiles(gathered) == 3
@@ -257,13 +257,13 @@ def test_a_silent_zone_is_replaced_by_the_third_and_named() -> None:
     assert gathered.sources.complete
 
 
-def test_two_silent_zones_make_the_answer_incomplete() -> None:
+def test_two_unresponsive_zones_make_the_result_incomplete() -> None:
     gathered = Cluster(three(1), unresponsive="ab").read()
     assert profiles(gathered) == 1
     assert not gathered.sources.complete
 
 
-def test_a_zone_with_damage_does_not_count_so_the_third_is_asked() -> None:
+def test_a_zone_with_damage_does_not_count_so_the_third_is_queried() -> None:
     cluster = Cluster(three(1, 2), damaged="a")
     gathered = cluster.read()
     assert cluster.digested() == {"a", "b", "c"}
@@ -277,7 +277,7 @@ def test_a_stale_zone_leaves_the_two_others_needed() -> None:
     assert cluster.digested() == {"b", "c"}
 
 
-def test_an_uploaded_block_of_a_zone_that_is_not_asked_is_read_from_the_bucket_and_counts_once() -> None:
+def test_an_uploaded_block_of_a_zone_that_is_not_queried_is_read_from_the_bucket_and_counts_once() -> None:
     parts = {"a": [head("head-a", "a", 1)], "b": [head("block-b", "b", 1, 2)], "c": [head("block-c", "c", 2)]}
     cluster = Cluster(
         {**parts, BUCKET: [head("block-b", "b", 1, 2), head("block-c", "c", 2)]},

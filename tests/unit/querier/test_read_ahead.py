@@ -28,7 +28,7 @@ PROFILES = [Group(samples(main=1 + number), number, 10 * number) for number in r
 
 @dataclass
 class Copies(MemorySources):
-    """Three zones, of which two are asked, ``a`` first; the sources may know nothing of reading ahead."""
+    """Three zones, of which two are queried, starting with ``a``. The sources need not support read-ahead."""
 
     knows_ahead: bool = True
 

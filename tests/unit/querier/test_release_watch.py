@@ -1,4 +1,4 @@
-"""A webhook is told of each new release once, and not before there is something to say."""
+"""A webhook is notified once of each new release, and only when there is a result."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ class Scene:
         ReleaseWatch(self, self, self, self, self.send, escape_for(""), lambda: NOW_MS).look("team-a", "version")
 
 
-def test_a_release_is_compared_with_the_one_before_and_told_of_once() -> None:
+def test_release_is_compared_with_its_predecessor_and_notified_once() -> None:
     scene = Scene()
     scene.look()
     scene.look()
@@ -100,7 +100,7 @@ def test_names_in_a_message_neither_notify_nor_link_and_stay_as_they_are_for_pro
     ],
     ids=["too little to compare", "still warming up"],
 )
-def test_nobody_is_told_before_there_is_something_to_say(scene: Scene) -> None:
+def test_no_notification_is_sent_before_there_is_a_result(scene: Scene) -> None:
     scene.look()
     assert (scene.messages, scene.notified) == ([], set())
 

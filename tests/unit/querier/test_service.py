@@ -82,7 +82,7 @@ def test_a_range_that_reaches_beyond_the_lookback_is_moved_up(sources: MemorySou
     assert result.value.total == 7
 
 
-def test_any_range_can_be_asked_for_by_default(sources: MemorySources) -> None:
+def test_any_range_can_be_queried_by_default(sources: MemorySources) -> None:
     sources.add("a", Group(samples(main=(5, 5)), number=2, time_ns=(NOW_MS - 30 * DAY_MS) * 1_000_000))
     assert sources.querier().merge_stacktraces(selection(NOW_MS - 30 * DAY_MS, NOW_MS), 0).value.total == 12
 
@@ -227,7 +227,7 @@ def test_a_row_belongs_to_the_point_at_or_after_it(offset_ms: int, point: int | 
 
 @pytest.mark.parametrize("point", [0, STEP, 4 * STEP])
 def test_a_row_within_the_millisecond_of_a_point_belongs_to_it(point: int) -> None:
-    """Points are told in milliseconds, and a client that asks from the very time of a profile on gets it there."""
+    """Points have millisecond timestamps, and a query that starts exactly at a profile's time includes that profile."""
     sources = MemorySources()
     sources.add("a", replace(profile(1, point, 5), time_ns=(START + point) * 1_000_000 + 999_999))
     assert [points(series) for series in run_query(sources).value] == [[(point, 5.0)]]
@@ -240,7 +240,7 @@ def test_steps_without_rows_are_left_out_and_rows_of_one_step_are_summed_or_aver
     assert points(run_query(sources, average=True).value[0]) == [(STEP, 3.0), (3 * STEP, 10.0)]
 
 
-def test_groups_carry_only_the_labels_asked_for_and_the_largest_comes_first() -> None:
+def test_groups_carry_only_the_labels_requested_and_the_largest_comes_first() -> None:
     sources = MemorySources()
     sources.add("a", profile(1, 1, 2, "eu"), profile(2, 1, 9, "us"))
     found = run_query(sources, ("region", "nothing")).value

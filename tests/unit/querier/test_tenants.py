@@ -1,4 +1,4 @@
-"""A query over several tenants answers as if their data were one tenant's, under the strictest of their limits."""
+"""A multi-tenant query treats the data as one tenant's, and applies the strictest of the tenants' limits."""
 
 from __future__ import annotations
 

@@ -32,7 +32,7 @@ def refs(cluster: CompactingCluster) -> list[BlockRef]:
 
 
 def plain(reply: ReadReply) -> dict[str, object]:
-    """Return what an answer says, in an order of its own."""
+    """Return a result's content in a canonical order."""
     found = {name: getattr(reply, name) for name in reply.__struct_fields__}
     stacks = read_profile(decode_stack_profile(reply.profile)) if reply.profile else {}
     totals: dict[object, int] = {}

@@ -191,7 +191,7 @@ def test_a_week_before_that_the_limits_forbid_is_unknown() -> None:
 
 
 @pytest.mark.parametrize("length_ms", [1000, MS_PER_HOUR, MS_PER_WEEK, MS_PER_WEEK + 1000, 92 * 24 * MS_PER_HOUR])
-def test_a_period_ends_where_it_is_asked_to_and_has_all_of_the_range(length_ms: int) -> None:
+def test_a_period_ends_at_the_requested_time_and_covers_the_range(length_ms: int) -> None:
     period = Period.of(END_MS - length_ms, END_MS)
     assert period.until_ms == END_MS
     assert 0 <= period.length_ms - length_ms < period.step_ms

@@ -239,7 +239,7 @@ def test_missed_evaluations_use_one_query_and_only_the_last_renders_templates() 
     assert (expression, alert.annotations) == (["load > 2", "load"], (("summary", "shop: 23"),))
 
 
-def test_the_lag_is_how_long_a_moment_has_been_due() -> None:
+def test_the_lag_is_how_long_an_evaluation_has_been_due() -> None:
     scene = Scene(ALERT % "", [1])
     group = parse_group(scene.rules)
     assert lag_ms(group, scene.states, START_MS) is None

@@ -1,4 +1,4 @@
-"""Programs that burn as much processor time as they are told, in one way each: ``work.py KIND SECONDS``."""
+"""Programs that each use a given amount of CPU time in a different way: ``work.py KIND SECONDS``."""
 
 import asyncio
 import multiprocessing

@@ -103,7 +103,7 @@ def test_repeated_series_follows_the_current_ring() -> None:
     assert absent() == absent() == ()
     ring.snapshot = snapshot(spaced("ASA"))
     assert absent() == ("i1",)
-    ring.at_ms += HOUR_MS  # by now nobody has been heard of for too long
+    ring.at_ms += HOUR_MS  # by now every heartbeat has expired
     assert absent() is None
 
 

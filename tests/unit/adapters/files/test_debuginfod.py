@@ -1,4 +1,4 @@
-"""A debuginfod server is asked for a binary by its build id."""
+"""Downloading a binary from a debuginfod server by its build id."""
 
 from __future__ import annotations
 

@@ -33,8 +33,8 @@ class Line:
         self.payloads = {payload_key(name): payload for name, payload in payloads.items()}
         self.failures = failures
         self.round_trips: list[list[str]] = []  #: names of the commands of each round trip
-        self.refused: tuple[str, ...] = ()  #: commands that the server refuses
-        self.answered: list[str] = []  #: whose answers arrived
+        self.refused: tuple[str, ...] = ()  #: commands that the server rejects
+        self.answered: list[str] = []  #: whose replies arrived
 
     def ask(self, *commands: Command) -> list[Any]:
         return self.execute_each(*commands)

@@ -167,7 +167,7 @@ def test_damage_is_rejected_or_read_as_something_else() -> None:
                 [found.labels_of(key) for key in found.keys]
 
 
-def test_a_short_request_cannot_ask_for_more_memory_than_there_is() -> None:
+def test_a_short_request_cannot_allocate_more_memory_than_there_is() -> None:
     given = attributes({"long": "a" * 100_000})
     point = {"bucket_counts": [1] * 2000, "explicit_bounds": range(2000), "attributes": given}
     message = request({"name": "n", "histogram": {"aggregation_temporality": 2, "data_points": [point]}})

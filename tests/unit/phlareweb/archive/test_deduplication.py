@@ -296,7 +296,7 @@ def test_an_empty_bucket_has_empty_views(tmp_path: Path) -> None:
             assert stored.arrow(view).num_rows == 0, view
 
 
-def test_a_data_directory_is_told_from_a_bucket(tmp_path: Path) -> None:
+def test_a_data_directory_is_distinguished_from_a_bucket(tmp_path: Path) -> None:
     three_replicas(tmp_path / "data" / "bucket" / "bucket")  # a tenant of that name
     for place in (tmp_path / "data", tmp_path / "data" / "bucket"):
         with phlareweb.open(place) as stored:

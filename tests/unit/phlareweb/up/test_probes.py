@@ -1,4 +1,4 @@
-"""Finding out whether a server answers."""
+"""Probing whether a server responds."""
 
 import http.server
 import itertools

@@ -79,7 +79,7 @@ def test_equal_releases_are_equal() -> None:
     assert summary == "No function certainly changed by 1 % of CPU or more."
 
 
-def test_too_little_to_tell_is_said_and_not_taken_for_equal() -> None:
+def test_insufficient_data_is_reported_and_not_treated_as_equal() -> None:
     few = compare(steady(BASE, 3), steady(BASE | {"main;new": 5000}, 12), 0.01)
     assert (few.verdict, "3 and 12 time intervals" in few.why_unsure) == (ComparisonVerdict.UNSURE, True)
     assert not any(one.is_certain for one in few.findings)

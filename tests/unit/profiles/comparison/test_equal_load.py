@@ -1,4 +1,4 @@
-"""Without call counts, a comparison tells a change of load from a change in the code by the stacks alone."""
+"""Without call counts, a comparison uses only the stacks to distinguish a load change from a code change."""
 
 from __future__ import annotations
 

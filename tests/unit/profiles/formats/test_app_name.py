@@ -1,4 +1,4 @@
-"""``app{key=value}``: what it means, what is refused, and which labels a series gets of it."""
+"""``app{key=value}``: its meaning, invalid forms, and the series labels that it produces."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ def test_any_text_is_read_or_rejected(text: str):
 
 
 def read_by_character(text: str) -> AppName | None:
-    """The grammar as a scanner of one character at a time; None is a refusal."""
+    """The grammar as a character-by-character scanner. Returns None for invalid input."""
     app, state, key, value = "", "app", "", ""
     labels: dict[str, str] = {}
     for char in text:

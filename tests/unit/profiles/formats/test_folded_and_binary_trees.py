@@ -1,4 +1,4 @@
-"""Four ways to write the same stacks give the same profile, and damaged ones are refused with the place."""
+"""Four encodings of the same stacks give the same profile. Damaged input is rejected with the error's position."""
 
 from __future__ import annotations
 

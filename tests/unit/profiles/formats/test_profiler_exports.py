@@ -1,4 +1,4 @@
-"""memray and pyinstrument: what their files mean, and what is refused of damaged ones."""
+"""memray and pyinstrument files: how they are interpreted, and how damaged files are rejected."""
 
 from __future__ import annotations
 

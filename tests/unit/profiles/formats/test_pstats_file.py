@@ -1,4 +1,4 @@
-"""pstats files: read without the interpreter's own reader, drawn as estimated stacks, else refused."""
+"""pstats files are parsed without the interpreter's own reader, and converted to estimated stacks or rejected."""
 
 from __future__ import annotations
 
@@ -185,7 +185,7 @@ random_graphs = st.dictionaries(
 
 @settings(max_examples=300)
 @given(random_graphs)
-def test_figures_that_contradict_their_edges_are_kept_too(
+def test_figures_that_contradict_their_edges_are_preserved_too(
     graph: dict[str, tuple[int, int, int, dict[str, int]]],
 ) -> None:
     rows = {

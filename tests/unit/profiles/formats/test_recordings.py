@@ -58,7 +58,7 @@ COUNT_TO = "<module>;main;handle;count_to"
     ],
 )  # fmt: skip
 @pytest.mark.parametrize("pack", [bytes, gzip.compress], ids=["plain", "gzip"])
-def test_a_file_is_recognised_and_its_totals_are_kept(
+def test_a_file_is_recognised_and_its_totals_are_preserved(
     name: str,
     file_format: str,
     profiles: list[tuple[str, list[tuple[str, str]], int]],

@@ -1,4 +1,4 @@
-"""speedscope: evented and sampled profiles, units, profiles that belong together, and what is refused."""
+"""speedscope: evented and sampled profiles, units, related profiles, and invalid files."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ def test_profiles_of_one_name_and_unit_are_one():
     assert [sum(folded(part).values()) for part in parts] == [28 * 10**9, 14 * 10**9, 10**7]
 
 
-def test_files_and_lines_are_kept():
+def test_files_and_lines_are_preserved():
     frames = [{"name": "a", "file": "a.py", "line": 3, "col": 2}, {"name": "b", "line": None}]
     (one,) = converted(file(sampled(samples=[[0, 1]], weights=[1]), frames=frames))
     assert frames_of(one) == {("a", "a.py", 3), ("b", "", 0)}

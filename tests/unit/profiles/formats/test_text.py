@@ -1,4 +1,4 @@
-"""What editors and shells do to a text file changes nothing in it, or is refused by name."""
+"""Changes that editors and shells make to a text file either have no effect or are rejected with their cause."""
 
 from __future__ import annotations
 

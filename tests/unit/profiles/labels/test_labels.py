@@ -1,4 +1,4 @@
-"""Labels of a series: what is refused, what is kept, and the forms in which they are hashed, stored and shown."""
+"""Series labels: validation, and the forms in which labels are hashed, stored and shown."""
 
 from __future__ import annotations
 
@@ -113,7 +113,7 @@ def test_the_fourth_session_of_three_allowed_ones_is_the_first_again() -> None:
     assert dict(found)["__session_id__"] == "0100000000000000"
 
 
-def test_names_with_dots_and_other_scripts_are_kept_as_they_are() -> None:
+def test_names_with_dots_and_other_scripts_are_preserved_as_they_are() -> None:
     assert ("otel.scope.name", "a/b") in prepared(NAME, SERVICE, ("otel.scope.name", "a/b"))
     assert ("größe", "") in prepared(NAME, SERVICE, ("größe", ""))
 
@@ -176,7 +176,7 @@ def test_labels_that_break_a_rule_are_rejected(pairs: list[tuple[str, str]], lim
         pytest.param([NAME, SERVICE, ("x", "")], DEFAULT_LIMITS, id="empty value"),
     ],
 )
-def test_labels_just_within_a_limit_are_kept(pairs: list[tuple[str, str]], limits: Limits) -> None:
+def test_labels_just_within_a_limit_are_accepted(pairs: list[tuple[str, str]], limits: Limits) -> None:
     assert prepared(*pairs, limits=limits) == sort_labels(pairs)
 
 

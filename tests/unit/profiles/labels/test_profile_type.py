@@ -80,5 +80,5 @@ def test_every_id_that_is_written_is_read_back(profile_type: ProfileType) -> Non
         pytest.param("alloc_in_new_tlab_bytes wall off_cpu malloc_bytes exceptions lock_count", False, id="others"),
     ],
 )
-def test_the_sample_type_tells_what_is_in_use(levels: str, expected: bool) -> None:
+def test_the_sample_type_identifies_gauges(levels: str, expected: bool) -> None:
     assert {ProfileType("any", one, "any", "", "").is_gauge for one in levels.split()} == {expected}

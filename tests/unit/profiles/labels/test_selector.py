@@ -218,7 +218,7 @@ def test_a_text_that_ends_in_a_line_break_is_not_matched_without_it() -> None:
     assert not Matcher("x", "=~", "ab?$").matches("ab\n")
 
 
-def test_an_expression_that_makes_backtracking_engines_hang_is_answered() -> None:
+def test_an_expression_that_makes_backtracking_engines_hang_terminates() -> None:
     assert not Matcher("x", "=~", "(a*)*b").matches("a" * 2000)
 
 

@@ -1,4 +1,6 @@
-"""A series written as a selector becomes the very labels its pushes are placed by, or a refusal that says why not."""
+"""A series written as a selector gives exactly the labels that place its pushes on the ring, or an error with the
+reason.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Protobuf as other writers may send it is read; bytes that are not protobuf are refused."""
+"""Valid protobuf from other encoders is decoded, and invalid bytes are rejected."""
 
 from __future__ import annotations
 

@@ -135,7 +135,7 @@ def test_only_profiles_of_go_are_repaired() -> None:
 
 @st.composite
 def cut_profiles(draw: st.DrawFn) -> list[Stack]:
-    """A tree of calls without recursion, of which the runtime has kept 64 frames at the leaf."""
+    """A call tree without recursion, which the runtime truncated to the 64 frames nearest the leaf."""
     rng = Random(draw(st.integers(0, 2**32)))
     stacks: list[Stack] = []
     for _ in range(draw(st.integers(1, 25))):

@@ -211,6 +211,6 @@ ONE = PprofMessage(
         replace(ONE, locations=replace(ONE.locations, line_number=column([], np.int64))),
     ],
 )
-def test_columns_that_contradict_each_other_are_refused_before_a_kernel_sees_them(damaged: PprofMessage):
+def test_columns_that_contradict_each_other_are_rejected_before_a_kernel_sees_them(damaged: PprofMessage):
     with pytest.raises(ValueError, match=r"offsets|differ|rows of values"):
         encode_message(damaged)

@@ -46,7 +46,7 @@ def test_every_record_is_read_as_it_was_written(record: PushRecord) -> None:
 
 
 @given(stacks)
-def test_every_answer_is_read_as_it_was_written(source: list[Stack]) -> None:
+def test_every_result_is_read_as_it_was_written(source: list[Stack]) -> None:
     profile = build_profile(source)
     found = decode_stack_profile(encode_stack_profile(profile))
     assert_same_symbols(found.symbols, profile.symbols)
@@ -54,7 +54,7 @@ def test_every_answer_is_read_as_it_was_written(source: list[Stack]) -> None:
     assert found.node_self.flags.writeable
 
 
-def test_the_empty_answer_can_be_written() -> None:
+def test_the_empty_result_can_be_written() -> None:
     found = decode_stack_profile(encode_stack_profile(empty_stack_profile()))
     assert_same_symbols(found.symbols, empty_symbols())
     assert found.node_self.tolist() == [0]
@@ -70,7 +70,7 @@ def test_the_same_content_makes_the_same_bytes() -> None:
     assert large_record() == large_record()
 
 
-def test_numbers_at_their_extremes_are_kept() -> None:
+def test_numbers_at_their_extremes_are_preserved() -> None:
     symbols = small_symbols()
     symbols.location_address[-1] = 2**64 - 1
     symbols.line_number[-1] = -(2**63)
@@ -106,7 +106,7 @@ def test_arrays_of_one_record_can_be_changed_independently() -> None:
     assert np.array_equal(found.symbols.node_location, expected)
 
 
-def test_records_laid_end_to_end_are_told_apart() -> None:
+def test_records_laid_end_to_end_are_distinguished() -> None:
     records = [small_record(), encode_stack_profile(empty_stack_profile()), large_record()]
     assert [bytes(record) for record in iter_records(b"".join(records))] == records
     assert list(iter_records(b"")) == []
@@ -137,7 +137,7 @@ def test_a_group_of_the_wrong_shape_is_not_written(change: dict[str, object]) ->
         encode_record("t", 0, small_symbols(), [type(good)(**fields)])
 
 
-def test_an_answer_with_too_few_values_is_not_written() -> None:
+def test_a_result_with_too_few_values_is_not_written() -> None:
     with pytest.raises(ValueError, match="one value per node"):
         encode_stack_profile(StackProfile(small_symbols(), np.zeros(1, np.int64)))
 

@@ -281,7 +281,7 @@ def test_bytes_behind_a_record_are_rejected() -> None:
         decode_record(small_record() + bytes(8))
 
 
-def test_a_merged_answer_has_no_version_with_traces() -> None:
+def test_a_merged_result_has_no_version_with_traces() -> None:
     forged = bytearray(encode_stack_profile(empty_stack_profile()))
     struct.pack_into("<H", forged, 4, 2)
     with pytest.raises(RecordError, match="version 2"):

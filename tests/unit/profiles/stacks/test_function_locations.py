@@ -1,4 +1,4 @@
-"""Each function is told with the file and line where it begins, as far as profiles know."""
+"""Each function is reported with the file and line where it begins, if the profiles have them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The store of symbols: equal ones are one, others are kept apart, and readers see whole columns."""
+"""The symbol store: equal symbols are deduplicated, others stay distinct, and readers see complete columns."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ BASE = Location((("f", "f.go", 1),), 16, (4096, "bin"), False)
         pytest.param(Location((), 16, (4096, "bin"), False), id="by having no lines"),
     ],
 )
-def test_locations_that_differ_are_kept_apart(different: Location) -> None:
+def test_locations_that_differ_stay_distinct(different: Location) -> None:
     store = SymbolStore()
     (_, one) = store.merge(build_profile([((BASE,), 1)]).symbols).tolist()
     (_, two) = store.merge(build_profile([((different,), 1)]).symbols).tolist()
@@ -93,7 +93,7 @@ def test_locations_that_differ_are_kept_apart(different: Location) -> None:
         ("mapping_flags", "mappings"),
     ],
 )
-def test_rows_that_differ_in_one_column_are_kept_apart(column: str, counted: str) -> None:
+def test_rows_that_differ_in_one_column_stay_distinct(column: str, counted: str) -> None:
     symbols = build_profile([((BASE,), 1)]).symbols
     store = SymbolStore()
     store.merge(symbols)
@@ -112,7 +112,7 @@ def test_equal_rows_of_one_source_become_one() -> None:
     assert (store.counts.functions, store.counts.locations, store.counts.nodes) == (1, 1, 2)
 
 
-def test_strings_that_share_a_prefix_or_hold_zero_bytes_are_kept_apart() -> None:
+def test_strings_that_share_a_prefix_or_hold_zero_bytes_stay_distinct() -> None:
     names = ["a" * length for length in range(1, 40)] + ["\0" * length for length in range(1, 20)]
     names += ["12345678x", "12345678y", "x12345678", "y12345678"]
     store = SymbolStore()
@@ -200,14 +200,14 @@ def _interned(symbols: Symbols, counted: str) -> int:
     return int(getattr(store.counts, counted))
 
 
-def test_strings_that_collide_are_kept_apart(many_strings: Symbols) -> None:
+def test_strings_that_collide_stay_distinct(many_strings: Symbols) -> None:
     assert _interned(many_strings, "strings") == ROWS
 
 
 @pytest.mark.parametrize(
     "column", ["function_name", "function_system_name", "function_filename", "function_start_line"]
 )
-def test_functions_that_collide_are_kept_apart(many_strings: Symbols, column: str) -> None:
+def test_functions_that_collide_stay_distinct(many_strings: Symbols, column: str) -> None:
     zeros = np.zeros(ROWS, np.uint32)
     columns = dict.fromkeys(("function_name", "function_system_name", "function_filename"), zeros)
     columns["function_start_line"] = np.zeros(ROWS, np.int64)
@@ -216,7 +216,7 @@ def test_functions_that_collide_are_kept_apart(many_strings: Symbols, column: st
 
 
 @pytest.mark.parametrize("column", ["start", "limit", "offset", "filename", "build_id", "flags"])
-def test_mappings_that_collide_are_kept_apart(many_strings: Symbols, column: str) -> None:
+def test_mappings_that_collide_stay_distinct(many_strings: Symbols, column: str) -> None:
     columns = {f"mapping_{name}": np.zeros(ROWS, np.uint64) for name in ("start", "limit", "offset")}
     columns |= {f"mapping_{name}": np.zeros(ROWS, np.uint32) for name in ("filename", "build_id", "flags")}
     columns[f"mapping_{column}"] = np.arange(ROWS).astype(columns[f"mapping_{column}"].dtype)
@@ -224,7 +224,7 @@ def test_mappings_that_collide_are_kept_apart(many_strings: Symbols, column: str
 
 
 @pytest.mark.parametrize("column", ["mapping", "address", "function", "number"])
-def test_locations_that_collide_are_kept_apart(many_strings: Symbols, column: str) -> None:
+def test_locations_that_collide_stay_distinct(many_strings: Symbols, column: str) -> None:
     zeros, counting = np.zeros(ROWS, np.uint32), np.arange(ROWS)
     symbols = replace(
         many_strings,
@@ -245,7 +245,7 @@ def test_locations_that_collide_are_kept_apart(many_strings: Symbols, column: st
 
 
 @pytest.mark.parametrize("shape", ["a chain of one location", "a fan of many locations"])
-def test_nodes_that_collide_are_kept_apart(shape: str) -> None:
+def test_nodes_that_collide_stay_distinct(shape: str) -> None:
     rows = ROWS + 1
     counting = np.arange(rows)
     chain = shape == "a chain of one location"

@@ -1,4 +1,4 @@
-"""Truncation of profiles with locations: what is kept, what becomes ``other``, and that nothing is lost."""
+"""Truncation of profiles with locations: which nodes remain, which become ``other``, and that totals are preserved."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every interleaving of events, crashes, emptied stores and lost answers keeps instances on legal edges."""
+"""Every interleaving of events, crashes, emptied stores and lost replies causes only legal state transitions."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class Shop:
 
 
 class Life(RuleBasedStateMachine):
-    """Three instances of one ring in any order of events, with crashes, wiped stores and answers that get lost."""
+    """Three instances of one ring under any order of events, with crashes, wiped stores and lost replies."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -78,7 +78,7 @@ class Life(RuleBasedStateMachine):
             allowed.add(A)
         assert after.state in allowed, f"{before.state} -> {after.state}"
 
-    #: the instruction whose answer gets lost; most often none
+    #: the instruction whose reply is lost; usually none
     lost = st.sampled_from([None, None, 0, 1])
     moves = st.lists(
         st.tuples(st.sampled_from(["look", "beat"]), lost, st.sampled_from([0, 60])), min_size=1, max_size=5

@@ -18,7 +18,7 @@ def feed(tracker: KeyTracker, outcomes: tuple[str, ...]) -> list[QuorumOutcome]:
 
 
 def naive(outcomes: tuple[str, ...], max_errors: int) -> QuorumOutcome:
-    """The verdict after these answers of ``replicas``, from the counts of the shortest prefix that decides."""
+    """The outcome after these acks from ``replicas``, computed from the shortest prefix that decides it."""
     replicas = len(outcomes)
     for length in range(1, replicas + 1):
         seen = outcomes[:length]

@@ -29,7 +29,7 @@ KEYS = np.random.default_rng(7).integers(0, RING_SIZE, 500).astype(np.uint32)
 
 
 def outcome(found: ReplicaSet | RingRejection) -> tuple[int, int] | str:
-    """Return (size, max errors), or the kind of refusal."""
+    """Return (size, max errors), or the kind of rejection."""
     return found.kind.name if isinstance(found, RingRejection) else (len(found.instances), found.max_errors)
 
 
@@ -247,7 +247,7 @@ def test_cached_sets_equal_fresh_sets_under_any_clock_jumps(ages: list[int], tim
         assert ring.replica_sets(KEYS[:20], WRITE, now_ms) == snapshot(instances).replica_sets(KEYS[:20], WRITE, now_ms)
 
 
-def test_a_change_of_state_is_seen_though_the_index_is_kept() -> None:
+def test_a_state_change_is_seen_although_the_index_is_cached() -> None:
     before = snapshot(spaced("AAAAA"))
     before.replica_sets([5], WRITE, NOW_MS)[0]
     after = before.updated(RingDesc.of(spaced("LAAAA")))
@@ -258,7 +258,7 @@ def test_a_change_of_state_is_seen_though_the_index_is_kept() -> None:
     assert before.replica_sets([5], WRITE, NOW_MS)[0].ids == ("i0", "i1", "i2"), "the old snapshot did not change"  # type: ignore[union-attr]
 
 
-def test_a_heartbeat_is_seen_though_walks_are_kept() -> None:
+def test_a_heartbeat_is_seen_although_walks_are_cached() -> None:
     before = snapshot(spaced("SAAAA"))
     assert outcome(before.replica_sets([5], WRITE, NOW_MS)[0]) == (2, 0)
     after = before.updated(RingDesc.of(spaced("AAAAA")))

@@ -67,7 +67,7 @@ def test_each_zone_supplies_the_same_number_rounded_up(size: int, zones: int, ea
 
 
 @pytest.mark.parametrize(("size", "zones", "total"), [(1, 3, 3), (3, 3, 3), (4, 3, 6), (7, 3, 9)])
-def test_rounding_up_makes_a_shard_larger_than_asked_for(size: int, zones: int, total: int) -> None:
+def test_rounding_up_makes_a_shard_larger_than_requested(size: int, zones: int, total: int) -> None:
     assert instances_a_zone(size, zones) * zones == total
 
 

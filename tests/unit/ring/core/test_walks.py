@@ -19,7 +19,7 @@ KEYS = np.random.default_rng(3).integers(0, RING_SIZE, 2000).astype(np.uint32)
 
 
 def walks_of(ring: Snapshot, operation: Operation, wanted: int) -> Walks:
-    """Return walks of which none is remembered yet."""
+    """Return walks with an empty cache."""
     extends = np.array([one.state in operation.extending for one in ring.instances], np.bool_)
     return Walks(ring.topology, extends, ring.rules.zone_awareness_enabled, wanted)
 

@@ -1,6 +1,6 @@
-"""The layout of a block is open: plain SQL over its files answers what the database answers.
+"""The block format is open: plain SQL over the files gives the same results as the database.
 
-Queries that people wrote for blocks of earlier versions go on working.
+Queries that were written for blocks of earlier versions still work.
 """
 
 from __future__ import annotations
@@ -139,7 +139,7 @@ def test_the_top_functions_of_a_service_are_the_same_in_sql(head: Head, block: P
     assert len(found) == 7
 
 
-def test_a_series_over_time_and_what_the_documentation_asks_a_block(block: Path) -> None:
+def test_a_time_series_and_the_documented_queries_work_on_a_block(block: Path) -> None:
     [(_, seconds)] = run(OVER_TIME, block)
     assert isinstance(seconds, float)
     found = run(queries()["Without phlareweb"], block)

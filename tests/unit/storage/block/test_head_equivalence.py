@@ -216,7 +216,7 @@ _MATCHERS = st.lists(
     pushes=st.lists(st.lists(_GROUPS, max_size=3), max_size=6),
     selections=st.lists(st.tuples(_MATCHERS, st.integers(-6, 6), st.integers(-6, 6)), min_size=1, max_size=4),
 )
-def test_head_and_block_answer_like_a_dictionary(
+def test_head_and_block_match_a_dictionary_model(
     tmp_path_factory: pytest.TempPathFactory,
     pushes: list[list[Group]],
     selections: list[tuple[list[Matcher], int, int]],

@@ -1,4 +1,4 @@
-"""A question about some series or a short time reads the row groups that can hold their rows, and no others."""
+"""A query for some series or a short range reads only the row groups that can contain matching rows."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""A damaged block raises BlockDamagedError naming the file; it never gives a wrong answer and never another
-exception.
-"""
+"""A damaged block raises BlockDamagedError with the file name. It never gives a wrong result or another exception."""
 
 from __future__ import annotations
 
@@ -76,7 +74,7 @@ def change_meta(change: Callable[[dict[str, Any]], object], *, resign: bool) -> 
 
 
 def truncate_silently(directory: Path) -> None:
-    """Cut a file and correct the size in the meta, so that only the file itself can tell."""
+    """Truncate a file and correct its size in the metadata, so that only the file's content shows the damage."""
     truncate(directory / "stacks.parquet")
     size = (directory / "stacks.parquet").stat().st_size
 

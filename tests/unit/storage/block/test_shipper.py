@@ -79,7 +79,7 @@ class Crash(BaseException):
 
 
 class CrashAt:
-    """Raises at one of the steps it is told of, counted from 0."""
+    """Raises at one of the given steps, counted from 0."""
 
     def __init__(self, step: int) -> None:
         self.left = step
@@ -94,7 +94,7 @@ def crash_points() -> list[tuple[str, int]]:
     """All calls of a first run: the get of the meta, then a put for each file, after its size if it is large, then the
     put of the meta.
 
-    What is asked for is not there yet, so only puts have an answer that can get lost.
+    The requested objects do not exist yet, so only puts have a response that can be lost.
     """
     return [("before", step) for step in range(1 + len(LARGE) + len(FILES) + 1)] + [
         ("after", step) for step in range(len(FILES) + 1)
@@ -102,7 +102,7 @@ def crash_points() -> list[tuple[str, int]]:
 
 
 def checking(bucket: MemoryBucket, block: Path, calls: list[Meta]) -> Callable[[Meta], None]:
-    """Return an on_visible that checks at the moment of its call that the bucket holds the whole block."""
+    """Return an on_visible callback which checks that the bucket already has the whole block."""
 
     def on_visible(meta: Meta) -> None:
         assert bucket.objects == whole(block)

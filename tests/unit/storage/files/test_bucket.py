@@ -220,7 +220,7 @@ def test_a_put_flushes_the_object_and_the_names_on_the_way_to_it(
     assert flushed == {(tmp_path / name).stat().st_ino for name in (".", "t", "t/1", "t/1/a")}
 
 
-def test_an_error_of_the_disk_tells_whether_to_try_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_disk_error_indicates_whether_to_retry(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     bucket = LocalBucket(tmp_path)
     for number, transient in ((errno.EIO, True), (errno.ENOSPC, True), (errno.EACCES, False), (errno.EROFS, False)):
 

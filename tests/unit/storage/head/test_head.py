@@ -37,7 +37,7 @@ def test_a_group_becomes_a_row_per_sample_type(head: Head) -> None:
     assert read_stacks(head, cpu) == {plain("main", "work"): 30, plain("main"): 40}
 
 
-def test_a_value_of_zero_is_not_kept_and_a_type_without_values_has_no_row(head: Head) -> None:
+def test_zero_values_are_not_stored_and_a_type_without_values_has_no_row(head: Head) -> None:
     head.append(push(Group(samples(main__work=(0, 5), main=(0, 0)))))
     assert [(dict(row.labels)["__type__"], row.total) for row in read_rows(head)] == [("cpu", 5)]
     assert head.snapshot().content().picked(np.zeros(1, np.int64)).value.tolist() == [5]

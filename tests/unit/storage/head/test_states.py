@@ -43,7 +43,7 @@ def test_illegal_transition_reports_the_history() -> None:
         step(HeadState.SEALED, HeadState.OPEN, story)
 
 
-def test_a_head_answers_until_it_is_evicted() -> None:
+def test_a_head_is_readable_until_it_is_evicted() -> None:
     head = Head("01J", "team-a", "ingester-1", 0)
     head.append(push(Group(samples(main__work=3))))
     before = read_rows(head)
@@ -54,7 +54,7 @@ def test_a_head_answers_until_it_is_evicted() -> None:
     assert [move.to for move in head.story] == [HeadState.OPEN, *WAY]
 
 
-def test_a_view_taken_before_eviction_goes_on_answering() -> None:
+def test_a_view_taken_before_eviction_stays_readable() -> None:
     head = Head("01J", "team-a", "ingester-1", 0)
     head.append(push(Group(samples(main__work=3))))
     view, before = head.snapshot(), read_rows(head)

@@ -69,7 +69,7 @@ def test_each_service_has_symbols_of_its_own_in_one_range_of_ids(block: Block) -
             first += len(ids[name])
 
 
-def test_a_type_of_which_a_service_has_much_has_row_groups_to_itself_which_statistics_tell(block: Block) -> None:
+def test_a_large_profile_type_has_its_own_row_groups_with_statistics(block: Block) -> None:
     footer = pq.ParquetFile(block.directory / "profiles.parquet").metadata
     kinds = [(one["__service_name__"], one["__name__"]) for one in map(dict, block.series.all_labels())]
     content = block.content()

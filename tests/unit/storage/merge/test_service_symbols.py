@@ -1,4 +1,4 @@
-"""Row groups of the symbols of a compacted block: a question about a service reads its own."""
+"""Symbol row groups of a compacted block: a query for one service reads only that service's groups."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def test_damaged_symbols_of_another_service_do_not_affect_the_read(block: Block,
         read_stacks(block, of(SERVICES[-1]))
 
 
-def test_services_asked_for_in_any_order_are_those_asked_for_at_once(block: Block) -> None:
+def test_services_read_in_any_order_equal_services_read_together(block: Block) -> None:
     for service in (SERVICES[3], SERVICES[0], SERVICES[4]):
         assert by_names(read_stacks(block, of(service))) == expected(service)
     every = {stack: value for service in SERVICES for stack, value in expected(service).items()}

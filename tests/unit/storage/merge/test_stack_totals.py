@@ -74,7 +74,7 @@ def test_spans_are_chosen_from_the_samples(block: Block) -> None:
     assert found == expected([number for number in range(PROFILES) if number % 3 == 1 and number % 2])
 
 
-def test_samples_are_not_read_where_all_of_a_service_is_asked_for(block: Block) -> None:
+def test_samples_are_not_read_where_all_of_a_service_is_requested(block: Block) -> None:
     groups = pq.read_metadata(block.directory / "profiles.parquet").num_row_groups
     damage_pages(block, "profiles.parquet", range(groups), but=("series_index", "time_ns", "profile_id", "total_value"))
     service = [Matcher("service_name", "=", "s2")]

@@ -1,4 +1,4 @@
-"""Native histograms are logged, kept, merged and deleted as floats are, and hidden from no process unnoticed."""
+"""Native histograms are logged, stored, merged and deleted like floats, and no process omits them silently."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A head and the block that is written from it answer alike, and as a dictionary would."""
+"""A head and the block written from it return the same results as a dictionary model."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""With a deletion, heads and blocks answer every question as if the deleted profiles had never come."""
+"""After a deletion, heads and blocks return the same results as if the deleted profiles had never been pushed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A merge tells, beside its stacks, what each function had in each step of time and in each instance."""
+"""Besides its stacks, a merge reports each function's value per time step and per instance."""
 
 from __future__ import annotations
 

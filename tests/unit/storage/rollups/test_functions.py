@@ -31,7 +31,7 @@ from tests.support.storage.pushes import CPU, Group, Sample
 
 RETAINED = ("region", "version")
 CPU_TYPE = "cpu:cpu:nanoseconds:cpu:nanoseconds"
-#: service, type, kept labels, hour, function (None for all) -> self, total, profiles
+#: service, type, retained labels, hour, function (None for all) -> self, total, profiles
 Sums = dict[tuple[str, str, Labels, int, str | None], tuple[int, int, int]]
 
 
@@ -127,7 +127,7 @@ def test_a_file_that_is_written_in_pieces_has_the_same_sums(
     assert rows > len(found), "the bound was not reached"
 
 
-def test_bounds_of_row_groups_tell_where_a_function_is(written: Path) -> None:
+def test_row_group_bounds_locate_a_function(written: Path) -> None:
     metadata = pq.read_metadata(written)
     column = pq.read_schema(written).names.index("function")
     bounds = [metadata.row_group(at).column(column).statistics for at in range(metadata.num_row_groups)]

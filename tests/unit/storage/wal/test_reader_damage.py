@@ -361,7 +361,7 @@ def test_a_full_quarantine_takes_no_more_and_then_a_tail_is_not_cut_off(tmp_path
 
 
 @pytest.mark.parametrize("method", ["create", "writev", "sync", "replace", "truncate"])
-def test_a_disk_that_refuses_the_repair_does_not_stop_the_replay(tmp_path: Path, method: str) -> None:
+def test_a_failed_repair_does_not_stop_the_replay(tmp_path: Path, method: str) -> None:
     damaged_log(tmp_path, record=4)
     files = FaultyFiles()
     files.failing[method] = errno.ENOSPC

@@ -240,7 +240,7 @@ def test_missing_segments_are_reported(tmp_path: Path) -> None:
         segment_path(tmp_path, number).unlink()
     run = replay(tmp_path)
     assert payloads_of(run) == [b"1", b"4", b"5"]
-    # The first ones are what truncation deletes: only a hole tells of a loss.
+    # WAL truncation deletes the first segments, so only a gap indicates a loss.
     assert run.report.missing_segments == (3, 4)
 
 

@@ -1,4 +1,4 @@
-"""Each way in which a recording can be broken has an answer that says what is wrong and where."""
+"""Each kind of damage to a recording gives an error with its cause and location."""
 
 from __future__ import annotations
 
@@ -190,23 +190,23 @@ def test_the_recording_that_is_damaged_below_is_whole() -> None:
 
 
 @pytest.mark.parametrize(("data", "message"), DAMAGES.values(), ids=DAMAGES)
-def test_a_damaged_recording_is_refused_with_what_and_where(data: bytes, message: str) -> None:
+def test_damaged_recording_is_rejected_with_cause_and_location(data: bytes, message: str) -> None:
     rejection = rejected(data)
 
     assert rejection.reason is Reason.MALFORMED_PROFILE
     assert message in rejection.message
 
 
-def test_gzip_that_is_damaged_is_refused_as_such() -> None:
+def test_gzip_that_is_damaged_is_rejected_as_such() -> None:
     assert rejected(gzip.compress(WHOLE)[:-3]).reason is Reason.BAD_GZIP
 
 
-def test_every_prefix_is_refused() -> None:
+def test_every_prefix_is_rejected() -> None:
     for end in range(0, len(WHOLE), 3):
         assert rejected(WHOLE[:end]).reason is Reason.MALFORMED_PROFILE
 
 
-def test_a_changed_byte_gets_an_orderly_answer() -> None:
+def test_a_changed_byte_is_parsed_or_rejected_cleanly() -> None:
     for position in (*range(METADATA_AT), *range(METADATA_AT, len(WHOLE), 17)):
         for change in (0x01, 0xFF):
             data = bytearray(WHOLE)
@@ -260,7 +260,7 @@ def test_what_a_recording_may_have_is_bounded(make: Callable[[], bytes], reason:
     assert message in rejection.message
 
 
-def test_a_recording_that_is_too_large_is_refused_before_it_is_read() -> None:
+def test_a_recording_that_is_too_large_is_rejected_before_it_is_read() -> None:
     packed = gzip.compress(WHOLE + bytes(10_000))
 
     for data in (WHOLE + bytes(10_000), packed):
@@ -269,7 +269,7 @@ def test_a_recording_that_is_too_large_is_refused_before_it_is_read() -> None:
         assert result.reason is Reason.DECOMPRESSED_TOO_LARGE
 
 
-def test_one_long_name_given_to_many_methods_is_refused() -> None:
+def test_one_long_name_given_to_many_methods_is_rejected() -> None:
     stack = tuple(("C" * 20_000, f"m{index}", 1) for index in range(500))
     data = write_chunk([Event("jdk.ThreadPark")], [stack])
 
@@ -280,7 +280,7 @@ def test_one_long_name_given_to_many_methods_is_refused() -> None:
     assert "method names" in result.message
 
 
-def test_one_deep_stack_used_by_many_events_is_refused() -> None:
+def test_one_deep_stack_used_by_many_events_is_rejected() -> None:
     stack = tuple(("Deep", "call", line) for line in range(2000))
     data = write_chunk([Event("jdk.ExecutionSample", numbers={"spanId": 1 + span}) for span in range(3000)], [stack])
 

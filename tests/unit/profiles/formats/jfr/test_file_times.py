@@ -23,7 +23,7 @@ STACK = (("Billing", "sum", 12),)
 CPU = ("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
 WALL = ("wall", "wall", "nanoseconds", "wall", "nanoseconds")
 MS = 1_000_000
-#: Start of the recordings, in Unix seconds, as ``jfr summary`` tells it, and their time between two samples.
+#: The start of each recording in Unix seconds, as ``jfr summary`` reports it, and its sampling interval.
 OWN = {"agent.jfr.gz": (1_795_661_905, 10_000_000), "wall.jfr.gz": (1_795_661_964, 100_000_000)}
 
 

@@ -15,7 +15,7 @@ from tests.support.formats.jfr.folding import Stack, Sums, convert, sums_of
 from tests.support.formats.jfr.naive_reader import sums_of_recording
 
 FOLDER = Path(__file__).parent / "recordings"
-#: What the JDK's reader finds in each; the README there says how it was asked.
+#: The figures that the JDK's reader reports for each recording. The README there has the commands.
 EXPECTED: dict[str, dict[str, Any]] = json.loads((FOLDER / "expected.json").read_text())
 PERIOD = 10_000_000  #: of the 100 samples a second that the request says
 

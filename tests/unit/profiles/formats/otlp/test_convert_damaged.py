@@ -245,7 +245,7 @@ def test_many_profiles_over_one_dictionary_are_bounded(monkeypatch: pytest.Monke
 
 @pytest.mark.parametrize(("mappings", "most"), [(500_000, 40), (3_900_000, 30)])
 def test_tables_take_memory_in_proportion_to_the_bytes(mappings: int, most: int) -> None:
-    """The larger request is refused, for its tables have more rows than are read."""
+    """The larger request is rejected, because its tables exceed the row limit."""
     hostile = b"\x12" + _length(2 * mappings) + b"\x0a\x00" * mappings  # mappings without anything in them
     profile = b"\x0a\x06\x12\x04\x12\x02\x12\x00"
     convert_otlp(good().encoded(), MAX_BYTES)  # loads what is loaded once

@@ -1,4 +1,4 @@
-"""Fields were renumbered from release to release: a request is read by the right numbers or refused."""
+"""Fields were renumbered between releases. A request is either decoded with the right numbers or rejected."""
 
 from __future__ import annotations
 

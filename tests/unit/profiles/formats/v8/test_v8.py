@@ -57,7 +57,7 @@ def test_times_may_have_fractions() -> None:
 
 
 @pytest.mark.parametrize("around", [{"profile": ...}, {"id": 3, "result": {"profile": ...}}])
-def test_an_answer_of_the_inspector_has_the_profile_inside(around: dict[str, Any]) -> None:
+def test_a_response_of_the_inspector_has_the_profile_inside(around: dict[str, Any]) -> None:
     profile = v8(TREE, [2, 2], [0, 3]).decode()
     data = json.dumps(around, default=lambda _: "here").replace('"here"', profile)
     assert folded(only(data.encode())) == {"f": 3_000}
@@ -75,7 +75,7 @@ def head(**changes: Any) -> bytes:
     return json.dumps({"head": root, "startTime": 5.5, "endTime": 5.5002} | changes).encode()
 
 
-def test_the_older_form_has_a_tree_and_moments() -> None:
+def test_the_older_format_has_a_tree_and_timestamps() -> None:
     one = only(head(samples=[2, 3, 2], timestamps=[5_500_010, 5_500_030, 5_500_060]))
     assert folded(one) == {"f": 20_000, "f;g": 30_000}
     assert frames_of(one) == {("f", "a.js", 5), ("g", "a.js", 7)}

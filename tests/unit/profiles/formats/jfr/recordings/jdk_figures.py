@@ -29,7 +29,7 @@ VALUES = {
 
 
 def printed(path: Path) -> list[dict[str, Any]]:
-    """Return the events of a recording as ``jfr print`` tells them."""
+    """Return the events of a recording as ``jfr print`` reports them."""
     with tempfile.NamedTemporaryFile(suffix=".jfr") as plain:
         plain.write(gzip.decompress(path.read_bytes()))
         plain.flush()
