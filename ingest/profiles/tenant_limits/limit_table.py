@@ -166,8 +166,8 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
     LimitInfo(
         "max_global_series_per_tenant",
         _LABELS,
-        "Maximum number of active series: each label set with a profile in the last 10 to 20 minutes counts "
-        "once per sample type. Above the limit, new series are rejected. 0 disables the limit.",
+        "Maximum number of active series. A label set is active if it had a profile in the last 10 to 20 minutes, "
+        "and counts once per sample type. Above the limit, new series are rejected. 0 disables the limit.",
     ),
     LimitInfo(
         "max_label_names_per_series",
@@ -196,8 +196,8 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
     LimitInfo(
         "ingestion_relabeling_default_rules_position",
         _RULES,
-        "Where the default rules, which give profiles of Go's delta profiler their usual names, run relative to "
-        "these: first, last or disabled.",
+        "Position of the default rules relative to the tenant's rules: first, last or disabled. The default rules "
+        "give profiles from Go's delta profiler their usual names.",
         check=lambda text: _error_message(parse_position(text)),
         choices=tuple(position.value for position in DefaultRulesPosition),
     ),
@@ -212,8 +212,8 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
     LimitInfo(
         "out_of_order_window_ns",
         _TIMES,
-        "How much older than the tenant's newest profile on an ingester a profile may be. 0 accepts only profiles "
-        "in order.",
+        "How far an out-of-order profile may lag behind the tenant's newest profile on an ingester. 0 rejects all "
+        "out-of-order profiles.",
     ),
     LimitInfo(
         "ingestion_tenant_shard_size",
@@ -233,7 +233,7 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
     LimitInfo(
         "compactor_retention_rules",
         _RETENTION,
-        'Retention periods for some profiles: a selector and a period per line, such as {env="staging"} 3d. The first '
+        'Retention periods by selector. Each line has a selector and a period, such as {env="staging"} 3d. The first '
         "matching rule applies. New rules apply to profiles that are compacted from now on.",
         short_option="retention-rules",
         check=lambda text: _error_message(parse_retention_rules(text)),
@@ -248,7 +248,7 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
     LimitInfo(
         "max_flamegraph_nodes_default",
         _QUERIES,
-        "Number of flame graph nodes if a request does not set it.",
+        "Number of flame graph nodes if the request does not specify a number.",
         minimum=1,
     ),
     LimitInfo(
@@ -263,8 +263,8 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
     LimitInfo(
         "call_metrics",
         _QUERIES,
-        "Counters of requests or tasks, one selector per line, such as http_requests_total. Costs per call are "
-        "divided by the first counter that has series for a service, if its profiler counts no calls.",
+        "Counters of requests or tasks, one selector per line, such as http_requests_total. If a service's profiler "
+        "does not count calls, costs per call use the first counter that has series for that service.",
         check=lambda text: _error_message(parse_call_metrics(text)),
     ),
     LimitInfo(
