@@ -88,7 +88,7 @@ browser: kernels  ## Run the tests that drive a real browser
 	$(PYTEST) $(SIDE_BY_SIDE) -m "browser and not alone" $(or $(ARGS),tests/browser)
 	$(if $(ARGS),,$(PYTEST) -m alone $(call ALONE,tests/browser))
 
-pictures: $(VENV)/dev.stamp  ## Take pictures of all pages, light and dark, phone and desk, into build/pictures, the README's into docs/images
+pictures: $(VENV)/dev.stamp  ## Take screenshots of all pages (light, dark, phone, desktop) into build/pictures, and the README's into docs/images
 	PICTURES=1 $(PYTEST) tests/browser/test_page_layout.py tests/browser/test_readme_pictures.py $(ARGS)
 	for name in explore ring diff; do cp build/pictures/readme-$$name.png docs/images/$$name.png; done
 
@@ -105,7 +105,7 @@ clients: kernels  ## Run the newest release of each profiler against a real serv
 containers: $(VENV)/dev.stamp  ## Execute the Dockerfile and the compose services without Docker; needs root, debootstrap, Compose and weed
 	PHLARE_CONTAINERS=1 $(PYTEST) tests/integration/containers $(ARGS)
 
-bench: $(VENV)/dev.stamp  ## Measure speed; prints one JSON line a figure
+bench: $(VENV)/dev.stamp  ## Measure speed; prints one JSON line per figure
 	@$(BIN)/python -m tests.bench $(ARGS)
 
 bench-ui: $(VENV)/dev.stamp  ## Measure how fast flame graphs are in the system's Chromium, drawn without a GPU
@@ -124,7 +124,7 @@ fuzz: $(VENV)/dev.stamp  ## Feed damaged and random input for longer than the te
 	HYPOTHESIS_PROFILE=fuzz $(PYTEST) tests/fuzz
 	$(BIN)/python -m tests.fuzz.long_run $(ARGS)
 
-clean:  ## Remove caches and what the tools made; keeps data/ and the virtual environment
+clean:  ## Remove caches and build output; keeps data/ and the virtual environment
 	rm -rf .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache build staticfiles
 	find . -name __pycache__ -not -path './$(VENV)/*' -prune -exec rm -rf {} +
 
