@@ -48,9 +48,7 @@ def core_kernel_modules() -> list[str]:
 
 
 def needs(modules: Iterable[str]) -> dict[str, set[str]]:
-    """Return the dependencies among the given kernel modules: for each module, the modules that it imports directly or
-    indirectly.
-    """
+    """Return, for each of the given kernel modules, the other given modules that it imports directly or indirectly."""
     names = {source_file(name): name for name in modules}
     return {name: {names[path] for path in _dependencies(file) & names.keys()} - {name} for file, name in names.items()}
 

@@ -86,7 +86,7 @@ def read_series(
     raw: U8, starts: I64, ends: I64, counts: I64,
     keys: U8, key_ends: I64, sample_ends: I64, times_ms: I64, values: U64, others: I64,
 ) -> Any:  # fmt: skip
-    """Decode the series at ``raw[start:end]``. Return a negative status if one is malformed.
+    """Decode the series at ``raw[start:end]``. Return a negative status if a series is malformed.
 
     A series' key is the raw bytes of its label fields, including their protobuf tags. ``others`` receives the remaining
     length-delimited fields, int64[TABLE_ROWS, n] as in :mod:`ingest.profiles.formats.field_kernels`. Items that do not

@@ -159,8 +159,8 @@ CONNECT_CODE: dict[Reason, ConnectCode] = {
     Reason.INTERNAL: ConnectCode.INTERNAL,
 }
 
-#: Reasons whose HTTP status differs from that of their Connect code. Connect reports a wrong media type as a plain HTTP
-#: error.
+#: Reasons whose HTTP status differs from the status of their Connect code. Connect reports a wrong media type as a
+#: plain HTTP error.
 _HTTP_STATUS_OVERRIDES: dict[Reason, int] = {Reason.UNSUPPORTED_MEDIA: 415}
 
 

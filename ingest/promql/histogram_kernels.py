@@ -50,7 +50,10 @@ def _coarser(key: float, shift: int) -> float:
 
 @kernel
 def _common_threshold(heads: F64, offsets: I64, keys: F64, terms: I64, threshold: float) -> float:
-    """Return the smallest zero threshold, at least ``threshold``, that splits no bucket of a term with a lower one."""
+    """Return the smallest zero threshold that is at least ``threshold`` and does not split a bucket.
+
+    Only the buckets of terms with a lower zero threshold are considered.
+    """
     is_settled = False
     while not is_settled:
         is_settled = True

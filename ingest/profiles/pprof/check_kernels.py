@@ -31,9 +31,9 @@ INDEX, NUMBER, TRUNCATED_STRINGS = range(3)
 
 @checked_kernel
 def truncate_strings(raw: U8, strings: I64, limit: int) -> int:
-    """Shorten long strings to at most ``limit`` bytes by removing their beginning, cutting at a character boundary.
+    """Shorten long strings to at most ``limit`` bytes, and return the number of shortened strings.
 
-    Returns the number of shortened strings.
+    The beginning of a string is removed. The cut is made at a character boundary.
     """
     cut = 0
     for index in range(len(strings)):

@@ -11,8 +11,8 @@ from ingest.profiles.pprof import wire_kernels as wire
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import I64, U8
 
-#: Maximum size of the columns per byte of input. A profile that consists of location references needs 8. Empty records,
-#: which no profiler writes, need up to 28 and take seconds to read.
+#: Maximum size of the decoded columns per byte of input. A profile that consists of location references needs 8 bytes
+#: per input byte. Empty records, which no profiler writes, need up to 28 bytes and take seconds to read.
 MAX_BYTES_PER_RAW_BYTE = 12
 #: Columns up to this total size are exempt from the ratio.
 FREE_BYTES = 1 << 20

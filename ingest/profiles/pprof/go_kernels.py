@@ -30,10 +30,11 @@ GROUP_FRAMES = 24
 #: Frames per window, and windows per group. The windows start 1 to 8 frames from the root.
 WINDOW_FRAMES = 16
 WINDOWS = GROUP_FRAMES - WINDOW_FRAMES
-#: Maximum number of links followed from a truncated group to a complete one.
+#: Maximum number of links followed from a truncated group to a complete group.
 MAX_HOPS = 56
 
-#: Stacks may be truncated if the deepest one is within this range (heap) or at least this deep (CPU).
+#: Stacks may have been truncated if the depth of the deepest stack is within this range (heap profiles) or at least
+#: this value (CPU profiles).
 HEAP_DEPTHS = (28, 32)
 CPU_DEPTH = 60
 
@@ -232,9 +233,9 @@ def _dependencies(ends: I64, refs: I64, locations: U64, seed: Any) -> Any:
     """Find the group of stacks from which each truncated group can recover its missing root frames.
 
     Returns two int64[G] arrays: the source group (-1 for none) and the number of missing frames. Groups are matched by
-    windows, which are runs of consecutive frames near the root. If a window occurs in several groups, the group in
-    which it is farthest from the root is used. A window is ignored as ambiguous if it is equally far from the root in
-    groups with different root frames.
+    windows, which are runs of consecutive frames near the root. If a window occurs in several groups, the source is the
+    group in which the window is farthest from the root. A window is ignored as ambiguous if it is equally far from the
+    root in groups with different root frames.
     """
     count = len(ends)
     table = empty_table(count * WINDOWS)
@@ -283,7 +284,7 @@ def _dependencies(ends: I64, refs: I64, locations: U64, seed: Any) -> Any:
 
 @kernel
 def repair_stacks(selected: I64, samples: I64, refs: I64, locations: U64, seed: Any) -> Any:
-    """Return (refs int64[R], offsets int64[n + 1]) for all samples, with the missing frames added to truncated stacks.
+    """Add the missing frames to truncated stacks. Return (refs int64[R], offsets int64[n + 1]) for all samples.
 
     ``refs`` are location rows, and ``locations`` (uint64[L, 2]) their digests. ``offsets`` replaces the first column of
     ``samples``. A stack gains at most ``MAX_HOPS * WINDOWS`` frames.

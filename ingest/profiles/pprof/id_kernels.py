@@ -74,7 +74,7 @@ def _without_unknown_functions(locations: I64, lines: I64) -> None:
 
 @kernel
 def _mapping_shifts(mappings: I64) -> I64:
-    """Return the offset (int64[M]) to add to each mapping's addresses so that the addresses are the same in every
+    """Return the offset (int64[M]) that makes each mapping's addresses the same in every
     process.
 
     Loaders put libraries and most programs at random addresses, so each process would otherwise add its own frames and

@@ -14,9 +14,7 @@ _DOT = 0x2E
 @leaf
 @kernel
 def _count_matches(raw: U8, start: int, size: int, marks: U8, offsets: I64, at_end: bool, counts: I64) -> None:
-    """Increment ``counts[m]`` for each pattern m that the given string starts with, or ends with if
-    ``at_end`` is set.
-    """
+    """Increment ``counts[m]`` for each pattern m that is a prefix of the string, or a suffix if ``at_end`` is set."""
     for mark in range(len(counts)):
         first = offsets[mark]
         length = offsets[mark + 1] - first

@@ -2,8 +2,8 @@
 
 :func:`select_samples` replaces ids with row numbers and selects the samples to store. ``build_tree`` (in
 :mod:`ingest.profiles.pprof.tree_kernels`) interns their symbols and builds the stack tree. :func:`group_samples` finds
-label sets, span ids and trace ids. :func:`merge_rows` merges equal stacks and digests each group. They run in this
-order on the tables of one :class:`~ingest.profiles.pprof.decode.DecodedProfile`, which they modify in place.
+label sets, span ids and trace ids. :func:`merge_rows` merges equal stacks and digests each group. The kernels run in
+this order on the tables of one :class:`~ingest.profiles.pprof.decode.DecodedProfile`, which they modify in place.
 
 ``seed`` is random per process, to prevent hash flooding. It affects only the layout of hash tables, not the results.
 """
@@ -60,9 +60,9 @@ def select_samples(
 ) -> I64:
     """Replace ids with row numbers, and return the rows of the samples to store in ascending order.
 
-    Negative values are set to 0. They occur alongside valid values in the difference of two heap profiles. Samples with
-    no positive value or with an unknown location are dropped. ``counts[OVERFLOW_TYPE]`` is set to 1 + the index of the
-    first sample type whose total overflows int64, or stays 0.
+    Negative values are set to 0. Negative values occur alongside valid values in the difference of two heap profiles.
+    Samples with no positive value or with an unknown location are dropped. ``counts[OVERFLOW_TYPE]`` is set to 1 + the
+    index of the first sample type whose total overflows int64, or stays 0.
     """
     resolve_ids(refs, mappings, locations, lines, functions, seed)
     selected = np.empty(len(samples) - 1, np.int64)
@@ -306,7 +306,7 @@ def _summed(
         lo = absorb_lo(node_digests[node, 1], row_spans[target])
         if len(traces) > 0:
             row_traces[target] = traces[firsts[row]]
-            # Skipping a zero trace id preserves the digests from before trace ids were supported.
+            # A zero trace id is skipped, so that digests stay the same as in versions without trace id support.
             if row_traces[target, 0] != 0 or row_traces[target, 1] != 0:
                 hi = absorb_hi(hi, row_traces[target, 0])
                 lo = absorb_lo(lo, row_traces[target, 1])

@@ -65,9 +65,9 @@ def valid_utf8(raw: U8, position: int, end: int) -> bool:
 def repair_texts(raw: U8, strings: I64, repaired: U8, report: I64) -> Any:
     """Write each invalid string to ``repaired``, with U+FFFD for every error. Return the number of bytes needed.
 
-    raw: uint8[n]. strings: int64[S, 2], offsets and lengths; those of repaired strings are updated as if ``repaired``
-    were appended to ``raw``. If ``repaired`` is empty, the bytes are only counted. report: int64[2], set to the number
-    of invalid strings and the index of the first.
+    raw: uint8[n]. strings: int64[S, 2], offsets and lengths; the entries of repaired strings are updated as if
+    ``repaired`` were appended to ``raw``. If ``repaired`` is empty, the bytes are only counted. report: int64[2], set
+    to the number of invalid strings and the index of the first.
     """
     used = 0
     report[:] = 0

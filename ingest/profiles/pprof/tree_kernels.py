@@ -35,8 +35,8 @@ _FIRST_NODES = 512  # initial capacity of the node table
 def _intern(digests: U64, wanted: U8, rows: I64, sources: I64, seed: Any) -> int:
     """Number the distinct wanted records in order of first appearance. Return how many there are.
 
-    digests: uint64[n, 2]. wanted: uint8[n]. ``rows`` receives the number of each wanted record, and ``sources`` the
-    first record with each number.
+    digests: uint64[n, 2]. wanted: uint8[n]. ``rows`` receives the number of each wanted record, and ``sources``
+    receives the first record with each number.
     """
     count = 0
     for index in range(len(wanted)):
@@ -279,7 +279,7 @@ def emit_symbols(
 ) -> Any:
     """Return the columns of :class:`~ingest.profiles.stacks.columns.Symbols` in field order, except the node columns.
 
-    ``sources`` are the rows of the used locations. Only symbols that they refer to are included.
+    ``sources`` are the rows of the used locations. Only symbols that these locations refer to are included.
     """
     wanted_functions = np.zeros(len(functions), np.uint8)
     wanted_mappings = np.zeros(len(mappings), np.uint8)

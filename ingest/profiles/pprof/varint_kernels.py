@@ -1,7 +1,7 @@
 """Protobuf reading primitives: read a varint, a tag or a length, and skip a field.
 
-Each does its own bounds checks. They run for every field and return a single number where possible, because calls with
-several results are not inlined. A negative result is a negated status code.
+Each function does its own bounds checks. The functions run for every field, so they return a single number where
+possible: calls with several results are not inlined. A negative result is a negated status code.
 """
 
 from __future__ import annotations

@@ -55,10 +55,10 @@ STRING_COLUMNS = 2  #: offset into the raw bytes, length
 @leaf
 @kernel
 def _packed_count(raw: U8, start: int, end: int) -> Any:
-    """Return the number of varints in ``raw[start:end]``. Only the last byte of a varint is below 128, so these bytes
-    are counted.
+    """Return the number of varints in ``raw[start:end]``.
 
-    The caller has checked the range. Without bounds checks the loop is vectorised.
+    Only the last byte of a varint is below 128, so those bytes are counted. The caller has checked the range. Without
+    bounds checks the loop is vectorised.
     """
     count = 0
     for index in range(np.uint64(start), np.uint64(end)):

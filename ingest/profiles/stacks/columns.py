@@ -12,7 +12,8 @@ Every producer must maintain these invariants, and every consumer may rely on th
 * The lines of a location run from the innermost inlined callee to the outermost caller, as in pprof.
 * Every index is within the table it refers to. Columns from outside the process are checked once, on entry
   (:mod:`ingest.profiles.record.record`).
-* Arrays are C-contiguous and have exactly the dtypes named here, because the kernels are compiled only for those.
+* Arrays are C-contiguous and have exactly the dtypes named here, because the kernels are compiled only for these
+  dtypes.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Kernels that name unsymbolized frames after their binary and their address in it."""
+"""Kernels that name unsymbolized frames after their binary and their address within the binary."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from ingest.jit.decorators import kernel
 from ingest.profiles.stacks.columns import I64, U8, U32, U64
 
 #: The range of randomised (ASLR) addresses, which are meaningless without their mapping. Programs with fixed addresses
-#: are below it, and the OS kernel is above it.
+#: are below this range, and the OS kernel is above it.
 RANDOM_START, RANDOM_END = np.uint64(1 << 32), np.uint64(1 << 63)
 
 _SLASH, _BACKSLASH, _BRACKET, _CLOSING, _PLUS, _ZERO, _X = (np.uint8(ord(one)) for one in "/\\[]+0x")

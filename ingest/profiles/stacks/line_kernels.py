@@ -25,8 +25,8 @@ def sum_by_line(
 ) -> tuple[I64, I64]:
     """Return the self and total values per source line, as int64[places + 1]. The last entry is the whole function.
 
-    ``line_places`` maps each line of a location to its result index, or to -1 if it is in another function. A stack
-    counts once towards the total of a source line, even if it is recursive.
+    ``line_places`` maps each line of a location to its result index, or to -1 if the line is in another function. A
+    stack counts once towards the total of a source line, even if the stack is recursive.
     """
     selves = np.zeros(places + 1, np.int64)
     sums = np.zeros(places + 1, np.int64)

@@ -1,7 +1,7 @@
 """Kernels that merge all symbols of a profile into a store in one call.
 
-``tables`` are the store's tables of strings, functions, mappings, locations and nodes. Each is a tuple of its slots,
-its offsets (if any), its rows and its payload.
+``tables`` are the store's tables of strings, functions, mappings, locations and nodes. Each table is a tuple of its
+slots, its offsets (if any), its rows and its payload.
 """
 
 from __future__ import annotations

@@ -32,7 +32,7 @@ class Command(BaseCommand):
     requires_system_checks: list[str] = []
 
     def add_arguments(self, parser: CommandParser) -> None:
-        """Add the options."""
+        """Add the command-line options."""
         parser.add_argument(
             "--core", action="store_true", help="compile only the kernels that every push and query needs"
         )

@@ -1,7 +1,7 @@
 """Kernels that read a chunk's events and constant pools into columns, using the layouts from its metadata.
 
 Events take two passes: the first counts them, and the second fills arrays of exactly that size. Pools are read into
-arrays of an estimated size, and read again if those were too small. All counts come from records that are actually
+arrays of an estimated size, and read again if the arrays were too small. All counts come from records that are actually
 present, so allocations stay proportional to the chunk size. The worst case is a one-byte constant, which takes 32
 bytes.
 
@@ -164,16 +164,17 @@ def _follow(
 
 @inlined_kernel
 def _small(raw: U8, position: int, end: int, plain: bool) -> Any:
-    """Fast path: return the compressed integer at ``position`` if it is one byte, as most sizes and ids are, else -1.
+    """Fast path: return the compressed integer at ``position`` if it is a single byte, otherwise -1.
 
-    Inlined, because calling :func:`read_number` per event costs more than the rest of the counting pass.
+    Most sizes and ids are single bytes. The function is inlined, because calling :func:`read_number` per event costs
+    more than the rest of the counting pass.
     """
     return np.int64(raw[position]) if not plain and position < end and raw[position] < 128 else np.int64(-1)
 
 
 @checked_kernel
 def count_events(raw: U8, position: int, end: int, plain: bool, types: I64, correlated: U8, report: I64) -> Any:
-    """Count the checkpoints and the events of wanted classes between ``position`` and ``end`` into ``report``.
+    """Count the checkpoints and the wanted events between ``position`` and ``end``. Write the counts to ``report``.
 
     types: int64[T], sorted ids of the wanted classes. correlated: uint8[T], 1 if the class has a correlation.
     """

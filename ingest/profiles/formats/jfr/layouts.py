@@ -26,8 +26,8 @@ from enum import Enum, auto
 
 INTEGER, BYTES, STRING, ARRAY, END = range(5)
 
-#: Budget of fields compiled per chunk, where a nested class counts at each use: a base amount, plus an amount per
-#: declared field. Real recordings need one per declared field.
+#: The number of fields that may be compiled per chunk is a base amount plus an amount per declared field. The fields of
+#: a nested class count each time that the class is used. Real recordings compile each declared field once.
 _FREE_FIELDS, _FIELDS_PER_FIELD = 1024, 8
 #: Maximum nesting depth of classes; 2 in practice.
 MAX_NESTING = 16
