@@ -23,8 +23,8 @@ import numpy as np
 from tests.bench import month
 from tests.bench.bench_end_to_end import running, show
 from tests.bench.bench_metrics import AGAIN, PromqlServer, labels
-from tests.bench.bench_versus import Report
 from tests.bench.month import DAY_MS
+from tests.bench.side_by_side import Report
 from tests.support.cluster.cluster import Cluster
 from tests.support.promql.prometheus_servers import storing_prometheus
 

@@ -24,8 +24,8 @@ from urllib.request import Request, urlopen
 import numpy as np
 
 from tests.bench.bench_end_to_end import cpu_seconds, running, show
-from tests.bench.bench_versus import Report, Server
 from tests.bench.load import run
+from tests.bench.side_by_side import Report, Server
 from tests.support.cluster.cluster import wait_for
 from tests.support.writing.remote_write import series, snappy, varint
 

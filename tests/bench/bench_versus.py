@@ -1,264 +1,343 @@
-"""This database beside another server that speaks Pyroscope's protocol and runs on this machine already:
-``make bench ARGS="versus http://127.0.0.1:4100"``.
+"""Compares phlareweb with empty Pyroscope-compatible servers that already run on this machine:
+``make bench ARGS="versus http://127.0.0.1:4100 http://127.0.0.1:4200"``.
 
-Both get the same pushes and the same questions in turns, so that whatever else the machine does slows both. A figure
-has the other server's value beside its own, and the ratio of the two; the same comes as a Markdown table at the end.
+All servers get the same pushes and queries in interleaved rounds, so that other load on the machine affects them alike.
+Each figure is a median, and its ratio is to the best of the other servers. A Markdown table at the end repeats them.
 """
 
 from __future__ import annotations
 
 import argparse
 import http.client
+import itertools
 import json
 import statistics
 import sys
 import tempfile
 import time
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-import psutil
 from google.protobuf.json_format import ParseDict
 
 from ingest.api.proto import profile_pb2, querier_pb2
+from ingest.storage.files.fs import directory_bytes
 from tests.bench import hour
-from tests.bench.bench_end_to_end import Load, push, running, show
+from tests.bench.bench_end_to_end import Load, cpu_seconds, push, running, show
 from tests.bench.load import PROFILES, run
+from tests.bench.side_by_side import Server, formatted
 from tests.support.cluster.cluster import Cluster, wait_for
 
-#: The profiles end before now, because servers refuse those of the future.
+#: The time span of the profiles. It ends before now, because servers reject profiles from the future.
 _LENGTH_MS = 50 * 60_000
-#: Share of the rate that the slower server reaches, at which latencies are those of a server with room.
+#: Each query omits up to this much at both ends of the time span, so that no results cache can serve it.
+_MAX_TRIM_MS = 60_000
+#: Pyroscope 2 acknowledges pushes only twice per second, so it needs many connections to be filled quickly.
+_FILL_CONNECTIONS = 256
+#: Latency without overload is measured at this share of the slowest compared server's highest rate.
 _CALM = 0.7
 
 
-@dataclass(frozen=True)
-class Server:
-    """One of the two."""
+@dataclass(frozen=True, kw_only=True)
+class ProfileServer(Server):
+    """A server that implements Pyroscope's API."""
 
-    port: int
-    pid: int | None  #: of the process above all of its processes; None: not known
+    name: str
+    data_dir: Path | None = None  #: the folder of its blocks, if known
+    replicas: int = 1
+    cluster: Cluster | None = field(default=None, compare=False)  #: set for phlareweb
 
     def processes(self) -> dict[str, list[int]]:
-        """Return the process ids under one name; none when they are not known."""
-        if self.pid is None:
-            return {}
-        parent = psutil.Process(self.pid)
-        return {"all": [self.pid, *(child.pid for child in parent.children(recursive=True))]}
+        """Return all process ids under ``all``. Those of phlareweb are also listed by role."""
+        return super().processes() | (self.cluster.processes() if self.cluster else {})
 
-    def call(self, procedure: str, body: bytes, kind: str = "json") -> tuple[float, bytes]:
-        """Call a procedure; returns the milliseconds until its answer was here, and the answer."""
+    def call(self, procedure: str, body: bytes, codec: str = "json") -> tuple[float, int, bytes]:
+        """Call a procedure. Return the milliseconds until the whole response arrived, its status and its body."""
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=120)
         try:
             connection.connect()
             started = time.perf_counter()
-            connection.request("POST", f"/{procedure}", body, {"Content-Type": f"application/{kind}"})
+            connection.request("POST", f"/{procedure}", body, {"Content-Type": f"application/{codec}"})
             response = connection.getresponse()
-            answer = response.read()
-            took_ms = (time.perf_counter() - started) * 1e3
+            content = response.read()
+            return (time.perf_counter() - started) * 1e3, response.status, content
         finally:
             connection.close()
-        if response.status != 200:
-            raise RuntimeError(f"{procedure} of port {self.port} answers {response.status}: {answer[:500]!r}")
-        return took_ms, answer
 
 
 @dataclass(frozen=True)
 class BenchQuery:
-    """What is asked of both."""
+    """A query, and the highest acceptable ratio of its latency."""
 
     name: str
     method: str
     arguments: dict[str, Any]
-    heads_goal: str = ""  #: while the profiles are in memory
-    blocks_goal: str = ""
+    goal: float | None = None
+
+    def send(self, server: ProfileServer, start_ms: int, end_ms: int) -> tuple[float, int]:
+        """Return the latency in milliseconds, and the result's total or, for a list, its length.
+
+        The codec is that of the usual client: JSON for pages, protobuf for tools that read pprof.
+        """
+        arguments = {"start": start_ms, "end": end_ms, **self.arguments}
+        if "labelSelector" in arguments:
+            arguments["profileTypeID"] = hour.CPU_TYPE
+        body, codec = json.dumps(arguments).encode(), "json"
+        if self.method == "SelectMergeProfile":
+            body, codec = ParseDict(arguments, querier_pb2.SelectMergeProfileRequest()).SerializeToString(), "proto"
+        took_ms, status, content = server.call(f"querier.v1.QuerierService/{self.method}", body, codec)
+        if status != 200:
+            raise RuntimeError(f"{server.name} responded to {self.method} with {status}: {content[:500]!r}")
+        return took_ms, self._total(content)
+
+    def _total(self, content: bytes) -> int:
+        if self.method == "SelectMergeProfile":
+            return sum(sample.value[0] for sample in profile_pb2.Profile.FromString(content).sample)
+        result = json.loads(content)
+        match self.method:
+            case "SelectMergeStacktraces":
+                return int(result["flamegraph"]["total"])
+            case "SelectSeries":
+                return sum(round(point.get("value", 0)) for one in result["series"] for point in one["points"])
+            case _:
+                return len(result.get("names") or result["labelsSet"])
 
 
-QUESTIONS = (
-    BenchQuery("flame graph, one service", "SelectMergeStacktraces",
-             {"labelSelector": '{service_name="service-1"}'}, "ratio <= 1.0"),
-    BenchQuery("flame graph, one pod", "SelectMergeStacktraces",
-             {"labelSelector": f'{{pod="{hour.pod_name(1, 3)}"}}'}, "ratio <= 1.0"),
-    BenchQuery("flame graph, all services", "SelectMergeStacktraces", {"labelSelector": "{}"}, "ratio <= 0.7",
-             "ratio <= 0.4"),
+_JAVA, _GO = '{service_name="billing"}', '{service_name="catalog"}'
+QUERIES = (
+    BenchQuery("flame graph of a Java service", "SelectMergeStacktraces", {"labelSelector": _JAVA}, 0.7),
+    BenchQuery("flame graph of a Go service", "SelectMergeStacktraces", {"labelSelector": _GO}, 0.7),
+    BenchQuery("flame graph of a pod", "SelectMergeStacktraces",
+               {"labelSelector": f'{{pod="{hour.pod_name("billing", 3)}"}}'}, 0.7),
+    BenchQuery("timeline by pod", "SelectSeries", {"labelSelector": _JAVA, "step": 15, "groupBy": ["pod"]}, 0.8),
     BenchQuery("timeline by service", "SelectSeries", {"labelSelector": "{}", "step": 15, "groupBy": ["service_name"]}),
-    BenchQuery("label values", "LabelValues", {"name": "pod"}, "ratio <= 1.5"),
-    BenchQuery("series", "Series", {"matchers": [], "labelNames": ["service_name", "pod"]}, "ratio <= 1.5"),
-    BenchQuery("pprof of all services", "SelectMergeProfile", {"labelSelector": "{}"}),
+    BenchQuery("label values", "LabelValues", {"name": "pod"}, 1.0),
+    BenchQuery("series", "Series", {"labelNames": ["service_name", "__profile_type__"]}, 1.0),
+    BenchQuery("flame graph of all services", "SelectMergeStacktraces", {"labelSelector": "{}"}, 0.5),
+    BenchQuery("pprof of all services", "SelectMergeProfile", {"labelSelector": "{}"}, 0.5),
 )  # fmt: skip
 
 
-def encoded(method: str, arguments: dict[str, Any]) -> tuple[bytes, str]:
-    """Return a question as those ask it who use the answer, and the kind of message that is: pages read JSON, tools
-    read profiles as they are.
-    """
-    if method != "SelectMergeProfile":
-        return json.dumps(arguments).encode(), "json"
-    message: bytes = ParseDict(arguments, querier_pb2.SelectMergeProfileRequest()).SerializeToString()
-    return message, "proto"
+class RatioTable:
+    """Prints figures as they are measured, and all of them as a table."""
 
+    def __init__(self, servers: Sequence[ProfileServer]) -> None:
+        self._servers = servers
+        self._rows: list[list[str]] = []
 
-def content(method: str, body: bytes) -> int:
-    """Return what both answers to a question have to agree in: the sum of all values, or how many there are."""
-    if method == "SelectMergeProfile":
-        return sum(sample.value[0] for sample in profile_pb2.Profile.FromString(body).sample)
-    answer = json.loads(body)
-    match method:
-        case "SelectMergeStacktraces":
-            return int(answer["flamegraph"]["total"])
-        case "SelectSeries":
-            return round(sum(point.get("value", 0) for one in answer["series"] for point in one["points"]))
-        case _:
-            return len(answer.get("names") or answer["labelsSet"])
+    def add(
+        self,
+        name: str,
+        unit: str,
+        rounds: Mapping[ProfileServer, Sequence[float]],
+        goals: Mapping[int, str] | None = None,
+        best: Callable[[list[float]], float] = min,
+    ) -> None:
+        """Print the median of each server's rounds, and phlareweb's ratios to the ``best`` other server.
 
-
-class Report:
-    """Prints figures as they come, and all of them as a table."""
-
-    def __init__(self) -> None:
-        self._rows: list[str] = []
-
-    def add(self, name: str, unit: str, ours: float, other: float, goal: str = "", note: str = "") -> None:
-        """Print one figure of both."""
-        ratio = ours / other if other else float("inf")
-        figure = {"name": name, "value": round(ours, 2), "unit": unit, "other": round(other, 2)}
-        print(json.dumps({**figure, "ratio_to": round(ratio, 2), "goal": goal, "note": note}), flush=True)
-        self._rows.append(
-            f"| {name}, {unit} | {_shown(ours)} | {_shown(other)} | {ratio:.2f} | {goal.removeprefix('ratio ')} |"
-        )
-
-    def add_rounds(self, name: str, unit: str, ours: Sequence[float], other: Sequence[float], goal: str = "") -> None:
-        """Print the medians of both, and how far the ratio went from round to round."""
-        ratios = [one / another for one, another in zip(ours, other, strict=True) if another]
-        note = f"ratios of {len(ratios)} rounds: {min(ratios):.2f} to {max(ratios):.2f}" if ratios else ""
-        self.add(name, unit, statistics.median(ours), statistics.median(other), goal, note)
+        ``goals`` has the goal of the ratio by number of replicas. Does nothing if no other server was measured.
+        """
+        medians = {server: statistics.median(values) for server, values in rounds.items()}
+        others = [value for server, value in medians.items() if server.cluster is None]
+        if not others:
+            return
+        ratios = {server: value / best(others) for server, value in medians.items() if server.cluster}
+        for server, ratio in ratios.items():
+            goal = (goals or {}).get(server.replicas)
+            figure = {"name": f"{name}, {server.name}", "value": round(medians[server], 2), "unit": unit}
+            figure |= {"other": round(best(others), 2), "ratio_to": round(ratio, 2)}
+            print(json.dumps(figure | {"goal": f"ratio {goal}" if goal else ""}), flush=True)
+        values = [formatted(medians[server]) if server in medians else "" for server in self._servers]
+        self._rows.append([f"{name}, {unit}", *values, *(f"{ratio:.2f}" for ratio in ratios.values())])
 
     def show(self) -> None:
         """Print the table."""
-        print("\n| | phlareweb | other | ratio | goal |\n| --- | ---: | ---: | ---: | ---: |", *self._rows, sep="\n")
+        columns = [one.name for one in self._servers] + [f"ratio, {one.name}" for one in self._servers if one.cluster]
+        print()
+        for row in (["", *columns], ["---", *["---:"] * len(columns)], *self._rows):
+            print(f"| {' | '.join(row)} |")
 
 
-def _shown(value: float) -> str:
-    return f"{value:.0f}" if value >= 100 else f"{value:.3g}"
+def in_turns(servers: Sequence[ProfileServer], round_number: int) -> Iterator[ProfileServer]:
+    """Yield the servers in a different order each round, because a server's background work slows the next one."""
+    orders = list(itertools.permutations(servers))
+    yield from orders[round_number * 7 % len(orders)]
+
+
+def fill(table: RatioTable, servers: Sequence[ProfileServer], profiles: int, start_ms: int, rounds: int) -> None:
+    """Push the same profiles to all servers, and print what that costs."""
+    pushes = hour.requests(profiles, start_ms * 10**6, _LENGTH_MS * 10**6)
+    before = {server: cpu_seconds(server.processes()) for server in servers}
+    rates: dict[ProfileServer, list[float]] = {server: [] for server in servers}
+    for number in range(rounds):
+        batch = list(itertools.islice(pushes, -(-profiles // rounds)))
+        for server in in_turns(servers, number):
+            started = time.perf_counter()
+            _push_all(server, batch)
+            rates[server].append(len(batch) / (time.perf_counter() - started))
+            if number == 0 and server.cluster:  # no head is full yet, so the WAL is complete
+                wal_bytes = sum(map(directory_bytes, server.cluster.data_dir.glob("ingesters/*/wal")))
+                show(f"recordings: WAL per replica, {server.name}", wal_bytes / server.replicas / len(batch), "B/push")
+        if number == 0:
+            show("recordings: request", sum(map(len, batch)) / len(batch), "B/push")
+    cpu_ms = {
+        server: {
+            role: (seconds - before[server].get(role, 0)) * 1e3 / profiles
+            for role, seconds in cpu_seconds(server.processes()).items()
+        }
+        for server in servers
+    }
+    table.add("recordings: pushes", "1/s", rates, best=max)
+    table.add("recordings: CPU per push", "ms", {server: [used["all"]] for server, used in cpu_ms.items() if used})
+    for server in servers:
+        for role in sorted(cpu_ms[server].keys() - {"all"}):
+            show(f"recordings: CPU of {role}, {server.name}", cpu_ms[server][role], "ms/push")
+
+
+def _push_all(server: ProfileServer, pushes: Sequence[bytes]) -> None:
+    # The load generator does not count the responses that are outstanding at the end. The totals of queries check them.
+    statuses = run(server.port, _FILL_CONNECTIONS, pushes, 0.0, 3600.0, lambda: None)["statuses"]
+    if statuses.keys() - {200}:
+        raise RuntimeError(f"{server.name} rejected pushes; raise its limits. Responses by status: {statuses}")
+
+
+def bench_queries(table: RatioTable, servers: Sequence[ProfileServer], when: str, start_ms: int, rounds: int) -> bool:
+    """Time each query after one round of warm-up. Return whether all servers gave the same totals."""
+    agree = True
+    for query in QUERIES:
+        took: dict[ProfileServer, list[float]] = {server: [] for server in servers}
+        differences = []
+        for number in range(1 + rounds):
+            trim_ms = (number + 1) * _MAX_TRIM_MS // (rounds + 1) + len(when)
+            totals = {}
+            for server in in_turns(servers, number):
+                took_ms, totals[server.name] = query.send(server, start_ms + trim_ms, start_ms + _LENGTH_MS - trim_ms)
+                took[server] += [took_ms] if number else []
+            differences += [totals] if len(set(totals.values())) > 1 else []
+        goals = dict.fromkeys((1, 3), f"<= {query.goal}") if query.goal else None
+        table.add(f"{when}: {query.name}", "ms", took, goals)
+        if differences:
+            agree = False
+            show(f"{when}: {query.name}: totals differ", len(differences), "rounds", "<= 0", json.dumps(differences[0]))
+    return agree
+
+
+def ingester_statuses(cluster: Cluster) -> list[dict[str, Any]]:
+    ring = json.loads(cluster.request("GET", "/ring", headers={"Accept": "application/json"})[1])
+    return [one["status"] for one in ring["instances"]]
+
+
+def flush(server: ProfileServer) -> None:
+    """Make the server write its heads as blocks. Pyroscope 2 has no heads, and does not implement the call."""
+    if (cluster := server.cluster) is None:
+        server.call("ingester.v1.IngesterService/Flush", b"{}")
+        return
+    cluster.manage("flush")
+    wait_for(lambda: not any(one["head_profiles"] for one in ingester_statuses(cluster)), 120, "all heads are blocks")
+
+
+def bench_reads(table: RatioTable, servers: Sequence[ProfileServer], profiles: int, rounds: int) -> None:
+    """Fill the servers, and query them right after the pushes and after a flush."""
+    start_ms = time.time_ns() // 10**6 - _LENGTH_MS - 60_000
+    fill(table, servers, profiles, start_ms, rounds)
+    agree = bench_queries(table, servers, "after the pushes", start_ms, 3 * rounds)
+    for server in servers:
+        if server.cluster:
+            status = ingester_statuses(server.cluster)[0]
+            show(f"after the pushes: heads of an ingester, {server.name}", status["heads"], "heads", ">= 1")
+            show(f"after the pushes: blocks of an ingester, {server.name}", status["local_blocks"], "blocks", ">= 1")
+        flush(server)
+    agree &= bench_queries(table, servers, "after a flush", start_ms, 3 * rounds)
+    show("all totals agree", agree, "", ">= 1")
+    stored = {one: [directory_bytes(one.data_dir) / one.replicas / profiles] for one in servers if one.data_dir}
+    table.add("stored per replica", "B/push", stored, dict.fromkeys((1, 3), "<= 0.31"))
 
 
 def bench_pushes(
-    report: Report, servers: Sequence[Server], seconds: float, rounds: int, connections: int, profile: str
+    table: RatioTable, servers: Sequence[ProfileServer], seconds: float, rounds: int, connections: int, profile: str
 ) -> None:
-    """Push as much as either takes, and then as much as both take with ease."""
+    """Push one profile repeatedly: first as fast as possible, then at a rate that overloads no server."""
 
-    def measure(a_second: float) -> list[list[Load]]:
-        loads: list[list[Load]] = [[] for _ in servers]
-        for _ in range(rounds):
-            for server, found in zip(servers, loads, strict=True):
-                load = push(server.port, server.processes(), connections, seconds, a_second, profile)
-                if load.errors:  # a refusal costs less than what it refuses
-                    raise RuntimeError(f"port {server.port} refused {load.errors} pushes: raise its limits")
-                found.append(load)
+    def measure(chosen: Sequence[ProfileServer], rounds: int, per_second: float) -> dict[ProfileServer, list[Load]]:
+        loads: dict[ProfileServer, list[Load]] = {server: [] for server in chosen}
+        for number in range(rounds):
+            for server in in_turns(chosen, number):
+                load = push(server.port, server.processes(), connections, seconds, per_second, profile)
+                if load.errors:  # a rejection is cheaper than a push
+                    raise RuntimeError(f"{server.name} rejected {load.errors} pushes; raise its limits")
+                loads[server].append(load)
         return loads
 
-    for server in servers:  # the first pushes open connections and heads
-        push(server.port, server.processes(), connections, 1.0, profile=profile)
-    most = measure(0.0)
-    ours, other = ([load.rate for load in loads] for loads in most)
-    report.add_rounds("pushes", "1/s", ours, other, "ratio >= 1.0")
-    if all(server.pid is not None for server in servers):
-        report.add_rounds("CPU a push", "ms", *([one.cpu_ms["all"] for one in loads] for loads in most))
-        report.add_rounds("context switches", "a push", *([one.switches["all"] for one in loads] for loads in most))
-    calm = round(_CALM * min(statistics.median(ours), statistics.median(other)))
-    for when, measured in (("", most), (f" at {calm} pushes/s", measure(calm))):
-        report.add_rounds(f"latency, median{when}", "ms", *([one.p50_ms for one in loads] for loads in measured))
-        report.add_rounds(f"latency, p99{when}", "ms", *([one.p99_ms for one in loads] for loads in measured))
+    most = measure(servers, rounds, 0.0)
+    rates = {server: [one.rate for one in loads] for server, loads in most.items()}
+    table.add("pushes", "1/s", rates, {1: ">= 1.5", 3: ">= 1.0"}, best=max)
+    cpu_ms = {server: [one.cpu_ms["all"] for one in loads] for server, loads in most.items() if server.pid}
+    table.add("CPU per push", "ms", cpu_ms, {1: "<= 0.55"})
+    switches = {server: [one.switches["all"] for one in loads] for server, loads in most.items() if server.pid}
+    table.add("context switches", "per push", switches)
+    fastest = max((one for one in servers if not one.cluster), key=lambda one: statistics.median(rates[one]))
+    compared = [one for one in servers if one.cluster or one is fastest]
+    calm = round(_CALM * min(statistics.median(rates[one]) for one in compared))
+    for when, measured in (("", most), (f" at {calm} pushes/s", measure(compared, -(-rounds // 3), calm))):
+        table.add(f"median latency{when}", "ms", {one: [x.p50_ms for x in loads] for one, loads in measured.items()})
+        table.add(f"p99 latency{when}", "ms", {one: [x.p99_ms for x in loads] for one, loads in measured.items()})
 
 
-def bench_queries(report: Report, servers: Sequence[Server], where: str, start_ms: int, rounds: int) -> None:
-    """Ask both the same in turns, each question once before it counts."""
-    for question in QUESTIONS:
-        arguments = {"start": start_ms - 1000, "end": start_ms + _LENGTH_MS + 1000, **question.arguments}
-        if "labelSelector" in arguments:
-            arguments["profileTypeID"] = hour.CPU.id
-        body, kind = encoded(question.method, arguments)
-        took: list[list[float]] = [[] for _ in servers]
-        found = [0 for _ in servers]
-        for number in range(1 + rounds):
-            for index, server in enumerate(servers):
-                took_ms, answer = server.call(f"querier.v1.QuerierService/{question.method}", body, kind)
-                if number:
-                    took[index].append(took_ms)
-                else:
-                    found[index] = content(question.method, answer)
-        note = "" if len(set(found)) == 1 else f"the answers differ: {found[0]} and {found[1]}"
-        goal = question.heads_goal if where == "heads" else question.blocks_goal
-        report.add(f"{where}: {question.name}", "ms", *map(statistics.median, took), goal, note)
-
-
-def fill(servers: Sequence[Server], profiles: int, start_ms: int) -> None:
-    """Push the same profiles to both."""
-    for server in servers:
-        pushes = hour.requests(profiles, start_ms * 10**6, _LENGTH_MS * 10**6)
-        statuses = run(server.port, 16, pushes, 0.0, 3600.0, _nothing)["statuses"]
-        if set(statuses) != {200}:
-            raise RuntimeError(f"port {server.port} did not take all profiles: {statuses}")
-
-
-def flush(cluster: Cluster, other: Server) -> None:
-    """Have both write what they have in memory as blocks."""
-    cluster.manage("flush")
-
-    def is_flushed() -> bool:
-        members = json.loads(cluster.request("GET", "/ring", headers={"Accept": "application/json"})[1])["instances"]
-        return not any(one["status"].get("head_profiles") for one in members)
-
-    wait_for(is_flushed, 120, "all heads are blocks")
-    other.call("ingester.v1.IngesterService/Flush", b"{}")
-
-
-def _nothing() -> None:
-    """What happens when nobody wants to know."""
+def parse_arguments() -> tuple[argparse.Namespace, list[ProfileServer]]:
+    """Return the options and the other servers."""
+    parser = argparse.ArgumentParser(prog="bench versus", description=__doc__)
+    parser.add_argument("urls", nargs="+", metavar="url", help="another server, on this machine and without data")
+    parser.add_argument("--pid", type=int, action="append", default=[], help="its process, to compare CPU; one per URL")
+    parser.add_argument("--data-dir", type=Path, action="append", default=[], help="its blocks, to compare their size")
+    parser.add_argument("--copies", type=int, action="append", help="replicas of phlareweb; default: both 1 and 3")
+    parser.add_argument("--web-workers", type=int, default=2, help="web processes of phlareweb")
+    parser.add_argument("--profiles", type=int, default=12_000, help="number of profiles to query; 0: no queries")
+    parser.add_argument("--seconds", type=float, default=3.0, help="length of a round of pushes; 0: none")
+    parser.add_argument("--rounds", type=int, default=7, help="rounds of pushes; queries have three times as many")
+    parser.add_argument("--connections", type=int, default=16)
+    parser.add_argument("--profile", choices=PROFILES, default="go", help="what is pushed; python has sample labels")
+    arguments = parser.parse_args()
+    if any(len(given) not in (0, len(arguments.urls)) for given in (arguments.pid, arguments.data_dir)):
+        parser.error("give --pid and --data-dir once for each URL, in the same order, or not at all")
+    others = []
+    for url, pid, data_dir in itertools.zip_longest(arguments.urls, arguments.pid, arguments.data_dir):
+        address = urlsplit(url)
+        if address.hostname not in ("127.0.0.1", "localhost") or not address.port:
+            parser.error(f"{url} is not on this machine; expected http://127.0.0.1:PORT")
+        others.append(ProfileServer(address.port, pid, name=f"port {address.port}", data_dir=data_dir))
+    return arguments, others
 
 
 def main() -> None:
     """Measure and print."""
-    parser = argparse.ArgumentParser(prog="bench versus", description=__doc__)
-    parser.add_argument("url", help="address of the other server, on this machine and without data")
-    parser.add_argument("--pid", type=int, help="its process, to compare CPU time")
-    parser.add_argument("--copies", type=int, default=3, help="replication factor of this database")
-    parser.add_argument("--web-workers", type=int, default=2, help="web processes of this database")
-    parser.add_argument("--profiles", type=int, default=12_000, help="how many the questions are about; 0: none")
-    parser.add_argument("--seconds", type=float, default=5.0, help="length of a measurement of pushes; 0: none")
-    parser.add_argument(
-        "--rounds", type=int, default=3, help="measurements of pushes; each question has five times more"
-    )
-    parser.add_argument("--connections", type=int, default=16)
-    parser.add_argument("--profile", choices=PROFILES, default="go", help="what is pushed; python has sample labels")
-    arguments = parser.parse_args()
-    address = urlsplit(arguments.url)
-    if address.hostname not in ("127.0.0.1", "localhost") or not address.port:
-        parser.error("the other server has to be on this machine, as http://127.0.0.1:PORT")
-    other = Server(address.port, arguments.pid)
-    report = Report()
-    # Builds of the same version differ by a tenth.
+    arguments, servers = parse_arguments()
+    # Builds of the same Python version differ in speed by a tenth.
     print(json.dumps({"name": "interpreter", "value": f"{sys.version}, {Path(sys.executable).resolve()}"}), flush=True)
-    with (
-        tempfile.TemporaryDirectory(prefix="phlareweb-bench-") as name,
-        running(arguments.copies, Path(name), arguments.web_workers) as own,
-    ):
-        servers = (Server(own.port, own.supervisor_pid), other)
+    with ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="phlareweb-bench-")))
+        for replicas in sorted(set(arguments.copies or (1, 3))):
+            own = stack.enter_context(running(replicas, folder, arguments.web_workers))
+            servers.append(
+                ProfileServer(
+                    own.port,
+                    own.supervisor_pid,
+                    name=f"RF {replicas}",
+                    data_dir=own.data_dir / "bucket",
+                    replicas=replicas,
+                    cluster=own,
+                )
+            )
+        table = RatioTable(servers)
         if arguments.profiles:
-            start_ms = time.time_ns() // 10**6 - _LENGTH_MS - 60_000
-            fill(servers, arguments.profiles, start_ms)
-            bench_queries(report, servers, "heads", start_ms, 5 * arguments.rounds)
-            flush(own, other)
-            stored = sum(path.stat().st_size for path in (own.data_dir / "bucket").rglob("*") if path.is_file())
-            show("in the bucket, for each copy", stored / arguments.copies / 1e6, "MB")
-            bench_queries(report, servers, "blocks", start_ms, 5 * arguments.rounds)
+            bench_reads(table, servers, arguments.profiles, arguments.rounds)
         if arguments.seconds:
-            bench_pushes(report, servers, arguments.seconds, arguments.rounds, arguments.connections, arguments.profile)
-    report.show()
+            bench_pushes(table, servers, arguments.seconds, arguments.rounds, arguments.connections, arguments.profile)
+        table.show()
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

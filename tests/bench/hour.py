@@ -1,61 +1,125 @@
-"""An hour of profiles of some services, the same for the same start: what servers are filled with to be compared."""
+"""The profiles that fill servers for a comparison: real recordings, as if from 200 pods of eight services.
+
+A profile is a random selection from all eight recordings of a program, which cover 48 to 80 s. Profiles vary, because
+identical ones would compress and cache better than real ones.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+import gzip
+from collections.abc import Callable, Hashable, Iterator, Sequence
+from typing import Any
 
 import numpy as np
 
-from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.pprof.encode import encode_pprof
-from ingest.profiles.stacks.columns import StackProfile
+from ingest.api.proto import profile_pb2
+from ingest.demo.library import DemoRecording, load_recordings
 from tests.bench.load import packed, request
-from tests.bench.synthetic import synthetic_profile
 
-CPU = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
-PERIOD_NS = 10_000_000
-SERVICES, PODS = 8, 25
-#: Different profiles of each service: a server that met only one would have little to add up.
+CPU_TYPE = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
+#: The kind of recording that each service sends. Go and Python samples have a ``route`` label.
+SERVICES = {
+    "catalog": "go_cpu",
+    "billing": "java_cpu",
+    "checkout": "python_cpu_1.5.0",
+    "cache": "go_heap",
+    "search": "go_cpu",
+    "invoices": "java_cpu",
+    "cart": "python_cpu_1.4.0",
+    "storefront": "node_wall",
+}
+PODS = 25
 _VARIANTS = 40
-#: What a Go service has on its processor in ten seconds, about: 12 kB of gzip.
-_NODES, _SAMPLES = 800, 250
+#: The probability that a profile has a given sample of the recordings, and the largest factor for its values.
+_SHARE, _MAX_FACTOR = 0.7, 5
 
 
 def requests(profiles: int, start_ns: int, length_ns: int) -> Iterator[bytes]:
-    """Yield the pushes of so many profiles, in the order of their times."""
-    packers = [_variants(service) for service in range(SERVICES)]
+    """Yield ``profiles`` push requests in time order. The same arguments give the same requests."""
+    recordings = load_recordings()
     random = np.random.default_rng(0)
+    senders = []
+    for service, kind in SERVICES.items():
+        own = [one for one in recordings if one.kind == kind]
+        senders.append((service, own[0].labels["__name__"], _variants(_combined(own), random)))
     for number in range(profiles):
-        service, pod = number % SERVICES, number // SERVICES % PODS
-        at = packers[service][random.integers(_VARIANTS)]
-        yield request(_labels(service, pod), at(start_ns + number * length_ns // profiles))
+        service, name, variants = senders[number % len(senders)]
+        at = variants[random.integers(_VARIANTS)]
+        yield request(
+            _labels(name, service, number // len(senders) % PODS), at(start_ns + number * length_ns // profiles)
+        )
 
 
-def pod_name(service: int, pod: int) -> str:
+def pod_name(service: str, pod: int) -> str:
     """Return the value of the label ``pod``."""
-    return f"service-{service}-{pod:03d}"
+    return f"{service}-{pod:03d}"
 
 
-def _labels(service: int, pod: int) -> list[tuple[str, str]]:
+def _labels(name: str, service: str, pod: int) -> list[tuple[str, str]]:
     return [
-        ("__name__", CPU.name),
+        *([("__delta__", "false")] if name == "memory" else []),  # the allocations are deltas already
+        ("__name__", name),
         ("namespace", "shop"),
         ("pod", pod_name(service, pod)),
         ("region", "eu" if pod % 2 else "us"),
-        ("service_name", f"service-{service}"),
+        ("service_name", service),
     ]
 
 
-def _variants(service: int) -> list[Callable[[int], bytes]]:
-    """Return the profiles of one service, without their times: the same stacks, of which each was seen in some."""
-    symbols = synthetic_profile(
-        nodes=_NODES, locations=_NODES // 2, functions=_NODES // 3, strings=_NODES // 3, depth=40, seed=service
-    ).symbols
-    random = np.random.default_rng(service)
+def _variants(whole: profile_pb2.Profile, random: np.random.Generator) -> list[Callable[[int], bytes]]:
+    """Return functions that each build one variant of the profile for a given timestamp."""
     found = []
     for _ in range(_VARIANTS):
-        seen = 1 + random.choice(_NODES - 1, _SAMPLES, replace=False)
-        values = np.zeros(_NODES, np.int64)
-        values[seen] = PERIOD_NS * random.geometric(0.3, _SAMPLES)
-        found.append(packed(encode_pprof(StackProfile(symbols, values), CPU, 0, 10 * 10**9, PERIOD_NS)))
+        variant = profile_pb2.Profile()
+        variant.CopyFrom(whole)
+        del variant.sample[:]
+        factors = random.integers(1, _MAX_FACTOR + 1, len(whole.sample)) * (random.random(len(whole.sample)) < _SHARE)
+        for sample, factor in zip(whole.sample, factors.tolist(), strict=True):
+            if factor:
+                variant.sample.append(sample)
+                variant.sample[-1].value[:] = [value * factor for value in sample.value]
+        found.append(packed(variant.SerializeToString()))
     return found
+
+
+def _combined(recordings: Sequence[DemoRecording]) -> profile_pb2.Profile:
+    """Return one profile, without a timestamp, that has the samples of all recordings and each symbol once."""
+    whole = profile_pb2.Profile()
+    strings = {"": 0}
+    ids: dict[Hashable, int] = {}
+
+    def interned(table: Any, row: Any) -> int:
+        row.id = 0
+        key = type(row), row.SerializeToString()
+        if key not in ids:
+            ids[key] = row.id = len(table) + 1
+            table.append(row)
+        return ids[key]
+
+    for recording in recordings:
+        part = profile_pb2.Profile.FromString(gzip.decompress(recording.raw()))
+        string = [strings.setdefault(text, len(strings)) for text in part.string_table]
+        _renumber([*part.sample_type, part.period_type], string, "type", "unit")
+        _renumber(part.mapping, string, "filename", "build_id")
+        _renumber(part.function, string, "name", "system_name", "filename")
+        mapping = {0: 0} | {one.id: interned(whole.mapping, one) for one in part.mapping}
+        function = {one.id: interned(whole.function, one) for one in part.function}
+        _renumber(part.location, mapping, "mapping_id")
+        _renumber([line for one in part.location for line in one.line], function, "function_id")
+        location = {one.id: interned(whole.location, one) for one in part.location}
+        for sample in part.sample:
+            sample.location_id[:] = [location[one] for one in sample.location_id]
+            _renumber(sample.label, string, "key", "str", "num_unit")
+        whole.sample.extend(part.sample)
+        whole.duration_nanos += part.duration_nanos
+    whole.sample_type.extend(part.sample_type)
+    whole.period_type.CopyFrom(part.period_type)
+    whole.period = part.period
+    whole.string_table.extend(strings)
+    return whole
+
+
+def _renumber(rows: Sequence[Any], numbers: Sequence[int] | dict[int, int], *fields: str) -> None:
+    for row in rows:
+        for field in fields:
+            setattr(row, field, numbers[getattr(row, field)])
