@@ -2,7 +2,7 @@
 import { CachedLoader } from './cached_loader.js';
 import { copyText } from './clipboard.js';
 import { Completion } from './completion.js';
-import { bandText, initialState, failureTexts, hiddenText, missingNotice, pointsAfter, queryOf, resolutionText, serviceOf, servicesOf, slotsAfter, staleText, typeOf, typesOf } from './explore_data.js';
+import { bandText, byPreference, initialState, failureTexts, hiddenText, missingNotice, pointsAfter, queryOf, resolutionText, serviceOf, servicesOf, slotsAfter, staleText, typeOf, typesOf } from './explore_data.js';
 import { DEFAULTS, aroundSelection, bandOf, chartQuestion, comparison, comparisonWithBefore, countedRange, fixedTimes, functionParameters, graphParameters, groupQuery, historyParameters, lastHour, linesParameters, movedRange, placesParameters, rangeOf, refreshSeconds, selectionOf, servicesParameters, topParameters } from './explore_query.js';
 import { exportMenu } from './export_menu.js';
 import { decode, follow } from './flame_data.js';
@@ -25,6 +25,7 @@ import { complete, completionAt } from './selector.js';
 import { serverNow } from './server_clock.js';
 import { ServiceList } from './services.js';
 import { shares } from './share.js';
+import { offerSkipLink } from './skip_link.js';
 import { PageState } from './state.js';
 import { hasHidden, withSubtree } from './subtree.js';
 import { clock, innerRange, isRelative, rangeError, rangeText, selectedRange } from './time_range.js';
@@ -71,7 +72,7 @@ let placesKey = null; // query and type for which source locations were loaded
 let functionName = null; // the function whose source lines are shown
 let historyKey = null; // parameters of the history that is shown
 
-const services = new ServiceList($('services'), $('service-filter'), { onpick: (name) => lookAt(queryOf(name), { group: '', profile: '', span: '', band: '', columns: [] }) });
+const services = new ServiceList($('services'), $('service-filter'), $('service'), { onpick: (name) => lookAt(queryOf(name), { group: '', profile: '', span: '', band: '', columns: [] }) });
 const labels = new LabelBar($('labels'), { onquery: (query) => change({ query }) });
 const picker = new RangePicker($('range'), $('range-panel'), { onrange: (range) => { nowMs = serverNow(); change({ ...range, sel: '' }); } });
 const selecting = {
@@ -103,6 +104,7 @@ const panel = new GraphPanel(state, {
 });
 offerOrigins($('origins'), { state, change, question: () => ['/api/v1/top', topParameters(state.values, nowMs)] });
 explainWidth($('flame'));
+offerSkipLink($('graph-views'));
 shares($('share'), () => linkTo(null));
 exportMenu($('export'), { parameters: () => graphParameters(state.values, nowMs), canvas: () => panel.flame.canvas, onfail: (error) => setNotices('export', [failure('Export failed', error)]) });
 new Completion($('query-text'), $('suggestions'), { complete, completionAt, suggestions });
@@ -272,7 +274,7 @@ function showChart(response, heat) {
   legend.show(timeline, state.values.group);
 }
 
-/** Draw the metric in the URL above the timeline. */
+/** Draw the metric in the URL below the timeline. */
 function showMetric() {
   const { metric } = state.values;
   $('metric-chart').hidden = $('metric-remove').hidden = !metric;
@@ -433,7 +435,8 @@ function choose(select, value) {
 
 function controls() {
   const { values } = state;
-  listTypes($('type'), typesOf(services.types, values.query), values.type);
+  listTypes($('type'), byPreference(typesOf(services.types, values.query)), values.type);
+  $('type-id').textContent = values.type;
   $('query-text').value = values.query;
   choose($('group'), values.group);
   $('chart-kind').value = values.chart;
@@ -480,6 +483,7 @@ const CLICKS = {
 };
 for (const [id, changes] of Object.entries(CHANGES)) $(id).addEventListener('change', () => change(changes()));
 for (const [id, act] of Object.entries(CLICKS)) $(id).addEventListener('click', act);
+for (const button of document.querySelectorAll('.expander')) button.addEventListener('click', () => { button.ariaExpanded = button.ariaExpanded !== 'true'; });
 $('query-form').addEventListener('submit', (event) => { event.preventDefault(); lookAt($('query-text').value.trim() || '{}'); });
 $('graph-views').addEventListener('pointermove', showPlaces);
 $('refresh-every').addEventListener('change', () => { state.set({ refresh: $('refresh-every').value }); repeatRefresh(); });

@@ -1,13 +1,12 @@
 // Individual profiles or spans by time and value: a heatmap in which an area is selected by pointer or keyboard, and a list of
 // the largest values.
 import { counted, quantity } from './format.js';
-import { areaOf, bucketOf } from './heatmap_area.js';
+import { areaOf, bucketAxis, bucketOf } from './heatmap_area.js';
 import { element, refill } from './page.js';
 import { LEFT, TOP, TimeChart } from './time_chart.js';
 import { dateTime } from './time_range.js';
 
 const LARGEST = 12;
-const NAMED = 5; // buckets per axis label
 const DRAG = 4; // pixels up or down; less is a click
 const MOVES = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowDown: [0, -1], ArrowUp: [0, 1] };
 
@@ -35,7 +34,7 @@ export class Heatmap extends TimeChart {
   show({ slots, floors, step_ms: step, unit }, { from, until, picked, area }) {
     const counts = slots.flatMap((slot) => slot.counts);
     const most = counts.reduce((a, b) => Math.max(a, b), 1);
-    Object.assign(this, { slots, floors, step, unit, from, until, picked, area, most, columns: Math.ceil((until - from) / step) });
+    Object.assign(this, { slots, floors, step, unit, from, until, picked, area, most, axis: bucketAxis(floors, unit), columns: Math.ceil((until - from) / step) });
     this.canvas.ariaLabel = `Heatmap of ${counted(counts.reduce((a, b) => a + b, 0), 'value')} from ${dateTime(from)} to ${dateTime(until)}. The largest values are listed below.`;
     this.queue();
     const largest = exemplarsOf(slots).slice(0, LARGEST).map((one) => this.row(one));
@@ -91,7 +90,7 @@ export class Heatmap extends TimeChart {
   /** The upper edge of a bucket, which is also the lower edge of the next bucket. */
   edge(bucket) { return TOP + (1 - (bucket + 1) / this.floors.length) * this.tall; }
 
-  levels() { return this.floors.flatMap((floor, bucket) => (bucket % NAMED ? [] : [[floor, this.edge(bucket - 1) - 1]])); }
+  levels() { return this.axis.ticks.map(([value, bucket]) => [value, this.edge(bucket - 1) - 1]); }
 
   /** The cell at a point, or the nearest. */
   cellAt(x, y) {

@@ -41,7 +41,8 @@ export class LabelBar {
   chip(one, matchers) {
     const text = `${one.name} ${one.op} ${one.value || '(empty)'}`;
     const without = () => this.onquery(formatSelector(matchers.filter((other) => other !== one)));
-    return element('span', { class: `chip ${one.op.startsWith('!') ? 'out' : 'in'}` }, text,
+    const isImplied = one.name === 'service_name' && one.op === '='; // by the selected service
+    return element('span', { class: `chip ${one.op.startsWith('!') ? 'out' : isImplied ? 'implied' : 'in'}` }, text,
       element('button', { class: 'quiet', 'aria-label': `Remove ${text}`, onclick: without }, '×'));
   }
 

@@ -1,7 +1,7 @@
-// The legend of a grouped timeline: total (average for gauges), percentage and maximum of each group, with actions.
+// The legend of a grouped timeline: total, share and maximum of each group, with actions. Gauges show average and growth.
 import { summary } from './chart_scale.js';
-import { percent, quantity } from './format.js';
-import { cell, element, headCell, numberCell, refill } from './page.js';
+import { percent, quantity, signed } from './format.js';
+import { element, headCell, numberCell, refill } from './page.js';
 import { lineColour } from './time_chart.js';
 
 export class Legend {
@@ -18,7 +18,8 @@ export class Legend {
     const { host, sides: { A, B } } = this;
     host.hidden = !label || !timeline.series.length;
     if (host.hidden) return;
-    const [, name, amount] = host.querySelectorAll('th');
+    host.classList.toggle('gauge', Boolean(timeline.inUse));
+    const [name, amount] = host.querySelectorAll('th');
     name.textContent = label;
     amount.textContent = timeline.inUse ? 'Average' : 'Total';
     refill(host.querySelector('tbody'), ...summary(timeline.values).map((row) => this.row(row)));
@@ -29,13 +30,15 @@ export class Legend {
 
   row({ index, sum, share, largest }) {
     const { series, unit, times, inUse } = this.timeline;
-    const value = series[index].labels[this.label] ?? '';
-    const act = (text, label, onclick, pressed) => element('button', { 'aria-label': `${label} ${named(value)}`, 'aria-pressed': pressed, onclick }, text);
-    const side = (name) => act(`Diff ${name}`, `Diff ${name}:`, () => this.choose(name, value), this.sides[name] === value);
+    const { labels, values } = series[index], value = labels[this.label] ?? '';
+    const amount = (size) => quantity(size, unit);
+    const act = (label, onclick, pressed, ...content) => element('button', { 'aria-label': label, title: label, 'aria-pressed': pressed, onclick }, ...content);
+    const side = (name) => act(`Diff ${name}: ${named(value)}`, () => this.choose(name, value), this.sides[name] === value, name);
+    const open = act(`Open ${named(value)}`, () => this.onopen(value), null,
+      element('span', { class: 'swatch', style: `background: ${lineColour(index)}` }), element('span', { class: 'group-name' }, element('bdi', {}, named(value))));
     return element('tr', { onpointerenter: () => this.onhighlight(index), onpointerleave: () => this.onhighlight(-1) },
-      cell(element('span', { class: 'swatch', style: `background: ${lineColour(index)}` })), headCell(named(value)),
-      numberCell(quantity(inUse ? sum / times.length : sum, unit)), numberCell(percent(share)), numberCell(quantity(largest, unit)),
-      element('td', { class: 'actions' }, act('Open', 'Open', () => this.onopen(value)), side('A'), side('B')));
+      headCell(open), numberCell(amount(inUse ? sum / times.length : sum)), numberCell(percent(share)), numberCell(amount(largest)),
+      inUse ? numberCell(values.length > 1 ? signed(values.at(-1) - values[0], amount) : '–') : element('td'), element('td', {}, side('A'), side('B')));
   }
 
   choose(name, value) {

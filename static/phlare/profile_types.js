@@ -1,26 +1,34 @@
-// The list of profile types to choose from.
+// Names of profile types, and the list to choose from.
 import { element } from './page.js';
 
-/** Types whose ids do not say what they count. */
-const TITLES = {
-  'calls:calls:count::': 'Requests and tasks (count)', 'calls:duration:nanoseconds::': 'Requests and tasks (duration)',
-  'sql:queries:count::': 'SQL queries (count)', 'sql:duration:nanoseconds::': 'SQL queries (duration)',
-  'stalls:stalls:count::': 'Event-loop stalls (count)', 'stalls:stall:nanoseconds::': 'Event-loop stalls (duration)',
-};
+/** Plain names by `name:sample type`. */
+const TITLES = new Map(Object.entries({
+  'process_cpu:cpu': 'CPU', 'process_cpu:samples': 'CPU samples',
+  'wall:wall': 'Wall time', 'wall:sample': 'Wall time samples', 'wall:samples': 'Wall time samples', 'off_cpu:off_cpu': 'Off-CPU time', 'offcpu:offcpu': 'Off-CPU time',
+  'memory:inuse_space': 'Memory in use', 'memory:inuse_peak_space': 'Peak memory', 'memory:inuse_objects': 'Objects in use', 'memory:alloc_space': 'Allocated memory', 'memory:alloc_objects': 'Allocated objects',
+  'memory:alloc_in_new_tlab_bytes': 'Allocated memory (new TLAB)', 'memory:alloc_in_new_tlab_objects': 'Allocated objects (new TLAB)',
+  'mutex:delay': 'Lock wait time', 'mutex:contentions': 'Lock contentions', 'lock_hold:hold': 'Lock hold time', 'lock_hold:releases': 'Lock releases',
+  'block:delay': 'Blocked time', 'block:contentions': 'Blocking events', 'goroutine:goroutine': 'Goroutines', 'goroutines:goroutine': 'Goroutines', 'exceptions:exceptions': 'Exceptions',
+  'calls:calls': 'Requests and tasks (count)', 'calls:duration': 'Requests and tasks (duration)',
+  'sql:queries': 'SQL queries (count)', 'sql:duration': 'SQL queries (duration)',
+  'stalls:stalls': 'Event-loop stalls (count)', 'stalls:stall': 'Event-loop stalls (duration)',
+}));
 
-/** Profile types with their labels. The period type is included only if two labels would otherwise be equal. @returns {{id: string, text: string}[]} */
+/** The plain name of a profile type, or its name, sample type and unit if it is not a well-known one. */
+export function typeTitle(id) {
+  const [name, sample, unit] = id.split(':');
+  return TITLES.get(`${name}:${sample}`) ?? `${name === sample ? name : `${name} · ${sample}`} (${unit})`;
+}
+
+/** Profile types with their labels. The ID is added where two types have the same name. @returns {{id: string, text: string}[]} */
 export function namedTypes(types) {
-  const named = types.map((id) => {
-    const [profile, sample, unit, period] = id.split(':');
-    return { id, period, text: Object.hasOwn(TITLES, id) ? TITLES[id] : `${profile} · ${sample} (${unit})` };
-  });
-  const isAlone = (text) => named.filter((one) => one.text === text).length === 1;
-  return named.map(({ id, period, text }) => ({ id, text: isAlone(text) ? text : `${text} per ${period}` }));
+  const titles = types.map(typeTitle);
+  return titles.map((title, at) => ({ id: types[at], text: titles.indexOf(title) === titles.lastIndexOf(title) ? title : `${title} · ${types[at]}` }));
 }
 
 /** Fill a select with profile types. The selected type is included even if no profile currently has it. */
 export function listTypes(select, types, chosen) {
   const all = !chosen || types.includes(chosen) ? types : [chosen, ...types];
   select.replaceChildren(...namedTypes(all).map(({ id, text }) => element('option', { value: id, title: id }, text)));
-  select.value = chosen;
+  select.value = select.title = chosen;
 }

@@ -2,7 +2,7 @@
 // so that focus, selection and scroll position are preserved.
 import { age, ago, counted, percent, quantity, rate } from './format.js';
 import { $, setText } from './page.js';
-import { colourOf } from './ring_donut.js';
+import { shadeOf } from './ring_donut.js';
 import { ActionBar } from './ring_actions.js';
 import { corners, describeQueue } from './ring_queues.js';
 
@@ -69,7 +69,7 @@ export class Member {
 
   update(one, scene) {
     this.node.className = `${this.kind} ${one.shown_state}${one.read_only ? ' read-only' : ''}${scene.highlighted && !scene.highlighted.has(one.id) ? ' outside' : ''}`;
-    this.node.style.setProperty('--own', colourOf(one.id));
+    this.node.style.setProperty('--own', `color-mix(in srgb, var(--state, var(--dim)) ${100 * shadeOf(one)}%, transparent)`);
     this.node.style.setProperty('--share', one.ownership);
     this.actions.update(one);
     this.tick(one, scene);

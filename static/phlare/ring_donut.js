@@ -1,4 +1,4 @@
-// The two rings: token arcs outside, each ingester's share of its zone inside. Redrawn only when they change.
+// The two rings: token arcs outside, each ingester's share of its zone inside. Colour means state.
 import { percent } from './format.js';
 import { bands, circleOf, ownerAt, runs, tokenAt, turnOf } from './ring_geometry.js';
 
@@ -8,14 +8,18 @@ const INNER = 0.65;
 const INNER_WIDTH = 0.17; // of all zones together
 const GAP = 0.002; // between two ingesters' shares, as a fraction of the circle
 const FADED = 0.16;
-const SILENT = 0.4;
+const STATE_COLOURS = { ACTIVE: '--ok', JOINING: '--info', PENDING: '--info', LEAVING: '--warn', UNHEALTHY: '--bad' }; // as in theme.css
+const SHADES = [1, 0.45, 0.7];
 
-const places = new Map(); // id -> colour index
+const shades = new Map(); // id -> opacity
 
-/** The colour of an ingester, stable while others join and leave. It is always shown with the name. */
-export function colourOf(id) {
-  if (!places.has(id)) places.set(id, places.size);
-  return `hsl(${(places.get(id) * 137.5 + 205) % 360} 58% 58%)`;
+/**
+ * The opacity of an ingester's state colour. It separates adjacent arcs in the same state, and is stable while other
+ * ingesters join and leave. Unhealthy ingesters are always opaque.
+ */
+export function shadeOf({ id, shown_state: state }) {
+  if (!shades.has(id)) shades.set(id, SHADES[shades.size % SHADES.length]);
+  return state === 'UNHEALTHY' ? 1 : shades.get(id);
 }
 
 /** Draws a ring on a canvas. `onpoint(text)` is called with a description of what is under the pointer, or an empty text. */
@@ -39,7 +43,7 @@ export class Donut {
    * null = all.
    */
   show(ring, highlighted = null) {
-    const key = JSON.stringify([ring.instances.map((one) => [one.id, one.zone, one.ownership, one.healthy]), highlighted && [...highlighted]]);
+    const key = JSON.stringify([ring.instances.map((one) => [one.id, one.zone, one.ownership, one.shown_state]), highlighted && [...highlighted]]);
     if (key === this.key) return;
     Object.assign(this, { key, ring, highlighted });
     this.paint();
@@ -59,9 +63,11 @@ export class Donut {
       Object.assign(context, { lineWidth: width * half, strokeStyle, globalAlpha });
       context.stroke();
     };
-    const arcOf = (one, radius, width, from, to) => arc(radius, width, from, to, colourOf(one.id), highlighted && !highlighted.has(one.id) ? FADED : one.healthy ? 1 : SILENT);
+    const style = getComputedStyle(canvas);
+    const opacityOf = (one) => (!highlighted ? shadeOf(one) : highlighted.has(one.id) ? 1 : FADED);
+    const arcOf = (one, radius, width, from, to) => arc(radius, width, from, to, style.getPropertyValue(STATE_COLOURS[one.shown_state] ?? '--dim'), opacityOf(one));
     const middle = OUTER - OUTER_WIDTH / 2;
-    if (!circle.tokens.length) arc(middle, OUTER_WIDTH, 0, 1, getComputedStyle(canvas).getPropertyValue('--raised'), 1); // an empty ring
+    if (!circle.tokens.length) arc(middle, OUTER_WIDTH, 0, 1, style.getPropertyValue('--raised'), 1); // an empty ring
     const steps = Math.max(360, Math.round(2 * Math.PI * OUTER * half));
     for (const [owner, start, end] of runs(bands(circle, steps))) {
       const one = ring.instances[owner];

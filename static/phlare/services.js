@@ -1,5 +1,5 @@
 // The list of services, favourites first, each with a sparkline and its total for the selected profile type (the
-// average for gauges). Only visible rows are rendered.
+// average for gauges). Only visible rows are rendered. Narrow screens show a select instead.
 import { sortServices, readFavourites, writeFavourites } from './favourites.js';
 import { counted, quantity } from './format.js';
 import { element, refill } from './page.js';
@@ -8,10 +8,13 @@ const ROW = 48; // pixels, as in explore.css
 const SPARE = 4;
 const GAP = 0.6; // gap between two bars, in percent of the sparkline
 
+const titleOf = (name) => (name === null ? 'All services' : name || '(no service name)');
+
 export class ServiceList {
   /** `onpick(name)`: null means all services. */
-  constructor(list, filter, { onpick }) {
-    Object.assign(this, { list, filter, onpick, names: [], types: new Map(), lines: new Map(), picked: null, favourites: readFavourites() });
+  constructor(list, filter, select, { onpick }) {
+    Object.assign(this, { list, filter, select, onpick, names: [], types: new Map(), lines: new Map(), picked: null, favourites: readFavourites() });
+    select.addEventListener('change', () => onpick(JSON.parse(select.value)));
     filter.addEventListener('input', () => { list.scrollTop = 0; this.draw(); });
     list.addEventListener('scroll', () => this.draw(), { passive: true });
     new ResizeObserver(() => this.draw()).observe(list);
@@ -22,6 +25,8 @@ export class ServiceList {
   show(types, picked) {
     this.types = types;
     this.names = [...types.keys()];
+    const options = [null, ...sortServices(this.names, this.favourites, '')].map((name) => new Option(titleOf(name), JSON.stringify(name)));
+    this.select.replaceChildren(element('option', { value: '', hidden: true, disabled: true }, 'Service'), ...options);
     this.pick(picked);
   }
 
@@ -38,6 +43,8 @@ export class ServiceList {
   /** Mark a service as the one that is shown. */
   pick(name) {
     this.picked = name;
+    this.select.value = JSON.stringify(name);
+    if (!this.select.value) this.select.selectedIndex = 0;
     this.queue();
   }
 
@@ -66,7 +73,7 @@ export class ServiceList {
   row(name, at) {
     const isAll = name === null;
     const line = isAll ? null : this.lines.get(name);
-    const title = isAll ? 'All services' : name || '(no service name)';
+    const title = titleOf(name);
     const amount = isAll ? this.whole : line?.amount;
     const value = amount ? quantity(amount, this.unit) : isAll ? `${this.names.length}` : counted(this.types.get(name).size, 'type');
     const isFavourite = this.favourites.has(name);

@@ -7,7 +7,7 @@ import re
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
-from playwright.sync_api import Locator, Page, Request, Route, expect
+from playwright.sync_api import Locator, Page, Request, expect
 
 from tests.browser.conftest import HUGE, PHONE, WIDE, OpenPage, fits_its_width, in_pixels, picture
 from tests.support.browser import controls
@@ -352,27 +352,6 @@ def test_it_fits_a_phone_and_a_wall(open_page: OpenPage, view: str) -> None:
         page.set_viewport_size(in_pixels(size))
         assert fits_its_width(page), name
         picture(page, f"explore-{view}-{name}")
-
-
-def test_on_a_phone_the_services_take_little_of_the_screen_and_scroll(open_page: OpenPage) -> None:
-    page = open_page(size=PHONE)
-    names = [f"service-{number:03}" for number in range(300)]
-
-    def many(route: Route) -> None:
-        response = route.fetch()
-        document = response.json()
-        document["series"] += [{"service_name": name, "__profile_type__": CPU} for name in names]
-        route.fulfill(response=response, json=document)
-
-    page.route(re.compile(r"/api/v1/series\?.*labels="), many)
-    explore(page, query=CHECKOUT, type=CPU)
-    services = page.locator("#services")
-    box = services.bounding_box()
-    assert box is not None
-    assert box["height"] < PHONE[1] / 3
-    services.evaluate("(list) => { list.scrollTop = list.scrollHeight; }")
-    expect(services.get_by_text("service-299", exact=True)).to_be_in_viewport()
-    assert services.locator("li").count() < 30
 
 
 STEPS = [

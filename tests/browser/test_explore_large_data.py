@@ -8,8 +8,8 @@ import json
 
 from playwright.sync_api import Page, expect
 
-from tests.browser.conftest import PHONE, OpenPage, answer_with, picture
-from tests.support.browser.explore_page import CHECKOUT, CPU, explore, loaded
+from tests.browser.conftest import PHONE, WIDE, answer_with, in_pixels, picture
+from tests.support.browser.explore_page import CHECKOUT, CPU, explore, has_state, loaded
 
 SERVICES = 2000
 LABELS = 500
@@ -22,22 +22,23 @@ def series(page: Page, pattern: str, listed: list[dict[str, str]]) -> None:
     answer_with(page, pattern, 200, json.dumps({"series": listed, "sources": sources}))
 
 
-def test_only_visible_services_are_rendered(open_page: OpenPage) -> None:
-    for size in ((1400, 900), PHONE):
-        page = open_page(size=size)
-        names = [f"service-{number:04d}" for number in range(SERVICES)]
-        series(page, "**/api/v1/series?*labels=*", [{"service_name": name, "__profile_type__": CPU} for name in names])
-        explore(page, query=CHECKOUT, type=CPU)
-        rows = page.locator("#services li")
-        expect(rows.first).to_have_attribute("aria-setsize", str(SERVICES + 1))
-        assert rows.count() < 60
-        assert page.locator("#services").evaluate("list => list.clientHeight") <= size[1]
-        page.locator("#services .pick").first.focus()
-        page.keyboard.press("End")
-        last = page.locator("#services .pick", has_text="service-1999")
-        expect(last).to_be_focused()
-        expect(last).to_be_in_viewport(ratio=0.9)
-        assert rows.count() < 60
+def test_only_visible_services_are_rendered_and_a_phone_offers_all_in_a_select(page: Page) -> None:
+    names = [f"service-{number:04d}" for number in range(SERVICES)]
+    series(page, "**/api/v1/series?*labels=*", [{"service_name": name, "__profile_type__": CPU} for name in names])
+    explore(page, query=CHECKOUT, type=CPU)
+    rows = page.locator("#services li")
+    expect(rows.first).to_have_attribute("aria-setsize", str(SERVICES + 1))
+    assert rows.count() < 60
+    assert page.locator("#services").evaluate("list => list.clientHeight") <= WIDE[1]
+    page.locator("#services .pick").first.focus()
+    page.keyboard.press("End")
+    last = page.locator("#services .pick", has_text="service-1999")
+    expect(last).to_be_focused()
+    expect(last).to_be_in_viewport(ratio=0.9)
+    assert rows.count() < 60
+    page.set_viewport_size(in_pixels(PHONE))
+    page.get_by_label("Service", exact=True).select_option(label="service-1999")
+    has_state(page, query='{service_name="service-1999"}')
 
 
 def test_many_labels_leave_the_graph_in_sight(page: Page) -> None:

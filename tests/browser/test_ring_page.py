@@ -28,6 +28,22 @@ def large() -> Snapshot:
     return snapshot(random_ring(32, ("zone-a", "zone-b", "zone-c"), tokens=512), zones=True)
 
 
+def hues(page: Page) -> set[str]:
+    """Return the dominant colour channels of the ring's pixels, without the faint ones at the edges of arcs."""
+    found = page.locator("#donut").evaluate(
+        """canvas => {
+            const { data } = canvas.getContext('2d').getImageData(0, 0, canvas.width, canvas.height);
+            const found = new Set();
+            for (let at = 0; at < data.length; at += 4) {
+                const channels = [data[at], data[at + 1], data[at + 2]];
+                if (data[at + 3] > 100) found.add(['red', 'green', 'blue'][channels.indexOf(Math.max(...channels))]);
+            }
+            return [...found];
+        }"""
+    )
+    return set(found)
+
+
 def greyed(page: Page) -> bool:
     return bool(page.locator("#figures").evaluate("node => getComputedStyle(node).filter.includes('grayscale')"))
 
@@ -37,17 +53,7 @@ def test_thirty_two_ingesters_of_512_tokens_are_drawn(open_page: OpenPage) -> No
     expect(page.locator("article")).to_have_count(32)
     expect(page.locator("#donut-description")).to_contain_text(re.compile("32 of 32.*i000"))
     picture(page, "ring-large", whole=False)
-    colours = page.locator("#donut").evaluate(
-        """canvas => {
-            const { data } = canvas.getContext('2d').getImageData(0, 0, canvas.width, canvas.height);
-            const found = new Set();
-            for (let at = 0; at < data.length; at += 4) {
-                if (data[at + 3] === 255) found.add([data[at], data[at + 1], data[at + 2]].join());
-            }
-            return found.size;
-        }"""
-    )
-    assert colours >= 32
+    assert hues(page) == {"green"}
 
 
 def test_the_table_view_has_the_same_ingesters_and_is_stored_in_the_url(open_page: OpenPage) -> None:
@@ -66,7 +72,15 @@ def test_the_table_view_has_the_same_ingesters_and_is_stored_in_the_url(open_pag
     expect(page.locator("article")).to_have_count(32)
 
 
-def test_an_ingester_keeps_its_colour_while_others_come_and_go(open_page: OpenPage) -> None:
+@pytest.mark.parametrize(("state", "hue"), [("S", "red"), ("J", "blue")])
+def test_colour_means_state(open_page: OpenPage, state: str, hue: str) -> None:
+    members = [instance(f"i{number}", (number << 30,), state) for number in range(4)]
+    page = open_ring(open_page(), ring_document(snapshot(members)))
+    expect(page.locator("article")).to_have_count(4)
+    assert hues(page) == {hue}
+
+
+def test_an_ingester_keeps_its_shade_while_others_come_and_go(open_page: OpenPage) -> None:
     page = open_page()
     members = random_ring(4, tokens=16)
 
@@ -86,7 +100,6 @@ def test_an_ingester_keeps_its_colour_while_others_come_and_go(open_page: OpenPa
         show_ring(page, ring_document(snapshot(present)))
         expect(page.locator("article")).to_have_count(len(present))
         now = colours()
-        assert len(set(now.values())) == len(present)
         assert all(now[name] == colour for name, colour in before.items() if name in now)
 
 

@@ -47,12 +47,10 @@ test('where the address says nothing, the first favourite or the first service i
   assert.equal(initialState({ query: '', type: '' }, servicesOf([]), new Set(['web'])), null);
 });
 
-test('no two types have the same text', () => {
+test('types have plain names, and no two have the same text', () => {
   const texts = (...types) => namedTypes(types).map(({ text }) => text);
-  assert.deepEqual(texts(SPACE, CPU), ['memory · inuse_space (bytes)', 'process_cpu · cpu (nanoseconds)']);
-  assert.deepEqual(texts(SPACE, 'memory:inuse_space:bytes:inuse_space:bytes'), [
-    'memory · inuse_space (bytes) per space', 'memory · inuse_space (bytes) per inuse_space',
-  ]);
+  assert.deepEqual(texts(SPACE, CPU, 'gpu:busy:nanoseconds::', 'events:events:count::'), ['Memory in use', 'CPU', 'gpu · busy (nanoseconds)', 'events (count)']);
+  assert.deepEqual(texts(SPACE, 'memory:inuse_space:bytes::'), [`Memory in use · ${SPACE}`, 'Memory in use · memory:inuse_space:bytes::']);
 });
 
 test('values of labels are counted, the most frequent first, private labels are not shown', () => {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { bandText } from '../phlare/explore_data.js';
 import { DEFAULTS, bandOf, graphParameters } from '../phlare/explore_query.js';
-import { areaOf, bucketOf } from '../phlare/heatmap_area.js';
+import { areaOf, bucketAxis, bucketOf } from '../phlare/heatmap_area.js';
 
 const HEATMAP = { from: 1000, until: 1950, step: 100, floors: [10, 20, 30, 40] };
 const cell = (column, bucket) => ({ column, bucket });
@@ -33,4 +33,11 @@ test('the values of an address count only below a heatmap, and of what that coun
 test('the page says which values are shown', () => {
   const told = (least, most) => bandText({ least, most }, 'spans', 'nanoseconds').replace('Showing the spans of the selected area', '');
   assert.deepEqual([told(1e6, 2e6 - 1), told(1e9, null), told(0, 999), told(0, null)], [': 1 ms to 2 ms each.', ': 1 s or more each.', ': below 1 µs each.', '.']);
+});
+
+test('the value axis has round values at their positions between the bucket edges', () => {
+  const floors = Array.from({ length: 20 }, (_, bucket) => 130e6 + bucket * 40e6);
+  assert.deepEqual(bucketAxis(floors, 'nanoseconds'), { step: 200e6, ticks: [[200e6, 1.75], [400e6, 6.75], [600e6, 11.75], [800e6, 16.75]] });
+  assert.deepEqual(bucketAxis([1234, 1234, 1234], '').ticks, [[1234, 2]], 'equal values are counted in the last bucket');
+  assert.deepEqual(bucketAxis([], '').ticks, []);
 });

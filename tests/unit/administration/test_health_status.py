@@ -63,7 +63,7 @@ FAULTS = {
     "all is well": (facts(), HealthState.OK, ALL, ALL, []),
     "two are read-only": (
         facts(three(read_only=(0, 1))), HealthState.DOWN, NONE, ALL,
-        ["i0, i1 are read-only.", "`manage.py ring read-only i0 --off`"],
+        ["i0, i1 are read-only.", '"manage.py ring read-only i0 --off"'],
     ),
     "one stopped, one read-only": (
         facts(three("SAA", read_only=(1,))), HealthState.DOWN, NONE, ALL,

@@ -1,0 +1,81 @@
+"""The layout of the explore page: the flame graph is in the first screen and two tab stops away."""
+
+from __future__ import annotations
+
+import re
+
+from playwright.sync_api import Page, Route, expect
+
+from tests.browser.conftest import OpenPage, fits_its_width, in_pixels, picture
+from tests.support.browser.axe import violations
+from tests.support.browser.explore_page import CHECKOUT, CPU, explore
+
+DESKTOP, PHONE = (1440, 900), (390, 844)
+IN_USE = "memory:inuse_space:bytes:space:bytes"
+PODS = [f"payments-7d9f8b6c5d-x{number}kqz" for number in range(6)]
+MIB = 1 << 20
+
+
+def graph_top(page: Page) -> float:
+    top: float = page.locator("#flame").evaluate("graph => graph.getBoundingClientRect().top + scrollY")
+    return top
+
+
+def six_pods(route: Route) -> None:
+    """Respond with a timeline of six pods that use 160 MiB each. The last grows to 640 MiB."""
+    response = route.fetch()
+    document = response.json()
+    times = document["series"][0]["timestamps_ms"][-3:]
+    document["series"] = [
+        {"labels": {"pod": pod}, "timestamps_ms": times, "values": [size * MIB for size in sizes]}
+        for pod, sizes in zip(PODS, [(160, 160, 160)] * 5 + [(160, 400, 640)], strict=True)
+    ]
+    route.fulfill(response=response, json=document)
+
+
+def test_the_flame_graph_starts_in_the_first_screen(page: Page) -> None:
+    explore(page, query=CHECKOUT, type=CPU)
+    expect(page.get_by_role("list", name="Releases")).to_be_visible()
+    expect(page.locator("#labels")).to_contain_text("region")
+    for size, limit in ((DESKTOP, 430), (PHONE, 490)):
+        page.set_viewport_size(in_pixels(size))
+        assert graph_top(page) < limit, size
+
+
+def test_the_pod_legend_shows_bytes_and_growth_on_one_line_per_pod(page: Page) -> None:
+    page.route(re.compile(r"/api/v1/timeline\?.*group_by=pod"), six_pods)
+    explore(page, query='{service_name="catalog"}', type=IN_USE, group="pod")
+    rows = page.locator("#legend tbody tr")
+    expect(rows.locator("th")).to_have_text([PODS[-1], *PODS[:-1]])
+    expect(rows.first.locator(".number")).to_have_text(["400 MiB", "33.3 %", "640 MiB", "+480 MiB"])
+    expect(page.locator("#labels")).to_contain_text("region")
+    for size, limit in ((DESKTOP, 450), (PHONE, 600)):
+        page.set_viewport_size(in_pixels(size))
+        picture(page, f"explore-pods-{size[0]}", whole=False)
+        assert max(rows.evaluate_all("rows => rows.map((row) => row.offsetHeight)")) < 30
+        expect(rows.first.get_by_text("400 MiB")).to_be_in_viewport(ratio=1)
+        expect(rows.first.get_by_text("+480 MiB")).to_be_in_viewport(ratio=1)
+        assert graph_top(page) < limit, size
+    assert violations(page) == []
+
+
+def test_a_phone_shows_filters_at_once_and_optional_controls_on_request(open_page: OpenPage) -> None:
+    page = open_page(size=PHONE)
+    explore(page, query='{service_name="checkout", region="eu-west"}', type=CPU)
+    expect(page.locator("#service option:checked")).to_have_text("checkout")
+    expect(page.locator("#type option:checked")).to_have_text("CPU")
+    expect(page.locator("#labels .chip:visible")).to_have_text([re.compile("region = eu-west")])
+    for expander, control in (("Query", page.get_by_text(CPU, exact=True)), ("Options", page.locator("#export"))):
+        expect(control).to_be_hidden()
+        page.get_by_role("button", name=expander, exact=True).click()
+        expect(control).to_be_visible()
+    assert fits_its_width(page)
+
+
+def test_the_second_tab_stop_skips_to_the_flame_graph(page: Page) -> None:
+    explore(page, query=CHECKOUT, type=CPU)
+    for key in ("Tab", "Tab"):
+        page.keyboard.press(key)
+    expect(page.get_by_role("link", name="Skip to flame graph")).to_be_focused()
+    page.keyboard.press("Enter")
+    expect(page.locator("#flame")).to_be_focused()
