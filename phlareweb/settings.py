@@ -370,6 +370,7 @@ MIDDLEWARE = [
     "phlareweb.static_files.StaticFilesMiddleware",  # early, so that static files skip the rest
     "phlareweb.request_ids.RequestIdMiddleware",  # before everything that logs
     "ingest.ui.page_headers.PageHeadersMiddleware",
+    "ingest.ui.time_zone.TimeZoneMiddleware",
     "django.contrib.sessions.middleware.SessionMiddleware",  # lazy: costs nothing until a view uses the session
     "django.middleware.common.CommonMiddleware",
     "django.middleware.csrf.CsrfViewMiddleware",

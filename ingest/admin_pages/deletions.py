@@ -12,11 +12,10 @@ from unfold.widgets import UnfoldAdminTextInputWidget
 
 from ingest.admin_pages.base import EditableAdmin, actor_of
 from ingest.admin_pages.filters import TenantNameFilter
-from ingest.admin_pages.time_fields import TimestampField
+from ingest.admin_pages.time_fields import TimestampField, local_time_ns
 from ingest.models import ProfileDeletion
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.reasons import Rejection
-from ingest.text.units import shown_ns
 from ingest.time_units import NS_PER_MS
 from ingest.wiring.deletions import new_deletion, save_deletion
 
@@ -25,9 +24,10 @@ class DeletionForm(forms.ModelForm):
     """Selects the profiles to delete."""
 
     start = TimestampField(
-        label="From", help_text="Time of the first profile (UTC), such as 2026-12-19 08:00 or now-1d."
+        label="From",
+        help_text="Time of the first profile, such as 2026-12-19 08:00 (in this page's time zone) or now-1d.",
     )
-    end = TimestampField(label="Until", help_text="Time of the last profile (UTC), at most now.")
+    end = TimestampField(label="Until", help_text="Time of the last profile, at most now.")
 
     class Meta:
         model = ProfileDeletion
@@ -63,20 +63,20 @@ class ProfileDeletionAdmin(EditableAdmin):
     search_fields = ("tenant", "selector", "created_by")
     readonly_fields = ("first", "last", "created_by", "removed")
 
-    @display(description="from (UTC)", ordering="start_ns")
+    @display(description="from", ordering="start_ns")
     def first(self, row: ProfileDeletion) -> str:
         """Return the start of the range."""
-        return shown_ns(row.start_ns)
+        return local_time_ns(row.start_ns)
 
-    @display(description="until (UTC)", ordering="end_ns")
+    @display(description="until", ordering="end_ns")
     def last(self, row: ProfileDeletion) -> str:
         """Return the end of the range."""
-        return shown_ns(row.end_ns)
+        return local_time_ns(row.end_ns)
 
-    @display(description="removed from the bucket (UTC)", ordering="removed_ms")
+    @display(description="removed from the bucket", ordering="removed_ms")
     def removed(self, row: ProfileDeletion) -> str:
         """Return the time at which the profiles were removed from the last block."""
-        return shown_ns(row.removed_ms * NS_PER_MS) if row.removed_ms else "in progress"
+        return local_time_ns(row.removed_ms * NS_PER_MS) if row.removed_ms else "in progress"
 
     def get_fields(self, request: HttpRequest, obj: ProfileDeletion | None = None) -> Any:
         """Show input fields for a new deletion, and read-only fields for an existing deletion."""

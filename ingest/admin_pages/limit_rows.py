@@ -8,10 +8,11 @@ from datetime import datetime
 
 from django.conf import settings
 
+from ingest.admin_pages.time_fields import local_time
 from ingest.models import Tenant, TenantChange
 from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE, LimitInfo, LimitKind, format_limit
-from ingest.text.units import format_timestamp, quantity
+from ingest.text.units import quantity
 
 #: Maximum number of changes shown on a tenant's page. The settings history lists all of them.
 MAX_CHANGES = 20
@@ -69,12 +70,10 @@ def shown_changes(tenant: str) -> list[FormattedChange]:
     infos = {info.column: info for info in LIMIT_TABLE}
     return [
         FormattedChange(
-            at=format_timestamp(change.changed_at),
+            at=local_time(change.changed_at),
             title=infos[change.setting].title if change.setting in infos else change.setting,
             value=change_value(change),
-            effective=format_timestamp(change.effective_at)
-            if change.effective_at > change.changed_at
-            else "immediately",
+            effective=local_time(change.effective_at) if change.effective_at > change.changed_at else "immediately",
             by=change.changed_by,
         )
         for change in TenantChange.objects.filter(tenant=tenant)[:MAX_CHANGES]
@@ -107,10 +106,10 @@ def _effect(change: TenantChange | None, now: datetime, is_pending: bool) -> str
     if change is None:
         return ""
     if change.effective_at > now:
-        return f"effective {format_timestamp(change.effective_at)}, changed by {change.changed_by}"
+        return f"effective {local_time(change.effective_at)}, changed by {change.changed_by}"
     if is_pending:
         return f"effective within seconds, changed by {change.changed_by}"
-    return f"{format_timestamp(change.effective_at)} by {change.changed_by}"
+    return f"{local_time(change.effective_at)} by {change.changed_by}"
 
 
 def _used(info: LimitInfo, limit: int | str, used: Mapping[str, int]) -> str:

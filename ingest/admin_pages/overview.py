@@ -13,10 +13,11 @@ from django.db.models.functions import Now
 from django.http import HttpRequest
 
 from ingest.admin_pages.navigation import list_url
+from ingest.admin_pages.time_fields import local_time, local_time_ns
 from ingest.api.metrics import discarded_profiles
 from ingest.models import ApiToken, AuditEntry, BlockRecord, MetricBlockRecord, Tenant
 from ingest.retention.plan import BlockState
-from ingest.text.units import format_duration, format_timestamp, quantity, shown_ns
+from ingest.text.units import format_duration, quantity
 from ingest.wiring.health_status import get_health_watch
 from ingest.wiring.processes import get_ring_view
 
@@ -75,7 +76,7 @@ def _storage() -> dict[str, Any]:
         "profiles": sums["profiles"],
         "size": quantity(sums["size"] + metrics["size"], "bytes"),
         "metrics": quantity(metrics["size"], "bytes") if metrics["size"] else "",
-        "newest": "" if newest is None else format_timestamp(newest),
+        "newest": "" if newest is None else local_time(newest),
     }
 
 
@@ -102,7 +103,7 @@ def _tenants() -> dict[str, Any]:
             "pk": own.get(row["tenant"]),
             "size": quantity(row["size"], "bytes"),
             "blocks": row["blocks"],
-            "newest": shown_ns(row["newest_ns"]),
+            "newest": local_time_ns(row["newest_ns"]),
             "tokens": tokens.get(row["tenant"], 0),
         }
         for row in stored[:MAX_ROWS]
@@ -124,7 +125,7 @@ def _rejected() -> dict[str, Any]:
 def _audit() -> dict[str, Any]:
     rows = [
         {
-            "at": format_timestamp(entry.at),
+            "at": local_time(entry.at),
             "actor": entry.actor,
             "action": entry.action,
             "target": entry.tenant or entry.instance or entry.detail[:80],

@@ -20,11 +20,12 @@ from ingest.admin_pages.filters import (
     TenantNameFilter,
 )
 from ingest.admin_pages.limit_rows import change_value
+from ingest.admin_pages.time_fields import local_time_ns
 from ingest.administration.types import GOOD, ActionOutcome
 from ingest.models import AuditEntry, BlockRecord, Tenant, TenantChange
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
 from ingest.retention.plan import BlockState
-from ingest.text.units import quantity, shown_ns
+from ingest.text.units import quantity
 
 #: Colour of each result.
 _OUTCOME_LABELS = {
@@ -59,22 +60,22 @@ class BlockRecordAdmin(ReadOnlyAdmin):
             return str(block.tenant)
         return format_html('<a href="{}">{}</a>', reverse("admin:ingest_tenant_change", args=[found]), block.tenant)
 
-    @display(description="oldest profile (UTC)", ordering="min_time_ns")
+    @display(description="oldest profile", ordering="min_time_ns")
     def first(self, block: BlockRecord) -> str:
         """Return the time of the oldest profile."""
-        return shown_ns(block.min_time_ns)
+        return local_time_ns(block.min_time_ns)
 
-    @display(description="newest profile (UTC)", ordering="max_time_ns")
+    @display(description="newest profile", ordering="max_time_ns")
     def last(self, block: BlockRecord) -> str:
         """Return the time of the newest profile."""
-        return shown_ns(block.max_time_ns)
+        return local_time_ns(block.max_time_ns)
 
     @display(description="size", ordering="size_bytes")
     def size(self, block: BlockRecord) -> str:
         """Return the block's size in the bucket."""
         return quantity(block.size_bytes, "bytes")
 
-    @display(description="state (UTC)", ordering="state")
+    @display(description="state", ordering="state")
     def state_with_time(self, block: BlockRecord) -> str:
         """Return the lifecycle state, with the time of deletion."""
         match BlockState(block.state):
@@ -82,13 +83,13 @@ class BlockRecordAdmin(ReadOnlyAdmin):
                 return "stored"
             case BlockState.MARKED:
                 delete_ns = block.state_since_ms * 1_000_000 + round(settings.INGEST.retention_delay_seconds * 1e9)
-                return f"hidden, will be deleted {shown_ns(delete_ns)}"
+                return f"hidden, will be deleted {local_time_ns(delete_ns)}"
             case BlockState.DELETING:
                 return "deleting"
             case BlockState.GONE:
-                return f"deleted {shown_ns(block.state_since_ms * 1_000_000)}"
+                return f"deleted {local_time_ns(block.state_since_ms * 1_000_000)}"
             case BlockState.SUPERSEDED:
-                return f"compacted into other blocks {shown_ns(block.state_since_ms * 1_000_000)}"
+                return f"compacted into other blocks {local_time_ns(block.state_since_ms * 1_000_000)}"
             case BlockState.PENDING:
                 return "being uploaded"
 

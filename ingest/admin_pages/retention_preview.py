@@ -7,6 +7,7 @@ from typing import Any
 
 from django import forms
 from django.conf import settings
+from django.utils.timezone import get_current_timezone
 
 from ingest.adapters.catalogue.retention_preview import limits_in_force, previews
 from ingest.admin_pages.limit_fields import LimitField
@@ -61,7 +62,7 @@ def preview_limits(tenant: str, limits: Limits) -> FormattedPreview:
     return FormattedPreview(
         period=period,
         title="Blocks will be deleted" if deletes else "No blocks will be deleted",
-        sentences=tuple(sentences(found)),
+        sentences=tuple(sentences(found, get_current_timezone())),
         deletes_something=deletes,
     )
 

@@ -27,11 +27,12 @@ from ingest.admin_pages.limit_rows import MAX_CHANGES, shown_changes, shown_limi
 from ingest.admin_pages.navigation import list_url
 from ingest.admin_pages.retention_preview import RetentionPreviewForm, default_retention_note, preview_limits
 from ingest.admin_pages.rule_tester import RuleTestForm, run_rules
+from ingest.admin_pages.time_fields import local_time_ns
 from ingest.models import ApiToken, BlockRecord, Tenant
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN, LIMIT_TABLE, LimitKind, format_limit
 from ingest.retention.plan import BlockState
 from ingest.retention.preview import PERIOD, RULES
-from ingest.text.units import counted, quantity, shown_ns
+from ingest.text.units import counted, quantity
 from ingest.wiring.tenants import get_limits
 
 SERIES = "max_global_series_per_tenant"
@@ -131,10 +132,10 @@ class TenantAdmin(EditableAdmin):
         size = quantity(tenant.stored_bytes, "bytes")
         return format_html('<a href="{}?tenant={}">{}</a>', list_url("ingest.blockrecord"), tenant.name, size)
 
-    @display(description="newest profile (UTC)", ordering=F("newest_ns").asc(nulls_first=True))
+    @display(description="newest profile", ordering=F("newest_ns").asc(nulls_first=True))
     def newest(self, tenant: Any) -> str:
         """Return the timestamp of the newest profile in the tenant's blocks."""
-        return "" if tenant.newest_ns is None else shown_ns(tenant.newest_ns)
+        return "" if tenant.newest_ns is None else local_time_ns(tenant.newest_ns)
 
     @display(description="")
     def effective_limits(self, tenant: Tenant) -> str:

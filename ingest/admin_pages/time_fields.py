@@ -1,4 +1,4 @@
-"""Form fields that accept the same time formats as queries."""
+"""Times in the admin, in the user's time zone. The form fields accept the same formats as queries."""
 
 from __future__ import annotations
 
@@ -8,9 +8,20 @@ from typing import Any
 
 from django import forms
 from django.core.exceptions import ValidationError
+from django.utils.timezone import get_current_timezone
 from unfold.widgets import UnfoldAdminTextInputWidget
 
-from ingest.text.units import no_time, parse_time_ns
+from ingest.text.units import format_timestamp, no_time, parse_time_ns, shown_ns
+
+
+def local_time(timestamp: datetime) -> str:
+    """Format a datetime in the user's time zone."""
+    return format_timestamp(timestamp, get_current_timezone())
+
+
+def local_time_ns(time_ns: int) -> str:
+    """Format Unix nanoseconds in the user's time zone."""
+    return shown_ns(time_ns, get_current_timezone())
 
 
 class TimestampField(forms.CharField):
@@ -36,7 +47,8 @@ class SplitTimestampField(forms.SplitDateTimeField):
 
 
 def _parse_ns(text: str) -> int:
-    timestamp_ns = parse_time_ns(text, time.time_ns())
+    zone = get_current_timezone()
+    timestamp_ns = parse_time_ns(text, time.time_ns(), zone)
     if timestamp_ns is None:
-        raise ValidationError(no_time(text))
+        raise ValidationError(no_time(text, zone))
     return timestamp_ns

@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from django.conf import settings
 from django.core.exceptions import ValidationError
 from django.db import models
+from django.utils.timezone import get_current_timezone
 
 from ingest.access.types import Role
 from ingest.models.tenants import is_tenant_id
@@ -34,7 +35,7 @@ class ApiToken(models.Model):
     can_query = models.BooleanField("query", default=False, help_text="Query profiles.")
     can_admin = models.BooleanField("admin", default=False, help_text="Manage settings and tokens of the tenant.")
     expires_at = models.DateTimeField(
-        "expires at", null=True, blank=True, help_text="Time in UTC. Leave empty for a token that does not expire."
+        "expires at", null=True, blank=True, help_text="Leave empty for a token that does not expire."
     )
     prefix = models.CharField(
         "prefix", max_length=16, unique=True, editable=False, help_text="First characters of the token, to identify it."
@@ -65,13 +66,9 @@ class ApiToken(models.Model):
         every process caches all tokens.
         """
         if self._ends_in_the_past() and not ApiToken.objects.filter(pk=self.pk, expires_at=self.expires_at).exists():
-            raise ValidationError(
-                {
-                    "expires_at": (
-                        f"{format_timestamp(self.expires_at)} UTC is in the past. Write a later time, or now+90d."
-                    )
-                }
-            )
+            zone = get_current_timezone()
+            past = f"{format_timestamp(self.expires_at, zone)} {zone}"
+            raise ValidationError({"expires_at": (f"{past} is in the past. Write a later time, or now+90d.")})
         if not (self.can_push or self.can_query or self.can_admin):
             raise ValidationError("Select at least one scope: push, query or admin.")
         if self._state.adding and ApiToken.objects.filter(tenant=self.tenant, revoked_at=None).count() >= MAX_TOKENS:

@@ -13,7 +13,7 @@ from ingest.querier.release_watch import escaped
 from ingest.reports.document import Column, Content, Document, Section, Table, Text, table
 from ingest.reports.explanation import SMALLEST_CHANGE, Explanation, Line
 from ingest.reports.pictures import FlameGraphPicture, flames
-from ingest.reports.wording import Style, format_time, number, span
+from ingest.reports.wording import Style, format_time, number
 from ingest.text.units import quantity
 
 SHARES: Final = (
@@ -44,7 +44,7 @@ def comparison_document(one: Explanation, style: Style) -> Document:
         [
             Text(name, style.url(explore(selection))),
             style.escape(selector_text(selection.matchers)),
-            span(selection.start_ms, selection.end_ms),
+            style.span(selection.start_ms, selection.end_ms),
             str(size.profiles),
             quantity(size.total, kind.sample_unit),
         ]
@@ -53,7 +53,7 @@ def comparison_document(one: Explanation, style: Style) -> Document:
     return Document(
         title="Comparison",
         subtitle=style.escape(kind.id) + (f" · tenant {style.escape(style.tenant)}" if style.tenant else ""),
-        file_name=f"comparison-{format_time(one.right.end_ms, '%Y-%m-%d-%H%M')}",
+        file_name=f"comparison-{format_time(one.right.end_ms, '%Y-%m-%d-%H%M', style.zone)}",
         sections=[
             comparison_section("What changed", one, ("A, before", "B, after"), style),
             Section("What was compared", table=table(_SIDES, rows)),

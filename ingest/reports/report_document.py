@@ -6,6 +6,7 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from datetime import UTC, datetime, tzinfo
 from typing import Final
 
 from ingest.attention.findings import difference, explore
@@ -20,7 +21,7 @@ from ingest.reports.document import Column, Content, Document, Figure, Section, 
 from ingest.reports.pictures import Chart, Tick, flames, tick
 from ingest.reports.report import Event, Report
 from ingest.reports.usage import Period, Steps, Usage, added, average
-from ingest.reports.wording import Style, change, format_time, length, number, span
+from ingest.reports.wording import Style, change, format_time, length, number
 from ingest.text.units import counted, quantity, share
 from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_WEEK
 
@@ -49,9 +50,9 @@ def report_document(report: Report, style: Style) -> Document:
     subject = re.sub(r"[^A-Za-z0-9_-]+", "-", report.service)[:60].strip("-")
     document = Document(
         title=f"{name}: {'a week' if requested.length_ms == MS_PER_WEEK else length(requested.length_ms)}",
-        subtitle=span(requested.from_ms, requested.until_ms)
+        subtitle=style.span(requested.from_ms, requested.until_ms)
         + (f" · tenant {style.escape(style.tenant)}" if style.tenant else ""),
-        file_name="-".join(filter(None, ("report", subject, format_time(requested.until_ms, "%Y-%m-%d")))),
+        file_name="-".join(filter(None, ("report", subject, format_time(requested.until_ms, "%Y-%m-%d", style.zone)))),
     )
     if not report.services:
         return replace(document, summary=["There are no profiles of CPU time in this period."])
@@ -70,6 +71,7 @@ def report_document(report: Report, style: Style) -> Document:
             report.before,
             period,
             _marks(caused, period, style, with_service=not report.service),
+            style.zone,
         ),
         sections=[one for one in sections if one is not None],
         footnotes=list(
@@ -104,7 +106,7 @@ def _summary(report: Report, caused: Sequence[Event], style: Style) -> Iterator[
 def _warnings(report: Report, style: Style) -> Iterator[str]:
     period = report.period
     if report.period.length_ms < _NEARLY_ALL * report.asked.length_ms:
-        when = span(period.from_ms, period.until_ms)
+        when = style.span(period.from_ms, period.until_ms)
         yield f"Profiles cover only {length(period.length_ms)}: {when}. All figures refer to that interval."
     if report.not_compared:
         advice = "Choose a shorter period." if report.service else "Choose one service or a shorter period."
@@ -144,16 +146,16 @@ def _cost(event: Event, style: Style) -> str:
 def _since(event: Event, period: Period, style: Style) -> str:
     release = event.of.release
     if release is None:
-        when = span(event.of.right.start_ms, event.of.right.end_ms)
+        when = style.span(event.of.right.start_ms, event.of.right.end_ms)
         # A release late in the previous period can explain a rise, because it runs throughout this one.
         earlier = event.of.usage.releases(period, period.before.from_ms)
         last = max(earlier, key=lambda one: one.first_seen_ms, default=None)
         began = "No new release was seen"
         if last is not None:
-            began = f"Its last release, {style.escape(last.value)}, began {format_time(last.first_seen_ms)} UTC"
+            began = f"Its last release, {style.escape(last.value)}, began {style.time(last.first_seen_ms)}"
         return f"{began}. The comparison is between {when} and the same interval {length(period.length_ms)} earlier."
     about = "about " if period.step_ms > 60_000 else ""
-    return f"This release replaced {style.escape(release.before)} at {about}{format_time(release.first_seen_ms)} UTC."
+    return f"This release replaced {style.escape(release.before)} at {about}{style.time(release.first_seen_ms)}."
 
 
 def _change(event: Event, report: Report, style: Style) -> Section:
@@ -164,7 +166,9 @@ def _change(event: Event, report: Report, style: Style) -> Section:
     return replace(
         section,
         sentences=[_since(event, period, style), _cost(event, style)],
-        chart=_chart(usage.line, usage.line_before, period, _marks([event], period, style)) if is_drawn else None,
+        chart=_chart(usage.line, usage.line_before, period, _marks([event], period, style), style.zone)
+        if is_drawn
+        else None,
     )
 
 
@@ -252,14 +256,25 @@ def _selection(report: Report, usage: Usage) -> Selection:
     return Selection((report.tenant,), matchers, usage.cpu_type, period.from_ms, period.until_ms)
 
 
-def _chart(line: Steps, before: Steps | None, period: Period, marks: Sequence[Tick]) -> Chart:
+def _chart(line: Steps, before: Steps | None, period: Period, marks: Sequence[Tick], zone: tzinfo) -> Chart:
     chart = Chart(line, before, marks=marks)
     dashed = "" if chart.before is None else f"; the dashed line shows the previous {length(period.length_ms)}"
     every_ms = next((one for one in _TICK_MS if period.length_ms <= _MOST_TICKS * one), _TICK_MS[-1])
     form = "%H:%M" if every_ms < MS_PER_DAY else "%a %d" if every_ms == MS_PER_DAY else "%b %d"
-    times = range(-(-period.from_ms // every_ms) * every_ms, period.until_ms - every_ms // 2, every_ms)
-    ticks = [tick((one - period.from_ms) / period.length_ms, format_time(one, form)) for one in times]
-    return replace(chart, caption=f"Cores from 0 to {number(chart.top)}, times in UTC{dashed}", ticks=ticks)
+    times = _round_times(period.from_ms, period.until_ms - every_ms // 2, every_ms, zone)
+    ticks = [tick((one - period.from_ms) / period.length_ms, format_time(one, form, zone)) for one in times]
+    return replace(chart, caption=f"Cores from 0 to {number(chart.top)}, times in {zone}{dashed}", ticks=ticks)
+
+
+def _round_times(from_ms: int, until_ms: int, every_ms: int, zone: tzinfo) -> list[int]:
+    """Return the timestamps in a range at which the clocks of ``zone`` show a multiple of ``every_ms``."""
+    first_ms, last_ms = (
+        round(datetime.fromtimestamp(one / 1000, zone).replace(tzinfo=UTC).timestamp() * 1000)
+        for one in (from_ms, until_ms)
+    )
+    clocks = range(-(-first_ms // every_ms) * every_ms, last_ms, every_ms)
+    times = {round(datetime.fromtimestamp(one / 1000, UTC).replace(tzinfo=zone).timestamp() * 1000) for one in clocks}
+    return sorted(one for one in times if from_ms <= one < until_ms)
 
 
 def _marks(events: Sequence[Event], period: Period, style: Style, with_service: bool = False) -> list[Tick]:

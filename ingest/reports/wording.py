@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, datetime, tzinfo
 from typing import Final
 from urllib.parse import urlencode
 
@@ -25,6 +25,7 @@ class Style:
     has_links: bool = True
     tenant: str = ""  #: empty without multi-tenancy
     price: float = 0.0  #: per core-hour; 0 if not configured
+    zone: tzinfo = UTC
 
     def url(self, path: str) -> str:
         """Return the URL for ``path``, which must already have a query string. Empty if links are disabled."""
@@ -41,6 +42,15 @@ class Style:
         if not self.price:
             return ""
         return "under 0.01" if 0 < cost < 0.005 else _grouped(cost, 0 if cost >= 100 else 2)
+
+    def time(self, time_ms: int) -> str:
+        """Format a timestamp with the name of the time zone."""
+        return f"{format_time(time_ms, zone=self.zone)} {self.escape(str(self.zone))}"
+
+    def span(self, from_ms: int, until_ms: int) -> str:
+        """Format a time range with the name of the time zone. The date is not repeated."""
+        first, last = format_time(from_ms, zone=self.zone), self.time(until_ms)
+        return f"{first} to {last.removeprefix(format_time(from_ms, '%a %Y-%m-%d ', self.zone))}"
 
 
 def visible(name: str) -> str:
@@ -75,15 +85,9 @@ def length(length_ms: int) -> str:
     return counted(round(length_ms / size), noun)
 
 
-def format_time(time_ms: int, form: str = "%a %Y-%m-%d %H:%M") -> str:
-    """Format a timestamp in UTC. A timestamp outside the calendar's range is returned as a number."""
+def format_time(time_ms: int, form: str = "%a %Y-%m-%d %H:%M", zone: tzinfo = UTC) -> str:
+    """Format a timestamp in ``zone``. A timestamp outside the calendar's range is returned as a number."""
     try:
-        return datetime.fromtimestamp(time_ms / 1000, UTC).strftime(form)
+        return datetime.fromtimestamp(time_ms / 1000, zone).strftime(form)
     except (OverflowError, ValueError, OSError):
         return str(time_ms)
-
-
-def span(from_ms: int, until_ms: int) -> str:
-    """Format a time range."""
-    is_one_day = from_ms // MS_PER_DAY == until_ms // MS_PER_DAY
-    return f"{format_time(from_ms)} to {format_time(until_ms, '%H:%M') if is_one_day else format_time(until_ms)} UTC"

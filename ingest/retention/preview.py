@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from datetime import UTC, tzinfo
 from functools import partial
 
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
@@ -62,30 +63,30 @@ class RuleShare:
         )
 
 
-def sentences(previews: Iterable[Preview]) -> list[str]:
+def sentences(previews: Iterable[Preview], zone: tzinfo = UTC) -> list[str]:
     """Describe the previews, with one message per non-empty group of blocks."""
-    messages = [sentence for found in previews for sentence in _sentences(found)]
+    messages = [sentence for found in previews for sentence in _sentences(found, zone)]
     return messages or ["The tenant has no blocks in the bucket."]
 
 
-def _sentences(found: Preview) -> Iterator[str]:
-    shown = partial(_shown, content=found.content)
+def _sentences(found: Preview, zone: tzinfo) -> Iterator[str]:
+    shown = partial(_shown, content=found.content, zone=zone)
     if found.to_mark.blocks:
         yield (
             f"The next run hides {shown(found.to_mark)}. The hidden blocks are deleted after "
-            f"{shown_ns(found.files_go_ns)} UTC; until then, a longer retention period restores them."
+            f"{shown_ns(found.files_go_ns, zone)} {zone}; until then, a longer retention period restores them."
         )
     if found.marked.blocks:
-        yield f"Already hidden, to be deleted from {shown_ns(found.marked_go_ns)} UTC: {shown(found.marked)}."
+        yield f"Already hidden, to be deleted from {shown_ns(found.marked_go_ns, zone)} {zone}: {shown(found.marked)}."
     if found.to_unmark.blocks:
         yield f"The next run restores: {shown(found.to_unmark)}."
     if found.kept.blocks:
         yield f"Retained: {shown(found.kept)}."
 
 
-def _shown(total: Total, content: str) -> str:
+def _shown(total: Total, content: str, zone: tzinfo) -> str:
     together = "" if total.blocks == 1 else " together"
     return (
         f"{counted(total.blocks, 'block')} of {quantity(total.size_bytes, 'bytes')}{together}, with {content} from "
-        f"{shown_ns(total.min_time_ns)} to {shown_ns(total.max_time_ns)} UTC"
+        f"{shown_ns(total.min_time_ns, zone)} to {shown_ns(total.max_time_ns, zone)} {zone}"
     )

@@ -11,7 +11,7 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Callable
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime, timedelta, tzinfo
 from decimal import Decimal
 
 from ingest.text.number_parser import in_plain_digits, readings, trimmed
@@ -57,7 +57,7 @@ _DATE = re.compile(r"([0-9]{4})([0-9]{2})([0-9]{2})")
 _ISO = re.compile(
     r"([0-9]{4})-([0-9]{2})-([0-9]{2})"
     r"(?:[T ]([0-9]{2}):([0-9]{2})(?::([0-9]{2})(?:[.,]([0-9]{1,9}))?)?"
-    r"(?:\s*(?:Z|UTC|GMT)|\s*([+ -])([01][0-9]|2[0-3]):?([0-5][0-9])?)?)?",
+    r"(?:\s*(Z|UTC|GMT)|\s*([+ -])([01][0-9]|2[0-3]):?([0-5][0-9])?)?)?",
     re.IGNORECASE,
 )
 #: Dates in a local format. They are not accepted, and are matched only to suggest the ISO form.
@@ -143,20 +143,20 @@ def parse_stored_duration(text: str) -> float | None:
     return None if span_ns is None else span_ns / NS_PER_SECOND
 
 
-def parse_time_ns(text: str, now_ns: int) -> int | None:
+def parse_time_ns(text: str, now_ns: int, zone: tzinfo = UTC) -> int | None:
     """Parse a timestamp in Unix nanoseconds (from 0 to the largest int64), or return None if ``text`` is invalid.
 
     ``now``, ``now-1h30m``, ``2h ago`` and ``30 min`` are relative to ``now_ns``, and are clamped at 1970. A date
-    without a time zone is UTC. The unit of a Unix time (s, ms, µs or ns) is inferred from its magnitude.
+    without a time zone is in ``zone``. The unit of a Unix time (s, ms, µs or ns) is inferred from its magnitude.
     """
     text = trimmed(text)
     if len(text) > _MAX_CHARS:
         return None
     if text.lower() == "now":
         return now_ns
-    timestamp_ns = _epoch_ns(text)
+    timestamp_ns = _epoch_ns(text, zone)
     if timestamp_ns is None:
-        timestamp_ns = _iso_ns(text)
+        timestamp_ns = _iso_ns(text, zone)
     if timestamp_ns is not None:
         return timestamp_ns if 0 <= timestamp_ns <= _MAX_NS else None
     text = _MONTHS.sub(r"\1mon", _only_reading(text) or "")
@@ -196,9 +196,9 @@ def no_duration(text: str) -> str:
     return _rejection(text, "duration", "90s, 30 min or 1h30m", parse_duration, _spans, _months_or_minutes)
 
 
-def no_time(text: str) -> str:
+def no_time(text: str, zone: tzinfo = UTC) -> str:
     """Return the error message for input that :func:`parse_time_ns` rejects."""
-    forms = "now-1h30m, 2h ago, 2026-01-31 08:00 (UTC unless it has a zone) or Unix time"
+    forms = f"now-1h30m, 2h ago, 2026-01-31 08:00 ({zone} unless it has a zone) or Unix time"
     return _rejection(text, "time", forms, lambda one: parse_time_ns(one, 0), readings, _days)
 
 
@@ -261,7 +261,7 @@ def _span_ns(text: str) -> int | None:
     return int(sum((Decimal(number) * _UNIT_NS[unit] for number, unit in parts), Decimal(0)))
 
 
-def _epoch_ns(text: str) -> int | None:
+def _epoch_ns(text: str, zone: tzinfo) -> int | None:
     """Parse a Unix time in any unit, or a YYYYMMDD date, as nanoseconds."""
     match = _EPOCH.fullmatch(text)
     if match is None:
@@ -269,7 +269,7 @@ def _epoch_ns(text: str) -> int | None:
     digits, fraction = re.sub("[ _,]", "", match[1]), match[2] or ""
     date = _DATE.fullmatch(digits)
     if date is not None and not fraction:
-        timestamp_ns = _calendar(date[1], date[2], date[3])
+        timestamp_ns = _calendar(zone, date[1], date[2], date[3])
         if timestamp_ns is not None:
             return timestamp_ns
     digits = digits.lstrip("0")
@@ -283,22 +283,22 @@ def _epoch_ns(text: str) -> int | None:
     return None
 
 
-def _iso_ns(text: str) -> int | None:
+def _iso_ns(text: str, zone: tzinfo) -> int | None:
     match = _ISO.fullmatch(text)
     if match is None:
         return None
-    year, month, day, hour, minute, second, fraction, sign, zone_hours, zone_minutes = match.groups(default="")
-    timestamp_ns = _calendar(year, month, day, hour, minute, second)
+    year, month, day, hour, minute, second, fraction, utc, sign, zone_hours, zone_minutes = match.groups(default="")
+    timestamp_ns = _calendar(UTC if utc or sign else zone, year, month, day, hour, minute, second)
     if timestamp_ns is None:
         return None
     zone_ns = (int(zone_hours or 0) * 60 + int(zone_minutes or 0)) * _UNIT_NS["m"]
     return timestamp_ns + int(fraction.ljust(9, "0")) + (zone_ns if sign == "-" else -zone_ns)
 
 
-def _calendar(*parts: str) -> int | None:
-    """Convert year, month, day and so on in UTC to Unix nanoseconds. Return None for an invalid date."""
+def _calendar(zone: tzinfo, *parts: str) -> int | None:
+    """Convert year, month, day and so on in ``zone`` to Unix nanoseconds. Return None for an invalid date."""
     try:
-        timestamp = datetime(*(int(part or 0) for part in parts), tzinfo=UTC)  # type: ignore[arg-type, misc]
+        timestamp = datetime(*(int(part or 0) for part in parts), tzinfo=zone)  # type: ignore[arg-type, misc]
     except ValueError:
         return None
     return (timestamp - _EPOCH_START) // timedelta(seconds=1) * NS_PER_SECOND
@@ -347,11 +347,11 @@ def counted(count: int, noun: str) -> str:
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
 
 
-def shown_ns(time_ns: int) -> str:
-    """Format Unix nanoseconds as ``YYYY-MM-DD HH:MM:SS`` in UTC."""
-    return datetime.fromtimestamp(time_ns // 1_000_000_000, UTC).strftime("%Y-%m-%d %H:%M:%S")
+def shown_ns(time_ns: int, zone: tzinfo = UTC) -> str:
+    """Format Unix nanoseconds as ``YYYY-MM-DD HH:MM:SS`` in ``zone``."""
+    return datetime.fromtimestamp(time_ns // 1_000_000_000, zone).strftime("%Y-%m-%d %H:%M:%S")
 
 
-def format_timestamp(timestamp: datetime) -> str:
-    """Format a datetime as ``YYYY-MM-DD HH:MM:SS`` in UTC."""
-    return timestamp.astimezone(UTC).strftime("%Y-%m-%d %H:%M:%S")
+def format_timestamp(timestamp: datetime, zone: tzinfo = UTC) -> str:
+    """Format a datetime as ``YYYY-MM-DD HH:MM:SS`` in ``zone``."""
+    return timestamp.astimezone(zone).strftime("%Y-%m-%d %H:%M:%S")

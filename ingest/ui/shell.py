@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from django.conf import settings
 from django.http import HttpRequest
+from django.utils import timezone
 
 #: For each page: its ``nav`` name, its title in the navigation bar, and its URL name.
 NAVIGATION = (
@@ -50,6 +51,7 @@ def shell(request: HttpRequest) -> dict[str, Any]:
         "health_page": "status" if may_see_all else "ready",
         "base_path": settings.BASE_PATH,
         "now_ms": time.time_ns() // 1_000_000,
+        "time_zone": timezone.get_current_timezone_name(),
         "multitenancy": settings.INGEST.multitenancy_enabled,
         "has_inbox": settings.INGEST.inbox_rows > 0,
         "access_enabled": settings.ACCESS_ENABLED,

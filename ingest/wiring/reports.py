@@ -7,6 +7,7 @@ from typing import Final
 
 import structlog
 from django.conf import settings
+from django.utils.timezone import get_current_timezone
 
 from ingest.adapters.alerting.attention_records import stored_since
 from ingest.adapters.alerting.receiver_records import NotificationSubject, ReceiverKind
@@ -55,8 +56,8 @@ def get_explanation(left: Selection, right: Selection) -> Explanation:
 
 def get_style(escape: Escape, tenant: str, site: str | None) -> Style:
     """Return the formatting options for a tenant's report. ``site`` is the base URL of links; None omits them."""
-    price = settings.INGEST.core_hour_price
-    return Style(escape, site or "", site is not None, tenant if settings.INGEST.multitenancy_enabled else "", price)
+    named = tenant if settings.INGEST.multitenancy_enabled else ""
+    return Style(escape, site or "", site is not None, named, settings.INGEST.core_hour_price, get_current_timezone())
 
 
 def _repositories(tenant: str) -> tuple[RepositoryRule, ...]:

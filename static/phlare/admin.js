@@ -1,4 +1,5 @@
-// Additions to django-unfold: the theme of the other pages, keyboard access to menus, a copy button.
+// Additions to django-unfold: the theme and time zone of the other pages, keyboard access to menus, a copy button.
+import { timeZoneButton } from './time_zone.js';
 
 /** The keys under which the pages (theme.js) and django-unfold store the theme. */
 const PAGES = 'phlare-theme', ADMIN = 'adminTheme';
@@ -24,6 +25,8 @@ try {
     else localStorage.removeItem(PAGES);
   });
 } catch { /* without storage the system theme is used */ }
+
+document.addEventListener('DOMContentLoaded', timeZoneButton);
 
 document.addEventListener('alpine:initialized', () => {
   for (const control of document.querySelectorAll(CONTROLS)) {

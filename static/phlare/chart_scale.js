@@ -1,8 +1,4 @@
-// Calculations for time charts: axes, stacking, hit testing.
-
-const SECOND = 1000, MINUTE = 60 * SECOND, HOUR = 60 * MINUTE, DAY = 24 * HOUR;
-const STEPS = [1, 2, 5, 10, 15, 30].map((n) => n * SECOND).concat(
-  [1, 2, 5, 10, 15, 30].map((n) => n * MINUTE), [1, 2, 3, 6, 12].map((n) => n * HOUR), [1, 2, 7, 14, 28].map((n) => n * DAY));
+// Calculations for time charts: the value axis, stacking, hit testing.
 
 /** Base units of the value axis. */
 const BASES = { bytes: [1, 2 ** 10, 2 ** 20, 2 ** 30, 2 ** 40], nanoseconds: [1, 60e9, 3600e9] };
@@ -23,24 +19,6 @@ export function valueAxis(largest, unit, wanted = 3, smallest = 0) {
   const most = largest || (smallest ? 0 : 1);
   const step = niceStep((most - smallest) / wanted, unit);
   return { step, top: Math.ceil(most / step) * step, bottom: Math.floor(smallest / step) * step };
-}
-
-/** At most `most` tick timestamps in a range, at round times in the local time zone. */
-export function timeTicks(from, until, most) {
-  const step = STEPS.find((one) => (until - from) / one <= most) ?? Math.ceil((until - from) / most / DAY) * DAY;
-  const zone = (ms) => new Date(ms).getTimezoneOffset() * MINUTE;
-  const ticks = [];
-  for (let tick = Math.ceil((from - zone(from)) / step) * step; ; tick += step) { // in local time
-    const timeMs = tick + zone(tick + zone(from)); // daylight saving time may have started or ended since `from`
-    if (!(timeMs <= until)) return { step, ticks };
-    ticks.push(timeMs);
-  }
-}
-
-/** A time axis label with the precision that the step needs. Midnight is labelled with the date. */
-export function tickText(ms, step) {
-  if (step >= DAY || new Date(ms).setHours(0, 0, 0, 0) === ms) return new Date(ms).toLocaleDateString([], { month: 'short', day: 'numeric' });
-  return new Date(ms).toLocaleTimeString([], { hour: '2-digit', minute: '2-digit', ...(step < MINUTE ? { second: '2-digit' } : {}) });
 }
 
 /**

@@ -14,14 +14,14 @@ export const TIMES = ['from', 'until', ...FIELDS.filter((name) => !name.endsWith
 
 const SPLIT_MIN_MS = 1000;
 
-/** Convert user input to an API time; dates are in local time. Empty if the input is invalid. */
+/** Convert user input to an API time; dates are in the page's time zone. Empty if the input is invalid. */
 export function readMoment(text) {
   if (moves(text)) return text.trim();
   const ms = localMoment(text, Date.now());
   return Number.isNaN(ms) ? '' : String(ms);
 }
 
-/** Format an API time for display: a local date unless it is relative. */
+/** Format an API time for display: a date in the page's time zone unless it is relative. */
 export const showMoment = (text) => (/^\d{12,14}$/.test(text) ? toField(Number(text)).replace('T', ' ') : text);
 
 /** `now-` and the duration in the largest unit that gives a whole number; `now` for zero. */

@@ -1,19 +1,20 @@
 // The server's health, as reported by /ready: a dot in every page header, and notices on the pages about the server.
 import { $, getJson, setText } from './page.js';
 import { poll } from './poller.js';
+import { inPageZone } from './time_range.js';
 
 const PERIOD_SECONDS = 10;
 const TIMEOUT_MS = 15_000;
 const KINDS = { ok: 'ok', starting: 'info', degraded: 'warn', down: 'bad' };
 
 /** A health status as notices: a summary, and one line per cause with the remedy. */
-export const healthNotices = ({ state, lines }) => lines.map((line) => [KINDS[state], line]);
+export const healthNotices = ({ state, lines }) => lines.map((line) => [KINDS[state], inPageZone(line)]);
 
 /** Show a health status in the header. Pages that load the status themselves call this too, to stay consistent. */
 export function showHealth({ state, title, lines }) {
   const dot = $('health');
   dot.dataset.state = state;
-  dot.title = lines.join('\n');
+  dot.title = inPageZone(lines.join('\n'));
   setText(dot.firstChild, title);
 }
 

@@ -4,6 +4,7 @@ import { $, badge, cell, element, getJson, numberCell, refill, terms } from './p
 import { since } from './server_clock.js';
 import { PageState } from './state.js';
 import { Poller, showFigures } from './poller.js';
+import { dateTime } from './time_range.js';
 
 const PERIOD_SECONDS = 5;
 /** Display names of the API's statuses. */
@@ -39,7 +40,7 @@ function shown(row, open) {
     ['Stored', row.samples ? `${counted(row.samples, 'sample')} in ${counted(row.series, 'series', 'series')}` : ''],
     ['Endpoint', row.door], ['User agent', row.user_agent], ['Language', row.language],
     ['Profile', row.profile], ['Labels', Object.entries(row.labels).map(([name, value]) => `${name}=${value}`).join(' ')],
-    ['First seen', new Date(row.first_ms).toLocaleString()], ['Last seen', new Date(row.last_ms).toLocaleString()],
+    ['First seen', dateTime(row.first_ms)], ['Last seen', dateTime(row.last_ms)],
     ['Profile time', row.skew_ms === null ? '' : `${age(Math.abs(row.skew_ms) / 1000)} ${row.skew_ms < 0 ? 'after' : 'before'} it was received`],
   ].filter(([, value]) => value);
   const details = row.words.length ? row.words : ['Stored completely.'];

@@ -1,5 +1,5 @@
 // The releases below the timeline. Each has a link that compares it with the previous release.
-import { tickText } from './chart_scale.js';
+import { tickText } from './time_ticks.js';
 import { serviceOf } from './explore_data.js';
 import { comparison, groupQuery, rangeOf } from './explore_query.js';
 import { element } from './page.js';

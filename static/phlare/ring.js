@@ -10,6 +10,7 @@ import { Lookup } from './ring_lookup.js';
 import { QueueHistory } from './ring_queues.js';
 import { PageState } from './state.js';
 import { Poller, showFigures } from './poller.js';
+import { dateTime } from './time_range.js';
 
 const PERIOD_SECONDS = 2;
 const LATE_SECONDS = 6; // without a response, after which the age of heartbeats stops growing
@@ -154,7 +155,7 @@ function showHistory({ changes }) {
   const change = (one) => (one.before === one.after ? one.after : `${one.before || 'absent'} → ${one.after || 'absent'}`);
   if (!changes.length) $('history').tBodies[0].replaceChildren(element('tr', {}, element('td', { colspan: '4', class: 'dim' }, 'No changes yet.')));
   else $('history').tBodies[0].replaceChildren(...changes.map((one) => element('tr', {},
-    cell(element('time', { datetime: new Date(one.at_ms).toISOString() }, new Date(one.at_ms).toLocaleString())),
+    cell(element('time', { datetime: new Date(one.at_ms).toISOString() }, dateTime(one.at_ms))),
     cell(one.instance_id), element('td', { class: one.after }, element('span', { class: 'dot', 'aria-hidden': 'true' }), change(one)), cell(one.reason))));
 }
 

@@ -1,8 +1,9 @@
-// The header of every page: theme, tenant and navigation.
+// The header of every page: theme, time zone, tenant and navigation.
 import { watchHealth } from './health.js';
 import { whoAmI } from './identity.js';
 import { linkMenu } from './menu_links.js';
 import { $, sendJson, tenant } from './page.js';
+import { timeZoneButton } from './time_zone.js';
 
 function themeButton() {
   const button = $('theme');
@@ -61,6 +62,7 @@ function closableMenu() {
 }
 
 themeButton();
+timeZoneButton();
 watchHealth();
 closableMenu();
 linkMenu();

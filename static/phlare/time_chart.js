@@ -1,5 +1,5 @@
 // Base class of time charts: canvas, axes and pointer input. Subclasses draw the plot.
-import { tickText, timeTicks } from './chart_scale.js';
+import { tickText, timeTicks } from './time_ticks.js';
 import { quantity } from './format.js';
 
 export const LEFT = 64, RIGHT = 10, TOP = 8, BOTTOM = 22; // plot margins in pixels

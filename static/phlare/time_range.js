@@ -1,5 +1,6 @@
 // Parses and formats times. The grammar is the same as in ingest/text/units.py; tests/page/written_times.json checks
 // both.
+import { fromWallClock, offsetAt, timeZone, zonedFormat } from './time_zone.js';
 import { readings, trimmed } from './written_numbers.js';
 
 /** Milliseconds. */
@@ -52,18 +53,18 @@ function epochMs(text) {
   return Number(power > 0 ? digits + fraction.slice(0, power).padEnd(power, '0') : digits.slice(0, digits.length + power));
 }
 
-/** `zoned` gives the offset for a date without a time zone, in milliseconds east of UTC. */
+/** `zoned` converts a date without a time zone, read as UTC, to its timestamp. */
 function isoMs(text, zoned) {
   const found = ISO.exec(text);
   if (!found) return NaN;
   const [, year, month, day, hour, minute, second, fraction = '', utc, sign, zoneHours, zoneMinutes = 0] = found;
   const ms = calendar(year, month, day, hour, minute, second) + Number(fraction.slice(0, 3).padEnd(3, '0'));
-  if (!sign) return utc ? ms : ms - zoned(ms);
+  if (!sign) return utc || Number.isNaN(ms) ? ms : zoned(ms);
   return ms + (sign === '-' ? 1 : -1) * (zoneHours * UNITS.h + zoneMinutes * UNITS.m);
 }
 
 /** Parse a time to milliseconds; NaN if it is invalid. A date without a time zone is UTC, as in all URLs. */
-export function moment(text, nowMs, zoned = () => 0) {
+export function moment(text, nowMs, zoned = (ms) => ms) {
   const clean = trimmed(text);
   if (clean.length > MOST_CHARS) return NaN;
   if (clean.toLowerCase() === 'now') return nowMs;
@@ -77,8 +78,8 @@ export function moment(text, nowMs, zoned = () => 0) {
   return Math.min(Math.max(Math.floor(nowMs + (sign === '+' ? span : -span)), 0), LAST_MS);
 }
 
-/** Parse a time from a form, where a date without a time zone is in the browser's zone. */
-export const localMoment = (text, nowMs) => moment(text, nowMs, (ms) => ms - fromField(new Date(ms).toISOString().slice(0, -1)));
+/** Parse a time from a form, where a date without a time zone is in the page's zone. */
+export const localMoment = (text, nowMs) => moment(text, nowMs, fromWallClock);
 
 /** All possible ISO readings of a date such as 01/02/2027 or 31.1.27. */
 function days(text) {
@@ -129,17 +130,20 @@ export function innerRange(text, outer) {
 
 /** Format options for a timestamp; the current year is omitted. */
 function style(ms) {
-  const year = new Date(ms).getFullYear() === new Date().getFullYear() ? undefined : 'numeric';
+  const year = toField(ms).slice(0, 4) === toField(Date.now()).slice(0, 4) ? undefined : 'numeric';
   return { ...CLOCK, year, month: 'short', day: 'numeric' };
 }
 
-export const dateTime = (ms) => new Date(ms).toLocaleString([], style(ms));
+export const dateTime = (ms) => zonedFormat(style(ms)).format(ms);
 
-export const clock = (ms) => new Date(ms).toLocaleTimeString([], CLOCK);
+export const clock = (ms) => zonedFormat(CLOCK).format(ms);
 
 /** A range as text with its time zone, without repeating what both ends have in common. */
-export const rangeText = ({ from, until }) => new Intl.DateTimeFormat([], { ...style(from), timeZoneName: 'short' }).formatRange(from, until);
+export const rangeText = ({ from, until }) => zonedFormat({ ...style(from), timeZoneName: 'short' }).formatRange(from, until);
 
-/** Convert to and from the value of a datetime-local field, in the browser's time zone. */
-export const toField = (ms) => new Date(ms - new Date(ms).getTimezoneOffset() * 60_000).toISOString().slice(0, 19);
-export const fromField = (text) => (text ? new Date(text).getTime() : NaN);
+/** Convert to and from the value of a datetime-local field, in the page's time zone. */
+export const toField = (ms) => new Date(ms + offsetAt(ms)).toISOString().slice(0, 19);
+export const fromField = (text) => isoMs(text, fromWallClock);
+
+/** Convert the UTC times in a message of the server. */
+export const inPageZone = (message) => message.replace(/[\d-]{10} [\d:]{8} UTC/g, (text) => `${toField(isoMs(text)).replace('T', ' ')} ${timeZone()}`);

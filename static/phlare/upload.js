@@ -14,6 +14,7 @@ import { onDemand } from './on_demand.js';
 import { $, complain, element, failure, getJson, noticeElement, sendJson, showNotices, showStatus, withParameters } from './page.js';
 import { Sandwich } from './sandwich.js';
 import { PageState } from './state.js';
+import { clock } from './time_range.js';
 import { explainWidth } from './width_hint.js';
 import { noCount } from './written_numbers.js';
 
@@ -81,7 +82,7 @@ async function read() {
   drawFiles();
   draw();
   if (files.some((one) => one.error)) showStatus('failed');
-  else if (files.length) showStatus('loaded', `Loaded ${new Date().toLocaleTimeString()}`);
+  else if (files.length) showStatus('loaded', `Loaded ${clock(Date.now())}`);
   else showStatus('empty', '');
 }
 

@@ -1,7 +1,7 @@
 // The arithmetic of the time chart, against slow and plain versions of it.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { barAt, layOut, niceStep, summary, tickText, timeTicks, valueAxis } from '../phlare/chart_scale.js';
+import { barAt, layOut, niceStep, summary, valueAxis } from '../phlare/chart_scale.js';
 
 for (const [value, unit, step] of [[1, '', 1], [3, '', 5], [11, '', 20], [0.3, '', 0.5], [900, 'bytes', 1000], [1500, 'bytes', 2048], [900 * 1024, 'bytes', 1000 * 1024], [1010 * 1024, 'bytes', 1024 ** 2], [3e9, 'nanoseconds', 5e9], [55e9, 'nanoseconds', 60e9], [70e9, 'nanoseconds', 120e9], [3600e9, 'nanoseconds', 3600e9]]) {
   test(`${value} ${unit} is rounded up to ${step}`, () => assert.equal(niceStep(value, unit), step));
@@ -15,35 +15,6 @@ test('an axis reaches over its values in few steps', () => {
     }
   }
   assert.ok(valueAxis(0, '').top > 0);
-});
-
-test('ticks lie in the range, at equal distances, no more than fit', () => {
-  for (const length of [10_000, 900_000, 3_600_000, 86_400_000, 30 * 86_400_000]) {
-    const from = 1_700_000_000_000, { step, ticks } = timeTicks(from, from + length, 8);
-    assert.ok(ticks.length > 0 && ticks.length <= 9);
-    ticks.forEach((tick, index) => assert.ok(tick >= from && tick <= from + length && (!index || tick - ticks[index - 1] === step)));
-  }
-});
-
-test('ticks over several days name each day once', () => {
-  const from = new Date(2026, 11, 13, 10).getTime(), { step, ticks } = timeTicks(from, from + 7 * 86_400_000, 15);
-  const texts = ticks.map((tick) => tickText(tick, step));
-  assert.ok(step < 86_400_000);
-  for (const day of [14, 15, 16, 17, 18, 19, 20]) assert.equal(texts.filter((text) => text.includes('Dec') && text.includes(day)).length, 1);
-});
-
-test('ticks are round on a clock on the wall that is put forward or back between them', () => {
-  const usual = process.env.TZ;
-  process.env.TZ = 'Europe/Berlin';
-  try {
-    for (const change of ['2026-03-29T01:00:00Z', '2026-10-25T01:00:00Z'].map(Date.parse)) {
-      for (const [before, hours] of [[2, 6], [5, 24]]) {
-        const { step, ticks } = timeTicks(change - before * 86_400_000, change + before * 86_400_000, 24);
-        assert.ok(step >= hours * 3_600_000 / 2);
-        for (const tick of ticks) assert.equal((new Date(tick).getHours() * 3_600_000) % Math.min(step, 86_400_000), 0, new Date(tick).toString());
-      }
-    }
-  } finally { if (usual === undefined) delete process.env.TZ; else process.env.TZ = usual; }
 });
 
 test('lines with gaps are laid out on one set of moments and stacked', () => {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { readFileSync } from 'node:fs';
-import { fromField, innerRange, isRelative, localMoment, moment, moves, noTime, rangeError, rangeText, resolve, toField } from '../phlare/time_range.js';
+import { fromField, innerRange, isRelative, moment, moves, noTime, rangeError, rangeText, resolve, toField } from '../phlare/time_range.js';
 import { noCount, readings } from '../phlare/written_numbers.js';
 
 const { now_ms: NOW, times, no_times: noTimes, proposals, numbers } = JSON.parse(readFileSync(new URL('written_times.json', import.meta.url), 'utf-8'));
@@ -26,18 +26,10 @@ test('what is no range is told by name', () => {
   assert.deepEqual(resolve({ from: '2h ago', until: 'now' }, NOW), { from: NOW - 7_200_000, until: NOW });
 });
 
-test('a date in a form is one of the browser, unless it names its zone', () => {
-  assert.equal(localMoment('2026-07-31 08:00', NOW), new Date(2026, 6, 31, 8).getTime());
-  assert.equal(localMoment('2026-07-31 08:00Z', NOW), Date.UTC(2026, 6, 31, 8));
-});
-
-test('a range in words says its time zone', () => {
-  const zone = new Intl.DateTimeFormat([], { timeZoneName: 'short' }).formatToParts(NOW).find(({ type }) => type === 'timeZoneName').value;
-  assert.ok(rangeText({ from: NOW - 60_000, until: NOW }).includes(zone));
-});
+test('a range in words says its time zone', () => assert.match(rangeText({ from: NOW - 60_000, until: NOW }), /UTC/));
 
 test('a range in words says the day once where it is one, and the year where it is not this one', () => {
-  const noon = new Date(2023, 4, 6, 12).getTime(), today = new Date().setHours(12, 0, 0, 0);
+  const noon = Date.UTC(2023, 4, 6, 12), today = new Date().setUTCHours(12, 0, 0, 0);
   assert.match(rangeText({ from: noon, until: noon + 60_000 }), /^[^–]*\bMay\b[^–]*–[^–]*$/);
   assert.match(rangeText({ from: noon, until: noon + 60_000 }), /2023/);
   assert.equal(rangeText({ from: noon, until: noon + 60_000 }).match(/May/g).length, 1);

@@ -8,12 +8,13 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from datetime import UTC, datetime
+from datetime import datetime
 from enum import StrEnum
 from typing import Any, Final
 
 import msgspec
 import redis
+from django.utils.timezone import get_current_timezone
 
 from ingest.adapters.alerting.webhook import DeliveryResult
 from ingest.adapters.cluster.redis_commands import send_command
@@ -78,11 +79,11 @@ class ReceiverState(msgspec.Struct, frozen=True):
         """
         sentences = [f"Refuses {one.name}: {why}" for one, why in self.refused.items() if one.tenant in tenants]
         sentences += [
-            f"Notifications to {one.integration} have failed since {_utc(one.since_ms)}: {one.cause.rstrip('.')}."
+            f"Notifications to {one.integration} have failed since {_time_text(one.since_ms)}: {one.cause.rstrip('.')}."
             for one in self.undelivered
         ]
         if self.problem:
-            failures = f"{counted(self.failures, 'message')} failed since {_utc(self.failing_ms)}."
+            failures = f"{counted(self.failures, 'message')} failed since {_time_text(self.failing_ms)}."
             sentences = [self.problem, self.advice, failures, *sentences]
         state = "failing" if sentences else "working" if self.told_ms else "untested"
         return state, " ".join(sentences)
@@ -209,8 +210,10 @@ class ReceiverRecords:
         return None if raw is None else _test_requests.decode(raw)
 
 
-def _utc(unix_ms: int) -> str:
-    return f"{datetime.fromtimestamp(unix_ms / 1000, UTC):%Y-%m-%d %H:%M:%S} UTC"
+def _time_text(unix_ms: int) -> str:
+    """Format a timestamp in the user's time zone on a page, and in UTC elsewhere."""
+    zone = get_current_timezone()
+    return f"{datetime.fromtimestamp(unix_ms / 1000, zone):%Y-%m-%d %H:%M:%S} {zone}"
 
 
 def _rejections_key(receiver: ReceiverInfo) -> str:

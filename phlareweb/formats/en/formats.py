@@ -1,4 +1,4 @@
-"""ISO 8601 date and time formats for the admin's lists and forms. All times are UTC."""
+"""ISO 8601 date and time formats for the admin's lists and forms."""
 
 DATE_FORMAT = "Y-m-d"
 DATETIME_FORMAT = "Y-m-d H:i:s"
