@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from itertools import pairwise
 from statistics import fmean
 from typing import Any, Final
 
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.labels.selector import Matcher
+from ingest.querier.current_release import CurrentRelease, Rollback, current_in, current_releases
 from ingest.querier.service import Querier
 from ingest.querier.tenants import together
-from ingest.querier.types import QueryResult, Selection, TimeSeries
+from ingest.querier.types import QueryRejectedError, QueryResult, Selection, TimeSeries
 from ingest.time_units import NS_PER_MS
 
 #: A service is compared with the preceding period only if that period has enough profiles. They must cover at least
@@ -25,8 +29,10 @@ _PART_OF_ALL: Final = 0.02
 #: Number of steps per range, used to find how much of the range has CPU profiles. For a one-day range, each step is one
 #: hour.
 _STEPS: Final = 24
-#: A release still counts as running if it is absent from at most this many of the latest steps.
+#: A release that returns has been deployed again if it was absent from more than this many steps.
 _MISSED_STEPS: Final = 2
+#: With more services than this, selecting all is cheaper than listing them in a regular expression.
+_MOST_LISTED: Final = 20
 
 #: One value per step of a range; None for a step without profiles.
 Steps = tuple[float | None, ...]
@@ -64,6 +70,7 @@ class ServiceUsage:
     memory_type: str = ""
     release: str = ""  #: newest release that is still running; empty if the service has no release label
     previous_release: str = ""  #: set only if the newest release started within the range
+    rollback: Rollback | None = None  #: set only if it happened within the range
     cores_by_step: Steps = ()
     memory_by_step: Steps = ()
 
@@ -72,6 +79,8 @@ class ServiceUsage:
         found = []
         if self.cores.has_risen and self.cores.rise > _PART_OF_ALL * cores_of_all:
             since = f"; release {self.release} is new" if self.previous_release else ""
+            if self.rollback is not None:
+                since = f"; release {self.rollback.withdrawn} was rolled back"
             found.append(f"uses {self.cores.rise:.2g} cores more than before{since}")
         if self.memory.has_risen:
             found.append(f"has {self.memory.rise / (self.memory.before or 1):.0%} more memory in use than before")
@@ -110,24 +119,56 @@ def overview(
             selection = Selection(tenants, (), one, until_ms - (_STEPS - 1) * step_ms, until_ms)
             group_by = (LABEL_SERVICE_NAME, release_label) if release_label else (LABEL_SERVICE_NAME,)
             results.append(querier.select_series(selection, step_ms, group_by, None, average=False))
-        for name, lines in _by_service([*results[-2].value, *results[-1].value], release_label).items():
+        timelines = _by_service([*results[-2].value, *results[-1].value], release_label)
+        releases = _releases(querier, selection, release_label, timelines, step_ms, results)
+        for name, lines in timelines.items():
             usage = services.get(name, ServiceUsage(name))
             cores = lines.cores(start_ms, _STEPS * step_ms * NS_PER_MS)
             if (cores.now or 0) >= (usage.cores.now or 0):  # if two profilers cover the service, use the higher value
-                release, previous = lines.releases(start_ms)
+                release, rollback = releases[name].value, releases[name].rollback
                 by_step = lines.by_step(end_ms, step_ms, step_ms * NS_PER_MS)
                 services[name] = replace(
                     usage,
                     cores=cores,
                     cpu_type=one.id,
                     release=release,
-                    previous_release=previous,
+                    previous_release=lines.previous_release(release, start_ms),
+                    rollback=rollback if rollback is not None and rollback.at_ms >= start_ms else None,
                     cores_by_step=by_step,
                 )
     used = [one for one in services.values() if (one.cores.now, one.memory.now) != (None, None)]
     used.sort(key=lambda one: (-(one.cores.now or 0), -(one.memory.now or 0), one.name))
     sources = together([types.sources, *(one.sources for one in results)])
     return QueryResult(tuple(used), sources, sum(one.profiles for one in results))
+
+
+def _releases(
+    querier: Querier,
+    sel: Selection,
+    label: str,
+    timelines: Mapping[str, _Points],
+    step_ms: int,
+    results: list[QueryResult[Any]],
+) -> Mapping[str, CurrentRelease]:
+    """Return the current release of each service. Query results are appended to ``results``.
+
+    The steps of a long range are too coarse to show what runs at its end, so services with several releases are read
+    again by the minute. The timelines only decide for services that have stopped, and add earlier rollbacks.
+    """
+    seen = {name: lines.times_by_release() for name, lines in timelines.items()}
+    found = {name: current_in(times, step_ms) for name, times in seen.items()}
+    changed = [name for name, times in seen.items() if len(times) > 1]
+    if not changed:
+        return found
+    only = (
+        (Matcher(LABEL_SERVICE_NAME, "=~", "|".join(map(re.escape, changed))),) if len(changed) <= _MOST_LISTED else ()
+    )
+    with suppress(QueryRejectedError):  # the tenant's limits allow only shorter ranges
+        results.append(current_releases(querier, replace(sel, matchers=only), label))
+        for name, exact in results[-1].value.items():
+            if name in changed and (exact.rollback is not None or exact.value != found[name].value):
+                found[name] = exact
+    return found
 
 
 def _memory(querier: Querier, sel: Selection, results: list[QueryResult[Any]]) -> Mapping[str, Amount]:
@@ -173,28 +214,28 @@ class _Points:
         found = (self.steps.get(end_ms - back * step_ms) for back in reversed(range(_STEPS)))
         return tuple(None if step is None else sum(step.values()) / unit for step in found)
 
-    def releases(self, start_ms: int) -> tuple[str, str]:
-        """Return the newest running release and the previous release.
-
-        The previous release is an empty string unless the newest release was deployed, or deployed again, during the
-        range.
-        """
-        times = [time_ms for time_ms in sorted(self.steps) if self.steps[time_ms].keys() - {""}]
-        seen: dict[str, list[int]] = defaultdict(list)  # indexes into ``times``
-        for at, time_ms in enumerate(times):
+    def times_by_release(self) -> dict[str, list[int]]:
+        """Return the ascending timestamps of each release."""
+        seen: dict[str, list[int]] = defaultdict(list)
+        for time_ms in sorted(self.steps):
             for release in self.steps[time_ms].keys() - {""}:
-                seen[release].append(at)
+                seen[release].append(time_ms)
+        return dict(seen)
 
-        def newness(release: str) -> tuple[int, int, str]:
-            return min(seen[release][-1], len(times) - 1 - _MISSED_STEPS), seen[release][0], release
+    def previous_release(self, release: str, start_ms: int) -> str:
+        """Return the release that ``release`` followed.
 
-        newest, previous = (*sorted(seen, key=newness, reverse=True), "", "")[:2]
-        if not previous:
-            return newest, ""
-        began = seen[newest][0]
-        if began <= seen[previous][0]:  # possibly a rollback: look for a gap
-            began = max((at for before, at in pairwise(seen[newest]) if at - before > 1 + _MISSED_STEPS), default=began)
-        return newest, previous if times[began] > start_ms and began > seen[previous][0] else ""
+        The result is empty unless ``release`` was deployed, or deployed again, during the range.
+        """
+        seen = self.times_by_release()
+        own = seen.pop(release, None)
+        if own is None or not seen:
+            return ""
+        previous = max(seen, key=lambda one: (seen[one][-1], seen[one][0], one))
+        index = {time_ms: at for at, time_ms in enumerate(sorted(self.steps))}
+        returns = (at for before, at in pairwise(own) if index[at] - index[before] > 1 + _MISSED_STEPS)
+        began_ms = max(returns, default=own[0])
+        return previous if began_ms > max(start_ms, seen[previous][0]) else ""
 
 
 def _by_service(lines: Iterable[TimeSeries], release_label: str) -> Mapping[str, _Points]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from datetime import UTC, datetime
 from typing import Any, Final
 
 from django.http import HttpRequest, HttpResponse
@@ -75,6 +76,9 @@ def _row(page: FleetPage, one: ServiceUsage, cores_of_all: float) -> dict[str, A
         "release": one.release,
         "is_new": bool(one.previous_release),
     }
+    if one.rollback is not None:
+        row["withdrawn"] = one.rollback.withdrawn
+        row["rolled_back_at"] = datetime.fromtimestamp(one.rollback.at_ms / 1000, UTC)
     if one.cores.now is not None:
         row["cores"] = _amount(one.cores, one.cores_by_step, shown_cores(one.cores.now))
         row["share"] = shown_share(one.cores.now, cores_of_all)
@@ -99,10 +103,11 @@ def _selector(one: ServiceUsage, *more: Matcher) -> str:
 
 
 def _comparison(page: FleetPage, one: ServiceUsage, from_ms: int, until_ms: int, label: str) -> str:
-    """Return the URL of a diff against the previous release, or else against the preceding period."""
+    """Return the URL of a diff between the older and the newer release, or else against the preceding period."""
     before_ms = 2 * from_ms - until_ms
-    if one.previous_release:
-        left, right = (_selector(one, Matcher(label, "=", name)) for name in (one.previous_release, one.release))
+    older, newer = (one.release, one.rollback.withdrawn) if one.rollback else (one.previous_release, one.release)
+    if older:
+        left, right = (_selector(one, Matcher(label, "=", name)) for name in (older, newer))
         sides = {"left": (left, before_ms, until_ms), "right": (right, before_ms, until_ms)}
     else:
         sides = {"left": (_selector(one), before_ms, from_ms), "right": (_selector(one), from_ms, until_ms)}

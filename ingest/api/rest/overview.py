@@ -27,6 +27,13 @@ class AmountResponse(serializers.Serializer):
     )
 
 
+class RollbackResponse(serializers.Serializer):
+    """A return from a newer release to an older one."""
+
+    withdrawn = serializers.CharField(help_text="The newer release.")
+    at_ms = serializers.IntegerField()
+
+
 class ServiceResponse(serializers.Serializer):
     """One service."""
 
@@ -44,6 +51,7 @@ class ServiceResponse(serializers.Serializer):
     previous_release = serializers.CharField(
         help_text="The release before the current release. Empty unless the current release began within the range."
     )
+    rollback = RollbackResponse(allow_null=True, help_text="Null unless the service was rolled back within the range.")
     reasons = serializers.ListField(child=serializers.CharField(), help_text="Why the service needs attention.")
 
 
@@ -94,5 +102,6 @@ def _service(one: ServiceUsage, cores_of_all: float) -> dict[str, Any]:
         "memory_by_step": one.memory_by_step,
         "release": one.release,
         "previous_release": one.previous_release,
+        "rollback": one.rollback,
         "reasons": one.reasons(cores_of_all),
     }

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from ingest.profiles.stacks.columns import SampleType
+from ingest.querier.current_release import Rollback
 from ingest.querier.overview import Amount, ServiceUsage, overview
 from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, Group, samples
@@ -42,8 +43,8 @@ class Fleet:
         labels_of_it = tuple(sorted({"__name__": name, **labels}.items()))
         self.sources.add("a", Group(stacks, self.pushed, time_ns, labels_of_it, sample_types))
 
-    def services(self) -> dict[str, ServiceUsage]:
-        found = overview(self.sources.querier(), (TENANT,), START_MS, NOW_MS, "version").value
+    def services(self, start_ms: int = START_MS) -> dict[str, ServiceUsage]:
+        found = overview(self.sources.querier(), (TENANT,), start_ms, NOW_MS, "version").value
         return {one.name: one for one in found}
 
 
@@ -97,20 +98,37 @@ def test_a_release_is_new_when_another_one_ran_before(fleet: Fleet) -> None:
 @pytest.mark.parametrize(
     ("versions", "expected"),
     [
-        ("4444444444 4455554444", ("4", "5")),  # rolled back in the range
-        ("4455554444 4444444444", ("4", "")),
-        ("4444444444 4444444445", ("5", "4")),
-        ("4444444444 4445556666", ("6", "5")),
-        ("4444444444 44bbb44444", ("4", "")),  # a canary that has ended
-        ("bbbbbbbbbb bbbb4bbbb4", ("5", "")),  # side by side, and one profile is late
+        ("4444444444 4455554444", ("4", "5", "5")),  # rolled back in the range
+        ("4455554444 4444444444", ("4", "", None)),
+        ("4444444444 4444444445", ("5", "4", None)),
+        ("4444555544 4444445555", ("5", "4", None)),  # deployed again after a rollback
+        ("4444444444 4445556666", ("6", "5", None)),
+        ("4444444444 44bbb44444", ("4", "", "5")),  # a canary that has ended
+        ("bbbbbbbbbb bbbb4bbbb4", ("5", "", None)),  # side by side, and one profile is late
     ],
 )
-def test_current_release_is_one_that_still_runs(fleet: Fleet, versions: str, expected: tuple[str, str]) -> None:
+def test_current_release_is_one_that_still_runs(fleet: Fleet, versions: str, expected: tuple[str | None, ...]) -> None:
     for back, running in enumerate(reversed(versions.replace(" ", ""))):
         for version in running.replace("b", "45"):
             fleet.push(samples(main=(1, 10**9)), 0, 3 + 6 * back, "process_cpu", service_name="shop", version=version)
     shop = fleet.services()["shop"]
-    assert (shop.release, shop.previous_release) == expected
+    assert (shop.release, shop.previous_release, shop.rollback and shop.rollback.withdrawn) == expected
+
+
+def rolled_back(minutes_ago: int) -> Fleet:
+    """Return a fleet in which 1.5 ran for 20 minutes, between two runs of 1.4."""
+    fleet = Fleet()
+    for minutes in range(100):
+        version = "1.5" if minutes_ago < minutes <= minutes_ago + 20 else "1.4"
+        fleet.push(samples(main=(1, 10**9)), 0, minutes, "process_cpu", service_name="shop", version=version)
+    return fleet
+
+
+@pytest.mark.parametrize("minutes_ago", [2, 25])
+def test_a_rollback_does_not_depend_on_the_length_of_the_range(minutes_ago: int) -> None:
+    fleet, at_ms = rolled_back(minutes_ago), NOW_MS - minutes_ago * 60_000
+    found = [fleet.services(NOW_MS - length)["shop"] for length in (HOUR_MS // 2, HOUR_MS, 24 * HOUR_MS, 168 * HOUR_MS)]
+    assert {(one.release, one.rollback) for one in found} == {("1.4", Rollback("1.5", (at_ms - 1) // 60_000 * 60_000))}
 
 
 def test_time_that_two_profilers_saw_counts_once(fleet: Fleet) -> None:
