@@ -5,24 +5,39 @@ This module is imported lazily, and only by web processes. Sections that the use
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import time
+from collections import Counter
+from dataclasses import dataclass
 from typing import Any
 
+from django.conf import settings
 from django.db.models import Count, Max, Q, Sum
 from django.db.models.functions import Now
 from django.http import HttpRequest
 
+from ingest.adapters.write_path.redis_inbox import RETAINED_HOURS
 from ingest.admin_pages.navigation import list_url
 from ingest.admin_pages.time_fields import local_time, local_time_ns
 from ingest.api.metrics import discarded_profiles
 from ingest.models import ApiToken, AuditEntry, BlockRecord, MetricBlockRecord, Tenant
+from ingest.querier.types import UnavailableError
 from ingest.retention.plan import BlockState
 from ingest.text.units import format_duration, quantity
+from ingest.time_units import MS_PER_HOUR, NS_PER_MS
 from ingest.wiring.health_status import get_health_watch
+from ingest.wiring.inbox import get_inbox
 from ingest.wiring.processes import get_ring_view
 
 #: Maximum rows per table. Each table links to the full list.
 MAX_ROWS = 10
+
+
+@dataclass(frozen=True, slots=True)
+class _Received:
+    """The pushes of the last day, from the same counts as the Limits page. Unlike blocks, they include no replicas."""
+
+    stored: Counter[str]  #: by tenant
+    not_stored: Counter[tuple[str, str]]  #: by reason and tenant
 
 
 def overview(request: HttpRequest) -> dict[str, Any]:
@@ -32,8 +47,9 @@ def overview(request: HttpRequest) -> dict[str, Any]:
     if user.has_perm("ingest.view_blockrecord"):
         found["storage"] = _storage()
     if user.has_perm("ingest.view_tenant"):
-        found["tenants"] = _tenants()
-        found["refused"] = _rejected()
+        received = _received()
+        found["tenants"] = _tenants(received)
+        found["refused"] = _rejected(received)
     if user.has_perm("ingest.view_auditentry"):
         found["audit"] = _audit()
     return found
@@ -67,20 +83,37 @@ def _ring() -> dict[str, Any]:
 
 def _storage() -> dict[str, Any]:
     sums = BlockRecord.objects.exclude(state=BlockState.GONE).aggregate(
-        blocks=Count("pk"), profiles=Sum("profiles", default=0), size=Sum("size_bytes", default=0)
+        blocks=Count("pk"), size=Sum("size_bytes", default=0)
     )
     metrics = MetricBlockRecord.objects.exclude(state=BlockState.GONE).aggregate(size=Sum("size_bytes", default=0))
     newest = BlockRecord.objects.aggregate(registered=Max("registered_at"))["registered"]
     return {
         "blocks": sums["blocks"],
-        "profiles": sums["profiles"],
         "size": quantity(sums["size"] + metrics["size"], "bytes"),
         "metrics": quantity(metrics["size"], "bytes") if metrics["size"] else "",
         "newest": "" if newest is None else local_time(newest),
     }
 
 
-def _tenants() -> dict[str, Any]:
+def _received() -> _Received | None:
+    """Return the pushes of all tenants, or None if the inbox is disabled or Redis is unavailable."""
+    if not settings.INGEST.inbox_rows:
+        return None
+    found, inbox, now_ms = _Received(Counter(), Counter()), get_inbox(), time.time_ns() // NS_PER_MS
+    try:
+        for tenant in inbox.tenants(now_ms - RETAINED_HOURS * MS_PER_HOUR):
+            for one in inbox.hours(tenant, now_ms):
+                if one.verdict.is_stored:
+                    found.stored[tenant] += one.count
+                else:
+                    found.not_stored[one.reason or one.verdict.value, tenant] += one.count
+    except UnavailableError:
+        return None
+    return found
+
+
+def _tenants(received: _Received | None) -> dict[str, Any]:
+    """Return the tenants that have data, settings or tokens. A new tenant has data long before its first block."""
     works = Q(revoked_at=None) & (Q(expires_at=None) | Q(expires_at__gt=Now()))
     tokens = dict(
         ApiToken.objects.filter(works)
@@ -90,36 +123,50 @@ def _tenants() -> dict[str, Any]:
         .values_list("tenant", "found")
     )
     own = dict(Tenant.objects.values_list("name", "pk"))
-    stored = list(
-        BlockRecord.objects.exclude(state=BlockState.GONE)
+    blocks = {
+        row["tenant"]: row
+        for row in BlockRecord.objects.exclude(state=BlockState.GONE)
         .order_by()
         .values("tenant")
         .annotate(size=Sum("size_bytes"), blocks=Count("pk"), newest_ns=Max("max_time_ns"))
-        .order_by("-size")
-    )
+    }
+    stored = Counter[str]() if received is None else received.stored
+    sizes = dict.fromkeys(stored, 0) | {name: row["size"] for name, row in blocks.items()}
     rows = [
         {
-            "name": row["tenant"],
-            "pk": own.get(row["tenant"]),
-            "size": quantity(row["size"], "bytes"),
-            "blocks": row["blocks"],
-            "newest": local_time_ns(row["newest_ns"]),
-            "tokens": tokens.get(row["tenant"], 0),
+            "name": name,
+            "pk": own.get(name),
+            "size": quantity(sizes[name], "bytes"),
+            "blocks": blocks[name]["blocks"] if name in blocks else 0,
+            "newest": local_time_ns(blocks[name]["newest_ns"]) if name in blocks else "",
+            "stored": "unknown" if received is None else f"{stored[name]:,}",
+            "tokens": tokens.get(name, 0),
         }
-        for row in stored[:MAX_ROWS]
+        for name in sorted(sizes, key=lambda name: (-sizes[name], -stored[name], name))[:MAX_ROWS]
     ]
-    names = {row["tenant"] for row in stored} | set(own) | set(tokens)
-    return {"count": len(names), "configured": len(own), "tokens": sum(tokens.values()), "rows": rows}
+    return {
+        "count": len({*sizes, *own, *tokens}),
+        "configured": len(own),
+        "tokens": sum(tokens.values()),
+        "stored": "" if received is None else f"{stored.total():,}",
+        "rows": rows,
+    }
 
 
-def _rejected() -> dict[str, Any]:
-    found: Mapping[tuple[str, str], float] = discarded_profiles()
+def _rejected(received: _Received | None) -> dict[str, Any]:
+    """Return the profiles that were not stored. Without the inbox, only this web server's own counts are known."""
+    found = discarded_profiles() if received is None else received.not_stored
     ordered = sorted(found.items(), key=lambda entry: (-entry[1], entry[0]))
     rows = [
         {"reason": reason, "tenant": tenant, "profiles": round(profiles)}
         for (reason, tenant), profiles in ordered[:MAX_ROWS]
     ]
-    return {"profiles": round(sum(found.values())), "rows": rows, "unnamed": max(0, len(ordered) - MAX_ROWS)}
+    return {
+        "profiles": round(sum(found.values())),
+        "period": "since the web server started" if received is None else "in the last 24 h",
+        "rows": rows,
+        "unnamed": max(0, len(ordered) - MAX_ROWS),
+    }
 
 
 def _audit() -> dict[str, Any]:

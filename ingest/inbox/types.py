@@ -28,6 +28,11 @@ class PushStatus(StrEnum):
     REJECTED = "rejected"  #: client error; part of it may have been stored
     FAILED = "failed"  #: not stored because of a server error
 
+    @property
+    def is_stored(self) -> bool:
+        """Whether the profile was stored, completely or in part."""
+        return self in (PushStatus.ACCEPTED, PushStatus.CLIPPED)
+
 
 class Cause(NamedTuple):
     """The properties that all pushes in one inbox row share. This is a tuple for speed, as every push creates an

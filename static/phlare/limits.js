@@ -11,7 +11,7 @@ const LEAST_MS = 60_000; // minimum duration assumed for an hour that has just b
 const RATE = 'ingestion_rate_bytes_per_second';
 
 function show([limits, hours]) {
-  showLimits(withRate(limits, hours));
+  showLimits(withRate(limits, hours), Object.groupBy(hours.counts, (one) => one.limit));
   showHours(hours);
 }
 
@@ -26,6 +26,7 @@ function withRate({ tenant, limits }, { now_ms: now, counts }) {
 }
 
 const isGood = ({ verdict }) => verdict === 'accepted';
+const isStored = (one) => isGood(one) || one.verdict === 'clipped';
 const isBad = (one) => !isGood(one);
 const sum = (counts, name = 'count') => counts.reduce((total, one) => total + one[name], 0);
 const amount = (value, unit) => (typeof value === 'number' ? quantity(value, unit) : value);
@@ -34,14 +35,16 @@ const shareOf = ({ used, in_force: most }) => (used !== null && typeof most === 
 const level = (share) => (share >= 1 ? 'level-full' : share >= 0.8 ? 'level-high' : 'level-fine');
 const titleOf = (name) => capitalised(name.replaceAll('_', ' '));
 
-function showLimits({ tenant, limits }) {
+/** A limit counts as reached if it is used up, or if it caused `rejections`, which are hourly counts by limit name. */
+function showLimits({ tenant, limits: all }, rejections) {
+  const limits = all.map((row) => ({ ...row, rejected: sum(rejections[row.name] ?? []) }));
   const used = limits.filter((row) => shareOf(row) !== null);
-  const full = used.filter((row) => shareOf(row) >= 1).length;
+  const full = limits.filter((row) => row.rejected || shareOf(row) >= 1).length;
   showFigures([
     ['Tenant', tenant],
     ...used.map((row) => [titleOf(row.name), amount(row.used, row.unit), ` of ${amount(row.in_force, row.unit)}`, level(shareOf(row))]),
     ['Overrides', `${limits.filter((row) => row.own !== null).length}`],
-    ['Limits reached', `${full}`, '', full ? 'level-full' : ''],
+    ['Limits reached', `${full}`, ' in 24 h', full ? 'level-full' : ''],
   ]);
   const form = $('limits').dataset.change?.replace('TENANT', encodeURIComponent(tenant)); // only for users who may change limits
   refill($('limits'), ...Object.entries(Object.groupBy(limits, (row) => row.group)).map(([group, rows]) => panel(group, rows, form)));
@@ -60,7 +63,8 @@ function line(row, form) {
     headCell(element('span', {}, titleOf(row.name)), element('small', { class: 'dim' }, row.meaning)),
     element('td', { class: 'value' }, row.shown || '—', ' ', change),
     element('td', { class: 'from' }, row.own === null ? element('span', { class: 'dim' }, 'default') : element('span', { class: 'badge own' }, 'override')),
-    element('td', { class: 'used' }, shareOf(row) === null ? amount(row.used, row.unit) : meter(row, shareOf(row))));
+    element('td', { class: 'used' }, shareOf(row) === null ? amount(row.used, row.unit) : meter(row, shareOf(row)),
+      row.rejected > 0 && element('div', { class: 'level-full' }, `${quantity(row.rejected)} rejected in 24 h`)));
 }
 
 function meter(row, share) {
@@ -80,11 +84,12 @@ function showHours({ now_ms: now, counts }) {
   const most = Math.max(1, ...bars.map((bar) => bar.good + bar.bad));
   const part = (style, count) => element('span', { class: style, style: `height:${(100 * count) / most}%` });
   $('hours').replaceChildren(...bars.map(({ hour, bytes, good, bad }) => element('span', { class: 'hour',
-    title: `${dateTime(hour)}: ${good.toLocaleString()} stored, ${bad.toLocaleString()} with problems, ${quantity(bytes, 'bytes')}` }, part('bad', bad), part('good', good))));
+    title: `${dateTime(hour)}: ${good.toLocaleString()} without and ${bad.toLocaleString()} with problems, ${quantity(bytes, 'bytes')}` }, part('bad', bad), part('good', good))));
   $('hours-from').textContent = dateTime(bars[0].hour);
   $('hours-peak').textContent = counts.length ? `peak: ${quantity(most)} per hour` : '';
   const bad = counts.filter(isBad);
-  $('received-total').textContent = `last 24 h: ${quantity(sum(counts) - sum(bad))} stored, ${quantity(sum(bad))} with problems; ${quantity(sum(bars, 'bytes'), 'bytes')} uncompressed`;
+  const stored = sum(counts.filter(isStored));
+  $('received-total').textContent = `last 24 h: ${stored.toLocaleString('en')} stored, ${(sum(counts) - stored).toLocaleString('en')} not stored; ${quantity(sum(bars, 'bytes'), 'bytes')} uncompressed`;
   showCauses(Object.values(Object.groupBy(bad, (one) => `${one.verdict}/${one.reason}`)), last);
 }
 

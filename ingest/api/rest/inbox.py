@@ -15,7 +15,7 @@ from ingest.api.http.json_responses import json_response
 from ingest.api.rest import inbox_serializers as shapes
 from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
-from ingest.inbox.documents import words_of
+from ingest.inbox.documents import LIMIT_OF, words_of
 from ingest.inbox.senders import findings_of
 from ingest.inbox.types import Row
 from ingest.wiring.inbox import get_inbox
@@ -56,7 +56,8 @@ class InboxHoursView(ApiView):
     def get(self, request: Request) -> HttpResponse:
         """Count the tenant's profiles by verdict and reason, for the last 24 hours and the current hour."""
         now_ms = time.time_ns() // 1_000_000
-        counts = [asdict(one) for one in get_inbox().hours(self.tenant(), now_ms)]
+        hours = get_inbox().hours(self.tenant(), now_ms)
+        counts = [{**asdict(one), "limit": LIMIT_OF.get(one.reason, "")} for one in hours]
         return json_response({"now_ms": now_ms, "counts": counts, "enabled": settings.INGEST.inbox_rows > 0})
 
 

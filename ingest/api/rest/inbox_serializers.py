@@ -104,6 +104,9 @@ class HourCountResponse(serializers.Serializer):
     hour_ms = serializers.IntegerField(help_text="Start of the hour.")
     verdict = serializers.ChoiceField(choices=[verdict.value for verdict in PushStatus])
     reason = serializers.CharField(allow_blank=True)
+    limit = serializers.CharField(
+        allow_blank=True, help_text="The tenant limit that corresponds to the reason, if any."
+    )
     count = serializers.IntegerField()
     raw_bytes = serializers.IntegerField(help_text="Total decompressed size of these profiles.")
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 import pytest
@@ -15,7 +15,9 @@ from ingest.adapters.alerting.rule_records import save_groups
 from ingest.adapters.db.orm_audit import record_access
 from ingest.adapters.tenants.tenant_records import save_tenant
 from ingest.administration.types import Actor
+from ingest.inbox.types import HourCount
 from ingest.models import ApiToken, BlockRecord, Membership, ProfileDeletion, Tenant
+from ingest.querier.types import UnavailableError
 from ingest.rules.groups import Group
 from ingest.wiring import processes
 from ingest.wiring.access import create_token, unsaved_token
@@ -24,6 +26,22 @@ from tests.support.site.fakes import default_settings
 
 BY = Actor("ada", "192.0.2.1")
 SECOND_NS = 1_000_000_000
+
+
+@dataclass
+class CountingInbox:
+    """An inbox with the hourly counts that a test puts into it, by tenant."""
+
+    counts: dict[str, list[HourCount]] = field(default_factory=dict)
+    is_available: bool = True
+
+    def tenants(self, since_ms: int) -> dict[str, int]:
+        if not self.is_available:
+            raise UnavailableError("Redis cannot be reached.")
+        return dict.fromkeys(self.counts, since_ms)
+
+    def hours(self, tenant: str, now_ms: int) -> list[HourCount]:
+        return self.counts[tenant]
 
 
 @dataclass
@@ -37,6 +55,7 @@ class Admin:
     tenant: Tenant
     token: ApiToken
     block: BlockRecord
+    inbox: CountingInbox
 
     def text(self, path: str, client: Client | None = None) -> str:
         """Return a page as the superuser or another client gets it."""
@@ -92,7 +111,8 @@ def site(db: None) -> Iterator[Admin]:
     Membership.objects.create(user=member, tenant="ours", role="admin")
     ProfileDeletion.objects.create(tenant="ours", selector="{}", start_ns=0, end_ns=1, created_ms=1, created_by="ada")
     save_groups("ours", "shop", [Group("checkout", ())], BY)
-    with processes.override(tenant_settings=default_settings(), ring_view=FixedRingView(ring_of("ingester-0"))):
+    ring_view, inbox = FixedRingView(ring_of("ingester-0")), CountingInbox()
+    with processes.override(tenant_settings=default_settings(), ring_view=ring_view, inbox=inbox):
         yield Admin(
             superuser=client_of(User.objects.create_superuser("root", password="right")),
             staff=staff_with("staff"),
@@ -101,4 +121,5 @@ def site(db: None) -> Iterator[Admin]:
             tenant=tenant,
             token=token,
             block=make_block("01KATEST0000000000000000AA"),
+            inbox=inbox,
         )

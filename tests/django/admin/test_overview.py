@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from ingest.api.metrics import discarded_profiles, observe_discarded
+from ingest.inbox.types import HourCount, PushStatus
 from ingest.profiles.reasons import Reason
 from ingest.wiring import processes
 from tests.django.admin.conftest import Admin, make_block, staff_with
@@ -31,7 +32,7 @@ def words(page: str) -> str:
 def test_the_overview_sums_the_catalogue_and_the_tokens(site: Admin) -> None:
     make_block("01KATEST0000000000000000BB", tenant="theirs", size_bytes=1 << 20)
     page = site.text("/admin/")
-    assert numbers(page, "storage") == ["1 MiB", "2", "80"], "size, blocks, profiles"
+    assert numbers(page, "storage") == ["1 MiB", "2"], "size, blocks"
     assert numbers(page, "tenants") == ["2", "1", "1"], "all, those with settings, active tokens"
     text = words(page)
     assert "theirs 1 MiB 1 " in text
@@ -53,7 +54,17 @@ def test_the_overview_shows_the_ring_status_and_its_problems(site: Admin) -> Non
     assert " Healthy " in header(site.text("/admin/ingest/tenant/"))
 
 
-def test_the_overview_counts_rejections_by_reason_and_tenant(site: Admin) -> None:
+def test_a_tenant_without_blocks_is_counted_with_its_profiles(site: Admin) -> None:
+    outcomes = ((PushStatus.ACCEPTED, "", 2800), (PushStatus.CLIPPED, "", 100), (PushStatus.REJECTED, "bad_gzip", 3))
+    site.inbox.counts["fresh"] = [HourCount(0, verdict, reason, count, 0) for verdict, reason, count in outcomes]
+    page = site.text("/admin/")
+    assert numbers(page, "tenants")[0] == "2"
+    for text in ("Stored 2,900 profiles", "Not stored 3 rejected", "fresh 0 B 0 ", "bad_gzip fresh 3"):
+        assert text in words(page)
+
+
+def test_without_the_inbox_the_overview_counts_the_rejections_of_the_web_server(site: Admin) -> None:
+    site.inbox.is_available = False
     key = (Reason.MALFORMED_PROFILE.value, "of this test")
     before = discarded_profiles().get(key, 0)
     observe_discarded("of this test", Reason.MALFORMED_PROFILE, 100_000, 10)
