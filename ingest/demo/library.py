@@ -30,6 +30,7 @@ class DemoRecording:
     samples: int
     sample_types: tuple[str, ...]  #: ``type/unit``
     totals: tuple[int, ...]  #: sum of the values per sample type
+    sent_with: str = ""  #: for counts of calls, queries or stalls: the name of the same interval's CPU profile
     directory: Path = field(default=RECORDINGS_DIR)
 
     @property

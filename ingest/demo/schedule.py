@@ -1,4 +1,4 @@
-"""The demo's push schedule: a small shop with four services in two regions, and a load that rises and falls.
+"""The demo's push schedule: a small shop with five services in two regions, and a load that rises and falls.
 
 The schedule is a pure function of time. A second run therefore pushes identical profiles, which the server
 deduplicates, and ``--follow`` continues the same curves.
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 import xxhash
@@ -18,10 +18,13 @@ from ingest.time_units import NS_PER_SECOND
 
 #: The length of one simulated day.
 DAY_SECONDS = 40 * 60
-#: One region switches between checkout 1.4.0 and 1.5.0 at this interval, so that every hour contains a rollout.
+#: One region switches between checkout 1.4.0 and 1.5.0 at this interval, so that every hour contains a rollout. The
+#: tracking service gets a new release at the same interval, and each release has an N+1 query in another route.
 ROLLOUT_SECONDS = 20 * 60
 #: The amplitude of the random variation in load.
 JITTER = 0.15
+#: Generated version numbers start again after this many releases.
+_VERSIONS = 1000
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +34,9 @@ class Stream:
     kinds: tuple[str, ...]  #: kinds of recordings; a second kind is a release that alternates with the first
     labels: tuple[tuple[str, str], ...]
     day_shift: float = 0.0  #: the offset of the load cycle, in simulated days
+    #: If set, each rollout is a new version with this prefix. Otherwise the recordings name their version.
+    version_prefix: str = ""
+    delay_seconds: int = 0  #: how much later than in the first region a release arrives
 
 
 EU = (("region", "eu-west"), ("namespace", "shop"))
@@ -47,6 +53,9 @@ STREAMS = (
     Stream(("node_wall",), US, 0.3),
     Stream(("node_heap",), EU),
     Stream(("java_cpu",), EU, 0.5),
+    # A release is still running in the second region when its successor is old enough to be compared.
+    Stream(("fastapi_orders", "fastapi_depots"), EU, version_prefix="2."),
+    Stream(("fastapi_orders", "fastapi_depots"), US, 0.3, "2.", delay_seconds=ROLLOUT_SECONDS // 2),
 )
 
 
@@ -60,23 +69,29 @@ class Push:
 
 
 def schedule(
-    recordings: Iterable[DemoRecording],
+    recordings: Sequence[DemoRecording],
     start_ns: int,
     end_ns: int,
     interval_seconds: int,
     streams: Sequence[Stream] = STREAMS,
 ) -> Iterator[Push]:
-    """Yield the pushes with ``start_ns <= time < end_ns``, oldest first, one per stream and interval.
+    """Yield the pushes with ``start_ns <= time < end_ns``, oldest first.
 
-    Each stream has its own offset within the interval, as real agents do.
+    Each stream pushes once per interval, at its own offset, as real agents do. A CPU profile is followed by the counts
+    that were recorded with it.
     """
     by_load = _by_load(recordings)
+    counts: dict[str, list[DemoRecording]] = defaultdict(list)
+    for one in recordings:
+        counts[one.sent_with].append(one)
     step_ns = interval_seconds * NS_PER_SECOND
     for tick_ns in range(start_ns // step_ns * step_ns, end_ns, step_ns):
         for number, stream in enumerate(streams):
             time_ns = tick_ns + step_ns * number // len(streams)
             if start_ns <= time_ns < end_ns:
-                yield _push(by_load, stream, number, time_ns)
+                choice = by_load[stream.kinds[_rollout(stream, time_ns) % len(stream.kinds)]]
+                chosen = choice[round(load_at(stream, number, time_ns) * (len(choice) - 1))]
+                yield from (_push(one, stream, time_ns) for one in (chosen, *counts[chosen.name]))
 
 
 def load_at(stream: Stream, number: int, time_ns: int) -> float:
@@ -86,11 +101,15 @@ def load_at(stream: Stream, number: int, time_ns: int) -> float:
     return min(max(0.5 - 0.5 * math.cos(turn) + JITTER * (2 * draw - 1), 0.0), 1.0)
 
 
-def _push(by_load: Mapping[str, Sequence[DemoRecording]], stream: Stream, number: int, time_ns: int) -> Push:
-    kind = stream.kinds[time_ns // NS_PER_SECOND // ROLLOUT_SECONDS % len(stream.kinds)]
-    choice = by_load[kind]
-    recording = choice[round(load_at(stream, number, time_ns) * (len(choice) - 1))]
+def _rollout(stream: Stream, time_ns: int) -> int:
+    """Return the number of rollouts since 1970."""
+    return (time_ns // NS_PER_SECOND - stream.delay_seconds) // ROLLOUT_SECONDS
+
+
+def _push(recording: DemoRecording, stream: Stream, time_ns: int) -> Push:
     labels = {**recording.labels, "service_name": recording.service, **dict(stream.labels)}
+    if stream.version_prefix:
+        labels["version"] = f"{stream.version_prefix}{_rollout(stream, time_ns) % _VERSIONS}"
     return Push(recording, tuple(sorted(labels.items())), time_ns)
 
 

@@ -11,7 +11,7 @@ from playwright.sync_api import Page, expect
 
 from tests.browser.conftest import PHONE, OpenPage, answer_with, fits_its_width, picture
 from tests.support.browser.axe import violations
-from tests.support.browser.explore_page import loaded
+from tests.support.browser.explore_page import CHECKOUT, loaded
 
 CHANGE = {"change": "new", "left_share": 0.0, "right_share": 0.4, "points": 40.0, "callers": ["price_items"]}
 FOUND = {
@@ -34,7 +34,7 @@ RELEASES |= {"left_query": '{version="1.4.0"}', "right_query": '{version="1.5.0"
 @pytest.mark.parametrize("size", [(1440, 900), PHONE], ids=["wide", "phone"])
 def test_one_click_from_explore_shows_the_regression_of_a_release(open_page: OpenPage, size: tuple[int, int]) -> None:
     page = open_page("light", size)
-    page.goto("/explore")
+    page.goto(f"/explore?{urlencode({'query': CHECKOUT})}")
     link = page.get_by_role("list", name="Releases").get_by_role("link", name="Compare 1.5.0 with 1.4.0").first
     expect(link).to_be_visible()
     picture(page, f"explore-releases-{size[0]}")

@@ -1,12 +1,11 @@
-"""Takes the pushes of an agent and writes each CPU profile to a folder, with its labels beside it.
+"""Receives an agent's pushes and writes each profile to ``<folder>/<name>-<number of the push>.pb.gz``.
 
-python capture.py 4141 <folder>      from the project's root, by its Python; ends with Ctrl-C
+python -m ingest.demo.programs.capture 4141 <folder>      from the project's root; stop it with Ctrl-C
 """
 
 from __future__ import annotations
 
 import gzip
-import json
 import sys
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from itertools import count
@@ -18,7 +17,7 @@ _numbers = count(1)
 
 
 class Capture(BaseHTTPRequestHandler):
-    """Answers every push with success."""
+    """Accepts every push."""
 
     folder: Path
 
@@ -27,20 +26,15 @@ class Capture(BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers["Content-Length"]))
         if self.headers.get("Content-Encoding") == "gzip":
             body = gzip.decompress(body)
+        number = next(_numbers)
         for series in push_pb2.PushRequest.FromString(body).series:
-            labels = {label.name: label.value for label in series.labels}
-            for sample in series.samples if labels["__name__"] == "process_cpu" else ():
-                stem = self.folder / f"{next(_numbers):03d}"
-                stem.with_suffix(".pb.gz").write_bytes(sample.raw_profile)
-                stem.with_suffix(".json").write_text(json.dumps(labels, indent=1, sort_keys=True) + "\n")
-                print(stem.name, len(sample.raw_profile), labels, dict(self.headers), flush=True)
+            name = next(label.value for label in series.labels if label.name == "__name__")
+            for sample in series.samples:
+                (self.folder / f"{name}-{number}.pb.gz").write_bytes(sample.raw_profile)
         self.send_response(200)
         self.send_header("Content-Type", self.headers["Content-Type"])
         self.send_header("Content-Length", "0")
         self.end_headers()
-
-    def log_message(self, *_: object) -> None:
-        """Print nothing: each profile has a line of its own."""
 
 
 def main() -> None:

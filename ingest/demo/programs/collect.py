@@ -1,9 +1,9 @@
-"""Puts what the profilers wrote into ``recordings/`` and describes it in ``recordings/index.json``.
+"""Copies the profilers' output into ``recordings/`` and describes it in ``recordings/index.json``.
 
     python -m ingest.demo.programs.collect <folder>      from the project's root
 
-``<folder>`` has ``py14 py15 go node java``, filled as docs/recordings.md says; where one is missing, the existing
-recordings stay. Profiles are changed only by :func:`_in_nanoseconds` and :func:`_keep_time_and_route`.
+``<folder>`` has the subfolders that docs/recordings.md describes. If one is missing, its existing recordings stay.
+Profiles are changed only by :func:`_in_nanoseconds` and :func:`_simplify`.
 """
 
 from __future__ import annotations
@@ -11,16 +11,16 @@ from __future__ import annotations
 import gzip
 import json
 import sys
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
 from ingest.api.proto import profile_pb2
 
 RECORDINGS = Path(__file__).resolve().parents[1] / "recordings"
-#: Profiles of each kind: one turn of the programs' load.
+#: Profiles of each kind: one cycle of the programs' load.
 COUNT = 8
-#: What the Java profiler sampled at.
+#: The Java profiler's sampling interval.
 JAVA_PERIOD_NS = 10_000_000
 
 
@@ -36,18 +36,34 @@ class Source:
     name: str  #: ``__name__``
     labels: tuple[tuple[str, str], ...] = ()
     first: int = 1  #: the number of the first file that covers a whole interval
+    sent_with: str = ""  #: the kind of the CPU profiles that were pushed together with these
+
+
+def _tracking(slow_route: str) -> list[Source]:
+    """Return the profiles of the tracking service with an N+1 query in one route."""
+    kind = f"fastapi_{slow_route}"
+    cpu = Source(
+        kind, f"{slow_route}/process_cpu-{{}}.pb.gz", "python", "phlare run", "tracking", "process_cpu", first=3
+    )
+    counts = [
+        replace(cpu, kind=f"{kind}_{name}", pattern=f"{slow_route}/{name}-{{}}.pb.gz", name=name, sent_with=kind)
+        for name in ("calls", "sql", "stalls")
+    ]
+    return [cpu, *counts]
 
 
 SOURCES = (
-    Source("python_cpu_1.4.0", "py14/{:03d}.pb.gz", "python", "phlareweb.agent", "checkout", "process_cpu",
+    Source("python_cpu_1.4.0", "py14/process_cpu-{}.pb.gz", "python", "phlareweb.agent", "checkout", "process_cpu",
            (("version", "1.4.0"),), first=2),
-    Source("python_cpu_1.5.0", "py15/{:03d}.pb.gz", "python", "phlareweb.agent", "checkout", "process_cpu",
+    Source("python_cpu_1.5.0", "py15/process_cpu-{}.pb.gz", "python", "phlareweb.agent", "checkout", "process_cpu",
            (("version", "1.5.0"),), first=2),
     Source("go_cpu", "go/cpu-{}.pb.gz", "go", "net/http/pprof of go 1.26.8", "catalog", "process_cpu"),
     Source("go_heap", "go/heap-{}.pb.gz", "go", "godeltaprof 0.1.12", "catalog", "memory"),
     Source("node_wall", "node/wall-{}.pb.gz", "node", "@datadog/pprof 5.20.0", "storefront", "wall"),
     Source("node_heap", "node/heap-{}.pb.gz", "node", "@datadog/pprof 5.20.0", "storefront", "memory"),
     Source("java_cpu", "java/cpu-{}.pb.gz", "java", "async-profiler 4.2", "billing", "process_cpu"),
+    *_tracking("orders"),
+    *_tracking("depots"),
 )  # fmt: skip
 
 
@@ -63,9 +79,9 @@ def collect(folder: Path) -> list[dict[str, Any]]:
                 if source.language == "java":
                     _in_nanoseconds(profile)
                 elif source.language == "python":
-                    _keep_time_and_route(profile)
+                    _simplify(profile, source)
                 stored.write_bytes(gzip.compress(profile.SerializeToString(), 9, mtime=0))
-            described.append(_describe(source, name, _read(stored)))
+            described.append(_describe(source, number, _read(stored)))
     return described
 
 
@@ -74,25 +90,26 @@ def _read(path: Path) -> profile_pb2.Profile:
     return profile_pb2.Profile.FromString(gzip.decompress(data) if data.startswith(b"\x1f\x8b") else data)
 
 
-def _keep_time_and_route(profile: profile_pb2.Profile) -> None:
-    """Remove the count of samples and the label ``thread``, which would only add series to the demo."""
-    del profile.sample_type[1:]
+def _simplify(profile: profile_pb2.Profile, source: Source) -> None:
+    """Remove the count of CPU samples and all labels except ``route``, which would only add series to the demo."""
+    types = 1 if source.name == "process_cpu" else len(profile.sample_type)
+    del profile.sample_type[types:]
     for sample in profile.sample:
-        del sample.value[1:]
+        del sample.value[types:]
         for label in [one for one in sample.label if profile.string_table[one.key] != "route"]:
             sample.label.remove(label)
 
 
 def _in_nanoseconds(profile: profile_pb2.Profile) -> None:
-    """Make a profile of jfrconv say what it means: it counts samples, calls them nanoseconds and has no period."""
+    """Correct a profile of jfrconv, which labels sample counts as nanoseconds and has no period."""
     for sample in profile.sample:
         sample.value[0] *= JAVA_PERIOD_NS
     profile.period = JAVA_PERIOD_NS
     profile.period_type.CopyFrom(profile.sample_type[0])
 
 
-def _describe(source: Source, name: str, profile: profile_pb2.Profile) -> dict[str, Any]:
-    strings = profile.string_table
+def _describe(source: Source, number: int, profile: profile_pb2.Profile) -> dict[str, Any]:
+    name, strings = f"{source.kind}_{number}", profile.string_table
     return {
         "name": name,
         "kind": source.kind,
@@ -107,6 +124,7 @@ def _describe(source: Source, name: str, profile: profile_pb2.Profile) -> dict[s
         "samples": len(profile.sample),
         "sample_types": [f"{strings[one.type]}/{strings[one.unit]}" for one in profile.sample_type],
         "totals": [sum(one.value[i] for one in profile.sample) for i in range(len(profile.sample_type))],
+        **({"sent_with": f"{source.sent_with}_{number}"} if source.sent_with else {}),
     }
 
 

@@ -34,7 +34,7 @@ class Agent:
 async def find_what_got_slower(client: Client) -> Agent:
     """Go from the list of services to the line of the source."""
     agent = Agent(client)
-    services = await agent.ask("list_services")
+    services = await agent.ask("list_services", contains="checkout")
     [(service, old, new)] = re.findall(r"- (\S+): [^\n]*\n  labels: [^\n]*version=([^,;\n]+), ([^,;\n]+)", services)
     changes = await agent.ask("compare", service=f"{service}{{version={new}}}", base=f"version={old}")
     [cause] = re.findall(r"  cause: (.+) \(new\)", changes)

@@ -80,7 +80,7 @@ def test_no_recording_names_somebodys_home(recording: DemoRecording) -> None:
     assert not [home for home in (b"/root/", b"/home/", b"/tmp/", b"/Users/") if home in content]
 
 
-@pytest.mark.parametrize("kind", sorted({recording.kind for recording in RECORDINGS}))
+@pytest.mark.parametrize("kind", sorted({recording.kind for recording in RECORDINGS if not recording.sent_with}))
 def test_the_load_of_a_kind_visibly_varies(kind: str) -> None:
     loads = [recording.load for recording in RECORDINGS if recording.kind == kind]
 

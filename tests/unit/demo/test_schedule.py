@@ -9,6 +9,7 @@ import pytest
 
 from ingest.demo.library import load_recordings
 from ingest.demo.schedule import DAY_SECONDS, STREAMS, Push, schedule
+from ingest.profiles.calls import COUNT_NAMES
 from ingest.profiles.labels.labels import prepare_series_labels
 from ingest.profiles.limits import Limits
 from ingest.time_units import NS_PER_SECOND
@@ -36,7 +37,7 @@ def test_every_stream_pushes_once_per_interval() -> None:
     for push in pushes():
         by_series[tuple(pair for pair in push.labels if pair[0] != "version")].append(push.time_ns)
 
-    assert len(by_series) == len(STREAMS)
+    assert len([one for one in by_series if dict(one)["__name__"] not in COUNT_NAMES]) == len(STREAMS)
     for times in by_series.values():
         assert {later - earlier for earlier, later in itertools.pairwise(times)} == {INTERVAL_SECONDS * NS_PER_SECOND}
 

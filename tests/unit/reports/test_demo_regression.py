@@ -4,31 +4,19 @@ from __future__ import annotations
 
 import pytest
 
-from ingest.demo.library import load_recordings
-from ingest.demo.schedule import DAY_SECONDS, STREAMS, schedule
-from ingest.profiles.limits import Limits
-from ingest.profiles.prepare import prepare_profile
-from ingest.profiles.record.record import PushRecord
+from ingest.demo.schedule import DAY_SECONDS, STREAMS
 from ingest.reports.report import Reporter
 from ingest.reports.usage import Period
-from ingest.storage.head.head import Head
-from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
+from tests.support.reading.demo_sources import demo_hour
+from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT
 
 CHECKOUT = STREAMS[:2]
-
-
-def hour_until(end_ms: int) -> MemorySources:
-    head = Head("head", TENANT, "a", 0)
-    for push in schedule(load_recordings(), (end_ms - HOUR_MS) * 10**6, end_ms * 10**6, 60, CHECKOUT):
-        prepared = prepare_profile(push.recording.restamped(push.time_ns), TENANT, push.labels, Limits(), push.time_ns)
-        head.append(PushRecord(TENANT, 0, prepared.symbols, prepared.groups))
-    return MemorySources({"a": head})
 
 
 @pytest.mark.parametrize("minute", range(0, DAY_SECONDS // 60, 4))
 def test_the_cause_is_named_and_drawn(minute: int) -> None:
     pushed_ms = NOW_MS - HOUR_MS + minute * 60_000 + 30_000
-    querier = hour_until(pushed_ms).querier()
+    querier = demo_hour(pushed_ms, CHECKOUT).querier()
     reporter = Reporter(querier, querier, TENANT, "version", (), lambda: True)
     for queried_ms in (pushed_ms + 10_000, pushed_ms + 540_000):
         first, *_ = reporter.report("checkout", Period.of(queried_ms - 7 * 24 * HOUR_MS, queried_ms)).events
