@@ -18,6 +18,7 @@ import { ALL_ORIGINS, offerOrigins, originsNotices, originsOf, originsText } fro
 import { $, complain, element, failure, getJson, getPartial, setText, showNotices, showStatus, tenant, withParameters } from './page.js';
 import { listTypes } from './profile_types.js';
 import { shares } from './share.js';
+import { offerSkipLink } from './skip_link.js';
 import { PageState } from './state.js';
 import { clock, moment as momentMs, noTime } from './time_range.js';
 
@@ -55,6 +56,8 @@ const timeline = new DiffTimeline($('timeline'), {
   onsplit: (cutMs) => split(() => cutMs),
 });
 const loaders = { types: new Loader($('view'), { what: 'Loading profile types', skeleton: null }), view: new Loader($('view'), { what: 'Comparing', skeleton: null }), timeline: new Loader($('timeline'), { what: 'Loading the timeline', skeleton: null }), table: new Loader($('view').querySelector('.diff-table'), { what: 'Loading functions', skeleton: null }) };
+offerSkipLink($('view'));
+for (const button of document.querySelectorAll('.expander')) button.addEventListener('click', () => { button.ariaExpanded = button.ariaExpanded !== 'true'; });
 
 /** Resolve the relative times of a state, so that a timeline selection or shared link does not drift with the clock. */
 function timesOf(values) {
@@ -97,7 +100,9 @@ function setNotices(part, list) {
 function fillForm(shown = state.values) {
   const { values } = state;
   for (const side of SIDES) {
-    form.elements[`${side}_query`].value = values[`${side}_query`];
+    const query = form.elements[`${side}_query`];
+    query.value = values[`${side}_query`];
+    query.scrollLeft = query.scrollWidth; // the sides usually differ in their last matcher
     for (const edge of ['from', 'until']) form.elements[`${side}_${edge}`].value = showMoment(values[`${side}_${edge}`]);
     $(`${side}-open`).href = withParameters($('pages').dataset.explore, exploreParameters(shown, side));
   }

@@ -1,13 +1,13 @@
 // The tabs of the upload page: the profiles of one file, or the profiles that two files have in common.
+import { typeTitle } from './profile_types.js';
 
 /** The sample type and unit of a profile type, without its name. */
 const kindOf = (id) => id.split(':').slice(1, 3).join(':');
 
-/** The tab label: sample type and unit, plus the labels that distinguish the profile from others of its kind. */
+/** The tab label: the name of the profile type, plus the labels that distinguish the profile from others with that name. */
 function labelOf(profile, all) {
-  const [name, kind, unit] = profile.profile_type.split(':');
-  const alike = all.filter((one) => one.profile_type === profile.profile_type);
-  const label = `${kind || name} (${unit || profile.unit})`;
+  const label = typeTitle(profile.profile_type);
+  const alike = all.filter((one) => typeTitle(one.profile_type) === label);
   if (alike.length < 2) return label;
   const distinguishing = Object.entries(profile.labels).filter(([label, value]) => !label.startsWith('__') && alike.some((one) => one.labels[label] !== value));
   return [label, ...(distinguishing.length ? distinguishing.map(([label, value]) => `${label}=${value}`) : [`${alike.indexOf(profile) + 1}`])].join(' · ');

@@ -63,12 +63,15 @@ async function showNameless() {
     element('tr', {}, cell(one.name), cell(element('code', {}, one.build_id)))));
 }
 
+/** Text and `<code>` elements of a message that marks code with backticks. */
+const withCode = (text) => text.split('`').map((part, at) => (at % 2 ? element('code', {}, part) : part));
+
 /** List possible data problems of accepted pushes. Only known faults are expanded; the others may be harmless. */
 async function showFindings() {
   const { findings } = await getJson('/api/v1/inbox/findings');
   $('findings').hidden = !findings.length;
   $('findings').lastElementChild.replaceChildren(...findings.map(({ topic, title, advice, services }) => element('details', { open: topic === 'fault' },
-    element('summary', {}, `${title} (${services.length})`), element('p', {}, advice),
+    element('summary', {}, `${title} (${services.length})`), element('p', {}, ...withCode(advice)),
     element('ul', {}, ...services.map((one) => element('li', {}, `${one.service_name}: ${one.text}`))))));
 }
 

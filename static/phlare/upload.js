@@ -202,7 +202,7 @@ function drawTabs() {
   $('tabs').hidden = tabs.length < 2;
   const choose = (one) => { state.set({ tab: one.label, q: '' }); draw(); $('tabs').querySelector('[aria-selected="true"]').focus(); };
   $('tabs').replaceChildren(...tabs.map((one) => element('button', {
-    role: 'tab', 'aria-selected': one === tab, tabindex: one === tab ? '0' : '-1', onclick: () => choose(one),
+    role: 'tab', title: one.type, 'aria-selected': one === tab, tabindex: one === tab ? '0' : '-1', onclick: () => choose(one),
     onkeydown: (event) => step(event, [...$('tabs').children], ['ArrowRight', 'ArrowLeft'], (button) => button.click()),
   }, one.label, ' ', element('span', { class: 'dim' }, quantity(one.total, one.unit)))));
 }

@@ -38,17 +38,17 @@ PAIRS = {
         "python_cpu_1.4.0_1.pb.gz",
         "python_cpu_1.5.0_1.pb.gz",
         "process_cpu:cpu:nanoseconds:cpu:nanoseconds",
-        "cpu (nanoseconds)",
+        "CPU",
         "nanoseconds",
     ),
     "two heaps of Go": Pair(
-        "go_heap_1.pb.gz", "go_heap_5.pb.gz", "memory:inuse_space:bytes:space:bytes", "inuse_space (bytes)", "bytes"
+        "go_heap_1.pb.gz", "go_heap_5.pb.gz", "memory:inuse_space:bytes:space:bytes", "Memory in use", "bytes"
     ),
     "Java twice": Pair(
         "java_cpu_2.pb.gz",
         "java_cpu_6.pb.gz",
         "process_cpu:cpu:nanoseconds:cpu:nanoseconds",
-        "cpu (nanoseconds)",
+        "CPU",
         "nanoseconds",
     ),
 }
@@ -114,7 +114,7 @@ def test_a_diff_of_files_shows_the_api_figures(page: Page, pair: Pair, changes: 
     page.goto("/upload?view=table&mode=absolute")
     page.locator("#picker").set_input_files([RECORDINGS / pair.left, RECORDINGS / pair.right])
     expect(page.locator("#compare")).to_be_visible(timeout=PATIENCE_MS)
-    tab = page.get_by_role("tab", name=re.compile(f"^{re.escape(pair.tab)}"))
+    tab = page.get_by_role("tab", name=re.compile(rf"^{re.escape(pair.tab)} \d"))
     if tab.count():
         tab.click()
     for one in changes:

@@ -1,14 +1,16 @@
-"""The layout of the explore page: the flame graph is in the first screen and two tab stops away."""
+"""The layout of the explore and diff pages: the flame graph is in the first screen and two tab stops away."""
 
 from __future__ import annotations
 
 import re
+from urllib.parse import urlencode
 
 from playwright.sync_api import Page, Route, expect
 
 from tests.browser.conftest import OpenPage, fits_its_width, in_pixels, picture
 from tests.support.browser.axe import violations
 from tests.support.browser.explore_page import CHECKOUT, CPU, explore
+from tests.support.browser.status import has_status
 
 DESKTOP, PHONE = (1440, 900), (390, 844)
 IN_USE = "memory:inuse_space:bytes:space:bytes"
@@ -16,8 +18,8 @@ PODS = [f"payments-7d9f8b6c5d-x{number}kqz" for number in range(6)]
 MIB = 1 << 20
 
 
-def graph_top(page: Page) -> float:
-    top: float = page.locator("#flame").evaluate("graph => graph.getBoundingClientRect().top + scrollY")
+def graph_top(page: Page, selector: str = "#flame") -> float:
+    top: float = page.locator(selector).evaluate("graph => graph.getBoundingClientRect().top + scrollY")
     return top
 
 
@@ -40,6 +42,20 @@ def test_the_flame_graph_starts_in_the_first_screen(page: Page) -> None:
     for size, limit in ((DESKTOP, 430), (PHONE, 490)):
         page.set_viewport_size(in_pixels(size))
         assert graph_top(page) < limit, size
+
+
+def test_the_graph_of_a_comparison_starts_in_the_first_screen_and_has_a_skip_link(page: Page) -> None:
+    page.goto(f"/diff?{urlencode({'left_query': CHECKOUT, 'right_query': CHECKOUT, 'type': CPU})}")
+    has_status(page, "loaded")
+    page.get_by_role("link", name="Skip to flame graph").press("Enter")
+    expect(page.locator(".diff-overlay")).to_be_focused()
+    for size, limit in ((DESKTOP, 520), (PHONE, 700)):
+        page.set_viewport_size(in_pixels(size))
+        assert graph_top(page, ".diff-overlay") < limit, size
+    expect(page.get_by_label("From").first).to_be_hidden()
+    page.get_by_role("button", name="Edit").click()
+    expect(page.get_by_label("From").first).to_be_visible()
+    assert fits_its_width(page)
 
 
 def test_the_pod_legend_shows_bytes_and_growth_on_one_line_per_pod(page: Page) -> None:

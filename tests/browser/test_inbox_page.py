@@ -29,7 +29,7 @@ RESPONSES = {
             {
                 "topic": "silent",
                 "title": "Nothing received",
-                "advice": "Look at its log.",
+                "advice": "Run `tail <b>log</b>`.",
                 "services": [{"service_name": name, "text": "No profile."} for name in ("cart", "tax")],
             },
         ]
@@ -71,6 +71,7 @@ def test_services_are_grouped_by_advice_and_known_faults_are_expanded(browser: B
     expect(groups.nth(0).locator("li")).to_have_text("<b>shop</b>: It loses memory.")
     expect(groups.nth(1).locator("li").first).to_be_hidden()
     groups.nth(1).locator("summary").click()
-    expect(groups.nth(1).locator("p")).to_have_text("Look at its log.")
+    expect(groups.nth(1).locator("p")).to_have_text("Run tail <b>log</b>.")
+    expect(groups.nth(1).locator("p code")).to_have_text("tail <b>log</b>")
     expect(groups.nth(1).locator("li")).to_have_text(["cart: No profile.", "tax: No profile."])
     page.close()

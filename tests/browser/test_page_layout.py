@@ -73,6 +73,7 @@ def test_it_fits_every_screen_and_nothing_is_serious_for_axe_in_either_theme(ope
         title = page.get_by_role("heading", level=1).bounding_box()
         assert title is not None
         assert title["height"] > 20
+    assert "`" not in page.locator("main").inner_text()
     assert fits_its_width(page)
     page.set_viewport_size(FOUR_TIMES)
     assert fits_its_width(page)

@@ -37,15 +37,15 @@ def held(*types: str, totals: dict[str, int] | None = None, **labels: list[str])
 @pytest.mark.parametrize(
     ("file", "labels", "first"),
     [
-        (held(SAMPLES, CPU), ["samples (count)", "cpu (nanoseconds)"], 1),
-        (held(SAMPLES, CPU, totals={CPU: 0}), ["samples (count)", "cpu (nanoseconds)"], 0),
-        (held(SAMPLES, totals={SAMPLES: 0}), ["samples (count)"], 0),
+        (held(SAMPLES, CPU), ["CPU samples", "CPU"], 1),
+        (held(SAMPLES, CPU, totals={CPU: 0}), ["CPU samples", "CPU"], 0),
+        (held(SAMPLES, totals={SAMPLES: 0}), ["CPU samples"], 0),
         (
             held(WALL, WALL, profile_name=["MainThread", "worker"]),
-            ["wall (nanoseconds) · profile_name=MainThread", "wall (nanoseconds) · profile_name=worker"],
+            ["Wall time · profile_name=MainThread", "Wall time · profile_name=worker"],
             0,
         ),
-        (held(WALL, WALL), ["wall (nanoseconds) · 1", "wall (nanoseconds) · 2"], 0),
+        (held(WALL, WALL), ["Wall time · 1", "Wall time · 2"], 0),
     ],
 )
 def test_a_file_has_a_tab_per_profile_and_opens_with_time(file: dict[str, Any], labels: list[str], first: int) -> None:
