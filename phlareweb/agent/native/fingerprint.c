@@ -5,8 +5,6 @@
  */
 #include "native.h"
 
-enum { OWNED_BY_INTERPRETER = 3 };
-
 static struct layout layout;
 
 static const char *pointer_at(const char *structure, int offset) { return *(const char *const *)(structure + offset); }

@@ -83,6 +83,8 @@ struct layout {
     int code_first_line, code_first_traceable, code_instructions, ascii_data, unicode_data;
 };
 
+enum frame_owner { OWNED_BY_GENERATOR = 1, OWNED_BY_INTERPRETER = 3 };
+
 bool stacks_open(const struct layout *offsets, PyObject *labels, PyObject *span);
 bool read_memory(uintptr_t address, void *target, size_t size); /* false if the address is invalid */
 void stacks_reset(void); /* forgets all functions; needs the lock */

@@ -14,14 +14,19 @@ enum {
     CODE_FLAGS = 48, CODE_FILE = 112, CODE_QUALIFIED_NAME = 128, CODE_LINE_TABLE = 136,
     CONTEXT_VARIABLES = 24, HAMT_ROOT = 16, BITMAP_NODE_BITMAP = 24, BITMAP_NODE_ITEMS = 32, ARRAY_NODE_ITEMS = 16,
 };
-enum { STATUS_ACTIVE = 0x10, UNICODE_ASCII = 0x40, OWNED_BY_GENERATOR = 1, OWNED_BY_INTERPRETER = 3 };
+enum { STATUS_ACTIVE = 0x10, UNICODE_ASCII = 0x40, CODE_IS_FUNCTION = 0x2 /* CO_NEWLOCALS */ };
 enum { FRAME_HEADER = 80, CODE_HEADER = 200, BLOCK = 4096, MAX_NAME = 1024, MAX_LINE_TABLE = 1 << 20 };
 enum { FUNCTION_SLOTS = 1 << 13, DRAINS_PER_RESET = 60 };
+/* Reading the code objects is most of the cost of a sample. A function that has existed for this many drains is
+ * unlikely to be freed, so its code object is read only once per drain. */
+enum { LONG_LIVED_DRAINS = 2 };
 
 struct function {
     uintptr_t code;
     uint32_t fingerprint; /* tells a new code object from a freed one at the same address */
     uint32_t id;
+    int32_t first_traceable, size; /* in bytes of instructions */
+    uint16_t long_lived_from, read_in; /* values of `drains` */
 };
 
 static struct layout layout;
@@ -34,7 +39,7 @@ static struct function *functions;
 static uint32_t function_count, drains;
 
 /* Scratch space, protected by the lock: a signal handler may run on a small stack. */
-static struct { uintptr_t instruction; bool is_generator; } frames[MAX_FRAMES];
+static struct frame { uintptr_t code, instruction; bool is_generator; } frames[MAX_FRAMES];
 static struct iovec code_addresses[MAX_FRAMES];
 static char codes[MAX_FRAMES][CODE_HEADER];
 static uint64_t locations[MAX_FRAMES];
@@ -81,7 +86,7 @@ static uintptr_t innermost_frame(PyThreadState *state) {
     return frame && layout.cframe_frame >= 0 ? read_word(frame + layout.cframe_frame) : frame;
 }
 
-/* Fills `frames` and `code_addresses`. Returns the number of frames, or -1. */
+/* Fills `frames`. Returns the number of frames, or -1. */
 static int walk_frames(PyThreadState *state, int depth) {
     char frame[FRAME_HEADER];
     int count = 0, steps = 0;
@@ -89,8 +94,7 @@ static int walk_frames(PyThreadState *state, int depth) {
     for (uintptr_t at = innermost_frame(state); at && count < depth; at = word_at(frame, layout.frame_previous)) {
         if (++steps > 4 * MAX_FRAMES || !read_frame(at, frame)) return -1;
         if (frame[layout.frame_owner] >= OWNED_BY_INTERPRETER) continue;
-        uintptr_t code = word_at(frame, layout.frame_code) & ~(uintptr_t)3; /* tagged since Python 3.14 */
-        code_addresses[count] = (struct iovec){(void *)code, CODE_HEADER};
+        frames[count].code = word_at(frame, layout.frame_code) & ~(uintptr_t)3; /* tagged since Python 3.14 */
         frames[count].instruction = word_at(frame, layout.frame_instruction);
         frames[count++].is_generator = frame[layout.frame_owner] == OWNED_BY_GENERATOR;
     }
@@ -122,44 +126,68 @@ static bool log_line_table(uintptr_t bytes) {
     return log_text(bytes + BYTES_DATA, size <= MAX_LINE_TABLE ? size : 0, 0);
 }
 
-/* Returns the id of a code object, given its address and a copy of its header, or 0. */
-static uint32_t function_id(uintptr_t address, const char *code) {
-    uintptr_t name = word_at(code, CODE_QUALIFIED_NAME), file = word_at(code, CODE_FILE);
-    uintptr_t lines = word_at(code, CODE_LINE_TABLE);
-    int first_line = int_at(code, layout.code_first_line);
-    uint64_t mixed = (((name * 31 + file) * 31 + lines) * 31 + first_line) * 31 + word_at(code, OBJECT_SIZE);
-    uint32_t fingerprint = (uint32_t)(mixed * 0x9E3779B97F4A7C15 >> 32);
-
+/* Returns the slot of a code object's address, which is empty if the address is new. */
+static struct function *function_at(uintptr_t address) {
     size_t slot = (address * 0x9E3779B97F4A7C15 >> 32) % FUNCTION_SLOTS;
     while (functions[slot].code && functions[slot].code != address) slot = (slot + 1) % FUNCTION_SLOTS;
-    if (functions[slot].code && functions[slot].fingerprint == fingerprint) return functions[slot].id;
+    return &functions[slot];
+}
 
+/* Updates the table from a copy of a code object's header, and logs the function if it is new. */
+static bool update_function(uintptr_t address, const char *code) {
+    if (word_at(code, OBJECT_TYPE) != code_type) return false;
+    uintptr_t name = word_at(code, CODE_QUALIFIED_NAME), file = word_at(code, CODE_FILE);
+    uintptr_t lines = word_at(code, CODE_LINE_TABLE), size = word_at(code, OBJECT_SIZE);
+    int first_line = int_at(code, layout.code_first_line), flags = int_at(code, CODE_FLAGS);
+    uint64_t mixed = (((name * 31 + file) * 31 + lines) * 31 + first_line) * 31 + size;
+    uint32_t fingerprint = (uint32_t)(mixed * 0x9E3779B97F4A7C15 >> 32);
+
+    struct function *function = function_at(address);
+    function->read_in = (uint16_t)drains;
+    if (function->code && function->fingerprint == fingerprint) return true;
+
+    function->long_lived_from = UINT16_MAX;
     struct event *event;
     if (!log_string(name) || !log_string(file) || !log_line_table(lines) || !(event = log_append(EVENT_FUNCTION, 0, 0)))
-        return 0;
-    functions[slot] = (struct function){address, fingerprint, ++function_count};
-    event->value = function_count;
+        return false;
+    function->code = address;
+    function->fingerprint = fingerprint;
+    function->first_traceable = 2 * int_at(code, layout.code_first_traceable);
+    function->size = 2 * (int32_t)size;
+    /* The code of a module or class is freed once it has run. */
+    if (flags & CODE_IS_FUNCTION) function->long_lived_from = (uint16_t)(drains + LONG_LIVED_DRAINS);
+    event->value = function->id = ++function_count;
     event->count = first_line;
-    event->detail = (uint32_t)int_at(code, CODE_FLAGS);
-    return function_count;
+    event->detail = (uint32_t)flags;
+    return true;
+}
+
+/* Reads the code objects of the first `count` frames that may have changed, with one system call. */
+static bool read_codes(int count) {
+    size_t needed = 0;
+    for (struct frame *frame = frames; frame < frames + count; frame++) {
+        const struct function *known = function_at(frame->code);
+        if (!known->code || drains < known->long_lived_from || drains != known->read_in)
+            code_addresses[needed++] = (struct iovec){(void *)frame->code, CODE_HEADER};
+    }
+    struct iovec local = {codes, needed * CODE_HEADER};
+    if (needed && process_vm_readv(pid, &local, 1, code_addresses, needed, 0) != (ssize_t)local.iov_len) return false;
+    for (size_t index = 0; index < needed; index++)
+        if (!update_function((uintptr_t)code_addresses[index].iov_base, codes[index])) return false;
+    return true;
 }
 
 /* Fills `locations` from the first `count` frames. Returns their number, or -1. */
 static int resolve_frames(int count) {
-    struct iovec local = {codes, (size_t)count * CODE_HEADER};
-    if (count && process_vm_readv(pid, &local, 1, code_addresses, count, 0) != (ssize_t)local.iov_len) return -1;
+    if (!read_codes(count)) return -1;
     int resolved = 0;
-    for (int index = 0; index < count; index++) {
-        const char *code = codes[index];
-        uintptr_t address = (uintptr_t)code_addresses[index].iov_base;
-        intptr_t offset = (intptr_t)(frames[index].instruction - address - layout.code_instructions);
-        if (word_at(code, OBJECT_TYPE) != code_type || offset < -2 || offset > 2 * (intptr_t)word_at(code, OBJECT_SIZE))
-            return -1;
+    for (const struct frame *frame = frames; frame < frames + count; frame++) {
+        const struct function *function = function_at(frame->code);
+        intptr_t offset = (intptr_t)(frame->instruction - frame->code - layout.code_instructions);
+        if (offset < -2 || offset > function->size) return -1;
         /* Like tracebacks, leave out a frame that has not started and the interpreter's own trampolines. */
-        if (!frames[index].is_generator && offset < 2 * int_at(code, layout.code_first_traceable)) continue;
-        uint64_t id = function_id(address, code);
-        if (!id) return -1;
-        locations[resolved++] = id << 32 | (uint32_t)Py_MAX(offset, 0);
+        if (!frame->is_generator && offset < function->first_traceable) continue;
+        locations[resolved++] = (uint64_t)function->id << 32 | (uint32_t)Py_MAX(offset, 0);
     }
     return resolved;
 }
