@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from operator import add
+
 from phlareweb.agent.delivery.profiles import Frame, ProcessProfile, ProfileSchema, Samples
 
 #: Replaces the callers in the smallest samples of a profile that has too many.
@@ -31,8 +33,8 @@ class ProfileAccumulator:
 def add_samples(total: Samples, samples: Samples) -> None:
     """Add ``samples`` to ``total`` in place."""
     for key, values in samples.items():
-        known = total.get(key)
-        total[key] = list(values) if known is None else [a + b for a, b in zip(known, values, strict=True)]
+        known = total.setdefault(key, [0] * len(values))  # one lookup, because hashing a stack is slow
+        known[:] = map(add, known, values)
 
 
 def truncate(samples: Samples, limit: int) -> Samples:

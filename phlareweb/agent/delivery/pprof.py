@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gzip
 from collections.abc import Iterable, Mapping
+from functools import cache, lru_cache
 
 from phlareweb.agent.delivery.profiles import Frame, ProcessProfile, ValueType
 
@@ -20,6 +21,7 @@ def encode_pprof(profile: ProcessProfile) -> bytes:
     def string(text: str) -> int:
         return strings.setdefault(text, len(strings))
 
+    @cache
     def value_type(pair: ValueType) -> bytes:
         return _integers(string(pair[0]), string(pair[1]))
 
@@ -68,6 +70,7 @@ def _bytes(field: int, data: bytes) -> bytes:
     return _varint(field << 3 | 2) + _varint(len(data)) + data
 
 
+@lru_cache(maxsize=4096)  # tags, sizes and ids repeat
 def _varint(value: int) -> bytes:
     value &= _UINT64_MASK
     encoded = bytearray()

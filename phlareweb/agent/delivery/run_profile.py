@@ -79,6 +79,8 @@ class RunProfile:
 
 def _without_spans(profile: ProcessProfile) -> ProcessProfile:
     """Merge the samples that differ only in their span, which would soon use up ``MAX_SAMPLES``."""
+    if not any(name == SPAN_ID for _, labels in profile.samples for name, _ in labels):
+        return profile
     merged: Samples = {}
     for (stack, labels), values in profile.samples.items():
         add_samples(merged, {(stack, tuple([pair for pair in labels if pair[0] not in (TRACE_ID, SPAN_ID)])): values})
