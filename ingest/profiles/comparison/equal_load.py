@@ -78,7 +78,7 @@ def equal_load(tree: SharedTree, process_ratio: float | None) -> EqualLoad:
     )
 
 
-def common_factor(ratios: F64, sizes: F64, default: float) -> float:
+def _common_factor(ratios: F64, sizes: F64, default: float) -> float:
     """Return the factor by which most parts of a whole have changed. In a tie, ``default`` decides.
 
     ``ratios`` has each part's value after divided by its value before, and ``sizes`` its fraction of the whole.
@@ -124,7 +124,7 @@ class _LoadFactors:
             sizes = before / (before.sum() or 1.0)
             is_fixed = self._is_fixed(ratio, default)
             if np.minimum(sizes, _MAX_VOTE).sum() > _DEFAULT_VOTE:
-                factors[node] = common_factor(after / before, sizes, default)
+                factors[node] = _common_factor(after / before, sizes, default)
             elif is_fixed or self._is_dispatcher[parents[node]]:
                 factors[node] = ratio
             else:

@@ -1,8 +1,8 @@
 """Compares the CPU time and the SQL queries per call of each route or task.
 
 The same code takes more CPU time on a busy or slower machine. Such noise is shared by all handlers of a process, so a
-handler is tested against the other handlers in the same steps and instances. A change of all handlers together has no
-such reference: it is reported only if it is large, and well beyond the variation between intervals and instances.
+handler is tested against the other handlers in the same steps and instances. A change that most handlers share has no
+such reference, and is reported only if it is large.
 """
 
 from __future__ import annotations
@@ -16,7 +16,6 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
-from ingest.profiles.comparison.equal_load import common_factor
 from ingest.profiles.comparison.permutation_test import F64, Ratios
 from ingest.profiles.comparison.significance import LEAST_STEPS, Observed, lasts, significant_signs
 from ingest.profiles.stacks.columns import I64
@@ -24,9 +23,14 @@ from ingest.profiles.stacks.columns import I64
 #: The smallest change in a handler's CPU time per call, relative to the other handlers. At least half of it must also
 #: show in the handler's plain cost.
 LEAST_CHANGE: Final = 0.1
-#: The smallest change in the CPU time per call of all handlers together, and in multiples of the variation.
+#: The smallest change in the CPU time per call that most handlers share. A change of all handlers together must also
+#: exceed the variation between intervals and instances by this many standard deviations.
 LEAST_COMMON_CHANGE: Final = 0.3
 _COMMON_DEVIATIONS: Final = 3.0
+#: Handlers with at least this share of the CPU time have equal votes on the machine's speed; smaller ones are noisier.
+_FULL_VOTE: Final = 0.05
+#: The quantiles of the votes between which no side has a clear majority.
+_UNDECIDED: Final = (0.4, 0.6)
 #: The smallest change in the queries per call, as a factor and as a number.
 LEAST_QUERY_FACTOR: Final = 1.5
 LEAST_QUERIES: Final = 2.0
@@ -149,12 +153,18 @@ def _cpu_signs(sides: Sequence[CallSide], cpu_ns: F64, calls: F64) -> I64:
     signs = significant_signs(left, right, _INTERVALS, np.full(len(usual), LEAST_CHANGE / 2), 0.0)
     # When one handler changes, the others change relative to it. The factor that most of them share tells these apart.
     before, after = np.maximum(cpu_ns / calls, 1.0)
-    ratios = after / before
-    common = common_factor(ratios, cpu_ns[0] / (cpu_ns[0].sum() or 1.0), 1.0)
-    is_own = signs * np.log(ratios / common) >= math.log1p(LEAST_CHANGE)
-    shows = signs * np.log(ratios) >= math.log1p(LEAST_CHANGE / 2)
-    significant: I64 = signs * (is_own & shows)
+    changes = np.log(after / before)
+    shared = _shared_change(changes, cpu_ns[0])
+    is_own = signs * (changes - shared) >= math.log1p(LEAST_CHANGE)
+    least = np.log1p(np.where(is_own, LEAST_CHANGE / 2, LEAST_COMMON_CHANGE))
+    significant: I64 = signs * (signs * changes >= least)
     return significant
+
+
+def _shared_change(changes: F64, cpu_ns: F64) -> float:
+    """Return the weighted median of the handlers' changes. Without a clear majority, return the one nearest to 0."""
+    votes = np.clip(cpu_ns / (cpu_ns.sum() or 1.0), 1e-9, _FULL_VOTE)
+    return float(np.clip(0.0, *np.quantile(changes, _UNDECIDED, weights=votes, method="inverted_cdf")))
 
 
 def _query_signs(sides: Sequence[CallSide], per_call: F64) -> I64:

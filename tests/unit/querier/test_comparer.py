@@ -54,6 +54,20 @@ def test_a_slower_route_is_found_although_its_share_fell() -> None:
         assert one[name]["cpu_ns"] == pytest.approx(1e6 * sum(call.cpu_ms for call in calls) / len(calls), rel=0.01)
 
 
+@pytest.mark.parametrize(("machine", "changed"), [(0.93, ["/cart"]), (0.85, [])])
+def test_a_slower_route_on_a_faster_machine_does_not_make_the_others_faster(machine: float, changed: list[str]) -> None:
+    cart, search, mail = slowed(machine)
+    found, _ = compared(released([replace(cart, cpu_ms=1.2 * cart.cpu_ms), search, mail]))
+    assert [one.handler.name for one in found.handlers or ()] == changed
+    assert found.verdict == ("slower" if changed else "equal")
+
+
+def test_most_handlers_are_named_if_they_share_a_large_change() -> None:
+    cart, search, _ = slowed(1.4)
+    found, _ = compared(released([cart, search, MAIL]))
+    assert {(one.handler.name, one.cpu_sign) for one in found.handlers or ()} == {("/cart", 1), ("/search", 1)}
+
+
 def test_a_faster_task_does_not_make_the_routes_slower() -> None:
     found, text = compared(released([CART, SEARCH, replace(MAIL, cpu_ms=4)]))
     assert (found.verdict, len(found.handlers or ())) == (ComparisonVerdict.FASTER, 1)
