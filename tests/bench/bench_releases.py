@@ -29,7 +29,7 @@ from tests.support.cluster.cluster import Cluster, free_port, wait_for
 
 SECONDS = int(os.environ.get("PHLARE_BENCH_SECONDS", "300"))
 COMPARISONS = int(os.environ.get("PHLARE_BENCH_ROUNDS", "100"))
-COMPARED_SECONDS, MIX_SECONDS, REQUESTS_PER_SECOND = SECONDS // 3, 20, 12
+COMPARED_SECONDS, MIX_SECONDS, REQUESTS_PER_SECOND = SECONDS // 3, 20, 6
 RELEASES = ("base", "equal", "slower", "queries")
 ROUTES = ("cart", "search", "listing")
 SERVERS = {

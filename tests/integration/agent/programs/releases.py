@@ -1,7 +1,7 @@
 """A shop on Django or FastAPI, in the variant that RELEASE names.
 
 In ``slower``, all parts of /cart do 20 % more work. In ``queries``, /cart runs one query per item. All other releases
-have the same code.
+have the same code. A request takes about 10 ms, so that the framework's unchanged work is a small part of it.
 """
 
 import json
@@ -25,7 +25,7 @@ def match(rounds):
 
 
 def cart(query):
-    rounds = 12 if RELEASE == "slower" else 10
+    rounds = 36 if RELEASE == "slower" else 30
     query()
     if RELEASE == "queries":
         for _ in range(12):
@@ -36,14 +36,14 @@ def cart(query):
 
 def search(query):
     query()
-    match(10)
-    render(5)
+    match(30)
+    render(15)
 
 
 def listing(query):
     query()
-    render(15)
-    price(3)
+    render(45)
+    price(9)
 
 
 HANDLERS = (cart, search, listing)
