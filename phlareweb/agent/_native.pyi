@@ -1,8 +1,10 @@
 """The compiled part of the profiler. Its sources are in the folder ``native``."""
 
+from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any
 
+from phlareweb.agent.labels import ActiveLabels
 from phlareweb.agent.layout import Layout
 
 def open(layout: Layout, labels: ContextVar[Any], span: ContextVar[bytes], /) -> None:
@@ -22,6 +24,12 @@ def drain() -> bytes:
 
 def register_thread() -> bool:
     """Start the calling thread's timer and record its CPU time when it ends. Return whether this process records."""
+
+def switch_meter(labels: ActiveLabels | None, /) -> None:
+    """Measure the calling thread's CPU time for these labels from now on. None stops the measurement."""
+
+def run_metered(labels: ActiveLabels, function: Callable[[], Any], /) -> Any:
+    """Call a function and measure its CPU time for these labels. Unlike a Python wrapper, this adds no frame."""
 
 def stack_fingerprint() -> int | None:
     """Return a hash of the instruction addresses in the caller's stack, or None if this process does not record."""

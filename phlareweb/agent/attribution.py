@@ -1,6 +1,7 @@
 """Divides each thread's CPU time, as measured by the kernel, among the stacks sampled in that thread.
 
-The totals are therefore exact, however few samples there are. Samples only determine each stack's share.
+The totals are therefore exact, however few samples there are. Samples only determine each stack's share. Where a meter
+measured the time of a route or task (``native/meters.c``), that time is divided among the meter's own samples.
 """
 
 from __future__ import annotations
@@ -10,7 +11,8 @@ from collections.abc import Mapping, Sequence
 from enum import IntEnum
 from typing import NamedTuple
 
-from phlareweb.agent.delivery.profiles import Frame, Samples
+from phlareweb.agent.delivery.profiles import Frame, LabelPairs, Samples
+from phlareweb.agent.labels import with_defaults
 from phlareweb.agent.schemas import NATIVE_THREADS, NOT_SAMPLED, SampleKey, add_sample
 
 #: Stands for the threads that ended before the sampler found them.
@@ -68,7 +70,7 @@ class CallerFinder:
 
 
 class _Account:
-    """The unreported samples and CPU time of one thread, or of a pool of short-lived threads."""
+    """The unreported samples and CPU time of one thread, or of a pool of threads with the same name."""
 
     def __init__(self) -> None:
         self.sampled: Samples = {}  #: weight and count
@@ -77,7 +79,7 @@ class _Account:
         self.total_ns = 0
         self.has_ended = False
 
-    def settle(self, samples: Samples, name: str | None, is_last: bool) -> None:
+    def settle(self, samples: Samples, name: str | None, is_last: bool, meter: LabelPairs = ()) -> None:
         """Divide the unreported CPU time among the sampled stacks, and add the result to ``samples``.
 
         If no stack was sampled, the time is carried over, unless this is the last call or too much time has
@@ -90,7 +92,8 @@ class _Account:
         if not sampled and not is_overdue:
             sampled = {key: [weight, 0] for key, (weight, _) in self.previous.items()}
         if not sampled:
-            sampled = {((NOT_SAMPLED,), (("thread", name),)) if name else _UNATTRIBUTED_NATIVE: [1, 0]}
+            labels = with_defaults(meter, (("thread", name or "unnamed"),))
+            sampled = {((NOT_SAMPLED,), labels) if name or meter else _UNATTRIBUTED_NATIVE: [1, 0]}
         remaining_ns, remaining_weight = self.unreported_ns, sum([weight for weight, _ in sampled.values()])
         for key, (weight, count) in sampled.items():
             share_ns = remaining_ns * weight // remaining_weight
@@ -101,15 +104,16 @@ class _Account:
 
 
 class CpuAttribution:
-    """Collects samples and CPU times by thread id."""
+    """Collects samples and CPU times by thread id and meter. A meter is identified by its labels; ``()`` is none."""
 
     def __init__(self) -> None:
-        self._threads: defaultdict[int, _Account] = defaultdict(_Account)
-        self._short_threads: defaultdict[str | None, _Account] = defaultdict(_Account)
+        self._threads: defaultdict[tuple[int, LabelPairs], _Account] = defaultdict(_Account)
+        #: By thread name and meter: the accounts that have too few samples in a single thread.
+        self._pools: defaultdict[tuple[str | None, LabelPairs], _Account] = defaultdict(_Account)
 
-    def add_sample(self, thread: int, key: SampleKey, weight: int) -> None:
+    def add_sample(self, thread: int, key: SampleKey, weight: int, meter: LabelPairs = ()) -> None:
         """Add a sample. ``weight`` is positive, in a unit that is the same for all samples of a thread."""
-        add_sample(self._threads[thread].sampled, key, weight, 1)
+        add_sample(self._threads[thread, meter].sampled, key, weight, 1)
 
     def add_native_sample(self, thread: int, keys: Sequence[SampleKey], weight: int) -> None:
         """Add a sample of a native library's thread, divided equally among the stacks in ``keys``.
@@ -118,32 +122,30 @@ class CpuAttribution:
         """
         for key in keys:
             self.add_sample(thread, key, weight // len(keys))
-            add_sample(self._threads[UNKNOWN_THREADS].sampled, key, weight // len(keys), 0)
+            add_sample(self._threads[UNKNOWN_THREADS, ()].sampled, key, weight // len(keys), 0)
 
-    def add_time(self, thread: int, cpu_ns: int, has_ended: bool = False) -> None:
+    def add_time(self, thread: int, cpu_ns: int, has_ended: bool = False, meter: LabelPairs = ()) -> None:
         """Add CPU time that the kernel counted."""
-        account = self._threads[thread]
+        account = self._threads[thread, meter]
         account.unreported_ns += cpu_ns
         account.total_ns += cpu_ns
         account.has_ended = has_ended
 
     def take(self, names: Mapping[int, str], is_last: bool) -> Samples:
-        """Return the CPU time per stack since the last call. ``names`` maps each Python thread to its
-        ``thread`` label.
-        """
+        """Return the CPU time per stack since the last call. ``names`` has the ``thread`` label of Python threads."""
         samples: Samples = {}
-        if (unknown := self._threads.pop(UNKNOWN_THREADS, None)) is not None:
+        if (unknown := self._threads.pop((UNKNOWN_THREADS, ()), None)) is not None:
             unknown.settle(samples, None, is_last=True)
-        for thread, account in list(self._threads.items()):
-            if account.has_ended and account.total_ns < SHORT_THREAD_NS:
-                pool = self._short_threads[names.get(thread)]
+        for (thread, meter), account in list(self._threads.items()):
+            if meter or (account.has_ended and account.total_ns < SHORT_THREAD_NS):
+                pool = self._pools[names.get(thread), meter]
                 for key, values in account.sampled.items():
                     add_sample(pool.sampled, key, *values)
                 pool.unreported_ns += account.unreported_ns
             else:
                 account.settle(samples, names.get(thread), is_last or account.has_ended)
-            if account.has_ended:
-                del self._threads[thread]
-        for name, pool in self._short_threads.items():
-            pool.settle(samples, name, is_last)
+            if meter or account.has_ended:
+                del self._threads[thread, meter]
+        for (name, meter), pool in self._pools.items():
+            pool.settle(samples, name, is_last, meter)
         return samples

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from functools import partial
 
 from phlareweb.agent.delivery.profiles import LabelPairs, Samples
@@ -11,8 +12,10 @@ from phlareweb.agent.schemas import SampleKey, add_sample
 
 #: The nanoseconds that each completed operation took. ``append`` is atomic, so threads need no lock.
 Durations = list[int]
-#: The labels to restore, the list that receives the duration, and the start time.
-RunningCall = tuple[ActiveLabels, Durations, int]
+#: See ``StackSampler.switch_meter``.
+MeterSwitch = Callable[[ActiveLabels | None], None]
+#: The labels to restore, the list that receives the duration, the start time, and what stops the CPU meter.
+RunningCall = tuple[ActiveLabels, Durations, int, MeterSwitch]
 
 #: The partial hides the clock from freezegun, which replaces it in the globals of every module.
 now_ns = partial(time.monotonic_ns)
@@ -20,7 +23,8 @@ now_ns = partial(time.monotonic_ns)
 
 def end_call(call: RunningCall) -> None:
     """Count a call that ``ProcessProfiler.begin_call`` began, and restore the labels from before it."""
-    outer, durations, start_ns = call
+    outer, durations, start_ns, switch_meter = call
+    switch_meter(None)
     durations.append(now_ns() - start_ns)
     current.set(outer)
 

@@ -14,8 +14,10 @@ from phlareweb.agent.delivery.profiles import Frame, Stack
 _RESET = 0  #: all function ids are invalid from here on
 _TEXT = 1  #: payload: characters of `value` bytes each, or bytes if that is 0
 _FUNCTION = 2  #: follows its name, file and line table as texts; value: id, count: first line, detail: co_flags
-CPU_TIME = 3  #: value: nanoseconds since the last such event; detail: the thread has ended. Thread 0: unknown threads
-CPU = 4  #: count: nanoseconds that the sample represents; detail: the garbage collector was running
+#: value: nanoseconds since the last such event; labels: the meter, or 0; detail: the thread has ended.
+#: Thread 0 stands for unknown threads.
+CPU_TIME = 3
+CPU = 4  #: value: the meter, or 0; count: nanoseconds that the sample represents; detail: the garbage collector ran
 CALLER = 5  #: precedes NATIVE; value: nanoseconds since the thread last ran; detail: its `CallerState`
 NATIVE = 6  #: a CPU sample of a thread without Python code; value: CALLER events that belong to it; count: as CPU
 WALL = 7  #: value: nanoseconds; count: samples

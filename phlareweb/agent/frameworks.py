@@ -47,7 +47,20 @@ def _hook_flask(profiler: ProcessProfiler, module: Any) -> None:
     module.Flask.dispatch_request = dispatch_request
 
 
+def _hook_thread_pool(profiler: ProcessProfiler, module: Any) -> None:
+    """Measure the CPU time of synchronous endpoints, which a routing module runs in other threads."""
+    if (original := vars(module).get("run_in_threadpool")) is None:
+        return
+
+    @wraps(original)
+    def run_in_threadpool(func: Any, *arguments: Any, **keywords: Any) -> Any:
+        return original(profiler.metered(partial(func, *arguments, **keywords)))
+
+    module.run_in_threadpool = run_in_threadpool
+
+
 def _hook_starlette(profiler: ProcessProfiler, module: Any) -> None:
+    _hook_thread_pool(profiler, module)
     original = module.Route.handle
 
     @wraps(original)
@@ -62,6 +75,7 @@ def _hook_starlette(profiler: ProcessProfiler, module: Any) -> None:
 
 
 def _hook_fastapi(profiler: ProcessProfiler, module: Any) -> None:
+    _hook_thread_pool(profiler, module)
     if (original := vars(module.APIRoute).get("handle")) is None:  # older versions inherit Starlette's
         return
 

@@ -50,7 +50,8 @@ def AgentMiddleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[Htt
         finally:
             current.set(outer)
             if call := request.__dict__.pop(_CALL, None):
-                _, durations, start_ns = call
+                _, durations, start_ns, switch_meter = call
+                switch_meter(None)
                 durations.append(now_ns() - start_ns)
 
     async def process_view_async(*arguments: Any) -> None:
@@ -64,7 +65,8 @@ def AgentMiddleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[Htt
         finally:
             current.set(outer)
             if call := request.__dict__.pop(_CALL, None):
-                _, durations, start_ns = call
+                _, durations, start_ns, switch_meter = call
+                switch_meter(None)
                 durations.append(now_ns() - start_ns)
 
     middleware: Any = respond_async if is_async else respond

@@ -10,7 +10,7 @@ import threading
 from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
-from functools import wraps
+from functools import partial, wraps
 from typing import Any
 
 from phlareweb.agent import _native, events, schemas
@@ -64,9 +64,13 @@ class NativeSampler(StackSampler):
                 _hook_allocators(self._import_hooks)
 
     ensure_thread = staticmethod(_native.register_thread)
+    switch_meter = staticmethod(_native.switch_meter)
     stack_fingerprint = staticmethod(_native.stack_fingerprint)
     unwatch_loop = staticmethod(_native.unwatch_loop)
     prepare_hard_exit = staticmethod(_native.set_exiting)
+
+    def metered(self, function: Callable[[], Any]) -> Callable[[], Any]:
+        return partial(_native.run_metered, current.get(), function)
 
     def watch_loop(self, is_in_callback: bool) -> None:
         self.own_threads = 1 + _native.watch_loop(self._stall_ns // POLLS_PER_THRESHOLD, is_in_callback)
@@ -94,7 +98,7 @@ class NativeSampler(StackSampler):
                 keys = self._callers.stacks(candidates[len(candidates) - event.value :])
                 self._cpu.add_native_sample(event.thread, keys, event.weight)
             elif event.kind == events.CPU_TIME:
-                self._cpu.add_time(event.thread, event.value, bool(event.detail))
+                self._cpu.add_time(event.thread, event.value, bool(event.detail), _meter_at(event.labels))
                 ended += [event.thread] if event.detail else []
             elif event.kind == events.STALL:
                 self._add_stall_sample(event)
@@ -113,7 +117,7 @@ class NativeSampler(StackSampler):
         stack, labels = self._key_with_span(event)
         if event.detail:
             stack = (schemas.GARBAGE_COLLECTION, *event.stack)
-        self._cpu.add_sample(event.thread, (stack, labels), event.weight)
+        self._cpu.add_sample(event.thread, (stack, labels), event.weight, _meter_at(event.value))
 
     def _add_stall_sample(self, event: SamplerEvent) -> None:
         if event.value:
@@ -143,6 +147,10 @@ class NativeSampler(StackSampler):
         labels = NO_LABELS.at_address(event.labels).pairs or (_UNNAMED_TASK if event.is_in_coroutine else ())
         thread = ("thread", self._thread_names.get(event.thread, "unnamed"))
         return event.stack or (schemas.NO_PYTHON_FRAME,), with_defaults(labels, (thread, *more))
+
+
+def _meter_at(address: int) -> LabelPairs:
+    return NO_LABELS.at_address(address).pairs
 
 
 def _reads_stacks_correctly() -> bool:

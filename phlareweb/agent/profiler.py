@@ -19,7 +19,7 @@ from time import monotonic  # bound early, so that the flush thread does not cal
 from typing import Any, NoReturn
 
 from phlareweb.agent import schemas
-from phlareweb.agent.calls import CallCounter, RunningCall, now_ns
+from phlareweb.agent.calls import CallCounter, MeterSwitch, RunningCall, now_ns
 from phlareweb.agent.config import AgentConfig, Clock
 from phlareweb.agent.delivery.channel import Channel, report_once
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile
@@ -55,6 +55,7 @@ class ProcessProfiler:
         self._calls = CallCounter()
         self._sampler: StackSampler | None = None
         self._ensure_thread: Callable[[], bool] = lambda: False  #: the sampler's method, once there is a sampler
+        self._switch_meter: MeterSwitch = lambda _: None  #: likewise
         self._locks: dict[int, Any] = {}
         self._thread_ended: Any = None  #: a lock that the flush thread releases when it ends
         self._attempted_pid = 0  #: the process in which a start was last attempted
@@ -110,7 +111,13 @@ class ProcessProfiler:
             self._loops.discover()
             known = self._calls.register(outer, pairs) if self._ensure_thread() else (outer, [])
         current.set(known[0])
-        return outer, known[1], now_ns()
+        start_ns, switch_meter = now_ns(), self._switch_meter
+        switch_meter(known[0])
+        return outer, known[1], start_ns, switch_meter
+
+    def metered(self, function: Callable[[], Any]) -> Callable[[], Any]:
+        """See :meth:`StackSampler.metered`."""
+        return self._sampler.metered(function) if self._sampler else function
 
     def stop(self) -> None:
         """Send the last samples to the uploader.
@@ -146,7 +153,7 @@ class ProcessProfiler:
         if self._sampler is None:
             self._channel.open()
             self._sampler = _best_sampler(self._config, self.import_hooks)
-            self._ensure_thread = self._sampler.ensure_thread
+            self._ensure_thread, self._switch_meter = self._sampler.ensure_thread, self._sampler.switch_meter
             self._install_hooks(self._sampler)
         self._calls, self.queries = CallCounter(), QueryCounter(self._sampler.stack_fingerprint)
         self._started_ns = self._flushed_ns = _unix_time_ns()

@@ -12,7 +12,7 @@ from typing import Any
 from phlareweb.agent.config import AgentConfig, Clock
 from phlareweb.agent.delivery.profiles import Frame, Stack
 from phlareweb.agent.heap import SampledHeap
-from phlareweb.agent.labels import without_numbers
+from phlareweb.agent.labels import ActiveLabels, without_numbers
 from phlareweb.agent.schemas import MAX_FRAMES, SamplesBySchema
 
 
@@ -55,6 +55,13 @@ class StackSampler(ABC):
 
         The value is valid for as long as the code objects of the stack exist.
         """
+
+    def switch_meter(self, labels: ActiveLabels | None, /) -> None:  # noqa: B027
+        """Measure the calling thread's CPU time for a route or task from now on, if this sampler can. None stops."""
+
+    def metered(self, function: Callable[[], Any]) -> Callable[[], Any]:
+        """Return a function that another thread can run, and whose CPU time is measured for the current labels."""
+        return function
 
     def watch_loop(self, is_in_callback: bool) -> None:  # noqa: B027
         """Sample the stalls of the event loop in the calling thread, if this sampler can.

@@ -110,6 +110,7 @@ static bool log_native_sample(struct thread *worker, int64_t weight_ns) {
 bool log_cpu_sample(struct thread *thread, int64_t weight_ns) {
     struct event *event = log_stack(EVENT_CPU, thread->tid, thread->state, MAX_FRAMES);
     if (!event) return false;
+    event->value = (int64_t)thread->meters.running_labels;
     event->count = weight_ns;
     event->detail = thread->state == collecting_state;
     return true;

@@ -107,6 +107,20 @@ FUNCTION(register_thread) {
     return Py_NewRef(is_recording ? Py_True : Py_False);
 }
 
+FUNCTION(switch_meter) {
+    switch_meter(arguments == Py_None ? 0 : (uintptr_t)arguments);
+    return Py_NewRef(Py_None);
+}
+
+FUNCTION(run_metered) {
+    PyObject *labels, *function;
+    if (!PyArg_ParseTuple(arguments, "OO", &labels, &function)) return NULL;
+    switch_meter((uintptr_t)labels);
+    PyObject *result = PyObject_CallNoArgs(function);
+    switch_meter(0);
+    return result;
+}
+
 FUNCTION(stack_fingerprint) {
     return is_recording ? PyLong_FromUnsignedLongLong(stack_fingerprint()) : Py_NewRef(Py_None);
 }
@@ -196,6 +210,8 @@ static PyMethodDef methods[] = {
     METHOD(stop, METH_NOARGS),
     METHOD(drain, METH_NOARGS),
     METHOD(register_thread, METH_NOARGS),
+    METHOD(switch_meter, METH_O),
+    METHOD(run_metered, METH_VARARGS),
     METHOD(stack_fingerprint, METH_NOARGS),
     METHOD(watch_loop, METH_VARARGS),
     METHOD(unwatch_loop, METH_O),

@@ -101,6 +101,23 @@ struct event *log_stack(enum event_kind kind, pid_t thread, PyThreadState *state
 void fingerprint_open(const struct layout *offsets);
 uint64_t stack_fingerprint(void); /* of the calling thread; needs the GIL */
 
+/* ---------------------------------------------------------------------------------------------------------- meters.c */
+
+#define METER_SLOTS 16
+
+struct meters {
+    struct meter {
+        uint64_t labels; /* the address of the calls' `ActiveLabels`; 0: this slot and the following are free */
+        int64_t used_ns;
+    } slots[METER_SLOTS], *running;
+    int64_t since_ns;                /* the thread's CPU clock when `running` was last charged */
+    _Atomic uint64_t running_labels; /* for samples, which are taken without the GIL */
+};
+
+struct thread;
+void switch_meter(uint64_t labels); /* of the calling thread; 0 stops the running meter. Needs the GIL */
+void log_metered_times(struct thread *thread); /* subtracts them from `unreported_ns`; needs the lock */
+
 /* --------------------------------------------------------------------------------------------------------- threads.c */
 
 struct thread {
@@ -118,6 +135,7 @@ struct thread {
         int64_t missed_ns;         /* CPU time that neither ticks nor polls have sampled */
         int64_t excess_ns;         /* missed CPU time beyond the tolerated share */
     } audit;
+    struct meters meters;
     int64_t samples;
     int64_t wall_at, wall_cpu_ns; /* time and CPU clock of the last wall sample */
     struct event *wall_event;

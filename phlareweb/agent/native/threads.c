@@ -51,6 +51,7 @@ bool update_cpu_clock(struct thread *thread, int64_t now) {
 
 static void log_cpu_time(struct thread *thread, bool has_ended) {
     if (thread->is_profiler || !(thread->unreported_ns || has_ended)) return;
+    log_metered_times(thread);
     struct event *event = log_append(EVENT_CPU_TIME, thread->tid, 0);
     if (!event) return;
     event->value = thread->unreported_ns;

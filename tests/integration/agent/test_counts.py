@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import sys
 from collections import Counter
 from pathlib import Path
@@ -9,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.integration.agent.programs.counted import CART_SECONDS, CARTS, FAILURES, ITEMS
+from tests.integration.agent.programs.short_requests import REQUESTS
 from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, run
 from tests.support.cluster.cluster import wait_for
 
@@ -47,6 +49,18 @@ def test_concurrent_and_failing_requests_are_counted_with_the_lines_of_their_que
 
     check_counts(receiver, program)
     assert [line for line in done.stderr.splitlines() if not line.startswith("phlare: profiling")] == []
+
+
+@pytest.mark.parametrize(("program", "thread"), [("flask", "MainThread"), ("fastapi", "AnyIO worker thread")])
+def test_requests_shorter_than_a_tick_have_the_cpu_time_that_they_measured(
+    receiver: ProfileReceiver, program: str, thread: str
+) -> None:
+    measured = json.loads(receiver.profile([sys.executable, "short_requests.py", program]).stdout)
+    wait_for(lambda: receiver.total("calls") == len(measured) * REQUESTS, 30, "all calls arrive")
+
+    # Each route gets only a few samples, which alone would be off by tens of percent.
+    shown = {route: receiver.cpu_seconds(route=route, thread=thread) for route in measured}
+    assert shown == pytest.approx(measured, rel=0.1)
 
 
 def test_the_python_sampler_counts_too(receiver: ProfileReceiver, tmp_path: Path) -> None:

@@ -69,6 +69,20 @@ def test_sampled_short_threads_represent_the_others_but_a_long_one_does_not() ->
     assert milliseconds(cpu.take(NAMES, is_last=False)) == {"handle": 10, "export": 100}
 
 
+def test_a_meter_has_its_own_total_and_its_samples_from_all_threads_of_a_pool() -> None:
+    cpu, cart, ping = CpuAttribution(), (("route", "/cart"),), (("route", "/ping"),)
+    cpu.add_sample(1, key("poll"), 9)
+    cpu.add_sample(1, key("cart"), 1, cart)
+    cpu.add_time(1, 2 * MS)
+    for thread in (1, 2):
+        cpu.add_time(thread, 3 * MS, meter=cart)
+    cpu.add_time(2, MS, meter=ping)
+    assert milliseconds(cpu.take(NAMES, is_last=False)) == {"poll": 2, "cart": 6}
+
+    ((stack, labels), values), *others = cpu.take(NAMES, is_last=True).items()
+    assert (stack[0][0], dict(labels)["route"], values[0], others) == ("[not sampled]", "/ping", MS, [])
+
+
 def test_unknown_threads_follow_the_native_samples_or_get_their_own_frame() -> None:
     cpu = CpuAttribution()
     cpu.add_native_sample(200, [key("left"), key("right")], 4_000_000)
@@ -84,11 +98,11 @@ def test_the_total_is_exact_for_any_order_of_events() -> None:
     rng, cpu = random.Random(5), CpuAttribution()
     counted = reported = 0
     for step in range(5000):
-        thread = rng.randrange(12)
+        thread, meter = rng.randrange(12), rng.choice([(), (("route", "/a"),), (("route", "/b"),)])
         if rng.random() < 0.3:
-            cpu.add_sample(thread, key(rng.choice("abcde")), rng.randint(1, 4))
+            cpu.add_sample(thread, key(rng.choice("abcde")), rng.randint(1, 4), meter)
         counted += (cpu_ns := rng.randrange(15 * MS))
-        cpu.add_time(thread, cpu_ns, has_ended=rng.random() < 0.2)
+        cpu.add_time(thread, cpu_ns, not meter and rng.random() < 0.2, meter)
         if rng.random() < 0.05 or step == 4999:
             reported += sum(values[0] for values in cpu.take(NAMES, is_last=step == 4999).values())
 

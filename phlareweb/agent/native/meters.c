@@ -1,0 +1,50 @@
+/* Meters: the CPU time that a thread uses during the calls of one route or task, read from its clock.
+ *
+ * A request of a few milliseconds gets one sample or none, so samples alone give a noisy cost per call. The time of a
+ * meter is divided only among the samples taken while it ran. This is stratified sampling: it is unbiased wherever the
+ * meters switch, even if calls interleave in an event loop, and exact if a meter runs for just one call.
+ *
+ * The GIL protects the meters, so a request never waits for the log's lock. A thread that has ended needs no protection.
+ */
+#include "native.h"
+
+static void charge(struct meters *meters, int64_t cpu_ns) {
+    if (meters->running) meters->running->used_ns += cpu_ns - meters->since_ns;
+    meters->since_ns = cpu_ns;
+}
+
+/* Returns NULL if all meters are in use. The calls are then only sampled, until the next drain frees the meters. */
+static struct meter *meter_of(struct meters *meters, uint64_t labels) {
+    for (struct meter *meter = meters->slots; meter < meters->slots + METER_SLOTS; meter++) {
+        if (!meter->labels) meter->labels = labels;
+        if (meter->labels == labels) return meter;
+    }
+    return NULL;
+}
+
+void switch_meter(uint64_t labels) {
+    if (!is_recording || !this_thread) return;
+    struct meters *meters = &this_thread->meters;
+    struct meter *next = labels ? meter_of(meters, labels) : NULL;
+    if (next == meters->running) return;
+    charge(meters, read_clock(CLOCK_THREAD_CPUTIME_ID));
+    meters->running = next;
+    meters->running_labels = next ? labels : 0;
+}
+
+void log_metered_times(struct thread *thread) {
+    struct meters *meters = &thread->meters;
+    /* The last reading of an ended thread's clock may be older than its last switch. */
+    charge(meters, Py_MAX(thread->cpu_ns, meters->since_ns));
+    for (struct meter *meter = meters->slots; meter < meters->slots + METER_SLOTS && meter->labels; meter++) {
+        int64_t used_ns = Py_MIN(meter->used_ns, thread->unreported_ns);
+        struct event *event = used_ns > 0 ? log_append(EVENT_CPU_TIME, thread->tid, 0) : NULL;
+        if (event) {
+            event->labels = meter->labels;
+            event->value = used_ns;
+            thread->unreported_ns -= used_ns;
+        }
+        *meter = (struct meter){0};
+    }
+    if (meters->running) meters->running = meter_of(meters, meters->running_labels);
+}
