@@ -5,8 +5,9 @@ Each profile is decoded, validated, normalised and split by sample labels (:mod:
 per replica set. An invalid profile does not affect the other profiles.
 
 Small pushes are prepared in batches. The first request thread that gets the lock prepares the queued pushes and submits
-them together; the other threads wait for their own result. This avoids a GIL hand-over at every step. A large push is
-prepared by its own request thread, so that it does not delay other pushes.
+them together; the other threads wait for their own result. This avoids a GIL hand-over at every step. Under load, a
+:class:`~ingest.distributor.commit_delay.CommitDelay` makes the batches larger. A large push is prepared by its own
+request thread, so that it does not delay other pushes.
 """
 
 from __future__ import annotations
@@ -21,7 +22,8 @@ from itertools import chain
 from operator import attrgetter
 from typing import Any
 
-from ingest.distributor.batcher import MAX_LINGER_SECONDS, Batcher, PushWait, Write
+from ingest.distributor.batcher import Batcher, PushWait, Write
+from ingest.distributor.commit_delay import MAX_DELAY_SECONDS, CommitDelay
 from ingest.distributor.deltas import DeltaTotals
 from ingest.distributor.ha_tracker import HATracker
 from ingest.distributor.ports import NoReplicaSet, Placement, ReplicaSet
@@ -149,6 +151,8 @@ class Distributor:
         ``elections``, HA replicas of Prometheus are stored separately. Without ``totals``, delta metrics are rejected.
         """
         self._jobs: deque[_Job] = deque()  # waiting to be prepared
+        self._batched: set[_Job] = set()  # waiting to be prepared, or for acks
+        self._delay = CommitDelay()
         self._prepares = threading.Lock()
         self._memory = SeriesCache()
         self._placement = placement
@@ -207,8 +211,7 @@ class Distributor:
         is_small = sent_bytes <= TAKES_TURNS_BYTES and claimed_bytes <= MAX_BATCHED_INFLATED_BYTES
         is_batched = is_small and items <= MAX_BATCHED_ITEMS
         if is_batched:
-            self._jobs.append(job)
-            self._wait(job, until_seconds)
+            self._wait_in_batch(job, until_seconds)
         if not is_batched or (job.is_deferred and not job.wait.open):
             job.is_deferred = False
             self._prepare(job, is_batched=False)
@@ -234,28 +237,58 @@ class Distributor:
         failed = Outcome.FAILED in map(_OUTCOME, results)
         return PushResult(push_id, results, retry_after_seconds=RETRY_AFTER_SECONDS if failed else None)
 
+    def _wait_in_batch(self, job: _Job, until_seconds: float) -> None:
+        """Queue a push for the next batch, and wait until it is resolved or the deadline passes."""
+        self._batched.add(job)
+        try:
+            self._delay.observe_concurrency(len(self._batched))
+            self._jobs.append(job)
+            self._wait(job, until_seconds)
+        finally:
+            self._batched.remove(job)
+
     def _wait(self, own: _Job, until_seconds: float) -> None:
         """Wait until the push is resolved or the deadline passes.
 
-        While waiting, this thread prepares the queued pushes, unless another thread is already doing so.
+        Until the push is sent, this thread prepares the queued pushes once they are due, unless another thread is
+        already doing so.
         """
-        jobs = self._jobs
-        while own.wait.open and (left_seconds := until_seconds - time.monotonic()) > 0:
-            if jobs and self._prepares.acquire(blocking=False):
-                prepared: list[_Job] = []
-                try:
-                    while jobs and len(prepared) < MAX_JOBS_A_TURN:
-                        prepared.append(jobs.popleft())
-                        self._prepare(prepared[-1], is_batched=True)
-                finally:
-                    self._prepares.release()
-                self._submit(prepared)
-            else:
-                # Until the push is sent, wait only briefly: the preparing thread may finish without taking it.
-                self._batcher.wait(own.wait, left_seconds if own.is_sent else min(left_seconds, MAX_LINGER_SECONDS))
-        if jobs:
-            with suppress(IndexError):
-                jobs[0].wait.ring()  # its thread takes over the queue
+        jobs, delay = self._jobs, self._delay
+        started_seconds = None  # when this thread started to prepare a batch
+        while own.wait.open and (now_seconds := time.monotonic()) < until_seconds:
+            pause_seconds = until_seconds - now_seconds
+            if not own.is_sent:
+                delay_seconds = delay.remaining_seconds(len(jobs), now_seconds)
+                if jobs and not delay_seconds and self._prepares.acquire(blocking=False):
+                    started_seconds = now_seconds
+                    delay.start_batch(now_seconds)
+                    self._submit(self._prepare_queued())
+                    continue
+                # The oldest push's thread wakes when the delay ends. The others wake only in case it has given up.
+                is_timer = delay_seconds and self._oldest_job() is own
+                pause_seconds = min(pause_seconds, delay_seconds if is_timer else MAX_DELAY_SECONDS)
+            self._batcher.wait(own.wait, pause_seconds)
+        if started_seconds is not None:
+            delay.observe_duration(time.monotonic() - started_seconds)
+
+    def _prepare_queued(self) -> list[_Job]:
+        """Prepare one batch of the queued pushes and return them. Releases the lock, which the caller has acquired."""
+        prepared: list[_Job] = []
+        try:
+            while self._jobs and len(prepared) < MAX_JOBS_A_TURN:
+                prepared.append(self._jobs.popleft())
+                self._prepare(prepared[-1], is_batched=True)
+        finally:
+            self._prepares.release()
+        if (oldest := self._oldest_job()) is not None:
+            oldest.wait.ring()  # its thread takes over the queue
+        return prepared
+
+    def _oldest_job(self) -> _Job | None:
+        try:
+            return self._jobs[0]
+        except IndexError:
+            return None
 
     def _submit(self, jobs: Sequence[_Job]) -> None:
         """Submit the prepared writes. Wake the request threads of the pushes that have nothing to write."""

@@ -26,7 +26,7 @@ from tests.support.writing.scripted_ingesters import ScriptedIngesters, always
 #: Calls per additional replica: counting its ack, whatever the ack contains.
 CALLS_A_COPY = 9
 #: Calls for a profile of pyroscope-io whose samples have four sets of labels.
-CALLS_WITH_LABELS = 90
+CALLS_WITH_LABELS = 95
 
 
 class Pushes:

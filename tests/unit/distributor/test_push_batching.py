@@ -5,12 +5,14 @@ from __future__ import annotations
 import gzip
 import random
 import threading
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import replace
 
 import pytest
 
+from ingest.distributor import commit_delay
 from ingest.distributor import push as module
 from ingest.distributor.ports import ReplicaSet
 from ingest.distributor.push import Distributor
@@ -84,6 +86,36 @@ def test_pushes_that_arrive_during_preparation_are_batched_by_the_preparing_thre
     assert outcomes(results) == {Outcome.STORED}
     assert len(preparing) == 9
     assert len(ingesters.batches) <= 3, "one alone, and the others in one, or two when the first of them goes on"
+
+
+def under_load(ingesters: ScriptedIngesters, pushes: int, batch_seconds: float) -> Distributor:
+    """Return a distributor that has just started a batch with ``pushes`` pushes in progress."""
+    distributor = ingesters.distributor(deadline_seconds=WAIT)
+    distributor._delay.observe_concurrency(pushes)
+    distributor._delay.observe_duration(batch_seconds)
+    distributor._delay.start_batch(time.monotonic())
+    return distributor
+
+
+def test_under_load_pushes_wait_for_each_other_and_share_one_batch(
+    threads: ThreadPoolExecutor, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(commit_delay, "MAX_DELAY_SECONDS", WAIT)
+    ingesters = ScriptedIngesters(always(STORED, STORED, STORED))
+    distributor = under_load(ingesters, 5, WAIT)
+    results = [pushed(threads, distributor, number) for number in range(4)]
+    eventually(lambda: len(distributor._jobs) == 4)
+    assert outcomes([*results, pushed(threads, distributor, 4)]) == {Outcome.STORED}
+    assert len(ingesters.batches) == 1
+
+
+def test_delayed_pushes_are_sent_although_no_other_push_arrives(
+    threads: ThreadPoolExecutor, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(commit_delay, "MAX_DELAY_SECONDS", WAIT)
+    monkeypatch.setattr(module, "MAX_DELAY_SECONDS", WAIT)  # only the end of the delay wakes a thread in time
+    distributor = under_load(ScriptedIngesters(always(STORED, STORED, STORED)), 8, 0.1)
+    assert outcomes([pushed(threads, distributor, number) for number in range(3)]) == {Outcome.STORED}
 
 
 def test_new_series_lookup_blocks_no_other_push(threads: ThreadPoolExecutor) -> None:
