@@ -10,6 +10,7 @@ import threading
 from collections.abc import Callable
 from typing import Any
 
+import hiredis
 import redis
 from redis.connection import PythonRespSerializer
 
@@ -20,7 +21,7 @@ POLL_SECONDS = 1
 #: extra copy, and copying several megabytes takes longer than sending them.
 _LARGE_BYTES = 1 << 18
 
-#: A command and its arguments.
+#: A command and its arguments. A subcommand is a separate item.
 Command = tuple[str | bytes | int | float, ...]
 
 
@@ -74,11 +75,12 @@ class PinnedConnection:
 
 
 def _packed(connection: Any, commands: tuple[Command, ...]) -> list[bytes]:
-    if any(isinstance(command[-1], bytes) and len(command[-1]) >= _LARGE_BYTES for command in commands):
-        packer: Any = PythonRespSerializer(_LARGE_BYTES, connection.encoder.encode)
-        return [part for command in commands for part in packer.pack(*command)]
-    packed: list[bytes] = connection.pack_commands(commands)
-    # Send one buffer: redis-py writes payloads separately, and the server would wake up for each write.
+    for command in commands:
+        if isinstance(command[-1], bytes) and len(command[-1]) >= _LARGE_BYTES:
+            packer: Any = PythonRespSerializer(_LARGE_BYTES, connection.encoder.encode)
+            return [part for command in commands for part in packer.pack(*command)]
+    packed = list(map(hiredis.pack_command, commands))
+    # Send one buffer, because the server would wake up for each write.
     return [b"".join(packed)] if sum(map(len, packed)) < _LARGE_BYTES else packed
 
 

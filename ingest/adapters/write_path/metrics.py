@@ -95,17 +95,19 @@ _READY = Gauge("phlare_ingester_ready", "1 while the ingester is ready.", ["inge
 
 #: Cached, so that each flush skips the library's label validation.
 _commits = cache(_COMMITS.labels)
-_records = cache(_RECORDS.labels)
+
+
+@cache
+def _records(ingester: str, code: int) -> Counter:
+    return _RECORDS.labels(ingester, AckCode.from_wire(code).name.lower())
 
 
 def count_commit(ingester: str, codes: list[bytes]) -> None:
     """Count one WAL flush and the result of each record in it."""
     _commits(ingester).inc()
-    counts: dict[int, int] = {}
-    for code in b"".join(codes):
-        counts[code] = counts.get(code, 0) + 1
-    for code, count in counts.items():
-        _records(ingester, AckCode.from_wire(code).name.lower()).inc(count)
+    joined = b"".join(codes)
+    for code in set(joined):
+        _records(ingester, code).inc(joined.count(code))
 
 
 def count_shipped(shipped: UploadStats) -> None:

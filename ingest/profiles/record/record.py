@@ -23,7 +23,6 @@ from __future__ import annotations
 
 import itertools
 import struct
-import zlib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from operator import attrgetter
@@ -31,6 +30,7 @@ from typing import Any, NamedTuple, TypeVar
 
 import numpy as np
 import pyarrow as pa
+from isal.isal_zlib import crc32
 
 from ingest.profiles.record.body_kernels import FAULTS
 from ingest.profiles.record.group_kinds import Kind, read_kinds
@@ -82,7 +82,9 @@ HEADER_BYTES = _CRC_END + _RECEIVED.size + COUNTS.size
 # Smaller bodies are not worth the time of a zstd call.
 _MIN_ZSTD_BYTES = 512
 
-_ZSTD = pa.Codec("zstd", compression_level=1)
+# Negative levels skip the Huffman coding of literals. Compared with level 1, a record is 6 % larger, and takes a fifth
+# less time to compress and to decompress, which every replica does.
+_ZSTD = pa.Codec("zstd", compression_level=-1)
 _NO_U64 = np.zeros(0, np.uint64)
 _NO_I64 = np.zeros(0, np.int64)
 _NO_U32 = np.zeros(0, np.uint32)
@@ -254,7 +256,7 @@ def frame_body(magic: bytes, received_ns: int, counts: Counts, body: Any) -> byt
     start = _START.pack(magic, version, flags, stored_bytes)
     end = _RECEIVED.pack(received_ns) + COUNTS.pack(*counts[:HEADER_COUNTS])
     padding = bytes(-stored_bytes % 8)
-    crc = zlib.crc32(padding, zlib.crc32(body, zlib.crc32(end, zlib.crc32(start))))
+    crc = crc32(padding, crc32(body, crc32(end, crc32(start))))
     return b"".join([start, _CRC.pack(crc), end, body, padding])
 
 
@@ -293,7 +295,7 @@ def _read_body(expected_magic: bytes, data: Buffer) -> tuple[int, Counts, U8]:
     if magic != expected_magic:
         raise RecordError(f"magic is {magic!r}, expected {expected_magic!r}")
     (crc,) = _CRC.unpack_from(view, _START.size)
-    if zlib.crc32(view[_CRC_END:], zlib.crc32(view[: _START.size])) != crc:
+    if crc32(view[_CRC_END:], crc32(view[: _START.size])) != crc:
         raise RecordError("checksum does not match")
     (received_ns,) = _RECEIVED.unpack_from(view, _CRC_END)
     counts = Counts(*COUNTS.unpack_from(view, _CRC_END + _RECEIVED.size))
@@ -307,7 +309,7 @@ def _read_body(expected_magic: bytes, data: Buffer) -> tuple[int, Counts, U8]:
         except (OSError, ValueError) as error:
             raise RecordError(f"the body does not decompress: {error}") from error
     else:
-        body = np.frombuffer(stored, np.uint8)
+        body = np.frombuffer(stored, np.uint8).copy()  # the decoded columns must not alias the input
     if len(body) != body_bytes:
         raise RecordError(
             f"the record has a body of {len(body)} bytes, but the counts in the header require {body_bytes}"

@@ -16,7 +16,7 @@ import sys
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import accumulate
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -35,8 +35,6 @@ MAX_GROUPS = 1 << 16
 MAX_TEXTS = 1 << 20
 MAX_REFS = 1 << 22
 
-
-_Block = TypeVar("_Block", U64, U32, U8)
 
 #: Number of counts in a record header.
 HEADER_COUNTS = 14
@@ -67,47 +65,43 @@ class Counts(NamedTuple):
     traces: int = 0
 
     @property
-    def widths_8(self) -> tuple[int, ...]:
-        """Lengths of the 8-byte columns in order."""
-        return (
-            self.strings + 1,  # string_offsets
-            self.locations + 1,  # location_line_offsets
-            self.functions,  # function_start_line
-            self.lines,  # line_number
-            self.mappings,  # mapping_start
-            self.mappings,  # mapping_limit
-            self.mappings,  # mapping_offset
-            self.locations,  # location_address
-            self.values,
-            self.spans,
-            self.traces,
-            3 * self.groups,  # times, durations, periods
+    def widths(self) -> tuple[tuple[int, ...], tuple[int, ...], tuple[int, ...]]:
+        """Lengths of the 8-byte, the 4-byte and the 1-byte columns, each in order."""
+        (
+            strings, string_bytes, functions, mappings, locations, lines, nodes, samples, values, spans, groups, texts,
+            text_bytes, refs, traces,
+        ) = self  # fmt: skip
+        widths_8 = (
+            strings + 1,  # string_offsets
+            locations + 1,  # location_line_offsets
+            functions,  # function_start_line
+            lines,  # line_number
+            mappings,  # mapping_start
+            mappings,  # mapping_limit
+            mappings,  # mapping_offset
+            locations,  # location_address
+            values,
+            spans,
+            traces,
+            3 * groups,  # times, durations, periods
         )
-
-    @property
-    def widths_4(self) -> tuple[int, ...]:
-        """Lengths of the 4-byte columns in order; the first five columns hold string indexes."""
-        return (
-            self.functions,  # function_name
-            self.functions,  # function_system_name
-            self.functions,  # function_filename
-            self.mappings,  # mapping_filename
-            self.mappings,  # mapping_build_id
-            self.mappings,  # mapping_flags
-            self.locations,  # location_mapping
-            self.lines,  # line_function
-            self.nodes,  # node_parent
-            self.nodes,  # node_location
-            self.samples,  # sample_node
-            4 * self.groups,  # labels, sample types, samples and spans of each group
-            self.texts,  # text lengths
-            self.refs,
+        widths_4 = (  # the first five columns hold string indexes
+            functions,  # function_name
+            functions,  # function_system_name
+            functions,  # function_filename
+            mappings,  # mapping_filename
+            mappings,  # mapping_build_id
+            mappings,  # mapping_flags
+            locations,  # location_mapping
+            lines,  # line_function
+            nodes,  # node_parent
+            nodes,  # node_location
+            samples,  # sample_node
+            4 * groups,  # labels, sample types, samples and spans of each group
+            texts,  # text lengths
+            refs,
         )
-
-    @property
-    def widths_1(self) -> tuple[int, ...]:
-        """Lengths of the 1-byte columns in order."""
-        return (self.string_bytes, self.locations, self.text_bytes, 16 * self.groups)
+        return widths_8, widths_4, (string_bytes, locations, text_bytes, 16 * groups)
 
     @property
     def header(self) -> tuple[int, ...]:
@@ -117,7 +111,8 @@ class Counts(NamedTuple):
     @property
     def body_bytes(self) -> int:
         """Size of the body before compression."""
-        return 8 * sum(self.widths_8) + 4 * sum(self.widths_4) + sum(self.widths_1)
+        widths_8, widths_4, widths_1 = self.widths
+        return 8 * sum(widths_8) + 4 * sum(widths_4) + sum(widths_1)
 
 
 #: Binary layout of the counts in a record header.
@@ -181,7 +176,7 @@ def pack_body(content: RecordContent, counts: Counts) -> U8:
         ]
     )  # fmt: skip
     single = _joined([s.string_bytes, s.location_folded, c.text_bytes, c.profile_ids])
-    n8, n4, n1 = sum(counts.widths_8), sum(counts.widths_4), sum(counts.widths_1)
+    n8, n4, n1 = map(sum, counts.widths)
     if len(words_8) != 8 * n8 or len(words_4) != 4 * n4 or len(single) != n1:
         raise ValueError("the columns do not have the types and lengths of the columnar model")
     body = np.empty(8 * n8 + 4 * n4 + n1, np.uint8)
@@ -209,7 +204,8 @@ def _joined(columns: Iterable[Any]) -> bytes:
 def unpack_body(body: U8, counts: Counts) -> RecordContent:
     """Return the columns of a body as writable, contiguous arrays, with every index and offset checked.
 
-    ``body`` has exactly ``counts.body_bytes`` bytes. Raises :class:`RecordError`.
+    ``body`` has exactly ``counts.body_bytes`` bytes. If it is writable, the 1-byte columns are views into it. Raises
+    :class:`RecordError`.
     """
     symbols, samples, texts = unpack_packed(body, counts)
     return RecordContent(symbols=symbols.columns(), **samples._asdict(), **texts._asdict())
@@ -217,19 +213,30 @@ def unpack_body(body: U8, counts: Counts) -> RecordContent:
 
 def unpack_packed(body: U8, counts: Counts) -> tuple[PackedSymbols, SampleColumns, TextColumns]:
     """Like :func:`unpack_body`, but leave the symbol columns packed."""
-    widths_8, widths_4, widths_1 = counts.widths_8, counts.widths_4, counts.widths_1
+    widths_8, widths_4, widths_1 = counts.widths
     words, halves = np.empty(sum(widths_8), np.uint64), np.empty(sum(widths_4), np.uint32)
-    body = body.copy()  # the kernel is compiled for writable arrays, and the result must not alias the input
+    if not body.flags.writeable:
+        body = body.copy()  # the kernel is compiled for writable arrays
     fault = unpack_words(body, widths_8 + widths_4 + widths_1, words, halves)
     if fault:
         raise RecordError(FAULTS[fault])
     singles = body[8 * len(words) + 4 * len(halves) :]
-    values, spans, traces, group_words = _last(words, widths_8[8:])
-    sample_node, group_counts, text_lengths, refs = _last(halves, widths_4[10:])
-    text_bytes, profile_ids = _last(singles, widths_1[2:])
-    signed, times = values.view(np.int64), group_words.view(np.int64)
-    samples = SampleColumns(signed, spans, traces, times, sample_node, group_counts, profile_ids)
-    return PackedSymbols(words, halves, singles, counts[:7]), samples, TextColumns(text_lengths, refs, text_bytes)
+    # Each of these is the offset at which a column starts.
+    *_, values, spans, traces, group_words, _ = accumulate(widths_8)
+    *_, sample_node, group_counts, text_lengths, refs, _ = accumulate(widths_4)
+    _, text_bytes, profile_ids, _ = accumulate(widths_1)
+    signed = words.view(np.int64)
+    samples = SampleColumns(
+        signed[values:spans],
+        words[spans:traces],
+        words[traces:group_words],
+        signed[group_words:],
+        halves[sample_node:group_counts],
+        halves[group_counts:text_lengths],
+        singles[profile_ids:],
+    )
+    texts = TextColumns(halves[text_lengths:refs], halves[refs:], singles[text_bytes:profile_ids])
+    return PackedSymbols(words, halves, singles, counts[:7]), samples, texts
 
 
 def first_text(body: U8, counts: Counts) -> bytes:
@@ -237,9 +244,10 @@ def first_text(body: U8, counts: Counts) -> bytes:
 
     ``body`` has exactly ``counts.body_bytes`` bytes. Raises :class:`RecordError` if the string is missing or invalid.
     """
-    n8, n4 = sum(counts.widths_8), sum(counts.widths_4)
+    widths_8, widths_4, widths_1 = counts.widths
+    n8, n4 = sum(widths_8), sum(widths_4)
     singles = 8 * n8 + 4 * n4
-    lengths, texts = _slices(counts.widths_4)[12], _slices(counts.widths_1)[2]
+    lengths, texts = _slices(widths_4)[12], _slices(widths_1)[2]
     if not counts.texts:
         raise RecordError("there is no text")
     length = int.from_bytes(body[8 * n8 : singles].reshape(4, n4)[:, lengths.start].tobytes(), "little")
@@ -260,14 +268,6 @@ def check_counts(counts: Counts) -> int:
     if body_bytes > MAX_BODY_BYTES:
         raise RecordError(f"a body of {body_bytes} bytes is over {MAX_BODY_BYTES}")
     return body_bytes
-
-
-def _last(block: _Block, widths: Sequence[int]) -> Iterator[_Block]:
-    """Yield the columns at the end of ``block``. ``widths`` has the length of each of these columns."""
-    start = len(block) - sum(widths)
-    for width in widths:
-        yield block[start : start + width]
-        start += width
 
 
 def _slices(widths: Sequence[int]) -> list[slice]:

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import re
 import struct
-import zlib
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
+
+from isal.isal_zlib import crc32
 
 from ingest.storage.files.fs import Buffer
 
@@ -62,10 +63,10 @@ class RecordHeader:
 def checksum(data: Buffer) -> int:
     """Return the CRC-32 of ``data``, with zlib's polynomial.
 
-    CRC-32C would need a dependency. zlib is in the standard library, runs at over 2 GB/s, releases the GIL, and detects
-    the same classes of error at these lengths.
+    ISA-L computes it with carry-less multiplication, faster than zlib. CRC-32C detects the same classes of error at
+    these lengths.
     """
-    return zlib.crc32(data)
+    return crc32(data)
 
 
 def segment_name(number: int) -> str:
