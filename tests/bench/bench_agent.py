@@ -1,10 +1,10 @@
-"""What `phlare run` costs a program: requests per second of a small FastAPI and a small Django application, profiled
-with the defaults, beside the same applications without a profiler. Each has a route that lists a hundred rows of a
-database, and one that does nothing, where the labels of a request weigh most.
+"""The overhead of `phlare run`: requests per second of a small FastAPI and a small Django application, with and without
+the profiler. Each has a route that lists a hundred rows of a database, and an empty route, which shows the cost per
+request. With the argument ``pyroscope-io`` or ``ddtrace``, that profiler is measured instead, with its defaults.
 
-Run as a script: one JSON line per figure. Each server has one core, which its sampler and its client share, and they
-swap cores after each short turn, so that whatever else the machine does slows both. Neither is ever halted: the sampler
-spends a share of the time that passes, and would spend all of it in the turns of its program.
+Prints one JSON line per figure. Each server shares one core with its sampler and its client. The servers swap cores
+after each short turn, so that other work on the machine slows both. Neither server is ever paused: a sampler's cost
+grows with elapsed time, and would then fall entirely into the turns of its program.
 """
 
 from __future__ import annotations
@@ -129,6 +129,23 @@ SERVERS = {
 }
 
 
+#: The code that starts each other profiler. gunicorn imports it in the worker, after the fork.
+OTHER_PROFILERS = {
+    "pyroscope-io": """
+import pyroscope
+pyroscope.configure(application_name="bench", server_address="{url}")
+""",
+    "ddtrace": """
+import os
+for feature in ("TRACE", "INSTRUMENTATION_TELEMETRY", "REMOTE_CONFIGURATION", "CRASHTRACKING"):
+    os.environ["DD_" + feature + "_ENABLED"] = "false"
+os.environ["DD_TRACE_AGENT_URL"] = "{url}"
+import ddtrace.profiling.auto
+""",
+}
+OTHER_PROFILER = next((word for word in sys.argv[1:] if word in OTHER_PROFILERS), "")
+
+
 @dataclass
 class Server:
     """One running application."""
@@ -176,11 +193,13 @@ class _Accept(BaseHTTPRequestHandler):
 
 @contextmanager
 def served(name: str, folder: Path, profiles_to: str) -> Iterator[Server]:
-    """Run an application; profiled if ``profiles_to`` is an address."""
+    """Run an application. It is profiled if ``profiles_to`` is a URL."""
+    start_profiler = OTHER_PROFILERS[OTHER_PROFILER].format(url=profiles_to) if profiles_to and OTHER_PROFILER else ""
+    (folder / "program.py").write_text(start_profiler + DATABASE + APPLICATIONS[name], encoding="utf-8")
     port = free_port()
     address = str(port) if name == "fastapi" else f"127.0.0.1:{port}"
     command = [sys.executable, *SERVERS[name], address]
-    if profiles_to:
+    if profiles_to and not OTHER_PROFILER:
         command = [sys.executable, "-m", "ingest.cli", "run", "--url", profiles_to, "--", *command]
     paths = f"{folder}{os.pathsep}{ROOT}"
     environment = {**clean_environment(), "PYTHONPATH": paths}
@@ -215,10 +234,8 @@ def measure(name: str, profiles_to: str) -> None:
 def _one_start(name: str, profiles_to: str) -> Iterator[tuple[float, float]]:
     """Yield for each route: per cent fewer requests, and requests a second without a profiler."""
     with tempfile.TemporaryDirectory() as made, ExitStack() as running:
-        folder = Path(made)
-        (folder / "program.py").write_text(DATABASE + APPLICATIONS[name], encoding="utf-8")
         clients = running.enter_context(multiprocessing.get_context("forkserver").Pool(2))
-        servers = [running.enter_context(served(name, folder, to)) for to in ("", profiles_to)]
+        servers = [running.enter_context(served(name, Path(made), to)) for to in ("", profiles_to)]
         for path in PATHS.values():
             start = time.monotonic()
             plain, profiled = clients.starmap(
@@ -261,7 +278,8 @@ def main() -> None:
     receiver = ThreadingHTTPServer(("127.0.0.1", 0), _Accept)
     threading.Thread(target=receiver.serve_forever, daemon=True).start()
     url = f"http://127.0.0.1:{receiver.server_port}"
-    for name in sys.argv[1:] or ("process", *APPLICATIONS):
+    everything = tuple(APPLICATIONS) if OTHER_PROFILER else ("process", *APPLICATIONS)
+    for name in [word for word in sys.argv[1:] if word != OTHER_PROFILER] or everything:
         if name == "process":
             measure_process(url)
         else:
