@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from itertools import takewhile
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -81,8 +82,10 @@ def _runs(value: str, times: Sequence[int], quiet_ms: int) -> Iterator[_Run]:
 def _begun(runs: Sequence[_Run], quiet_ms: int) -> Iterator[tuple[_Run, str]]:
     """Yield each run that starts a release, together with the previous release.
 
-    The previous release is the newest other label value that was present while the run's value was absent.
+    The previous release is the newest other label value that was present while the run's value was absent. Values that
+    are present from the start of the range have no known age; of those, the one that ran longest is taken.
     """
+    initial_ms = runs[0].start_ms + quiet_ms
     for at, run in enumerate(runs):
 
         def filled_it(one: _Run, run: _Run = run) -> bool:
@@ -90,7 +93,11 @@ def _begun(runs: Sequence[_Run], quiet_ms: int) -> Iterator[tuple[_Run, str]]:
 
         oldest = next((one for one in runs[:at] if filled_it(one)), None)
         if oldest is not None and oldest.start_ms <= run.start_ms - quiet_ms:
-            yield run, next(runs[number].value for number in range(at - 1, -1, -1) if filled_it(runs[number]))
+            newest = next(runs[number] for number in range(at - 1, -1, -1) if filled_it(runs[number]))
+            if newest.start_ms < initial_ms:
+                initial = takewhile(lambda one: one.start_ms < initial_ms, runs[:at])
+                newest = max(filter(filled_it, initial), key=attrgetter("end_ms", "start_ms"))
+            yield run, newest.value
 
 
 class Releases:

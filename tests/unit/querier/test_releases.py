@@ -43,6 +43,11 @@ QUIET = 5
             [("2", 30, "1"), ("3", 32, "2")],
             id="one is replaced at once",
         ),
+        pytest.param(
+            {"2": range(60), "1": range(1, 20), "3": range(40, 90)},
+            [("3", 40, "2")],
+            id="the range starts during a rollout",
+        ),
     ],
 )
 def test_release_begins_where_a_value_replaces_another(seen, begun):
