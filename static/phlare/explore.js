@@ -20,7 +20,7 @@ import { poll } from './poller.js';
 import { listTypes } from './profile_types.js';
 import { RangePicker } from './range_picker.js';
 import { firstWithData } from './recent_data.js';
-import { divided, releaseComparison, releasesParameters, showReleases } from './release_list.js';
+import { releaseComparison, releasesParameters, showReleases } from './release_list.js';
 import { complete, completionAt } from './selector.js';
 import { serverNow } from './server_clock.js';
 import { ServiceList } from './services.js';
@@ -348,7 +348,7 @@ function offerRanges({ length, lookback }) {
 
 function markReleases({ label, releases }) {
   const { values } = state, { from, until } = range(), { query } = values;
-  timeline.mark(divided(releases, query)[0].map((one) => ({ time: one.first_seen_ms, text: one.value })));
+  timeline.mark(releases.map((one) => ({ time: one.first_seen_ms, text: one.value })));
   const address = (one) => diffAddress(releaseComparison(values, nowMs, label, one));
   showReleases($('releases'), { releases, query, length: until - from, address });
 }
