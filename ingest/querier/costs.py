@@ -99,11 +99,19 @@ def cost_report(querier: Querier, query: CostQuery) -> QueryResult[CostReport]:
         table = added(decode_costs(reply.table) for found in more for reply in found.value)
         results += more
     first_ms = min((reply.first_ns // NS_PER_MS for found in results for reply in found.value), default=sel.start_ms)
-    from_ms = max(sel.start_ms, min(first_ms, sel.end_ms - _LEAST_MS))
+    from_ms = averaging_start(sel.start_ms, sel.end_ms, first_ms)
     lister = _Lister(query, max(1, sel.end_ms - from_ms) * NS_PER_MS, chosen)
     report = CostReport(from_ms, sum(times_ns) / lister.range_ns, len(chosen), *lister.of(table))
     sources = together([types.sources, *(one.sources for one in results)])
     return QueryResult(report, sources, sum(one.profiles for one in lists.values()))
+
+
+def averaging_start(start_ms: int, end_ms: int, first_ms: int) -> int:
+    """Return the start of the period that cores are averaged over, for a range whose first profile is at ``first_ms``.
+
+    Time before the first profile does not count, or a new installation would seem almost idle over a long range.
+    """
+    return max(start_ms, min(first_ms, end_ms - _LEAST_MS))
 
 
 def monthly(cores: float, core_hour_price: float) -> float:

@@ -13,11 +13,12 @@ from typing import Any, Final
 
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
+from ingest.querier.costs import averaging_start
 from ingest.querier.current_release import CurrentRelease, Rollback, current_in, current_releases
 from ingest.querier.service import Querier
 from ingest.querier.tenants import together
 from ingest.querier.types import QueryRejectedError, QueryResult, Selection, TimeSeries
-from ingest.time_units import NS_PER_MS
+from ingest.time_units import MS_PER_SECOND, NS_PER_MS
 
 #: A service is compared with the preceding period only if that period has enough profiles. They must cover at least
 #: this fraction of the time that profiles cover in the range.
@@ -29,6 +30,10 @@ _PART_OF_ALL: Final = 0.02
 #: Number of steps per range, used to find how much of the range has CPU profiles. For a one-day range, each step is one
 #: hour.
 _STEPS: Final = 24
+#: The first profile is located to within a second, or to within a step divided by this number if that is longer.
+_FINE_STEPS: Final = 10_000
+#: The services' averages add up to the total memory if it is at least this fraction of their sum.
+_ADDS_UP: Final = 0.95
 #: A release that returns has been deployed again if it was absent from more than this many steps.
 _MISSED_STEPS: Final = 2
 #: With more services than this, selecting all is cheaper than listing them in a regular expression.
@@ -67,6 +72,7 @@ class ServiceUsage:
     cores: Amount = Amount()
     cpu_type: str = ""  #: id of the profile type that the cores are from
     memory: Amount = Amount()  #: bytes in use by all its processes
+    memory_contribution: float = 0.0  #: its part of the memory of all services
     memory_type: str = ""
     release: str = ""  #: newest release that is still running; empty if the service has no release label
     previous_release: str = ""  #: set only if the newest release started within the range
@@ -87,46 +93,62 @@ class ServiceUsage:
         return tuple(found)
 
 
+@dataclass(frozen=True, slots=True)
+class Overview:
+    """The services that have CPU or memory profiles in a range."""
+
+    services: tuple[ServiceUsage, ...]  #: sorted by cores in descending order
+    cores_from_ms: int  #: start of the period that cores are averaged over
+
+    @property
+    def cores(self) -> float:
+        """The cores that all services use together."""
+        return sum(one.cores.now or 0 for one in self.services)
+
+    @property
+    def memory(self) -> float | None:
+        """The memory that all services use together, as in their flame graph.
+
+        None if the services' own averages do not add up to it, because they ran at different times. ``services.js``
+        applies the same rule.
+        """
+        total = sum(one.memory_contribution for one in self.services)
+        parts = [one.memory.now for one in self.services if one.memory.now is not None]
+        return total if parts and total >= max(*parts, _ADDS_UP * sum(parts)) else None
+
+
 def overview(
     querier: Querier, tenants: tuple[str, ...], start_ms: int, end_ms: int, release_label: str
-) -> QueryResult[tuple[ServiceUsage, ...]]:
-    """Return all services that have CPU or memory profiles in a range, sorted by CPU cores in descending order.
-
-    Raises QueryRejectedError and UnavailableError.
-    """
+) -> QueryResult[Overview]:
+    """Return the usage of all services in a range. Raises QueryRejectedError and UnavailableError."""
     types = querier.profile_types(tenants, start_ms, end_ms)
     step_ms = max(1, (end_ms - start_ms) // _STEPS)
+    # A point covers the step that ends at its timestamp, so the first point is one step after the start.
+    steps = {one: Selection(tenants, (), one, end_ms - (_STEPS - 1) * step_ms, end_ms) for one in types.value}
     services: dict[str, ServiceUsage] = {}
     results: list[QueryResult[Any]] = []
-    for one in types.value:
-        if one.is_gauge and one.sample_unit == "bytes":
-            steps = Selection(tenants, (), one, end_ms - (_STEPS - 1) * step_ms, end_ms)
-            results.append(querier.select_series(steps, step_ms, (LABEL_SERVICE_NAME,), None, average=False))
-            held = _by_service(results[-1].value, "")
-            for name, memory in _memory(querier, Selection(tenants, (), one, start_ms, end_ms), results).items():
-                usage = services.get(name, ServiceUsage(name))
-                if (memory.now or 0) >= (usage.memory.now or 0):
-                    services[name] = replace(
-                        usage,
-                        memory=memory,
-                        memory_type=one.id,
-                        memory_by_step=held.get(name, _Points()).by_step(end_ms, step_ms, 1),
-                    )
-        if not one.is_cpu_time:
-            continue
-        for until_ms in (start_ms, end_ms):
-            # A point covers the step that ends at its timestamp, so the first point is one step after the start.
-            selection = Selection(tenants, (), one, until_ms - (_STEPS - 1) * step_ms, until_ms)
-            group_by = (LABEL_SERVICE_NAME, release_label) if release_label else (LABEL_SERVICE_NAME,)
-            results.append(querier.select_series(selection, step_ms, group_by, None, average=False))
-        timelines = _by_service([*results[-2].value, *results[-1].value], release_label)
-        releases = _releases(querier, selection, release_label, timelines, step_ms, results)
+    for one in (one for one in types.value if one.is_gauge and one.sample_unit == "bytes"):
+        results.append(querier.select_series(steps[one], step_ms, (LABEL_SERVICE_NAME,), None, average=False))
+        held = _by_service(results[-1].value, "")
+        for name, (memory, part) in _memory(querier, replace(steps[one], start_ms=start_ms), results).items():
+            usage = services.get(name, ServiceUsage(name))
+            if (memory.now or 0) >= (usage.memory.now or 0):
+                by_step = held.get(name, _Points()).by_step(end_ms, step_ms, 1)
+                services[name] = replace(
+                    usage, memory=memory, memory_contribution=part, memory_type=one.id, memory_by_step=by_step
+                )
+    cpu = {one: _cpu(querier, steps[one], step_ms, release_label, results) for one in types.value if one.is_cpu_time}
+    from_ms = start_ms
+    if averaging_start(start_ms, end_ms, end_ms) > start_ms:  # in a short range, the first profile makes no difference
+        firsts = (_first_ms(querier, steps[one], step_ms, timelines) for one, timelines in cpu.items())
+        from_ms = averaging_start(start_ms, end_ms, min(firsts, default=start_ms))
+    for one, timelines in cpu.items():
+        releases = _releases(querier, steps[one], release_label, timelines, step_ms, results)
         for name, lines in timelines.items():
             usage = services.get(name, ServiceUsage(name))
-            cores = lines.cores(start_ms, _STEPS * step_ms * NS_PER_MS)
+            cores = lines.cores(start_ms, max(1, end_ms - from_ms) * NS_PER_MS)
             if (cores.now or 0) >= (usage.cores.now or 0):  # if two profilers cover the service, use the higher value
                 release, rollback = releases[name].value, releases[name].rollback
-                by_step = lines.by_step(end_ms, step_ms, step_ms * NS_PER_MS)
                 services[name] = replace(
                     usage,
                     cores=cores,
@@ -134,12 +156,32 @@ def overview(
                     release=release,
                     previous_release=lines.previous_release(release, start_ms),
                     rollback=rollback if rollback is not None and rollback.at_ms >= start_ms else None,
-                    cores_by_step=by_step,
+                    cores_by_step=lines.by_step(end_ms, step_ms, step_ms * NS_PER_MS),
                 )
     used = [one for one in services.values() if (one.cores.now, one.memory.now) != (None, None)]
     used.sort(key=lambda one: (-(one.cores.now or 0), -(one.memory.now or 0), one.name))
     sources = together([types.sources, *(one.sources for one in results)])
-    return QueryResult(tuple(used), sources, sum(one.profiles for one in results))
+    return QueryResult(Overview(tuple(used), from_ms), sources, sum(one.profiles for one in results))
+
+
+def _cpu(
+    querier: Querier, steps: Selection, step_ms: int, release_label: str, results: list[QueryResult[Any]]
+) -> Mapping[str, _Points]:
+    """Return each service's timeline for ``steps`` and as many steps before. Results are appended to ``results``."""
+    group_by = (LABEL_SERVICE_NAME, release_label) if release_label else (LABEL_SERVICE_NAME,)
+    before = replace(steps, start_ms=steps.start_ms - _STEPS * step_ms, end_ms=steps.start_ms - step_ms)
+    found = [querier.select_series(one, step_ms, group_by, None, average=False) for one in (before, steps)]
+    results += found
+    return _by_service((line for result in found for line in result.value), release_label)
+
+
+def _first_ms(querier: Querier, steps: Selection, step_ms: int, timelines: Mapping[str, _Points]) -> int:
+    """Return the time of the first profile in ``steps``, rounded up, or their end if they have no profiles."""
+    ends = (time_ms for lines in timelines.values() for time_ms in lines.steps if time_ms >= steps.start_ms)
+    end_ms, fine_ms = min(ends, default=steps.end_ms), max(MS_PER_SECOND, step_ms // _FINE_STEPS)
+    first_step = replace(steps, start_ms=end_ms - step_ms + fine_ms, end_ms=end_ms)
+    lines = querier.select_series(first_step, fine_ms, (), None, average=False).value
+    return min((line.timestamps_ms[0] for line in lines), default=end_ms)
 
 
 def _releases(
@@ -171,8 +213,8 @@ def _releases(
     return found
 
 
-def _memory(querier: Querier, sel: Selection, results: list[QueryResult[Any]]) -> Mapping[str, Amount]:
-    """Return each service's memory in use, in the range and in the period before it.
+def _memory(querier: Querier, sel: Selection, results: list[QueryResult[Any]]) -> Mapping[str, tuple[Amount, float]]:
+    """Return each service's memory in use, in the range and in the period before it, and its contribution.
 
     The underlying query results are appended to ``results``.
     """
@@ -181,9 +223,12 @@ def _memory(querier: Querier, sel: Selection, results: list[QueryResult[Any]]) -
     results += found
     before, now = ({dict(one.labels).get(LABEL_SERVICE_NAME, ""): one for one in result.value} for result in found)
     return {
-        name: Amount(
-            one.value,
-            before[name].value if name in before and before[name].covered_ms >= _ENOUGH * one.covered_ms else None,
+        name: (
+            Amount(
+                one.value,
+                before[name].value if name in before and before[name].covered_ms >= _ENOUGH * one.covered_ms else None,
+            ),
+            one.contribution,
         )
         for name, one in now.items()
     }

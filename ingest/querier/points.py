@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from itertools import chain
 
 import numpy as np
 
@@ -80,7 +82,11 @@ def merge_gauges(
         values = [round(line[step] / covered_ns[step], _DIGITS) for step in own]
         lines.append(TimeSeries(labels, [start_ms + step * step_ms for step in own], values, exemplars))
     ranked = sorted((line for line in lines if line.values), key=lambda line: (-sum(line.values), line.labels))
-    return tuple(ranked[: limit or None])
+    # Step 0 is left out of the averages, because it ends where the range starts.
+    returned = ranked[: limit or None]
+    totals = {line.labels: sum(value for step, value in groups[line.labels].items() if step > 0) for line in returned}
+    averages = {one.labels: one for one in _averages(integrals, totals, (start_ms + 1) * NS_PER_MS)}
+    return tuple(replace(line, average=averages.get(line.labels)) for line in returned)
 
 
 def merge_integrals(integrals: Sequence[IntegralReply], start_ms: int, step_ms: int) -> tuple[TimeSeries, ...]:
@@ -93,14 +99,25 @@ def merge_integrals(integrals: Sequence[IntegralReply], start_ms: int, step_ms: 
 
 def gauge_averages(integrals: Sequence[IntegralReply]) -> tuple[GaugeAverage, ...]:
     """Return the average of each label group over the time that its own profiles cover, largest first."""
+    totals = {labels: sum(line.values()) for labels, line in _by_group(integrals).items()}
+    return tuple(sorted(_averages(integrals, totals, 0), key=lambda one: (-one.value, one.labels)))
+
+
+def _averages(integrals: Sequence[IntegralReply], totals: dict[Labels, float], from_ns: int) -> Iterator[GaugeAverage]:
+    """Divide the integrals in ``totals`` by the covered time after ``from_ns``. Groups without any are left out."""
+
+    def length_ns(several: Iterable[Coverage]) -> int:
+        union = Coverage.union(several)
+        return int((np.maximum(union.end_ns, from_ns) - np.maximum(union.start_ns, from_ns)).sum())
+
     covered: dict[Labels, list[Coverage]] = defaultdict(list)
     for one in integrals:
         covered[_labels(one.labels)].append(Coverage.from_bytes(one.coverage))
-    found = []
-    for labels, line in _by_group(integrals).items():
-        length_ns = Coverage.union(covered[labels]).length_ns
-        found.append(GaugeAverage(labels, round(sum(line.values()) / length_ns, _DIGITS), length_ns // NS_PER_MS))
-    return tuple(sorted(found, key=lambda one: (-one.value, one.labels)))
+    all_ns = length_ns(chain.from_iterable(covered.values()))
+    for labels, total in totals.items():
+        if own_ns := length_ns(covered[labels]):
+            value, contribution = round(total / own_ns, _DIGITS), round(total / all_ns, _DIGITS)
+            yield GaugeAverage(labels, value, own_ns // NS_PER_MS, contribution)
 
 
 def _by_group(integrals: Sequence[IntegralReply]) -> dict[Labels, dict[int, float]]:

@@ -94,6 +94,17 @@ class ProfileExemplar:
 
 
 @dataclass(frozen=True, slots=True)
+class GaugeAverage:
+    """Average of a gauge for one label group, over the time that the profiles of this group cover."""
+
+    labels: Labels
+    value: float
+    covered_ms: int
+    #: Its part of the average of all groups together. Less than ``value`` if other groups cover more time.
+    contribution: float
+
+
+@dataclass(frozen=True, slots=True)
 class TimeSeries:
     """One line of a timeline; the lists have the same length and steps without data are left out."""
 
@@ -101,15 +112,7 @@ class TimeSeries:
     timestamps_ms: list[int]
     values: list[float]
     exemplars: list[ProfileExemplar | None] | None = None  #: None unless requested
-
-
-@dataclass(frozen=True, slots=True)
-class GaugeAverage:
-    """Average of a gauge for one label group, over the time that the profiles of this group cover."""
-
-    labels: Labels
-    value: float
-    covered_ms: int
+    average: GaugeAverage | None = None  #: over the whole range; None unless this is a gauge
 
 
 @dataclass(frozen=True, slots=True)

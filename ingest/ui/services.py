@@ -43,13 +43,15 @@ def services(request: HttpRequest) -> HttpResponse:
 def _filled(page: FleetPage) -> dict[str, Any]:
     query = page.read(RangeQuery)
     label = processes.get_limits(page.tenants[0]).release_label
-    found = page.value(overview(processes.get_querier(), page.tenants, query["from"], query["until"], label))
-    cores = sum(one.cores.now or 0 for one in found)
+    usage = page.value(overview(processes.get_querier(), page.tenants, query["from"], query["until"], label))
+    found, cores = usage.services, usage.cores
     _, key = _ORDERS.get(page.given.get("sort", ""), _ORDERS["cores"])
     risen = sorted((one for one in found if one.reasons(cores)), key=lambda one: -one.cores.rise)
     return {
         "cores": shown_cores(cores),
-        "memory": quantity(round(sum(one.memory.now or 0 for one in found)), "bytes"),
+        "memory": "" if usage.memory is None else quantity(round(usage.memory), "bytes"),
+        "since": datetime.fromtimestamp(usage.cores_from_ms / 1000, UTC),
+        "until": datetime.fromtimestamp(query["until"] / 1000, UTC),
         "has_memory": any(one.memory.now is not None for one in found),
         "orders": {name: title for name, (title, _) in _ORDERS.items()},
         "first": [

@@ -42,9 +42,13 @@ export function layOut(series) {
 /** Index of the bar that covers a timestamp, or -1. Bars end at their timestamps and are `step` wide. */
 export const barAt = (times, step, ms) => times.findIndex((time) => time - step < ms && ms <= time);
 
-/** Sum, largest value and share of each line, largest sum first. @returns [{index, sum, largest, share}] */
-export function summary(values) {
-  const rows = values.map((column, index) => ({ index, sum: column.reduce((a, b) => a + b, 0), largest: column.reduce((a, b) => Math.max(a, b), 0) }));
+/**
+ * Sum, largest value and share of each line, largest sum first.
+ * @param {number[]} [sums] replace the sums of the values
+ * @returns [{index, sum, largest, share}]
+ */
+export function summary(values, sums = []) {
+  const rows = values.map((column, index) => ({ index, sum: sums[index] ?? column.reduce((a, b) => a + b, 0), largest: column.reduce((a, b) => Math.max(a, b), 0) }));
   const whole = rows.reduce((sum, row) => sum + row.sum, 0);
   for (const row of rows) row.share = whole ? row.sum / whole : 0;
   return rows.sort((a, b) => b.sum - a.sum || a.index - b.index);

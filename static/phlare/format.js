@@ -9,7 +9,8 @@ const SCALES = { nanoseconds: DURATIONS, bytes: BYTES, '%': [[1, '%']] };
 export function quantity(value, unit, magnitude = value) {
   const scale = SCALES[unit] || COUNTS;
   const [size, name] = scale.find(([limit]) => Math.abs(magnitude) >= limit) || scale[scale.length - 1];
-  return `${+(value / size).toPrecision(3)} ${name}`.trim();
+  const number = value / size; // four integer digits are all shown, as on the server: 1023 KiB
+  return `${Math.abs(number) < 1000 ? +number.toPrecision(3) : Math.round(number)} ${name}`.trim();
 }
 
 /** A change with its sign. @param {(size: number) => string} format */

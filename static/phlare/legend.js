@@ -22,22 +22,23 @@ export class Legend {
     const [name, amount] = host.querySelectorAll('th');
     name.textContent = label;
     amount.textContent = timeline.inUse ? 'Average' : 'Total';
-    refill(host.querySelector('tbody'), ...summary(timeline.values).map((row) => this.row(row)));
+    refill(host.querySelector('tbody'), ...summary(timeline.values, timeline.inUse ? timeline.series.map((line) => line.contribution ?? 0) : []).map((row) => this.row(row)));
     const isPair = A !== undefined && B !== undefined;
     host.querySelector('p').hidden = !isPair;
     if (isPair) Object.assign(host.querySelector('a'), { href: this.difference(A, B), textContent: `Compare ${named(A)} with ${named(B)}` });
   }
 
+  /** A gauge's average is over the time that the group ran, and its share is that in the flame graph of all groups. */
   row({ index, sum, share, largest }) {
-    const { series, unit, times, inUse } = this.timeline;
-    const { labels, values } = series[index], value = labels[this.label] ?? '';
+    const { series, unit, inUse } = this.timeline;
+    const { labels, values, average = 0 } = series[index], value = labels[this.label] ?? '';
     const amount = (size) => quantity(size, unit);
     const act = (label, onclick, pressed, ...content) => element('button', { 'aria-label': label, title: label, 'aria-pressed': pressed, onclick }, ...content);
     const side = (name) => act(`Diff ${name}: ${named(value)}`, () => this.choose(name, value), this.sides[name] === value, name);
     const open = act(`Open ${named(value)}`, () => this.onopen(value), null,
       element('span', { class: 'swatch', style: `background: ${lineColour(index)}` }), element('span', { class: 'group-name' }, element('bdi', {}, named(value))));
     return element('tr', { onpointerenter: () => this.onhighlight(index), onpointerleave: () => this.onhighlight(-1) },
-      headCell(open), numberCell(amount(inUse ? sum / times.length : sum)), numberCell(percent(share)), numberCell(amount(largest)),
+      headCell(open), numberCell(amount(inUse ? average : sum)), numberCell(percent(share)), numberCell(amount(largest)),
       inUse ? numberCell(values.length > 1 ? signed(values.at(-1) - values[0], amount) : '–') : element('td'), element('td', {}, side('A'), side('B')));
   }
 

@@ -7,7 +7,9 @@ import { element, refill } from './page.js';
 const ROW = 48; // pixels, as in explore.css
 const SPARE = 4;
 const GAP = 0.6; // gap between two bars, in percent of the sparkline
+const ADDS_UP = 0.95; // least ratio of a gauge's total to the sum of the services' averages
 
+const sum = (values) => values.reduce((a, b) => a + b, 0);
 const titleOf = (name) => (name === null ? 'All services' : name || '(no service name)');
 
 export class ServiceList {
@@ -32,10 +34,11 @@ export class ServiceList {
 
   /** Lines of the timeline of the chosen type, grouped by service_name. */
   showLines(series, { from, until, step, unit, inUse }) {
-    const stepCount = new Set(series.flatMap((line) => line.timestamps_ms)).size;
-    const lines = series.map((line) => ({ ...line, sum: line.values.reduce((a, b) => a + b, 0) }));
-    this.whole = lines.reduce((total, line) => total + line.sum, 0) / (inUse ? stepCount || 1 : 1);
-    this.lines = new Map(lines.map((line) => [line.labels.service_name ?? '', { ...line, amount: line.sum / (inUse ? line.values.length : 1) }]));
+    const amounts = series.map((line) => (inUse ? line.average ?? 0 : sum(line.values)));
+    const whole = sum(inUse ? series.map((line) => line.contribution ?? 0) : amounts);
+    // Averages of services that ran at different times do not add up. `Overview.memory` applies the same rule.
+    this.whole = amounts.every((amount) => amount <= whole) && whole >= ADDS_UP * sum(amounts) ? whole : null;
+    this.lines = new Map(series.map((line, at) => [line.labels.service_name ?? '', { ...line, amount: amounts[at] }]));
     Object.assign(this, { from, until, step, unit });
     this.queue();
   }
@@ -75,10 +78,10 @@ export class ServiceList {
     const line = isAll ? null : this.lines.get(name);
     const title = titleOf(name);
     const amount = isAll ? this.whole : line?.amount;
-    const value = amount ? quantity(amount, this.unit) : isAll ? `${this.names.length}` : counted(this.types.get(name).size, 'type');
+    const value = amount ? quantity(amount, this.unit) : isAll ? counted(this.names.length, 'service') : counted(this.types.get(name).size, 'type');
     const isFavourite = this.favourites.has(name);
     const pick = element('button', { class: 'pick', 'data-key': title, 'aria-pressed': this.picked === name, onclick: () => this.onpick(name), title },
-      element('span', { class: 'name' }, title), element('span', { class: 'total' }, value), line ? this.spark(line) : '');
+      element('span', { class: 'name' }, title), element('span', { class: 'total', title: line?.covered_ms && `Average of the ${quantity(line.covered_ms * 1e6, 'nanoseconds')} with profiles` }, value), line ? this.spark(line) : '');
     const star = isAll ? '' : element('button', {
       class: 'star', 'data-key': `★${title}`, 'aria-pressed': isFavourite, 'aria-label': `Favourite ${title}`, onclick: () => this.toggleFavourite(name),
     }, isFavourite ? '★' : '☆');

@@ -30,6 +30,7 @@ def six_pods(route: Route) -> None:
     times = document["series"][0]["timestamps_ms"][-3:]
     document["series"] = [
         {"labels": {"pod": pod}, "timestamps_ms": times, "values": [size * MIB for size in sizes]}
+        | dict.fromkeys(("average", "contribution"), sum(sizes) * MIB / len(sizes))
         for pod, sizes in zip(PODS, [(160, 160, 160)] * 5 + [(160, 400, 640)], strict=True)
     ]
     route.fulfill(response=response, json=document)

@@ -6,7 +6,7 @@ import { age, counted, exact, percent, quantity } from '../phlare/format.js';
 for (const [value, unit, text] of [
   [0, 'nanoseconds', '0 ns'], [1, 'nanoseconds', '1 ns'], [1500, 'nanoseconds', '1.5 µs'], [90e9, 'nanoseconds', '1.5 min'],
   [-2.5e9, 'nanoseconds', '-2.5 s'], [1536, 'bytes', '1.5 KiB'], [0, 'bytes', '0 B'], [12_345, 'samples', '12.3 k'], [7, '', '7'],
-  [2 ** 63, 'nanoseconds', '2560000 h'], [2 ** 62, 'bytes', '4190000 TiB'],
+  [2 ** 63, 'nanoseconds', '2562048 h'], [2 ** 62, 'bytes', '4194304 TiB'],
 ]) {
   test(`${value} ${unit} is ${text}`, () => assert.equal(quantity(value, unit), text));
 }
@@ -24,3 +24,5 @@ test('a title has every digit', () => assert.equal(exact(1234567.5, 'bytes'), '1
 for (const [count, noun, nouns, text] of [[0, 'frame', undefined, '0 frames'], [1, 'frame', undefined, '1 frame'], [2, 'push', 'pushes', '2 pushes'], [1, 'push', 'pushes', '1 push']]) {
   test(`${text}: the noun is that of the number`, () => assert.equal(counted(count, noun, nouns), text));
 }
+
+test('four integer digits are not rounded to three', () => assert.equal(quantity(1023 * 1024, 'bytes'), '1023 KiB'));

@@ -64,6 +64,9 @@ class OverviewResponse(shapes.QueryResponse):
         help_text="The label that identifies releases, as configured in the tenant's `release_label` setting."
     )
     cores = serializers.FloatField(help_text="CPU cores used by all services together.")
+    cores_from_ms = serializers.IntegerField(
+        help_text="Start of the period that cores are averaged over. After `from_ms` if the profiles begin later."
+    )
     services = ServiceResponse(many=True)
 
 
@@ -80,14 +83,15 @@ class OverviewView(ApiView):
         query = self.read_query(shapes.RangeQuery)
         release_label = processes.get_limits(self.tenants()[0]).release_label
         found = overview(processes.get_querier(), self.tenants(), query["from"], query["until"], release_label)
-        cores = sum(one.cores.now or 0 for one in found.value)
+        cores = found.value.cores
         return self.answer(
             found,
             from_ms=query["from"],
             until_ms=query["until"],
             release_label=release_label,
             cores=cores,
-            services=[_service(one, cores) for one in found.value],
+            cores_from_ms=found.value.cores_from_ms,
+            services=[_service(one, cores) for one in found.value.services],
         )
 
 

@@ -16,7 +16,7 @@ from ingest.api.rest import serializers as shapes
 from ingest.api.rest.view import ApiView
 from ingest.profiles.sample_filter import EVERY_SAMPLE, ExemplarKind
 from ingest.profiles.stacks.frame_options import EVERY_FRAME
-from ingest.querier.types import ProfileExemplar, Selection
+from ingest.querier.types import ProfileExemplar, Selection, TimeSeries
 from ingest.wiring import processes
 from ingest.wiring.named_queries import get_cancelled_queries, get_query_progress
 
@@ -171,11 +171,19 @@ class TimelineView(ApiView):
             query["limit"] or None,
             False,
         )
-        lines = [
-            {"labels": dict(one.labels), "timestamps_ms": one.timestamps_ms, "values": one.values}
-            for one in result.value
-        ]
+        lines = [_line(one) for one in result.value]
         return self.answer(result, **about_values(query["profile_type"]), step_ms=query["step"], series=lines)
+
+
+def _line(one: TimeSeries) -> dict[str, Any]:
+    line: dict[str, Any] = {"labels": dict(one.labels), "timestamps_ms": one.timestamps_ms, "values": one.values}
+    if one.average is not None:
+        line |= {
+            "average": one.average.value,
+            "covered_ms": one.average.covered_ms,
+            "contribution": one.average.contribution,
+        }
+    return line
 
 
 class HeatmapView(ApiView):

@@ -425,6 +425,15 @@ class LineResponse(serializers.Serializer):
     labels = serializers.DictField(child=serializers.CharField())
     timestamps_ms = serializers.ListField(child=serializers.IntegerField())
     values = serializers.ListField(child=serializers.FloatField())
+    average = serializers.FloatField(
+        required=False, help_text="For a gauge: the average during `covered_ms`, as in a flame graph of this series."
+    )
+    covered_ms = serializers.IntegerField(
+        required=False, help_text="For a gauge: how much of the range the profiles of this series cover."
+    )
+    contribution = serializers.FloatField(
+        required=False, help_text="For a gauge: this series' part of the average of all series together."
+    )
 
 
 class TimelineResponse(ValuesResponse):

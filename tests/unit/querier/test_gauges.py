@@ -127,6 +127,19 @@ def test_lines_add_up_to_the_whole_where_pods_replace_each_other() -> None:
     assert {sum(line.get(at, 0) for line in by_pod.values()) for at in by_pod["1"]} == {130.0}
 
 
+@pytest.mark.parametrize("step_ms", [15_000, 700_000])
+def test_the_averages_of_a_timeline_are_those_of_flame_graphs(step_ms: int) -> None:
+    pods = [(100, every(-900, 900, 15)), (70, every(1500, 3000, 60)), (30, every(2400, 3300, 15))]
+    querier, selection = querier_for(pushed(pods, HOUR, "a+b"), HOUR)
+    lines = querier.select_series(selection, step_ms, ("pod",), None, average=False).value
+    found = sorted((line.average for line in lines if line.average), key=lambda one: one.labels)
+    assert [one.value for one in found] == [100, 70, 30]
+    assert [one.covered_ms for one in found] == pytest.approx([900_000, 1_500_000, 900_000], abs=1)
+    total = (100 * 900 + 70 * 1500 + 30 * 900) / 2700
+    assert sum(one.contribution for one in found) == pytest.approx(total, abs=0.01)
+    assert querier.merge_stacktraces(selection, 0).value.total == pytest.approx(total, abs=1)
+
+
 def test_replicas_with_holes_change_nothing() -> None:
     pods = [(100, every(0, HOUR, 15)), (50, every(0, HOUR, 15))]
     querier, selection = querier_for(pushed(pods, HOUR, "aaab"), HOUR)

@@ -6,7 +6,7 @@ import pytest
 
 from ingest.profiles.stacks.columns import SampleType
 from ingest.querier.current_release import Rollback
-from ingest.querier.overview import Amount, ServiceUsage, overview
+from ingest.querier.overview import Amount, Overview, ServiceUsage, overview
 from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, Group, samples
 
@@ -44,8 +44,10 @@ class Fleet:
         self.sources.add("a", Group(stacks, self.pushed, time_ns, labels_of_it, sample_types))
 
     def services(self, start_ms: int = START_MS) -> dict[str, ServiceUsage]:
-        found = overview(self.sources.querier(), (TENANT,), start_ms, NOW_MS, "version").value
-        return {one.name: one for one in found}
+        return {one.name: one for one in self.overview(start_ms).services}
+
+    def overview(self, start_ms: int = START_MS) -> Overview:
+        return overview(self.sources.querier(), (TENANT,), start_ms, NOW_MS, "version").value
 
 
 @pytest.fixture
@@ -129,6 +131,26 @@ def test_a_rollback_does_not_depend_on_the_length_of_the_range(minutes_ago: int)
     fleet, at_ms = rolled_back(minutes_ago), NOW_MS - minutes_ago * 60_000
     found = [fleet.services(NOW_MS - length)["shop"] for length in (HOUR_MS // 2, HOUR_MS, 24 * HOUR_MS, 168 * HOUR_MS)]
     assert {(one.release, one.rollback) for one in found} == {("1.4", Rollback("1.5", (at_ms - 1) // 60_000 * 60_000))}
+
+
+@pytest.mark.parametrize("hours", [6, 24, 168])
+def test_time_before_the_first_profile_does_not_count(fleet: Fleet, hours: int) -> None:
+    for minutes in range(1, 131):
+        fleet.push(samples(main=(1, 30 * 10**9)), 0, minutes, "process_cpu", service_name="shop")
+    assert fleet.overview(NOW_MS - hours * HOUR_MS).cores == pytest.approx(0.5, rel=0.001)
+
+
+@pytest.mark.parametrize(
+    ("shop", "batch", "total"),
+    [(range(1, 61), range(1, 61), 1100), (range(1, 61), range(20, 50), None), (range(1, 31), range(31, 61), None)],
+    ids=["at the same time", "one for half of the time", "one after the other"],
+)
+def test_memory_has_a_total_only_if_it_adds_up(fleet: Fleet, shop: range, batch: range, total: int | None) -> None:
+    for service, size, times in (("shop", 100, shop), ("batch", 1000, batch)):
+        for minutes in times:
+            fleet.held(service, size, minutes=minutes)
+    assert {name: one.memory.now for name, one in fleet.services().items()} == {"shop": 100, "batch": 1000}
+    assert fleet.overview().memory == total
 
 
 def test_time_that_two_profilers_saw_counts_once(fleet: Fleet) -> None:
