@@ -11,7 +11,6 @@ from ingest.attention.findings import Values
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.stacks.columns import Labels
 from ingest.querier.history import History, HistoryQuery
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
@@ -38,15 +37,16 @@ class HourlyProfiles:
         ends = self.until_ms - first * MS_PER_HOUR, self.until_ms - last * MS_PER_HOUR
         return Selection((self.tenant,), matchers, one, *ends)
 
-    def recent(self, one: ProfileType, hours: int, group_by: tuple[str, ...]) -> dict[Labels, Hours]:
-        """Return the hourly cores or gauge values by label group, with NaN for hours without profiles."""
+    def recent(self, one: ProfileType, hours: int) -> dict[str, Hours]:
+        """Return each service's hourly cores, with NaN for hours without profiles."""
         # A point covers the hour that ends at it, so the range starts at the end of the first hour.
         selection = self.selection(one, (), hours - 1)
         found = {}
-        for line in whole(self.querier.select_series(selection, MS_PER_HOUR, group_by, None, average=False)):
-            found[line.labels] = values = np.full(hours, np.nan)
+        by = (LABEL_SERVICE_NAME,)
+        for line in whole(self.querier.select_series(selection, MS_PER_HOUR, by, None, average=False)):
+            found[label_value(line.labels, LABEL_SERVICE_NAME)] = values = np.full(hours, np.nan)
             at = (np.array(line.timestamps_ms) - selection.start_ms) // MS_PER_HOUR
-            values[at] = np.array(line.values) / (1 if one.is_gauge else NS_PER_HOUR)
+            values[at] = np.array(line.values) / NS_PER_HOUR
         return found
 
     def earlier(self, one: ProfileType, first: int, last: int, service: str | None = None) -> dict[str, Hours]:

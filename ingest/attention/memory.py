@@ -1,130 +1,171 @@
-"""Detects processes whose memory grows steadily for reasons other than warm-up or load."""
+"""Reads the memory in use of a tenant's processes, and describes their leaks."""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Final, NamedTuple
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property, partial
+from typing import Final
 
 import numpy as np
 
 from ingest.attention.findings import Finding, FindingKind, Sparkline, explore
-from ingest.attention.hours import HourlyProfiles, Hours, drawn
-from ingest.attention.thresholds import (
-    GROWTH_HOURS,
-    LEAST_GROWN_BYTES,
-    LEAST_GROWTH,
-    LEAST_HOURS,
-    LEAST_HOURS_WITHOUT_LOAD,
-    TIMES_ERROR,
-    WARM_UP_HOURS,
-)
-from ingest.profiles.flamegraph.flamegraph import top_functions
+from ingest.attention.hours import drawn
+from ingest.attention.leaks import Leak, find_leaks
+from ingest.attention.shapes import F64
+from ingest.attention.thresholds import GROWTH_HOURS
+from ingest.profiles.comparison.memory import responsible_function
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.stacks.columns import Labels
+from ingest.profiles.processes import process_matchers, process_name
+from ingest.profiles.stacks.columns import I64, Labels
+from ingest.profiles.step_series import StepSeries
 from ingest.querier.observations import INSTANCE_LABELS
-from ingest.querier.types import whole
-from ingest.text.units import quantity
-from ingest.time_units import MS_PER_HOUR
+from ingest.querier.service import Querier
+from ingest.querier.types import QueryResult, Selection, whole
+from ingest.text.units import counted, quantity
+from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, NS_PER_MS
 
-#: Noise floor of the fit, as a fraction of the mean memory.
-_LEAST_ERROR: Final = 1e-4
-#: Hours at the start and the end of the growth that are compared to find the allocating function.
-_ENDS: Final = 2
+#: The last three hours are read in fine steps, and the time before in coarse ones.
+_FINE_MS: Final = 3 * MS_PER_HOUR
+_FINE_STEP_MS: Final = MS_PER_MINUTE
+_COARSE_STEP_MS: Final = 10 * MS_PER_MINUTE
+#: CPU profiles have no session ID, so the load of a process is that of its instance.
+_LOAD_LABELS: Final = (LABEL_SERVICE_NAME, *INSTANCE_LABELS)
+_CHART_POINTS: Final = 96
+#: Maximum number of findings that name a function, which takes two more queries each.
+_MOST_EXPLAINED: Final = 20
 
-
-class Growth(NamedTuple):
-    """Growth of the bytes in use over ``hours``, adjusted for load."""
-
-    hours: int
-    before: float
-    now: float
-
-
-def growth(memory: Hours, cores: Hours) -> Growth | None:
-    """Return the memory growth of a process, or None if there is no significant growth.
-
-    Memory use depends on load, so it is regressed on both time and CPU cores. If the load rises steadily over time, the
-    two effects cannot be separated and the standard error is large. ``cores`` is all NaN if the CPU usage is unknown.
-    """
-    alive = np.flatnonzero(~np.isnan(memory))
-    if not len(alive) or alive[-1] != len(memory) - 1:
-        return None
-    has_started = alive[0] > 0
-    at = alive[alive >= max(len(memory) - GROWTH_HOURS, alive[0] + WARM_UP_HOURS * has_started)]
-    has_load = not np.isnan(cores[at]).any()
-    if len(at) < (LEAST_HOURS if has_load else LEAST_HOURS_WITHOUT_LOAD):
-        return None
-    held = memory[at]
-    # A constant load makes the matrix singular; the pseudo-inverse ignores that column.
-    columns = [np.ones(len(at)), at - at.mean(), *([cores[at] - cores[at].mean()] if has_load else [])]
-    given = np.column_stack(columns)
-    inverse = np.linalg.pinv(given.T @ given)
-    fitted = inverse @ given.T @ held
-    left = held - given @ fitted
-    error = np.sqrt(left @ left / (len(at) - given.shape[1]) * inverse[1, 1]) + _LEAST_ERROR * held.mean()
-    grown = float(fitted[1] * (at[-1] - at[0]))
-    before = float(fitted[0] - grown / 2)
-    is_clear = fitted[1] > TIMES_ERROR * error and grown > max(LEAST_GROWN_BYTES, LEAST_GROWTH * before)
-    return Growth(int(at[-1] - at[0]), before, before + grown) if is_clear else None
+_Read = Callable[[Selection, int], QueryResult[tuple[StepSeries, ...]]]
 
 
-def judge_memory(profiles: HourlyProfiles, one: ProfileType, cpu: Sequence[ProfileType]) -> Iterator[Finding]:
-    """Yield a finding for each service with growing memory, describing the process that grew most."""
-    hours = GROWTH_HOURS + WARM_UP_HOURS
-    group_by = (LABEL_SERVICE_NAME, *INSTANCE_LABELS)
-    held = profiles.recent(one, hours, group_by)
-    cores: dict[Labels, Hours] = {}
-    for of_cpu in cpu if held else ():
-        cores |= profiles.recent(of_cpu, hours, group_by)
-    growing: dict[str, dict[Labels, Growth]] = defaultdict(dict)
-    for labels, memory in held.items():
-        # An hour without CPU profiles counts as idle. With no CPU profiles at all, the load is unknown.
-        load = np.nan_to_num(cores[labels]) if labels in cores else np.full(hours, np.nan)
-        if (found := growth(memory, load)) is not None:
-            growing[label_value(labels, LABEL_SERVICE_NAME)][labels] = found
-    for service, processes in growing.items():
-        labels = max(processes, key=lambda labels: processes[labels].now - processes[labels].before)
-        yield _finding(profiles, one, service, labels, processes, held[labels])
+@dataclass(frozen=True)
+class MemoryCheck:
+    """One check of a tenant's memory. Methods may raise QueryRejectedError and UnavailableError."""
+
+    querier: Querier
+    tenant: str
+    cpu_types: Sequence[ProfileType]
+    now_ms: int
+
+    def findings(self, memory: ProfileType) -> Iterator[Finding]:
+        """Yield a finding for each service that leaks, describing the process that grew most."""
+        services: dict[str, list[StepSeries]] = defaultdict(list)
+        for one in self._read(memory, self.querier.process_series).values():
+            services[label_value(one.labels, LABEL_SERVICE_NAME)].append(one)
+        leaks = {
+            service: sorted(found, key=lambda leak: (-len(leak.earlier), -leak.growth.added))
+            for service, processes in services.items()
+            if (found := list(find_leaks(processes, self._load, self.now_ms)))
+        }
+        for rank, service in enumerate(sorted(leaks, key=lambda service: -leaks[service][0].growth.added)):
+            function = self._allocating(memory, leaks[service][0]) if rank < _MOST_EXPLAINED else ""
+            yield self._finding(memory, service, services[service], leaks[service], function)
+
+    @property
+    def _fine_start_ms(self) -> int:
+        return (self.now_ms - _FINE_MS) // _COARSE_STEP_MS * _COARSE_STEP_MS
+
+    def _read(self, one: ProfileType, read: _Read) -> dict[Labels, StepSeries]:
+        """Return the series of the last ``GROWTH_HOURS`` by their labels."""
+        border_ms = self._fine_start_ms
+        start_ms = border_ms + _FINE_MS - GROWTH_HOURS * MS_PER_HOUR
+        end_ms = self.now_ms // _FINE_STEP_MS * _FINE_STEP_MS
+        found: dict[Labels, StepSeries] = {}
+        for first_ms, last_ms, step_ms in ((start_ms, border_ms, _COARSE_STEP_MS), (border_ms, end_ms, _FINE_STEP_MS)):
+            # A point covers the step that ends at it.
+            selection = Selection((self.tenant,), (), one, first_ms + step_ms, last_ms)
+            for line in whole(read(selection, step_ms)):
+                found[line.labels] = found[line.labels].followed_by(line) if line.labels in found else line
+        return found
+
+    @cached_property
+    def _cores(self) -> dict[Labels, StepSeries]:
+        """The cores of each instance. They are read only if some process's memory has grown."""
+        found: dict[Labels, StepSeries] = {}
+        for one in self.cpu_types:
+            for labels, line in self._read(one, partial(self.querier.step_series, group_by=_LOAD_LABELS)).items():
+                steps_ms = np.where(line.times_ms > self._fine_start_ms, _FINE_STEP_MS, _COARSE_STEP_MS)
+                cores = replace(line, values=line.values / (steps_ms * NS_PER_MS))
+                # Profiles cover only part of the first and the last step.
+                found[labels] = cores.part(1, -1) if len(cores.values) > 2 else cores
+        return found
+
+    def _load(self, process: Labels, times_ms: I64) -> F64 | None:
+        cores = self._cores.get(tuple(pair for pair in process if pair[0] in _LOAD_LABELS))
+        return None if cores is None else np.interp(times_ms, cores.times_ms, cores.values)
+
+    def _allocating(self, memory: ProfileType, leak: Leak) -> str:
+        """Return the function that allocated most of the added memory, or an empty string if none did."""
+        growth, matchers = leak.growth, process_matchers([leak.labels])
+        # Each range includes the step of the quoted point, and extends into the growth.
+        length_ms = (growth.end_ms - growth.start_ms) // 8
+        sides = []
+        for first_ms, last_ms in (
+            (growth.start_ms, growth.start_ms + length_ms),
+            (growth.end_ms - length_ms, growth.end_ms),
+        ):
+            step_ms = _FINE_STEP_MS if first_ms > self._fine_start_ms else _COARSE_STEP_MS
+            selection = Selection((self.tenant,), matchers, memory, first_ms - step_ms, last_ms)
+            sides.append(whole(self.querier.merge_by_name(selection, None)))
+        before, after = (int(side.node_self.sum()) for side in sides)
+        return responsible_function(sides[0], before, sides[1], after) if after > before else ""
+
+    def _finding(
+        self, memory: ProfileType, service: str, processes: Sequence[StepSeries], leaks: Sequence[Leak], function: str
+    ) -> Finding:
+        leak = leaks[0]
+        name = process_name(
+            leak.running.labels, (one.labels for one in processes if one.last_ms >= leak.running.first_ms)
+        )
+        text = _describe(leak, f"{name} ({service})" if name else service)
+        if function:
+            text += f" {function} allocates most of the added memory."
+        if len(leaks) > 1:
+            text += f" {len(leaks) - 1} more of the service's processes {'grows' if len(leaks) == 2 else 'grow'} too."
+        runs = [*reversed(leak.earlier), leak.running]
+        since_ms = runs[0].first_ms if len(leak.earlier) > 1 else leak.growth.start_ms
+        selection = Selection(
+            (self.tenant,), process_matchers(one.labels for one in runs), memory, since_ms, self.now_ms
+        )
+        return Finding(
+            kind=FindingKind.MEMORY,
+            subject=service,
+            text=text,
+            path=explore(selection, function=function),
+            since_ms=since_ms,
+            size=leak.growth.added,
+            chart=_chart(runs, since_ms),
+        )
 
 
-def _finding(
-    profiles: HourlyProfiles,
-    one: ProfileType,
-    service: str,
-    labels: Labels,
-    processes: Mapping[Labels, Growth],
-    memory: Hours,
-) -> Finding:
-    grown = processes[labels]
-    matchers = tuple(Matcher(name, "=", value) for name, value in labels if value)
-    function = _allocating(profiles, one, matchers, grown.hours)
-    instance = next((value for name, value in labels if name != LABEL_SERVICE_NAME and value), "")
-    name = f"{instance} ({service})" if instance else service
-    sizes = " to ".join(quantity(round(size), one.sample_unit) for size in (grown.before, grown.now))
-    others = (
-        f", as does the memory of {len(processes) - 1} more of the service's processes" if len(processes) > 1 else ""
-    )
-    cause = f" {function} allocates most of the added memory." if function else ""
-    return Finding(
-        kind=FindingKind.MEMORY,
-        subject=service,
-        text=f"Memory of {name} only grows: from {sizes} in {grown.hours} hours{others}.{cause}",
-        path=explore(profiles.selection(one, matchers, grown.hours), function=function),
-        since_ms=profiles.until_ms - grown.hours * MS_PER_HOUR,
-        size=grown.now - grown.before,
-        chart=Sparkline(f"memory in use, {len(memory)} hours", drawn(memory), one.sample_unit),
-    )
+def _describe(leak: Leak, name: str) -> str:
+    growth, restarts = leak.growth, len(leak.earlier)
+    sizes = " to ".join(quantity(round(size), "bytes") for size in (growth.before, growth.after))
+    grown = f"from {sizes} in {_duration(growth.end_ms - growth.start_ms)}"
+    if not restarts:
+        return f"Memory of {name} only grows: {grown}."
+    is_certain = leak.labels != leak.running.labels
+    if restarts == 1:
+        event = "a restart" if is_certain else "it dropped, probably in a restart"
+        return f"Memory of {name} grows again after {event}. Before that, it grew {grown}."
+    event = "the process restarts" if is_certain else "it drops, probably in a restart"
+    period = _duration(leak.running.last_ms - leak.earlier[-1].first_ms)
+    return f"Memory of {name} grows until {event}: {restarts} times in {period}. The last time, it grew {grown}."
 
 
-def _allocating(profiles: HourlyProfiles, one: ProfileType, matchers: tuple[Matcher, ...], hours: int) -> str:
-    """Return the function whose self memory grew most, or an empty string if none grew."""
-    grown: dict[str, int] = defaultdict(int)
-    for sign, first, last in ((-1, hours, hours - _ENDS), (1, _ENDS, 0)):
-        merged = whole(profiles.querier.merge_by_name(profiles.selection(one, matchers, first, last), None))
-        for name, own, _ in top_functions(merged):
-            grown[name] += sign * own
-    most = max(grown, key=lambda name: grown[name], default="")
-    return most if most and grown[most] > 0 else ""
+def _duration(length_ms: int) -> str:
+    if length_ms < 2 * MS_PER_HOUR:
+        return counted(round(length_ms / MS_PER_MINUTE), "minute")
+    return f"{length_ms / MS_PER_HOUR:.2g} hours"
+
+
+def _chart(runs: Sequence[StepSeries], since_ms: int) -> Sparkline:
+    """Chart the runs since ``since_ms``, preceded by up to half as much history."""
+    times_ms, first = np.unique(np.concatenate([one.times_ms for one in runs]), return_index=True)
+    values = np.concatenate([one.values for one in runs])[first]
+    end_ms = int(times_ms[-1])
+    start_ms = max(int(times_ms[0]), since_ms - (end_ms - since_ms) // 2)
+    line = np.interp(np.linspace(start_ms, end_ms, _CHART_POINTS), times_ms, values)
+    return Sparkline(f"memory in use, {_duration(end_ms - start_ms)}", drawn(line), "bytes")

@@ -13,16 +13,19 @@ CLEAR_HOURS: Final = {12: 4.0, 24: 3.0}
 MORE_THAN_USUAL: Final = 0.2
 LEAST_CORES: Final = 0.05
 
-#: Hours examined for memory growth, and hours ignored after a process starts.
-GROWTH_HOURS: Final = 24
-WARM_UP_HOURS: Final = 3
-#: Hours of data needed to separate growth from load, with and without CPU profiles of the process.
-LEAST_HOURS: Final = 10
-LEAST_HOURS_WITHOUT_LOAD: Final = 20
-#: Minimum memory growth: as a fraction, in bytes, and as a multiple of its standard error.
+#: The longest and the shortest period in which memory growth is looked for.
+GROWTH_HOURS: Final = 27
+GROWTH_MINUTES: Final = 40
+#: Minimum memory growth as a multiple of its standard error.
+TIMES_ERROR: Final = 6.0
+#: Minimum memory growth over at least ``SLOW_GROWTH_HOURS``, as a fraction and in bytes.
+SLOW_GROWTH_HOURS: Final = 10
 LEAST_GROWTH: Final = 0.08
 LEAST_GROWN_BYTES: Final = 8 << 20
-TIMES_ERROR: Final = 6.0
+#: Minimum memory growth over a shorter period, and over a shorter period that began soon after the process started.
+LEAST_FAST_GROWTH: Final = 0.15
+LEAST_FAST_GROWTH_BYTES: Final = 64 << 20
+WARM_UP_BYTES: Final = 256 << 20
 
 #: The period in which event-loop stalls are counted, their minimum number, and their minimum fraction of the time.
 STALL_MINUTES: Final = 60

@@ -12,13 +12,12 @@ import numpy as np
 from ingest.attention.findings import Finding, Sparkline
 from ingest.attention.hours import HourlyProfiles, Hours
 from ingest.attention.load import judge_load
-from ingest.attention.memory import judge_memory
+from ingest.attention.memory import MemoryCheck
 from ingest.attention.releases import Draw, ReleaseAssessment, judge_releases
 from ingest.attention.senders import HISTORY_HOURS, judge_senders
 from ingest.attention.stalls import StallCheck
 from ingest.attention.thresholds import SENT_HOURS, STOPPED_HOURS
 from ingest.profiles.calls import STALLS
-from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.comparer import Comparer
 from ingest.querier.history import History
@@ -92,9 +91,10 @@ class AttentionWatch:
         types = whole(self.querier.profile_types((tenant,), hourly.until_ms - _RECENT_HOURS * MS_PER_HOUR, now_ms))
         cpu = [one for one in types if one.is_cpu_time]
         found = _of_services(hourly, cpu, last_push_ms)
+        memory = MemoryCheck(self.querier, tenant, cpu, now_ms)
         for one in types:
             if one.is_gauge and one.sample_unit == "bytes":
-                found += judge_memory(hourly, one, cpu)
+                found += memory.findings(one)
         stalls = StallCheck(self.querier, tenant, release_label, cpu, now_ms).findings() if STALLS in types else ()
         return msgspec.structs.replace(
             state, releases=judged, hourly=_continued(found, state.hourly), stalls=_continued(stalls, state.stalls)
@@ -108,8 +108,7 @@ def _of_services(
     found: list[Finding] = []
     sent: dict[str, Hours] = {}
     for one in cpu:
-        lines = profiles.recent(one, _RECENT_HOURS, (LABEL_SERVICE_NAME,))
-        cores = {label_value(labels, LABEL_SERVICE_NAME): line for labels, line in lines.items()}
+        cores = profiles.recent(one, _RECENT_HOURS)
         found += judge_load(profiles, one, {service: np.nan_to_num(line) for service, line in cores.items()})
         _merge_into(sent, cores)
 

@@ -14,17 +14,19 @@ from ingest.profiles.cost_filter import CostFilter
 from ingest.profiles.flamegraph.diff import FlameGraphDiff, build_diff
 from ingest.profiles.flamegraph.flamegraph import FlameGraph, build_flamegraph
 from ingest.profiles.flamegraph.tree_encoding import encode_tree
-from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
+from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SAMPLE_LABELS
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.labels.selector import matchers_to_json
 from ingest.profiles.limits import Limits, strictest
 from ingest.profiles.pprof.encode import encode_pprof
+from ingest.profiles.processes import process_label_names
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.sample_filter import EVERY_SAMPLE, ExemplarKind
 from ingest.profiles.stacks.columns import Labels, StackProfile, empty_stack_profile
 from ingest.profiles.stacks.frame_options import EVERY_FRAME, chosen_frames
 from ingest.profiles.stacks.truncation import truncate_nodes
 from ingest.profiles.stacks.weighted_sum import scaled
+from ingest.profiles.step_series import StepSeries
 from ingest.querier.fanout import FanoutResult, QueryFanout
 from ingest.querier.observations import PROCESS_LABELS, Activity, activity_of, first_step_ms, observing, sums_of
 from ingest.querier.over_time import MAX_MS, check_step, over_time
@@ -39,6 +41,7 @@ from ingest.querier.points import (
 from ingest.querier.ports import Catalogue, DeletionsOf
 from ingest.querier.rollups import ROLLUPS
 from ingest.querier.stats import added, extent_of, held_by_bucket, held_by_ingesters, owners_of
+from ingest.querier.step_series import gauge_series, sum_series
 from ingest.querier.symbolizer import Symbolizer, SymbolLookup
 from ingest.querier.tenants import read_each, together
 from ingest.querier.time_weights import covered_ns, time_weighted
@@ -307,6 +310,26 @@ class Querier:
         with_profiles = {tuple(one.labels) for reply in found.replies for one in reply.points}
         averages = tuple(one for one in gauge_averages(_integrals(found)) if one.labels in with_profiles)
         return QueryResult(averages, found.sources, found.rows)
+
+    def step_series(
+        self, sel: Selection, step_ms: int, group_by: tuple[str, ...]
+    ) -> QueryResult[tuple[StepSeries, ...]]:
+        """Return one independent series per label group, see :mod:`ingest.querier.step_series`.
+
+        The point at time t covers (t - step, t].
+        """
+        check_step(step_ms)
+        bounds, sel = self._bounds(sel, required=True), replace(sel, over_duration=not sel.is_gauge)
+        found = self._rows(sel, self._weighted(sel, over_time(sel, ReadOp.POINTS, bounds, step_ms, group_by)))
+        series = (gauge_series if sel.is_gauge else sum_series)(found.replies, bounds[0], step_ms)
+        return QueryResult(tuple(series), found.sources, found.rows)
+
+    def process_series(self, sel: Selection, step_ms: int) -> QueryResult[tuple[StepSeries, ...]]:
+        """Like :meth:`step_series`, with one series of a gauge per process."""
+        read = replace(sel, start_ms=max(1, sel.start_ms - step_ms))
+        names, of_samples = self.label_names(read), self.label_values(read, LABEL_SAMPLE_LABELS)
+        found = self.step_series(sel, step_ms, process_label_names(names.value, of_samples.value))
+        return replace(found, sources=together([names.sources, of_samples.sources, found.sources]))
 
     def heatmap(
         self,

@@ -13,12 +13,15 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.attention.hours import Hours
+from ingest.attention.leaks import find_leaks
 from ingest.attention.load import HOURS_OF_WEEK, unusual
-from ingest.attention.memory import growth
-from ingest.attention.thresholds import GROWTH_HOURS, WARM_UP_HOURS, WEEKS
+from ingest.attention.thresholds import GROWTH_HOURS, WEEKS
+from ingest.profiles.stacks.columns import I64, Labels
+from ingest.profiles.step_series import StepSeries
+from ingest.time_units import MS_PER_HOUR
 
-#: The number of hours that the load detector and the memory detector receive.
-LOAD_HOURS, MEMORY_HOURS = (WEEKS + 1) * HOURS_OF_WEEK, GROWTH_HOURS + WARM_UP_HOURS
+#: The number of hours that the load detector receives.
+LOAD_HOURS = (WEEKS + 1) * HOURS_OF_WEEK
 DAY = 24
 
 
@@ -35,10 +38,17 @@ class Service:
         return unusual(self.cores[hour - LOAD_HOURS : hour]) is not None
 
     def says_memory(self, hour: int) -> bool:
-        """Whether it says that memory only grows."""
-        window = slice(hour - MEMORY_HOURS, hour)
-        pods = zip(self.memory[:, window], self.pod_cores[:, window], strict=True)
-        return any(growth(held, cores) is not None for held, cores in pods)
+        """Whether the page reports a leak at the end of an hour."""
+        hours = np.arange(hour - GROWTH_HOURS, hour)
+        pods = [
+            StepSeries((("pod", str(pod)),), hours[is_running] * MS_PER_HOUR, held[is_running])
+            for pod, held in enumerate(self.memory[:, hours])
+            if (is_running := ~np.isnan(held)).any()
+        ]
+        return any(find_leaks(pods, self._load, (hour - 1) * MS_PER_HOUR))
+
+    def _load(self, labels: Labels, times_ms: I64) -> Hours:
+        return self.pod_cores[int(labels[0][1]), times_ms // MS_PER_HOUR]
 
 
 def quiet_service(rng: np.random.Generator, weeks: int) -> Service:

@@ -1,0 +1,160 @@
+"""Compares memory in use per process and in bytes.
+
+Shares cannot show a leak: they stay the same if a process's largest function grows, and the other processes dilute
+whatever change there is.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+import numpy as np
+
+from ingest.profiles.flamegraph.flamegraph import top_functions
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
+from ingest.profiles.processes import host_of, process_name
+from ingest.profiles.stacks.columns import Labels, StackProfile
+from ingest.profiles.step_series import StepSeries
+from ingest.text.units import quantity
+
+#: The smallest change that is reported, as a fraction of the smaller value and in bytes.
+_LEAST_FRACTION: Final = 0.1
+_LEAST_BYTES: Final = 8 << 20
+#: A change must be at least this many times the noise between adjacent intervals.
+_TIMES_NOISE: Final = 3.0
+#: A process needs this many points on a side. They are averaged into at most ``_INTERVALS`` intervals.
+_LEAST_POINTS: Final = 3
+_INTERVALS: Final = 12
+#: The median absolute second difference of normally distributed noise, in standard deviations.
+_SECOND_DIFFERENCE: Final = 0.6745 * 6**0.5
+
+
+@dataclass(frozen=True, slots=True)
+class MemoryChange:
+    """The process whose memory changed most. Growth takes precedence over shrinkage."""
+
+    process: str  #: its name; empty for a lone process without a host label
+    labels: Labels
+    baseline: Labels  #: the labels of the process on the left side that it is compared with
+    left_bytes: int  #: the baseline's average
+    right_bytes: int  #: the process's average
+    last_bytes: int  #: the process's last value on the right side
+    grew: int  #: number of processes that grew
+    shrank: int
+    processes: int  #: number of processes that were compared
+    function: str = ""  #: the function that accounts for most of the change, if there is one
+
+
+class _Level(NamedTuple):
+    """The memory of one process on one side, in bytes."""
+
+    labels: Labels
+    average: float
+    noise: float
+    last: float
+
+
+def memory_change(left: Sequence[StepSeries], right: Sequence[StepSeries]) -> MemoryChange | None:
+    """Compare each process of the right side with its baseline. Return None if no process changed.
+
+    A process counts as changed if its average is clearly outside the range of its baseline's averages.
+    """
+    changes: list[tuple[_Level, _Level]] = []
+    compared = list(_with_baselines(_levels(left), _levels(right)))
+    for one, baseline in compared:
+        nearest = baseline[0] if one.average < baseline[0].average else baseline[-1]
+        is_outside = not baseline[0].average <= one.average <= baseline[-1].average
+        noise = float(np.hypot(one.noise, nearest.noise))
+        if is_outside and differs(nearest.average, one.average, _TIMES_NOISE * noise):
+            changes.append((baseline[(len(baseline) - 1) // 2], one))
+    grown = [(before, after) for before, after in changes if after.average > before.average]
+    if not changes:
+        return None
+    before, after = max(grown or changes, key=lambda pair: abs(pair[1].average - pair[0].average))
+    return MemoryChange(
+        process=process_name(after.labels, (one.labels for one in right)),
+        labels=after.labels,
+        baseline=before.labels,
+        left_bytes=round(before.average),
+        right_bytes=round(after.average),
+        last_bytes=round(after.last),
+        grew=len(grown),
+        shrank=len(changes) - len(grown),
+        processes=len(compared),
+    )
+
+
+def differs(left_bytes: float, right_bytes: float, noise: float = 0.0) -> bool:
+    """Return whether two amounts of memory differ by enough to be reported, and by more than ``noise``."""
+    return abs(right_bytes - left_bytes) > max(_LEAST_BYTES, _LEAST_FRACTION * min(left_bytes, right_bytes), noise)
+
+
+def responsible_function(left: StackProfile, left_bytes: float, right: StackProfile, right_bytes: float) -> str:
+    """Return the function whose self memory accounts for more than half of a change, or an empty string.
+
+    Each profile is scaled to the given total, so it may be an average over any time and any number of processes.
+    """
+    change: dict[str, float] = defaultdict(float)
+    for profile, signed_bytes in ((left, -left_bytes), (right, right_bytes)):
+        total = int(profile.node_self.sum())
+        if not total:
+            return ""
+        for name, own, _ in top_functions(profile):
+            change[name] += own / total * signed_bytes / (right_bytes - left_bytes)
+    largest = max(change, key=lambda name: change[name], default="")
+    return largest if change[largest] > 0.5 else ""
+
+
+def memory_sentence(change: MemoryChange) -> str:
+    """Describe a change, such as "Memory of web-3 grew from 160 MiB to 600 MiB, mostly in remember."."""
+    before, after, last = (
+        quantity(size, "bytes") for size in (change.left_bytes, change.right_bytes, change.last_bytes)
+    )
+    subject = f"Memory of {change.process}" if change.process else "Memory in use"
+    verb, count = ("grew", change.grew) if change.grew else ("shrank", change.shrank)
+    if host_of(change.labels) == host_of(change.baseline):
+        text = f"{subject} {verb} from {before} to {after} on average"
+    else:
+        text = f"{subject} is {after} on average, {'up' if change.grew else 'down'} from {before} in the baseline"
+    if differs(change.right_bytes, change.last_bytes):
+        text += f" (last value: {last})"
+    text += f", mostly in {change.function}." if change.function else "."
+    return text if change.processes == 1 else f"{text} {count} of {change.processes} processes {verb}."
+
+
+def _levels(processes: Sequence[StepSeries]) -> list[_Level]:
+    """Return the level of each process that has enough points, in ascending order."""
+    found = []
+    for one in processes:
+        count = len(one.values)
+        if count >= _LEAST_POINTS:
+            starts = np.linspace(0, count, min(count, _INTERVALS), endpoint=False).astype(np.int64)
+            intervals = np.add.reduceat(one.values, starts) / np.diff(starts, append=count)
+            # Second differences ignore a trend, and their median ignores a step.
+            noise = float(np.median(np.abs(np.diff(intervals, 2)))) / _SECOND_DIFFERENCE
+            found.append(_Level(one.labels, float(one.values.mean()), noise, float(one.values[-1])))
+    return sorted(found, key=lambda level: level.average)
+
+
+def _with_baselines(left: Sequence[_Level], right: Sequence[_Level]) -> Iterator[tuple[_Level, Sequence[_Level]]]:
+    """Pair each process of the right side with the closest match on the left side, in ascending order.
+
+    The closest match is the process itself, else the service's processes on the same host, else all processes of the
+    service. If the sides have no service in common, it is the whole left side. Otherwise a new service is skipped.
+    """
+    groups: dict[object, list[_Level]] = defaultdict(list)
+    for one in left:
+        for key in _keys(one.labels):
+            groups[key].append(one)
+    matches = [next((groups[key] for key in _keys(one.labels) if key in groups), None) for one in right]
+    for one, match in zip(right, matches if any(matches) else [left] * len(right), strict=True):
+        if match:
+            yield one, match
+
+
+def _keys(labels: Labels) -> tuple[object, ...]:
+    service = label_value(labels, LABEL_SERVICE_NAME)
+    return labels, (service, host_of(labels)), service

@@ -1,0 +1,49 @@
+"""Identifies and names the processes that send gauge profiles, such as memory in use."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from ingest.profiles.gauges import sample_label_names
+from ingest.profiles.labels.labels import LABEL_SESSION_ID, label_value
+from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.stacks.columns import Labels
+
+#: Labels that name the pod or host of a process, the most readable first.
+_HOST_LABELS: Final = (
+    "pod", "k8s_pod_name", "kubernetes_pod_name", "instance", "hostname", "host", "host_name", "service_instance_id",
+    "container_id",
+)  # fmt: skip
+_SESSION_CHARS: Final = 8
+
+
+def process_label_names(names: Iterable[str], sample_labels: Iterable[str]) -> tuple[str, ...]:
+    """Return those of ``names`` that identify a process. ``sample_labels`` are the values of ``__sample_labels__``."""
+    of_samples = {name for value in sample_labels for name in sample_label_names(value)} - {*_HOST_LABELS}
+    return tuple(name for name in names if name == LABEL_SESSION_ID or not (name in of_samples or name[:2] == "__"))
+
+
+def host_of(labels: Labels) -> str:
+    """Return the name of the process's pod or host, or an empty string if no label has one."""
+    return next((value for name in _HOST_LABELS if (value := label_value(labels, name))), "")
+
+
+def process_name(labels: Labels, others: Iterable[Labels]) -> str:
+    """Return a process's host, followed by the labels that distinguish it from ``others`` on the same host.
+
+    The result is empty for a lone process without a host label.
+    """
+    host = host_of(labels)
+    neighbours = [other for other in others if host_of(other) == host]
+    distinct = [
+        f"session={value[:_SESSION_CHARS]}" if name == LABEL_SESSION_ID else f"{name}={value}"
+        for name, value in labels
+        if any(label_value(other, name) != value for other in neighbours)
+    ]
+    return " ".join(filter(None, (host, *distinct)))
+
+
+def process_matchers(processes: Iterable[Labels]) -> tuple[Matcher, ...]:
+    """Return matchers for the labels that all ``processes`` share. There must be at least one process."""
+    return tuple(Matcher(name, "=", value) for name, value in sorted(set.intersection(*map(set, processes))))

@@ -1,0 +1,59 @@
+"""Runs the queries that add the change of memory per process to a comparison."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final, Protocol
+
+from ingest.profiles.comparison.comparison import Comparison, ComparisonVerdict
+from ingest.profiles.comparison.memory import MemoryChange, memory_change, responsible_function
+from ingest.profiles.processes import process_matchers
+from ingest.profiles.stacks.columns import Labels, StackProfile
+from ingest.profiles.step_series import StepSeries
+from ingest.querier.tenants import together
+from ingest.querier.types import QueryResult, Selection
+
+#: Number of steps per side.
+_STEPS: Final = 120
+
+
+class _Queries(Protocol):
+    def process_series(self, sel: Selection, step_ms: int) -> QueryResult[tuple[StepSeries, ...]]: ...
+
+    def merge_by_name(self, sel: Selection, max_nodes: int | None) -> QueryResult[StackProfile]: ...
+
+
+def with_memory_change(
+    querier: _Queries, left: Selection, right: Selection, compared: QueryResult[Comparison]
+) -> QueryResult[Comparison]:
+    """Return the comparison with the change of memory per process, which also decides the verdict.
+
+    A comparison of another profile type is returned as it is. Raises QueryRejectedError and UnavailableError.
+    """
+    if not (right.is_gauge and right.profile_type is not None and right.profile_type.sample_unit == "bytes"):
+        return compared
+    sides = [_processes(querier, sel) for sel in (left, right)]
+    sources, found = [compared.sources, *(side.sources for side in sides)], compared.value
+    if (change := memory_change(sides[0].value, sides[1].value)) is not None:
+        before, after = _stacks(querier, left, change.baseline), _stacks(querier, right, change.labels)
+        sources += before.sources, after.sources
+        function = responsible_function(before.value, change.left_bytes, after.value, change.right_bytes)
+        found = replace(found, memory=replace(change, function=function), verdict=_verdict(change), why_unsure="")
+    return QueryResult(found, together(sources), compared.profiles)
+
+
+def _processes(querier: _Queries, sel: Selection) -> QueryResult[tuple[StepSeries, ...]]:
+    step_ms = (sel.end_ms - sel.start_ms) // _STEPS
+    # A point covers the step that ends at it. The steps end with the range, and none begins before it.
+    first_ms = sel.end_ms - (_STEPS - 1) * step_ms
+    return querier.process_series(replace(sel, start_ms=first_ms), max(step_ms, 1))
+
+
+def _stacks(querier: _Queries, sel: Selection, process: Labels) -> QueryResult[StackProfile]:
+    return querier.merge_by_name(replace(sel, matchers=(*sel.matchers, *process_matchers([process]))), None)
+
+
+def _verdict(change: MemoryChange) -> ComparisonVerdict:
+    if change.grew and change.shrank:
+        return ComparisonVerdict.CHANGED
+    return ComparisonVerdict.SLOWER if change.grew else ComparisonVerdict.FASTER

@@ -1,0 +1,68 @@
+"""Merges the replies to a time-weighted timeline request into one NumPy series per label group.
+
+Unlike the lines of a timeline, these series do not add up to a total: each describes its own group only.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from typing import TypeVar
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ingest.profiles.coverage import Coverage
+from ingest.profiles.stacks.columns import I64, Labels
+from ingest.profiles.step_series import StepSeries
+from ingest.reading.messages import IntegralReply, PointsReply, ReadReply, f64_column, i64_column
+from ingest.time_units import NS_PER_MS
+
+_Reply = TypeVar("_Reply", IntegralReply, PointsReply)
+
+
+def sum_series(replies: Sequence[ReadReply], start_ms: int, step_ms: int) -> Iterator[StepSeries]:
+    """Yield each group's sum per step, with every profile spread over its duration."""
+    for labels, integrals in _by_group(one for reply in replies for one in reply.integrals).items():
+        steps = np.unique(np.concatenate([i64_column(one.step) for one in integrals]))
+        if len(steps):
+            yield StepSeries(labels, start_ms + steps * step_ms, _integral(integrals, steps))
+
+
+def gauge_series(replies: Sequence[ReadReply], start_ms: int, step_ms: int) -> Iterator[StepSeries]:
+    """Yield each group's value in the steps in which the group has a profile.
+
+    A step with one profile has exactly that profile's value. Other steps have the average over the time that the
+    group's own profiles cover, so a process that starts or ends within a step does not appear smaller in that step.
+    """
+    integrals = _by_group(one for reply in replies for one in reply.integrals)
+    for labels, points in _by_group(one for reply in replies for one in reply.points).items():
+        steps, index = np.unique(np.concatenate([i64_column(one.step) for one in points]), return_inverse=True)
+        values = np.bincount(index, np.concatenate([i64_column(one.total) for one in points])).astype(np.float64)
+        has_several = np.bincount(index, np.concatenate([i64_column(one.count) for one in points])) > 1
+        times_ms = start_ms + steps * step_ms
+        if has_several.any():
+            coverage = Coverage.union(Coverage.from_bytes(one.coverage) for one in integrals[labels])
+            ends_ns = (times_ms + 1) * NS_PER_MS
+            covered_ns = np.maximum(coverage.lengths_ns(ends_ns - step_ms * NS_PER_MS, ends_ns), 1)
+            values = np.where(has_several, _integral(integrals[labels], steps) / covered_ns, values)
+        if len(steps):
+            yield StepSeries(labels, times_ms, values)
+
+
+def _by_group(replies: Iterable[_Reply]) -> dict[Labels, list[_Reply]]:
+    groups: dict[Labels, list[_Reply]] = defaultdict(list)
+    for one in replies:
+        groups[tuple(sorted((name, value) for name, value in one.labels if value))].append(one)
+    return groups
+
+
+def _integral(integrals: Iterable[IntegralReply], steps: I64) -> NDArray[np.float64]:
+    """Return the sum of the integrals in each of the ascending ``steps``."""
+    total = np.zeros(len(steps))
+    for one in integrals:
+        own = i64_column(one.step)
+        at = np.minimum(np.searchsorted(steps, own), len(steps) - 1)
+        is_wanted = steps[at] == own
+        total[at[is_wanted]] += f64_column(one.value)[is_wanted]
+    return total
