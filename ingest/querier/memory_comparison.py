@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final, Protocol
 
-from ingest.profiles.comparison.comparison import Comparison, ComparisonVerdict
-from ingest.profiles.comparison.memory import MemoryChange, memory_change, responsible_function
+from ingest.profiles.comparison.comparison import Comparison, verdict_of
+from ingest.profiles.comparison.memory import memory_change, responsible_function
 from ingest.profiles.processes import process_matchers
 from ingest.profiles.stacks.columns import Labels, StackProfile
 from ingest.profiles.step_series import StepSeries
@@ -18,6 +18,8 @@ _STEPS: Final = 120
 
 
 class _Queries(Protocol):
+    def bounds(self, sel: Selection) -> tuple[int, int]: ...
+
     def process_series(self, sel: Selection, step_ms: int) -> QueryResult[tuple[StepSeries, ...]]: ...
 
     def merge_by_name(self, sel: Selection, max_nodes: int | None) -> QueryResult[StackProfile]: ...
@@ -38,22 +40,18 @@ def with_memory_change(
         before, after = _stacks(querier, left, change.baseline), _stacks(querier, right, change.labels)
         sources += before.sources, after.sources
         function = responsible_function(before.value, change.left_bytes, after.value, change.right_bytes)
-        found = replace(found, memory=replace(change, function=function), verdict=_verdict(change), why_unsure="")
+        verdict = verdict_of(bool(change.grew), bool(change.shrank))
+        found = replace(found, memory=replace(change, function=function), verdict=verdict, why_unsure="")
     return QueryResult(found, together(sources), compared.profiles)
 
 
 def _processes(querier: _Queries, sel: Selection) -> QueryResult[tuple[StepSeries, ...]]:
-    step_ms = (sel.end_ms - sel.start_ms) // _STEPS
+    start_ms, end_ms = querier.bounds(sel)
+    step_ms = (end_ms - start_ms) // _STEPS
     # A point covers the step that ends at it. The steps end with the range, and none begins before it.
-    first_ms = sel.end_ms - (_STEPS - 1) * step_ms
-    return querier.process_series(replace(sel, start_ms=first_ms), max(step_ms, 1))
+    first_ms = end_ms - (_STEPS - 1) * step_ms
+    return querier.process_series(replace(sel, start_ms=first_ms, end_ms=end_ms), max(step_ms, 1))
 
 
 def _stacks(querier: _Queries, sel: Selection, process: Labels) -> QueryResult[StackProfile]:
     return querier.merge_by_name(replace(sel, matchers=(*sel.matchers, *process_matchers([process]))), None)
-
-
-def _verdict(change: MemoryChange) -> ComparisonVerdict:
-    if change.grew and change.shrank:
-        return ComparisonVerdict.CHANGED
-    return ComparisonVerdict.SLOWER if change.grew else ComparisonVerdict.FASTER

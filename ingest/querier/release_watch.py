@@ -8,6 +8,7 @@ from typing import Any, Final, Protocol
 
 from ingest.profiles.comparison.comparison import Comparison, ComparisonVerdict, FunctionChange
 from ingest.profiles.comparison.documents import function_document, handler_document
+from ingest.profiles.comparison.memory import MemoryChange
 from ingest.profiles.comparison.per_call import HandlerChange
 from ingest.profiles.comparison.summary import sentence
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
@@ -136,8 +137,13 @@ def escaped(found: Comparison, escape: Escape) -> Comparison:
         name, source = (text and escape(text) for text in (one.handler.name, one.query_source))
         return replace(one, handler=one.handler._replace(name=name), query_source=source)
 
+    def memory(one: MemoryChange) -> MemoryChange:
+        process, name = (text and escape(text) for text in (one.process, one.function))
+        return replace(one, process=process, function=name)
+
     return replace(
         found,
+        memory=found.memory and memory(found.memory),
         findings=tuple(map(function, found.findings)),
         moved=tuple((escape(old), escape(new)) for old, new in found.moved),
         handlers=found.handlers and tuple(map(handler, found.handlers)),

@@ -28,6 +28,7 @@ from ingest.profiles.stacks.truncation import truncate_nodes
 from ingest.profiles.stacks.weighted_sum import scaled
 from ingest.profiles.step_series import StepSeries
 from ingest.querier.fanout import FanoutResult, QueryFanout
+from ingest.querier.memory_comparison import with_memory_change
 from ingest.querier.observations import PROCESS_LABELS, Activity, activity_of, first_step_ms, observing, sums_of
 from ingest.querier.over_time import MAX_MS, check_step, over_time
 from ingest.querier.points import (
@@ -214,11 +215,12 @@ class Querier:
 
         Both selections must have the same tenants. Differences are tested for statistical significance.
         ``smallest_change`` is the smallest share worth reporting. Whole profiles are compared, regardless of sample
-        filters.
+        filters. Memory in use is also compared per process, in bytes.
         """
         before, after = self._side(left), self._side(right)
         compared = compare(before.value, after.value, smallest_change)
-        return QueryResult(compared, together([before.sources, after.sources]), before.profiles + after.profiles)
+        result = QueryResult(compared, together([before.sources, after.sources]), before.profiles + after.profiles)
+        return with_memory_change(self, left, right, result)
 
     def merge_by_name(self, sel: Selection, max_nodes: int | None) -> QueryResult[StackProfile]:
         """Return the matching rows merged by function name, truncated to ``max_nodes`` if given."""

@@ -15,6 +15,7 @@ import numpy as np
 from ingest.profiles.comparison.causes import causes
 from ingest.profiles.comparison.equal_load import EqualLoad, equal_load, plain_shares
 from ingest.profiles.comparison.function_signs import FunctionSigns, FunctionTotals, function_signs
+from ingest.profiles.comparison.memory import MemoryChange
 from ingest.profiles.comparison.observations import FunctionSums, by_instance, by_step
 from ingest.profiles.comparison.per_call import HandlerChange
 from ingest.profiles.comparison.shared_tree import ABSENT, SharedTree, shared_tree
@@ -127,6 +128,7 @@ class Comparison:
     #: The routes and tasks whose cost per call changed, largest first. None if the sides were not compared per call.
     handlers: tuple[HandlerChange, ...] | None = None
     why_not_per_call: str = ""
+    memory: MemoryChange | None = None  #: set if the memory in use of a process changed, which decides the verdict
 
 
 def compare(left: Side, right: Side, smallest_change: float) -> Comparison:

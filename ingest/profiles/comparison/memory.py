@@ -109,7 +109,7 @@ def responsible_function(left: StackProfile, left_bytes: float, right: StackProf
 
 
 def memory_sentence(change: MemoryChange) -> str:
-    """Describe a change, such as "Memory of web-3 grew from 160 MiB to 600 MiB, mostly in remember."."""
+    """Describe a change, such as "Memory of web-3 grew from 160 MiB to 600 MiB on average."."""
     before, after, last = (
         quantity(size, "bytes") for size in (change.left_bytes, change.right_bytes, change.last_bytes)
     )
@@ -121,7 +121,7 @@ def memory_sentence(change: MemoryChange) -> str:
         text = f"{subject} is {after} on average, {'up' if change.grew else 'down'} from {before} in the baseline"
     if differs(change.right_bytes, change.last_bytes):
         text += f" (last value: {last})"
-    text += f", mostly in {change.function}." if change.function else "."
+    text += f". {change.function} accounts for most of the change." if change.function else "."
     return text if change.processes == 1 else f"{text} {count} of {change.processes} processes {verb}."
 
 

@@ -7,6 +7,7 @@ from typing import Final
 
 from ingest.profiles.calls import LABEL_TASK
 from ingest.profiles.comparison.comparison import ChangeKind, Comparison, ComparisonVerdict, FunctionChange
+from ingest.profiles.comparison.memory import memory_sentence
 from ingest.profiles.comparison.per_call import HandlerChange
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.text.units import counted
@@ -30,6 +31,8 @@ def sentence(comparison: Comparison, profile_type: ProfileType, smallest_change:
     ``release`` names the right side, if that is a release.
     """
     resource = _RESOURCES.get(profile_type.sample_type, profile_type.sample_type)
+    if comparison.memory is not None:
+        return memory_sentence(comparison.memory)
     if comparison.verdict is ComparisonVerdict.UNSURE:
         return "There is too little data to compare."
     if comparison.verdict is ComparisonVerdict.EQUAL:
@@ -60,6 +63,8 @@ def caveat(comparison: Comparison) -> str:
 
 def functions_named(comparison: Comparison) -> list[str]:
     """Return the functions that :func:`sentence` mentions, in the same order."""
+    if comparison.memory is not None:
+        return [comparison.memory.function] if comparison.memory.function else []
     if comparison.verdict in (ComparisonVerdict.UNSURE, ComparisonVerdict.EQUAL):
         return []
     if comparison.verdict is ComparisonVerdict.LOAD:
