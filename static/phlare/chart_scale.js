@@ -53,3 +53,9 @@ export function summary(values, sums = []) {
   for (const row of rows) row.share = whole ? row.sum / whole : 0;
   return rows.sort((a, b) => b.sum - a.sum || a.index - b.index);
 }
+
+/**
+ * The change of a gauge's points from the second to the second to last, or null if there are too few. The outer two are
+ * too low if the series began or ended within their step, because a point is the average over the whole step.
+ */
+export const growth = (values) => (values.length < 4 ? null : values.at(-2) - values[1]);

@@ -1,5 +1,5 @@
 // The legend of a grouped timeline: total, share and maximum of each group, with actions. Gauges show average and growth.
-import { summary } from './chart_scale.js';
+import { growth, summary } from './chart_scale.js';
 import { percent, quantity, signed } from './format.js';
 import { element, headCell, numberCell, refill } from './page.js';
 import { lineColour } from './time_chart.js';
@@ -32,14 +32,14 @@ export class Legend {
   row({ index, sum, share, largest }) {
     const { series, unit, inUse } = this.timeline;
     const { labels, values, average = 0 } = series[index], value = labels[this.label] ?? '';
-    const amount = (size) => quantity(size, unit);
+    const amount = (size) => quantity(size, unit), grown = growth(values);
     const act = (label, onclick, pressed, ...content) => element('button', { 'aria-label': label, title: label, 'aria-pressed': pressed, onclick }, ...content);
     const side = (name) => act(`Diff ${name}: ${named(value)}`, () => this.choose(name, value), this.sides[name] === value, name);
     const open = act(`Open ${named(value)}`, () => this.onopen(value), null,
       element('span', { class: 'swatch', style: `background: ${lineColour(index)}` }), element('span', { class: 'group-name' }, element('bdi', {}, named(value))));
     return element('tr', { onpointerenter: () => this.onhighlight(index), onpointerleave: () => this.onhighlight(-1) },
       headCell(open), numberCell(amount(inUse ? average : sum)), numberCell(percent(share)), numberCell(amount(largest)),
-      inUse ? numberCell(values.length > 1 ? signed(values.at(-1) - values[0], amount) : '–') : element('td'), element('td', {}, side('A'), side('B')));
+      inUse ? numberCell(grown === null ? '–' : signed(grown, amount)) : element('td'), element('td', {}, side('A'), side('B')));
   }
 
   choose(name, value) {

@@ -27,11 +27,11 @@ def six_pods(route: Route) -> None:
     """Respond with a timeline of six pods that use 160 MiB each. The last grows to 640 MiB."""
     response = route.fetch()
     document = response.json()
-    times = document["series"][0]["timestamps_ms"][-3:]
+    times = document["series"][0]["timestamps_ms"][-5:]
     document["series"] = [
         {"labels": {"pod": pod}, "timestamps_ms": times, "values": [size * MIB for size in sizes]}
         | dict.fromkeys(("average", "contribution"), sum(sizes) * MIB / len(sizes))
-        for pod, sizes in zip(PODS, [(160, 160, 160)] * 5 + [(160, 400, 640)], strict=True)
+        for pod, sizes in zip(PODS, [(160,) * 5] * 5 + [(160, 160, 400, 640, 640)], strict=True)
     ]
     route.fulfill(response=response, json=document)
 
@@ -54,7 +54,7 @@ def test_the_graph_of_a_comparison_starts_in_the_first_screen_and_has_a_skip_lin
         page.set_viewport_size(in_pixels(size))
         assert graph_top(page, ".diff-overlay") < limit, size
     expect(page.get_by_label("From").first).to_be_hidden()
-    page.get_by_role("button", name="Edit").click()
+    page.get_by_role("button", name="Edit", exact=True).click()
     expect(page.get_by_label("From").first).to_be_visible()
     assert fits_its_width(page)
 

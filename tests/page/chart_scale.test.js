@@ -1,7 +1,7 @@
 // The arithmetic of the time chart, against slow and plain versions of it.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { barAt, layOut, niceStep, summary, valueAxis } from '../phlare/chart_scale.js';
+import { barAt, growth, layOut, niceStep, summary, valueAxis } from '../phlare/chart_scale.js';
 
 for (const [value, unit, step] of [[1, '', 1], [3, '', 5], [11, '', 20], [0.3, '', 0.5], [900, 'bytes', 1000], [1500, 'bytes', 2048], [900 * 1024, 'bytes', 1000 * 1024], [1010 * 1024, 'bytes', 1024 ** 2], [3e9, 'nanoseconds', 5e9], [55e9, 'nanoseconds', 60e9], [70e9, 'nanoseconds', 120e9], [3600e9, 'nanoseconds', 3600e9]]) {
   test(`${value} ${unit} is rounded up to ${step}`, () => assert.equal(niceStep(value, unit), step));
@@ -33,4 +33,8 @@ test('groups are listed with the largest sum first, and their shares are of all'
   const { values } = layOut([{ timestamps_ms: [1, 2], values: [1, 2] }, { timestamps_ms: [1, 2], values: [4, 5] }]);
   assert.deepEqual(summary(values), [{ index: 1, sum: 9, largest: 5, share: 0.75 }, { index: 0, sum: 3, largest: 2, share: 0.25 }]);
   assert.deepEqual(summary([]), []);
+});
+
+test('growth ignores the partial steps at both ends of a series', () => {
+  assert.deepEqual([[91, 160, 160, 160, 122], [149, 163, 400, 564, 469], [10, 500, 100, 90], [91, 160, 122]].map(growth), [0, 401, -400, null]);
 });
