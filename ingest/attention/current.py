@@ -16,6 +16,8 @@ from ingest.profiles.labels.labels import SERIES_IS
 from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
 _CHART_HOURS: Final = 24
+#: A rejection is overdue after this many times the mean interval between the earlier ones.
+_MISSED_INTERVALS: Final = 3
 _TAKEN: Final = (PushStatus.ACCEPTED, PushStatus.CLIPPED)
 
 
@@ -41,9 +43,8 @@ def of_inbox(rows: Iterable[Row], hours: Sequence[HourCount], now_ms: int) -> It
         by_sender[service, "" if service else row.document["client"]].append(row)
     for (service, client), sent in by_sender.items():
         taken_ms = max((row.document["at_ms"] for row in sent if row.document["verdict"] in _TAKEN), default=0)
-        since_ms = max(now_ms - REJECTED_MINUTES * MS_PER_MINUTE, taken_ms - RECOVERED_MINUTES * MS_PER_MINUTE)
         rejected = [
-            row for row in sent if row.document["verdict"] == PushStatus.REJECTED and row.document["at_ms"] > since_ms
+            row for row in sent if row.document["verdict"] == PushStatus.REJECTED and _is_ongoing(row, taken_ms, now_ms)
         ]
         count = sum(row.count for row in rejected)
         if not rejected or count < REJECTED_SHARE * sum(row.count for row in sent):
@@ -59,6 +60,18 @@ def of_inbox(rows: Iterable[Row], hours: Sequence[HourCount], now_ms: int) -> It
             since_ms=min(row.first_ms for row in rejected),
             chart=_rejection_chart(reason, hours, now_ms),
         )
+
+
+def _is_ongoing(row: Row, taken_ms: int, now_ms: int) -> bool:
+    """Return whether more rejections like those in ``row`` are to be expected.
+
+    They have ended if the sender's profiles were accepted well after the last one, at ``taken_ms``, or if the next one
+    is overdue. The second rule covers senders that have stopped, and rejections whose service is unknown.
+    """
+    last_ms, recovered_ms = row.document["at_ms"], RECOVERED_MINUTES * MS_PER_MINUTE
+    interval_ms = (last_ms - row.first_ms) / max(1, row.count - 1)
+    overdue_ms = min(max(recovered_ms, _MISSED_INTERVALS * interval_ms), REJECTED_MINUTES * MS_PER_MINUTE)
+    return bool(taken_ms - last_ms < recovered_ms and now_ms - last_ms < overdue_ms)
 
 
 def _rejection_chart(reason: str, hours: Sequence[HourCount], now_ms: int) -> Sparkline:

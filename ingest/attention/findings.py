@@ -24,6 +24,7 @@ class FindingKind(StrEnum):
     MEMORY = "memory"  #: memory in use grows steadily
     STALL = "stall"  #: an event loop is blocked again and again
     LOAD = "load"  #: CPU usage is unusually high
+    ROLLBACK = "rollback"  #: a service has returned to an earlier release
     REFUSED = "refused"  #: a sender's profiles are rejected
     SILENT = "silent"  #: a sender has stopped
 

@@ -14,6 +14,7 @@ from ingest.attention.hours import HourlyProfiles, Hours
 from ingest.attention.load import judge_load
 from ingest.attention.memory import MemoryCheck
 from ingest.attention.releases import Draw, ReleaseAssessment, judge_releases
+from ingest.attention.rollbacks import REPORTED_MS, judge_rollbacks, withdraw
 from ingest.attention.senders import HISTORY_HOURS, judge_senders
 from ingest.attention.stalls import StallCheck
 from ingest.attention.thresholds import SENT_HOURS, STOPPED_HOURS
@@ -44,6 +45,7 @@ class AttentionState(msgspec.Struct, frozen=True, omit_defaults=True):
     hourly: tuple[Finding, ...] = ()  #: about load, memory and silent services
     #: Separate from ``hourly``, which earlier versions could not decode with this kind of finding in it.
     stalls: tuple[Finding, ...] = ()
+    rollbacks: tuple[Finding, ...] = ()  #: separate for the same reason
     releases: dict[str, ReleaseAssessment] = {}
     charts: dict[str, Sparkline] = {}  #: alert charts, keyed by finding subject
 
@@ -51,16 +53,17 @@ class AttentionState(msgspec.Struct, frozen=True, omit_defaults=True):
         """Return whether another check is due.
 
         A check is due if enough time has passed since the last attempt, and either new profiles have arrived or an hour
-        has ended.
+        has ended, or a rollback is no longer recent.
         """
         is_new = last_push_ms > self.judged_ms - pause_ms or _last_hour(now_ms) > _last_hour(self.judged_ms)
+        is_new |= any(now_ms - one.since_ms >= REPORTED_MS for one in self.rollbacks)
         return is_new and now_ms - self.tried_ms >= max(pause_ms, _PAUSE_FACTOR * self.took_ms)
 
     @property
     def findings(self) -> list[Finding]:
         """All findings of the last check."""
         releases = (one.finding for one in self.releases.values() if one.finding and not one.is_withdrawn)
-        return [*self.hourly, *self.stalls, *releases]
+        return [*self.hourly, *self.stalls, *self.rollbacks, *releases]
 
 
 def _last_hour(now_ms: int) -> int:
@@ -96,8 +99,15 @@ class AttentionWatch:
             if one.is_gauge and one.sample_unit == "bytes":
                 found += memory.findings(one)
         stalls = StallCheck(self.querier, tenant, release_label, cpu, now_ms).findings() if STALLS in types else ()
+        rollbacks = _continued(
+            judge_rollbacks(self.querier, tenant, release_label, cpu, now_ms) if release_label else (), ()
+        )
         return msgspec.structs.replace(
-            state, releases=judged, hourly=_continued(found, state.hourly), stalls=_continued(stalls, state.stalls)
+            state,
+            releases=withdraw(judged, rollbacks),
+            hourly=_continued(found, state.hourly),
+            stalls=_continued(stalls, state.stalls),
+            rollbacks=rollbacks,
         )
 
 

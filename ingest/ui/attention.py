@@ -33,6 +33,7 @@ _NAMES: Final = {
     FindingKind.MEMORY: "memory",
     FindingKind.STALL: "stall",
     FindingKind.LOAD: "load",
+    FindingKind.ROLLBACK: "rollback",
     FindingKind.REFUSED: "refused",
     FindingKind.SILENT: "silent",
 }

@@ -52,3 +52,10 @@ def test_rare_and_old_rejections_are_not_reported() -> None:
     ours = [row(PushStatus.FAILED, 50, reason="unknown")]
     mended = [row(PushStatus.REJECTED, 50, NOW_MS - 11 * MINUTE_MS, **REJECTED), row(PushStatus.ACCEPTED, 9)]
     assert [list(of_inbox(rows, [], NOW_MS)) for rows in (few, old, ours, mended)] == [[]] * 4
+
+
+def test_rejections_are_reported_until_the_next_one_is_overdue() -> None:
+    burst = row(PushStatus.REJECTED, 3, **REJECTED)
+    hourly = Row(1, 3, NOW_MS - 120 * MINUTE_MS, burst.document)
+    for rejected, reported in ((burst, [9]), (hourly, [9, 16, 59])):
+        assert [at for at in (9, 16, 59, 60) if list(of_inbox([rejected], [], NOW_MS + at * MINUTE_MS))] == reported

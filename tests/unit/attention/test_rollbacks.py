@@ -1,0 +1,32 @@
+"""The home page names the same rollback as the Services page."""
+
+from __future__ import annotations
+
+import pytest
+
+from ingest.attention.findings import Finding
+from ingest.attention.releases import ReleaseAssessment
+from ingest.attention.rollbacks import judge_rollbacks, withdraw
+from tests.support.reading.memory_sources import NOW_MS, TENANT
+from tests.unit.attention.test_releases import CPU
+from tests.unit.querier.test_overview import Fleet, rolled_back
+
+
+def findings(fleet: Fleet) -> list[Finding]:
+    return list(judge_rollbacks(fleet.sources.querier(), TENANT, "version", [CPU], NOW_MS))
+
+
+@pytest.mark.parametrize("minutes_ago", [1, 25])
+def test_a_rollback_replaces_the_finding_about_the_withdrawn_release(minutes_ago: int) -> None:
+    fleet = rolled_back(minutes_ago)
+    (found,), listed = findings(fleet), fleet.services()["shop"].rollback
+    assert found.text == "shop was rolled back from 1.5 to 1.4."
+    assert listed is not None
+    assert found.since_ms == listed.at_ms
+    known = {f"{service}\x001.5": ReleaseAssessment(service, 0, 1) for service in ("shop", "other")}
+    assert [one.is_withdrawn for one in withdraw(known, [found]).values()] == [True, False]
+
+
+def test_after_an_hour_neither_page_names_the_rollback() -> None:
+    fleet = rolled_back(61)
+    assert (findings(fleet), fleet.services()["shop"].rollback) == ([], None)
