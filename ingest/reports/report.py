@@ -68,6 +68,7 @@ class Report:
     services: Sequence[Usage]
     before: Steps | None  #: cores in the previous period; None if it has too few profiles
     memory: dict[str, float]  #: bytes in use, by service
+    running: dict[str, str]  #: the release at the end of the period, by service
     without_cpu: Sequence[str]  #: services without CPU profiles
     events: Sequence[Event] = ()  #: those with a cause first, the most expensive at the top
     not_compared: int = 0  #: candidates skipped because of the count limit, the time limit or an error
@@ -110,7 +111,8 @@ class Reporter:
         reader = UsageReader(self.querier, self.tenant, _of_service(service) if service else (), self.release_label)
         period, services, before = reader.read(requested)
         without_cpu = sorted(set(reader.names(requested)) - {one.name for one in services})
-        report = Report(self.tenant, service, requested, period, services, before, reader.memory(period), without_cpu)
+        memory, running = reader.memory(period), reader.running(period, services)
+        report = Report(self.tenant, service, requested, period, services, before, memory, running, without_cpu)
         explainer, failures = Explainer(self.querier, self.comparer, self.repositories), list[str]()
         least = min(LEAST_CORES, _PART_OF_ALL * report.cores)
         candidates = [one for usage in services for one in self._candidates(usage, period, least)]

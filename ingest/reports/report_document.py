@@ -204,7 +204,7 @@ def _services(report: Report, style: Style) -> Section:
             *cost(one.cores),
             changed(one),
             quantity(round(report.memory[one.name]), "bytes") if one.name in report.memory else "",
-            style.escape(one.release),
+            style.escape(report.running[one.name]),
         ]
         for one in report.services[:_MOST_SERVICES]
     ]

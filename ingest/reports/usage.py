@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Final, NamedTuple
@@ -14,6 +15,7 @@ from numpy.typing import NDArray
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
+from ingest.querier.current_release import current_releases
 from ingest.querier.releases import Release, releases_in
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryRejectedError, Selection, whole
@@ -184,17 +186,34 @@ class UsageReader:
 
     def names(self, period: Period) -> tuple[str, ...]:
         """Return the services with profiles of any type."""
-        every = Selection((self.tenant,), self.matchers, None, period.from_ms + 1, period.until_ms)
-        return whole(self.querier.label_values(every, LABEL_SERVICE_NAME))
+        return whole(self.querier.label_values(self._selection(period, None), LABEL_SERVICE_NAME))
 
     def memory(self, period: Period) -> dict[str, float]:
-        """Return each service's bytes in use, averaged over the steps in which it has profiles."""
+        """Return each service's bytes in use, averaged over the time for which it has profiles."""
         found: dict[str, float] = {}
         for one in self._types(period):
             if one.is_gauge and one.sample_unit == "bytes":
-                for (name, _), line in self._lines(period, one, ""):
-                    found[name] = max(found.get(name, 0.0), float(np.nanmean(line)))
+                for gauge in whole(self.querier.gauge_averages(self._selection(period, one), (LABEL_SERVICE_NAME,))):
+                    name = label_value(gauge.labels, LABEL_SERVICE_NAME)
+                    found[name] = max(found.get(name, 0.0), gauge.value)
         return found
+
+    def running(self, period: Period, services: Sequence[Usage]) -> dict[str, str]:
+        """Return the release of each service at the end of the period.
+
+        A step can contain both a release and its rollback, so the end of the period is read again by the minute.
+        """
+        found = {one.name: one.release for one in services}
+        changed = [one for one in services if len(one.by_release) > 1]
+        for cpu_type in {one.cpu_type for one in changed}:
+            with suppress(QueryRejectedError):  # the tenant's limits allow only shorter ranges
+                current = whole(current_releases(self.querier, self._selection(period, cpu_type), self.release_label))
+                names = {one.name for one in changed if one.cpu_type == cpu_type}
+                found |= {name: current[name].value for name in names & current.keys()}
+        return found
+
+    def _selection(self, period: Period, one: ProfileType | None) -> Selection:
+        return Selection((self.tenant,), self.matchers, one, period.from_ms + 1, period.until_ms)
 
     def _with_profiles(self, period: Period, cores: _Cores) -> tuple[Period, _Cores]:
         if not cores:  # the profiles were deleted since the previous query
@@ -214,14 +233,15 @@ class UsageReader:
         found: _Cores = {}
         for one in self._types(period):
             if one.is_cpu_time:
-                for (name, release), line in self._lines(period, one, self.release_label):
+                for (name, release), line in self._lines(period, one):
                     found.setdefault((name, one), {})[release] = line / (period.step_ms * NS_PER_MS)
         return found
 
     def _types(self, period: Period) -> tuple[ProfileType, ...]:
         return whole(self.querier.profile_types((self.tenant,), period.from_ms + 1, period.until_ms))
 
-    def _lines(self, period: Period, one: ProfileType, label: str) -> Iterator[tuple[tuple[str, str], Steps]]:
+    def _lines(self, period: Period, one: ProfileType) -> Iterator[tuple[tuple[str, str], Steps]]:
+        label = self.release_label
         # A point covers the step before it, so the first point is one step after the start.
         selection = Selection((self.tenant,), self.matchers, one, period.time_of(1), period.until_ms)
         group_by = (LABEL_SERVICE_NAME, label) if label else (LABEL_SERVICE_NAME,)

@@ -10,11 +10,13 @@ from ingest.querier.types import MissingSource, QueryRejectedError, SourceReport
 from ingest.reports.document import Document
 from ingest.reports.report import MOST_COMPARED, MOST_DRAWN, Report
 from ingest.reports.report_document import report_document
-from ingest.reports.usage import Period
+from ingest.reports.usage import Period, UsageReader
 from ingest.reports.wording import Style, visible
 from ingest.time_units import MS_PER_HOUR, MS_PER_WEEK
 from tests.support.comparing.fortnight import BOTH, END_MS, LAST, USUAL, WEEK, Fortnight
+from tests.support.reading.memory_sources import NOW_MS, TENANT
 from tests.support.site.fakes import MemoryQuerier
+from tests.unit.querier.test_overview import rolled_back
 
 
 def written(report: Report, price: float = 0.0) -> Document:
@@ -46,6 +48,13 @@ def test_a_slower_release_has_its_time_cause_line_and_cost() -> None:
     ]  # fmt: skip
     assert document.figures[0].note == "+33 % compared with the previous 7 days"
     assert document.warnings == []
+
+
+def test_a_release_that_was_rolled_back_within_the_last_step_is_not_listed() -> None:
+    querier = rolled_back(25).sources.querier()
+    reader, week = UsageReader(querier, TENANT, (), "version"), Period(NOW_MS - MS_PER_WEEK, MS_PER_HOUR, 168)
+    services = reader.read(week).services
+    assert reader.running(week, services) == {"shop": "1.4"}
 
 
 @pytest.mark.parametrize(
