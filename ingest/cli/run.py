@@ -94,6 +94,7 @@ def _parser() -> argparse.ArgumentParser:
         help="Label to add to all profiles; repeatable.",
     )
     add("--memory", action="store_true", help="Also profile allocations and memory in use.")
+    add("--source", action="store_true", help="Also send the source text of hot functions to the server.")
     add("-o", "--output", metavar="FILE", help="Also save the profile of the whole run, as pprof.")
     add("--url", help="URL of the server (PHLARE_URL). Default: the server running on this machine.")
     add("--token", help="API token, if access control is on (PHLARE_TOKEN).")
@@ -126,6 +127,7 @@ def _settings(options: argparse.Namespace, service: str) -> dict[str, str]:
         "PHLARE_AGENT_TOKEN": token,
         "PHLARE_AGENT_TENANT": tenant,
         "PHLARE_AGENT_MEMORY": "1" if options.memory else "",
+        "PHLARE_AGENT_SOURCE": "1" if options.source else "",
         "PHLARE_AGENT_LABELS": format_labels(labels),
     }
     return {name: value for name, value in settings.items() if value}

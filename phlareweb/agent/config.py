@@ -40,6 +40,7 @@ class AgentConfig:
     labels: tuple[tuple[str, str], ...] = ()  #: added to every profile
     clock: Clock = Clock.CPU
     memory: bool = False
+    source: bool = False  #: send the source text of hot functions
     sample_rate_hz: int = DEFAULT_SAMPLE_RATE_HZ
     upload_seconds: int = 10
     start: Start = Start.FIRST_USE
@@ -73,6 +74,7 @@ def agent_config(env: Variables, application: str, folder: str = "") -> AgentCon
         labels=tuple((name, value) for name, value in labels.items() if value),
         clock=Clock(env.env_choice("PHLARE_AGENT_CLOCK", Clock.CPU, list(Clock))),
         memory=env.env_bool("PHLARE_AGENT_MEMORY", False),
+        source=env.env_bool("PHLARE_AGENT_SOURCE", False),
         sample_rate_hz=env.env_int(
             "PHLARE_AGENT_SAMPLE_RATE",
             DEFAULT_SAMPLE_RATE_HZ,

@@ -12,6 +12,7 @@ from contextlib import suppress
 
 from phlareweb.agent.config import AgentConfig, Clock
 from phlareweb.agent.delivery import protocol
+from phlareweb.agent.delivery.procfs import program_start_ns
 from phlareweb.agent.delivery.profiles import ProcessProfile
 from phlareweb.agent.delivery.protocol import Destination, ProcessMessage
 
@@ -44,6 +45,7 @@ class Channel:
         self._origin_pid = os.getpid()
         self._trusted_uids = {0, os.geteuid()}
         self._next_spawn = 0.0
+        self._source_loaded_ns = program_start_ns(self._origin_pid) if config.source else 0
         address, _, secret = os.environ.get(protocol.UPLOADER_VARIABLE, "").partition(" ")
         if not address.startswith(protocol.ADDRESS_PREFIX):
             address, secret = _shared_address(), ""
@@ -70,7 +72,9 @@ class Channel:
         config, pid = self._config, os.getpid()
         destination = Destination(config.url, config.token, config.tenant, config.upload_seconds)
         labels = (*config.labels, ("__clock__", "wall")) if config.clock is Clock.WALL else config.labels
-        message = ProcessMessage(pid, self._origin_pid, destination, config.application, labels, profiles, is_last)
+        message = ProcessMessage(
+            pid, self._origin_pid, destination, config.application, labels, profiles, is_last, self._source_loaded_ns
+        )
         try:
             data = protocol.encode_message(message, self._secret)
             connection = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)

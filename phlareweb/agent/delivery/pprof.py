@@ -11,10 +11,10 @@ from phlareweb.agent.delivery.profiles import Frame, ProcessProfile, ValueType
 _UINT64_MASK = (1 << 64) - 1
 
 
-def encode_pprof(profile: ProcessProfile) -> bytes:
+def encode_pprof(profile: ProcessProfile, system_names: Mapping[Frame, str] | None = None) -> bytes:
     """Return the gzipped ``perftools.profiles.Profile``. Equal profiles give equal bytes."""
     strings = {"": 0}
-    functions: dict[tuple[str, str], int] = {}
+    functions: dict[tuple[str, str, str], int] = {}
     locations: dict[Frame, bytes] = {}  # the id of each, as a varint
     parts = []
 
@@ -27,11 +27,12 @@ def encode_pprof(profile: ProcessProfile) -> bytes:
 
     def add_location(frame: Frame) -> bytes:
         name, file, line = frame
-        if (name, file) not in functions:
-            functions[name, file] = len(functions) + 1
-            parts.append(_bytes(5, _integers(len(functions), string(name), 0, string(file))))
+        function = name, system_names.get(frame, "") if system_names else "", file
+        if function not in functions:
+            functions[function] = len(functions) + 1
+            parts.append(_bytes(5, _integers(len(functions), *map(string, function))))
         locations[frame] = _varint(len(locations) + 1)
-        parts.append(_bytes(4, _integers(len(locations)) + _bytes(4, _integers(functions[name, file], line))))
+        parts.append(_bytes(4, _integers(len(locations)) + _bytes(4, _integers(functions[function], line))))
         return locations[frame]
 
     schema = profile.schema
@@ -47,13 +48,13 @@ def encode_pprof(profile: ProcessProfile) -> bytes:
     return gzip.compress(b"".join(parts), compresslevel=6, mtime=0)
 
 
-def encode_push_request(series: Iterable[tuple[Mapping[str, str], ProcessProfile]]) -> bytes:
-    """Encode profiles and their series labels as a ``push.v1.PushRequest``."""
+def encode_push_request(series: Iterable[tuple[Mapping[str, str], ProcessProfile, Mapping[Frame, str]]]) -> bytes:
+    """Encode profiles with their series labels and system names as a ``push.v1.PushRequest``."""
     parts = []
-    for labels, profile in series:
+    for labels, profile, system_names in series:
         pairs = {**labels, "__name__": profile.schema.name}.items()
         encoded = b"".join([_bytes(1, _text(1, name) + _text(2, value)) for name, value in pairs])
-        parts.append(_bytes(1, encoded + _bytes(2, _bytes(1, encode_pprof(profile)))))
+        parts.append(_bytes(1, encoded + _bytes(2, _bytes(1, encode_pprof(profile, system_names)))))
     return b"".join(parts)
 
 

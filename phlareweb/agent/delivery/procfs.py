@@ -2,6 +2,12 @@
 
 from __future__ import annotations
 
+import os
+import time
+
+#: The kernel's flag for a process that was forked and has not called exec since.
+_FORKED_WITHOUT_EXEC = 0x40
+
 
 def start_time(pid: int) -> int | None:
     """Return the start time of a process, or None if it has exited. The start time reveals when a pid has
@@ -15,6 +21,29 @@ def parent_pid(pid: int) -> int | None:
     """Return the pid of the parent; None if the process has ended."""
     fields = _stat(pid)
     return int(fields[1]) if fields else None
+
+
+def program_start_ns(pid: int) -> int:
+    """Return the Unix time before which a process cannot have loaded any code, or 0 if it is unknown.
+
+    A fork inherits the modules of its parent, so for a fork this is the start time of the original process.
+    """
+    try:
+        fields = _stat(pid)
+        while int(fields[6]) & _FORKED_WITHOUT_EXEC and _runs_same_program(pid, parent := int(fields[1])):
+            pid, fields = parent, _stat(parent)
+        # Rounded up to the next clock tick; no interpreter starts within one.
+        since_boot_ns = (int(fields[19]) + 1) * 10**9 // os.sysconf("SC_CLK_TCK")
+    except (OSError, IndexError):
+        return 0
+    return time.clock_gettime_ns(time.CLOCK_REALTIME) - time.clock_gettime_ns(time.CLOCK_BOOTTIME) + since_boot_ns
+
+
+def _runs_same_program(pid: int, other: int) -> bool:
+    try:
+        return os.readlink(f"/proc/{pid}/exe") == os.readlink(f"/proc/{other}/exe")
+    except PermissionError:  # a worker that has dropped its master's privileges
+        return True
 
 
 def _stat(pid: int) -> list[bytes]:

@@ -20,7 +20,7 @@ from typing import NamedTuple
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, ProfileSchema
 
 #: Part of every address, so that processes of incompatible releases never share an uploader.
-ADDRESS_PREFIX = "phlare-uploader-1-"
+ADDRESS_PREFIX = "phlare-uploader-2-"
 #: ``phlare run`` passes the address and the secret of its uploader in this variable, separated by a space.
 UPLOADER_VARIABLE = "_PHLARE_UPLOADER"
 #: How long the last process of a program waits at exit for the server.
@@ -52,6 +52,8 @@ class ProcessMessage(NamedTuple):
     labels: LabelPairs
     profiles: list[ProcessProfile]
     is_last: bool  #: the process is exiting
+    #: The Unix time after which the process loaded its code, if source text is to be sent. Otherwise 0.
+    source_loaded_ns: int = 0
 
 
 def encode_message(message: ProcessMessage, secret: bytes) -> bytes:

@@ -25,6 +25,7 @@ from phlareweb.agent.delivery.profiles import LabelPairs, ProfileSchema
 from phlareweb.agent.delivery.protocol import EXIT_WAIT_SECONDS, UPLOADER_VARIABLE, Destination, ProcessMessage
 from phlareweb.agent.delivery.push_client import TIMEOUT_SECONDS, PushClient
 from phlareweb.agent.delivery.reporter import Reporter, RunOptions, RunReporter, say
+from phlareweb.agent.delivery.source_text import SourceReader
 from phlareweb.agent.delivery.upload_queue import UploadQueue
 
 #: Half of the server's default limit for one profile.
@@ -42,6 +43,8 @@ class _Stream:
     queue: UploadQueue
     due: float = 0.0  #: monotonic time of the next upload; the first profile is uploaded at once
     window: dict[tuple[LabelPairs, ProfileSchema], ProfileAccumulator] = field(default_factory=dict)
+    #: The earliest ``source_loaded_ns`` of each series in the window, which a restarted process may continue.
+    loaded_ns: dict[LabelPairs, int] = field(default_factory=dict)
 
 
 @dataclass(slots=True)
@@ -57,6 +60,7 @@ class Uploader:
         self._listener, self._reporter, self._host = listener, reporter, host
         self._run = reporter.options if isinstance(reporter, RunReporter) else None
         self._slots = ProcessSlots()
+        self._sources = SourceReader()
         self._streams: dict[Destination, _Stream] = {}
         self._processes: dict[int, _Process] = {}
         self._owners: dict[int, int | None] = {}  #: start time by pid
@@ -109,6 +113,7 @@ class Uploader:
             key = (tuple(labels.items()), profile.schema)
             if profile.samples or profile.schema.is_gauge or key in stream.window:
                 stream.window.setdefault(key, ProfileAccumulator(profile.schema, _MAX_SAMPLES)).add(profile)
+                stream.loaded_ns[key[0]] = min(message.source_loaded_ns, stream.loaded_ns.get(key[0], 2**63))
 
     def _slot(self, pid: int, service: str) -> int:
         if pid not in self._processes:
@@ -153,10 +158,17 @@ class Uploader:
         now = time.monotonic()
         for destination, stream in self._streams.items():
             if stream.window and (now >= stream.due or not only_due):
-                series = [(dict(labels), merged.profile) for (labels, _), merged in stream.window.items()]
-                stream.queue.put(encode_push_request(series))
+                stream.queue.put(self._push_request(stream))
+                stream.loaded_ns = {}
                 on_schedule = stream.due <= now < stream.due + destination.upload_seconds
                 stream.window, stream.due = {}, (stream.due if on_schedule else now) + destination.upload_seconds
+
+    def _push_request(self, stream: _Stream) -> bytes:
+        series = [(labels, merged.profile) for (labels, _), merged in stream.window.items()]
+        names = self._sources.system_names([(profile, stream.loaded_ns[labels]) for labels, profile in series])
+        return encode_push_request(
+            (dict(labels), profile, found) for (labels, profile), found in zip(series, names, strict=True)
+        )
 
     def _flush(self) -> None:
         self._upload(only_due=False)

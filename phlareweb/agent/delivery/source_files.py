@@ -1,0 +1,121 @@
+"""Reads Python source files, but only if they still contain the code that a running process has loaded."""
+
+from __future__ import annotations
+
+import ast
+import hashlib
+import os
+import stat
+import warnings
+from functools import cached_property, lru_cache
+from importlib.util import decode_source
+from typing import NamedTuple
+
+MAX_FILE_BYTES = 512 * 1024
+#: A longer function is split into excerpts of this many lines.
+MAX_EXCERPT_LINES = 60
+MAX_LINE_CHARS = 200
+_MAX_LINK_DEPTH = 8
+_DIGEST_BYTES = 8
+
+
+class Excerpt(NamedTuple):
+    """Consecutive lines of a source file."""
+
+    first_line: int
+    text: str
+
+
+class _Scope(NamedTuple):
+    name: str  #: of a function; empty for another statement at the top level or in a class
+    first_line: int
+    last_line: int
+
+
+class SourceFile:
+    """One version of a source file."""
+
+    def __init__(self, content: bytes) -> None:
+        self._content = content
+        self.digest = hashlib.blake2b(content, digest_size=_DIGEST_BYTES).hexdigest()
+
+    def excerpt(self, function: str, line: int) -> Excerpt | None:
+        """Return the source around a frame with the qualified name ``function``.
+
+        That is the function itself, or the enclosing function or statement for a lambda, a comprehension or a module.
+        Returns None if the file does not have that function at ``line``.
+        """
+        lines, scopes = self._parsed
+        name = function.rpartition(".")[2]
+        around = [one for one in scopes if one.first_line <= line <= one.last_line]
+        scope = next((one for one in reversed(around) if name == one.name or name.startswith("<")), None)
+        if scope is None:
+            return None
+        if name == "<module>" and scope.name:  # the module only defines the function, and does not run its body
+            return Excerpt(line, lines[line - 1])
+        first = line - (line - scope.first_line) % MAX_EXCERPT_LINES
+        return Excerpt(first, "\n".join(lines[first - 1 : min(scope.last_line, first + MAX_EXCERPT_LINES - 1)]))
+
+    @cached_property
+    def _parsed(self) -> tuple[list[str], list[_Scope]]:
+        """The lines, and the scopes with outer ones first. Both are empty if the file is not valid Python."""
+        try:
+            with warnings.catch_warnings(action="ignore"):  # they would go to the program's stderr
+                text = decode_source(self._content)
+                module = ast.parse(text)
+        except (SyntaxError, ValueError, RecursionError, MemoryError):
+            return [], []
+        lines = [line if len(line) <= MAX_LINE_CHARS else f"{line[:MAX_LINE_CHARS]}…" for line in text.split("\n")]
+        return lines, _scopes(module, is_top_level=True)
+
+
+def _scopes(parent: ast.AST, is_top_level: bool) -> list[_Scope]:
+    scopes = []
+    for node in ast.iter_child_nodes(parent):
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+            first = min(one.lineno for one in (node, *node.decorator_list))
+            scopes.append(_Scope(node.name, first, node.end_lineno or first))
+        elif is_top_level and isinstance(node, ast.stmt) and not isinstance(node, ast.ClassDef):
+            scopes.append(_Scope("", node.lineno, node.end_lineno or node.lineno))
+        if not isinstance(node, ast.expr):
+            scopes += _scopes(node, is_top_level and isinstance(node, ast.ClassDef))
+    return scopes
+
+
+def read_source(loaded_after_ns: int, path: str) -> SourceFile | None:
+    """Return a Python file that a process loaded after the Unix time ``loaded_after_ns``.
+
+    Returns None if the file is unreadable or too large, or if it has changed since that time: the process may then run
+    other code than the file contains.
+    """
+    if not (os.path.isabs(path) and path.endswith(".py")):
+        return None
+    try:
+        status = os.stat(path)
+        if not stat.S_ISREG(status.st_mode) or status.st_size > MAX_FILE_BYTES:
+            return None
+        found = _read(path, status.st_ino, status.st_ctime_ns)
+        # Checked after reading, so that a concurrent write is noticed.
+        return found if max(os.stat(path).st_ctime_ns, _redirected_ns(path)) <= loaded_after_ns else None
+    except (OSError, ValueError):
+        return None
+
+
+@lru_cache(maxsize=1024)
+def _read(path: str, _inode: int, _changed_ns: int) -> SourceFile:
+    with open(path, "rb") as file:
+        return SourceFile(file.read(MAX_FILE_BYTES))
+
+
+def _redirected_ns(path: str, depth: int = 0) -> int:
+    """Return when a link or folder on ``path`` was last replaced, as by a rollback to files that are older."""
+    latest_ns = 0
+    while (parent := os.path.dirname(path)) != path:
+        status = os.lstat(path)
+        if stat.S_ISLNK(status.st_mode) and depth < _MAX_LINK_DEPTH:
+            target_ns = _redirected_ns(os.path.join(parent, os.readlink(path)), depth + 1)
+            latest_ns = max(latest_ns, status.st_ctime_ns, target_ns)
+        elif status.st_ctime_ns != status.st_mtime_ns:  # a new entry in a folder sets both times, a rename only one
+            latest_ns = max(latest_ns, status.st_ctime_ns)
+        path = parent
+    return latest_ns

@@ -1,0 +1,100 @@
+"""Selects the source text that is sent with a profile. Runs in the uploader, never in the profiled program.
+
+The text is sent in the ``system_name`` of pprof functions, which Python frames do not otherwise use:
+
+    source:<digest of the file>
+    source:<digest of the file>:<first line number>\\n<text>      for hot code
+
+The field is part of a function's identity. The server therefore stores the text like any other symbol, with the same
+tenant, retention and deletion, and never merges the samples of two versions of a file.
+"""
+
+from __future__ import annotations
+
+import re
+import threading
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from functools import cache, partial
+
+from phlareweb.agent.delivery.profiles import Frame, ProcessProfile
+from phlareweb.agent.delivery.source_files import Excerpt, SourceFile, read_source
+
+#: Code is hot if it has at least this share of a profile.
+HOT_SHARE = 0.01
+#: The limit for all source text in one profile.
+MAX_TEXT_BYTES = 32 * 1024
+#: An upload waits at most this long for source files, and is then sent without text.
+_READ_SECONDS = 0.25
+_LIBRARY = re.compile(r"/(?:site|dist)-packages/|/lib(?:64)?/python\d")
+
+SystemNames = Mapping[Frame, str]
+
+
+def system_names(profile: ProcessProfile, read: Callable[[str], SourceFile | None]) -> SystemNames:
+    """Return the ``system_name`` of each frame whose file ``read`` returns."""
+    frames = {frame for stack, _ in profile.samples for frame in stack}
+    files = {path: file for path in {path for _, path, _ in frames} if (file := read(path)) is not None}
+    hot = _hot_functions(profile)
+    excerpts: dict[tuple[str, str], dict[Frame, Excerpt]] = {key: {} for key in hot}
+    names = {}
+    for frame in frames:
+        function, path, line = frame
+        if path in files:
+            names[frame] = f"source:{files[path].digest}"
+            if (function, path) in excerpts and (excerpt := files[path].excerpt(function, line)):
+                excerpts[function, path][frame] = excerpt
+    free_bytes = MAX_TEXT_BYTES
+    for of_function in excerpts.values():
+        size = sum(len(one.text.encode()) for one in set(of_function.values()))
+        if size <= free_bytes:
+            free_bytes -= size
+            for frame, excerpt in of_function.items():
+                names[frame] += f":{excerpt.first_line}\n{excerpt.text}"
+    return names
+
+
+def _hot_functions(profile: ProcessProfile) -> list[tuple[str, str]]:
+    """Return the name and file of each hot function, hottest first.
+
+    Library functions count only with their self value, because a framework's call chain would use up the size limit.
+    """
+    own: Counter[tuple[str, str]] = Counter()
+    total: Counter[tuple[str, str]] = Counter()
+    for (stack, _), values in profile.samples.items():
+        for frame in stack[:1]:
+            own[frame[:2]] += values[0]
+        for key in {frame[:2] for frame in stack}:
+            total[key] += values[0]
+    least = HOT_SHARE * own.total()
+    heat = {key: own[key] if _LIBRARY.search(key[1]) else value for key, value in total.items()}
+    return sorted((key for key, value in heat.items() if value and value >= least), key=lambda key: (-heat[key], key))
+
+
+class SourceReader:
+    """Reads source text on a separate thread, so that a slow file system or an error cannot hold up an upload."""
+
+    def __init__(self, read: Callable[[int, str], SourceFile | None] = read_source) -> None:
+        self._read = read
+        self._thread: threading.Thread | None = None
+
+    def system_names(self, profiles: Sequence[tuple[ProcessProfile, int]]) -> list[SystemNames]:
+        """Return the system names for each profile; they are empty if they were not ready in time.
+
+        Each profile comes with the Unix time after which its process loaded its code, or 0 if it sends no source.
+        """
+        found: list[SystemNames] = [{} for _ in profiles]
+        read = cache(self._read)
+
+        def fill() -> None:
+            for index, (profile, loaded_ns) in enumerate(profiles):
+                if loaded_ns:
+                    with suppress(Exception):  # a traceback would go to the program's stderr
+                        found[index] = system_names(profile, partial(read, loaded_ns))
+
+        if any(loaded_ns for _, loaded_ns in profiles) and not (self._thread and self._thread.is_alive()):
+            self._thread = threading.Thread(target=fill, daemon=True)
+            self._thread.start()
+            self._thread.join(_READ_SECONDS)
+        return list(found)
