@@ -39,7 +39,7 @@ from ingest.api.rest.receivers import ReceiversView, ReceiverTestView
 from ingest.api.rest.releases import ReleasesView
 from ingest.api.rest.reports import ComparisonFileView, ReportView
 from ingest.api.rest.unknown import UnknownView
-from ingest.api.rest.upload import InspectView, TimeOrderView, UploadView
+from ingest.api.rest.upload import InspectFunctionView, InspectView, TimeOrderView, UploadView
 from ingest.api.services import RPCS
 
 _CONNECT = [path(rpc.path, unary(rpc)) for rpc in RPCS]
@@ -124,6 +124,7 @@ urlpatterns = [
     path("api/v1/profiles", PushView.as_view(), name="push"),
     path("api/v1/upload", UploadView.as_view(), name="upload"),
     path("api/v1/inspect", InspectView.as_view(), name="inspect"),
+    path("api/v1/inspect/function", InspectFunctionView.as_view(), name="inspect-function"),
     path("api/v1/inspect/time-order", TimeOrderView.as_view(), name="inspect-time-order"),
     path("api/v1/queries/<uuid:query>", queries.QueryView.as_view(), name="query"),
     path("api/v1/profile-types", queries.ProfileTypesView.as_view(), name="profile-types"),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.repositories import REPOSITORY_LABELS, RepositoryRule, repository_of
 from ingest.profiles.source_links import Repository
 from ingest.querier.types import TimeSeries
@@ -27,3 +27,9 @@ def repository_of_series(series: Sequence[TimeSeries], rules: Sequence[Repositor
     found = [repository_of(line.labels, rules) for line in by_time]
     repositories = {None if one is None else replace(one, revision="") for one in found}
     return found[-1] if len(repositories) == 1 else None
+
+
+def values_by_recency(series: Sequence[TimeSeries], label: str) -> list[str]:
+    """Return the distinct values of a label, most recently profiled first. The empty value is included."""
+    by_time = sorted(series, key=lambda line: max(line.timestamps_ms, default=0), reverse=True)
+    return list(dict.fromkeys(label_value(line.labels, label) for line in by_time))

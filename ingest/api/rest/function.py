@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, replace
+from dataclasses import asdict, dataclass, replace
 from typing import Any, Final
 
 from django.http import HttpResponse
@@ -15,17 +15,20 @@ from ingest.api.rest import serializers as shapes
 from ingest.api.rest.fields import CountField
 from ingest.api.rest.view import ApiView
 from ingest.profiles.reasons import Rejection
-from ingest.profiles.repositories import RepositoryRule, parse_repositories
+from ingest.profiles.repositories import LABEL_REVISION, RepositoryRule, parse_repositories
 from ingest.profiles.source_links import Repository, source_address
 from ingest.profiles.stacks.function_lines import SourceLine, lines_of_function
 from ingest.profiles.stacks.function_locations import function_places
-from ingest.querier.source_code import labels_to_query, repository_of_series
+from ingest.profiles.stacks.source_listings import Listing, listings_of_function
+from ingest.querier.source_code import labels_to_query, repository_of_series, values_by_recency
 from ingest.querier.types import Selection
 from ingest.wiring import processes
 from ingest.wiring.tenants import get_limits
 
 #: Number of time steps used to find the newest revision in a range.
 _REVISION_STEPS: Final = 200
+#: The default limit for the lines of a function.
+MAX_LINES: Final = 200
 
 
 class FunctionQuery(shapes.SampleQuery):
@@ -33,7 +36,11 @@ class FunctionQuery(shapes.SampleQuery):
 
     function = serializers.CharField(max_length=4096, trim_whitespace=False, help_text="Name of the function.")
     limit = CountField(
-        required=False, default=200, min_value=1, max_value=10_000, help_text="Maximum number of lines to return."
+        required=False,
+        default=MAX_LINES,
+        min_value=1,
+        max_value=10_000,
+        help_text="Maximum number of lines to return.",
     )
 
 
@@ -47,6 +54,27 @@ class SourceLineResponse(serializers.Serializer):
         help_text="Value of this line including its callees. A stack with recursion counts once."
     )
     url = serializers.CharField(allow_null=True, help_text="URL of the line in its source repository. Null if unknown.")
+
+
+class ListedLineResponse(serializers.Serializer):
+    """One line of a listing."""
+
+    line = serializers.IntegerField(help_text="Line number, or 0 if unknown.")
+    text = serializers.CharField(allow_null=True, help_text="Source text. Null if the profiles do not contain it.")
+    self_value = serializers.IntegerField()
+    total_value = serializers.IntegerField()
+    url = serializers.CharField(
+        allow_null=True, help_text="URL of the line. Null if unknown, or if the profiles are of several revisions."
+    )
+
+
+class ListingResponse(serializers.Serializer):
+    """One version of a function's source text, or the function's samples in one file that have no text."""
+
+    file = serializers.CharField()
+    self_value = serializers.IntegerField()
+    total_value = serializers.IntegerField()
+    lines = ListedLineResponse(many=True)
 
 
 class FunctionResponse(shapes.ValuesResponse):
@@ -65,6 +93,14 @@ class FunctionResponse(shapes.ValuesResponse):
     lines = SourceLineResponse(
         many=True, help_text="The source lines with the largest values, sorted by file and line number."
     )
+    listings = ListingResponse(
+        many=True, help_text="The lines with their source text, separately for each version of it, largest first."
+    )
+    has_repository = serializers.BooleanField(help_text="Whether all matching profiles have the same known repository.")
+    release_label = serializers.CharField(help_text="The label whose values are listed in `releases`.")
+    releases = serializers.ListField(
+        child=serializers.CharField(), help_text="The releases of the matching profiles, most recently profiled first."
+    )
 
 
 class FunctionView(ApiView):
@@ -82,7 +118,9 @@ class FunctionView(ApiView):
         with_function = replace(selection, choice=replace(selection.choice, function=query["function"]))
         merged = processes.get_querier().merge_by_location(with_function)
         found = lines_of_function(merged.value, query["function"], query["limit"])
-        repository = _repository(selection) if found.lines else None
+        origin = _origin(selection) if found.lines else _CodeOrigin()
+        repository = origin.repository
+        listings = listings_of_function(merged.value, query["function"], query["limit"])
         return self.answer(
             merged,
             **about_values(query["profile_type"]),
@@ -91,6 +129,10 @@ class FunctionView(ApiView):
             whole=found.whole,
             revision=repository.revision if repository is not None else "",
             lines=[_line(line, repository) for line in found.lines],
+            listings=[listing_document(one, repository if origin.is_one_revision else None) for one in listings],
+            has_repository=repository is not None,
+            release_label=origin.release_label,
+            releases=origin.releases,
         )
 
 
@@ -133,15 +175,41 @@ def _selection(tenants: tuple[str, ...], query: dict[str, Any]) -> Selection:
     return Selection(tenants, query["matchers"], query["profile_type"], query["from"], query["until"], query["choice"])
 
 
-def _repository(selection: Selection) -> Repository | None:
+@dataclass(frozen=True, slots=True)
+class _CodeOrigin:
+    """The repository and the releases of the profiles of a query."""
+
+    repository: Repository | None = None
+    is_one_revision: bool = True
+    release_label: str = ""
+    releases: tuple[str, ...] = ()
+
+
+def _origin(selection: Selection) -> _CodeOrigin:
     rules: list[RepositoryRule] = []
     for tenant in selection.tenants:
         of_tenant = parse_repositories(get_limits(tenant).source_repositories)
         rules.extend(() if isinstance(of_tenant, Rejection) else of_tenant)
     step_ms = max(1, (selection.end_ms - selection.start_ms) // _REVISION_STEPS)
     every = replace(selection, adds_up=True)  # only timestamps are needed, so gauges need no averaging
-    series = processes.get_querier().select_series(every, step_ms, labels_to_query(rules), None, False)
-    return repository_of_series(series.value, rules)
+    label = get_limits(selection.tenants[0]).release_label or LABEL_REVISION
+    names = tuple(dict.fromkeys((*labels_to_query(rules), label)))
+    found = processes.get_querier().select_series(every, step_ms, names, None, False)
+    # The first point covers the step before the range.
+    series = [one for one in found.value if one.timestamps_ms[-1] > selection.start_ms] or found.value
+    revisions = values_by_recency(series, LABEL_REVISION)
+    if len(revisions) > len(values_by_recency(series, label)):
+        label = LABEL_REVISION
+    releases = tuple(values_by_recency(series, label))
+    return _CodeOrigin(repository_of_series(series, rules), len(revisions) <= 1, label, releases)
+
+
+def listing_document(listing: Listing, repository: Repository | None) -> dict[str, Any]:
+    """Return a listing as JSON, with links if ``repository`` is given."""
+    document = asdict(listing)
+    for line in document["lines"]:
+        line["url"] = None if repository is None else source_address(repository, listing.file, line["line"])
+    return document
 
 
 def _line(line: SourceLine, repository: Repository | None) -> dict[str, Any]:

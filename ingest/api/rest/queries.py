@@ -116,12 +116,12 @@ class FlameGraphView(ApiView):
 
     @extend_schema(
         operation_id="flamegraph",
-        parameters=[shapes.FlameGraphQuery],
+        parameters=[shapes.FunctionGraphQuery],
         responses={200: shapes.FlameGraphResponse, **_ERRORS},
     )
     def get(self, request: Request) -> HttpResponse:
         """Merge the matching profiles into one flame graph."""
-        query = self.read_query(shapes.FlameGraphQuery)
+        query = self.read_query(shapes.FunctionGraphQuery)
         result = processes.get_querier().merge_stacktraces(_selection(self.tenants(), query), query["max_nodes"])
         graph = result.value
         return self.answer(

@@ -5,11 +5,13 @@ from __future__ import annotations
 import json
 import re
 import time
+from dataclasses import replace
 from typing import Any
 
 from rest_framework import serializers
 
 from ingest.api.rest.fields import ChoiceField, CountField, DurationField, TimeField, WordsField
+from ingest.profiles.frame_filter import FrameFilter
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.labels.selector import Matcher, parse_selector
 from ingest.profiles.reasons import Reason, Rejection
@@ -133,6 +135,12 @@ class ProfileQuery(SelectorQuery):
         return attrs
 
 
+def _function_field(help_text: str) -> serializers.CharField:
+    return serializers.CharField(
+        required=False, default="", max_length=_MAX_NAME_LENGTH, trim_whitespace=False, help_text=help_text
+    )
+
+
 class SampleQuery(ProfileQuery):
     """A selector with sample filters. The list filters may be repeated."""
 
@@ -224,6 +232,17 @@ class FlameGraphQuery(FramesQuery, SampleQuery):
     )
 
 
+class FunctionGraphQuery(FlameGraphQuery):
+    """A query for a flame graph, optionally of one function."""
+
+    function = _function_field("Draw only the stacks that contain this function. The other stacks count as the root.")
+
+    def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
+        attrs = super().validate(attrs)
+        attrs["choice"] = replace(attrs["choice"], function=attrs["function"])
+        return attrs
+
+
 class SeriesQuery(SelectorQuery):
     """A query for label sets."""
 
@@ -257,6 +276,13 @@ class TimelineQuery(StepQuery):
         required=False, default="", allow_blank=True, help_text="Label names to split by, separated by commas."
     )
     limit = CountField(required=False, default=0, min_value=0, max_value=10_000)
+    function = _function_field("Count only the stacks that contain this function.")
+
+    def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
+        attrs = super().validate(attrs)
+        if attrs["function"]:
+            attrs["choice"] = SampleFilter(frame_filter=FrameFilter(include_names=(attrs["function"],)))
+        return attrs
 
 
 class ErrorResponse(serializers.Serializer):

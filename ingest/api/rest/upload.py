@@ -23,6 +23,7 @@ from ingest.api.http.rejections import RequestRejectedError
 from ingest.api.push_handler import Endpoint, PushOrigin, reject_unread, store
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.fields import ChoiceField, CountField
+from ingest.api.rest.function import MAX_LINES, ListingResponse, listing_document
 from ingest.api.rest.parameter_aliases import normalize_parameters
 from ingest.api.rest.push import push_response
 from ingest.api.rest.upload_retries import IDEMPOTENCY_KEY, UploadClock, upload_clock
@@ -33,7 +34,7 @@ from ingest.profiles.formats.detect import FileFormat
 from ingest.profiles.formats.flame_chart import MAX_BARS, FlameChart, ThreadChart, flame_chart_of_file
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.import_file import import_file
-from ingest.profiles.formats.inspection import InspectedGraph, inspect_file
+from ingest.profiles.formats.inspection import InspectedGraph, inspect_file, inspect_function
 from ingest.profiles.formats.kinds import KIND_OF_SUFFIX
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
@@ -96,6 +97,22 @@ class InspectQuery(FileQuery):
         max_value=1 << 31,
         help_text="Maximum number of nodes per graph. 0 selects the default limit.",
     )
+
+
+class InspectFunctionQuery(FileQuery):
+    """A function in a file that is not stored."""
+
+    function = serializers.CharField(max_length=4096, help_text="Name of the function.")
+    profile = CountField(
+        required=False, default=0, min_value=0, max_value=1 << 31, help_text="Index into the `profiles` of `inspect`."
+    )
+
+
+class InspectFunctionResponse(serializers.Serializer):
+    """The source lines of a function in a file."""
+
+    whole = serializers.IntegerField(help_text="Total value of the profile.")
+    listings = ListingResponse(many=True)
 
 
 class UploadResponse(shapes.PushResponse):
@@ -319,6 +336,27 @@ class InspectView(_FileView):
         """Return the profiles of a file in any supported format as flame graphs. Nothing is stored."""
         with self.brought(request, InspectQuery) as upload:
             return compress(_inspected(upload), request.META.get("HTTP_ACCEPT_ENCODING", ""))
+
+
+class InspectFunctionView(_FileView):
+    """Source lines of a function in a file."""
+
+    @extend_schema(
+        operation_id="inspectFunction",
+        parameters=[InspectFunctionQuery],
+        request={"application/octet-stream": OpenApiTypes.BINARY},
+        responses={200: InspectFunctionResponse, **_ERRORS},
+    )
+    def post(self, request: Request) -> HttpResponse:
+        """Return the value of each line of a function in a file. Nothing is stored."""
+        with self.brought(request, InspectFunctionQuery) as upload:
+            query = upload.query
+            wanted = query["profile"], query["function"], MAX_LINES, query["format"]
+            found = read_file(inspect_function, upload.data, upload.hints, upload.limits, *wanted)
+            if isinstance(found, Rejection):
+                raise RequestRejectedError(found)
+            listings = [listing_document(one, None) for one in found.listings]
+            return json_response({"whole": found.whole, "listings": listings})
 
 
 class TimeOrderView(_FileView):

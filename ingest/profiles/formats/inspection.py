@@ -17,8 +17,9 @@ from ingest.profiles.labels.labels import LABEL_NAME, prepare_series_labels
 from ingest.profiles.labels.profile_type import profile_type_id
 from ingest.profiles.limits import Limits
 from ingest.profiles.prepare import PreparedProfile, prepare_profile
-from ingest.profiles.reasons import Rejection
+from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import Labels, StackProfile
+from ingest.profiles.stacks.source_listings import Listing, listings_of_function
 
 #: Maximum number of flame graphs per file. Most files have one to four, and a JFR recording has about ten.
 MAX_GRAPHS = 32
@@ -47,6 +48,14 @@ class InspectedFile:
     may_have_times: bool
 
 
+@dataclass(frozen=True, slots=True)
+class InspectedFunction:
+    """The source lines of a function in one profile of a file."""
+
+    whole: int  #: total of the profile
+    listings: tuple[Listing, ...]
+
+
 def inspect_file(
     data: bytes, hints: ImportHints, limits: Limits, max_nodes: int, named: str = ""
 ) -> InspectedFile | Rejection:
@@ -54,7 +63,7 @@ def inspect_file(
 
     Unlike a push, this does not check the age of the profiles.
     """
-    limits = replace(limits, reject_older_than_ns=0, reject_newer_than_ns=0)
+    limits = _of_any_age(limits)
     imported = import_file(data, hints, limits, named)
     if isinstance(imported, Rejection):
         return imported
@@ -74,6 +83,39 @@ def inspect_file(
     return InspectedFile(imported.format, graphs, left_out, dict(dropped), imported.notes, may_have_times(imported))
 
 
+def inspect_function(
+    data: bytes, hints: ImportHints, limits: Limits, graph: int, function: str, max_lines: int, named: str = ""
+) -> InspectedFunction | Rejection:
+    """Return the source lines of a function in the flame graph that :func:`inspect_file` returns at index ``graph``."""
+    limits = _of_any_age(limits)
+    imported = import_file(data, hints, limits, named)
+    if isinstance(imported, Rejection):
+        return imported
+    column = graph
+    for converted in imported.profiles:
+        prepared = _prepare(converted, limits, hints.now_ns)
+        if isinstance(prepared, Rejection):
+            return prepared
+        columns = len(prepared.groups[0].sample_types) if prepared.groups else 0
+        if column < columns:
+            profile = _merged(prepared, column)
+            return InspectedFunction(int(profile.node_self.sum()), listings_of_function(profile, function, max_lines))
+        column -= columns
+    return Rejection(Reason.BAD_REQUEST, f"profile is {graph}, but the file has only {graph - column} profiles.")
+
+
+def _of_any_age(limits: Limits) -> Limits:
+    return replace(limits, reject_older_than_ns=0, reject_newer_than_ns=0)
+
+
+def _merged(prepared: PreparedProfile, column: int) -> StackProfile:
+    """Return the samples of one sample type, merged regardless of their labels."""
+    values = np.zeros(prepared.symbols.node_count, np.int64)
+    for group in prepared.groups:
+        np.add.at(values, group.sample_node, group.sample_values[column])
+    return StackProfile(prepared.symbols, values)
+
+
 def _prepare(converted: ConvertedProfile, limits: Limits, now_ns: int) -> PreparedProfile | Rejection:
     labels = prepare_series_labels(converted.labels, limits)
     return labels if isinstance(labels, Rejection) else prepare_profile(converted.pprof, "", labels, limits, now_ns)
@@ -82,17 +124,15 @@ def _prepare(converted: ConvertedProfile, limits: Limits, now_ns: int) -> Prepar
 def _draw(
     converted: ConvertedProfile, prepared: PreparedProfile, max_nodes: int, max_graphs: int
 ) -> list[InspectedGraph]:
-    """Return one graph per sample type, at most ``max_graphs``. Samples are merged regardless of their labels."""
+    """Return one graph per sample type, at most ``max_graphs``."""
     if not prepared.groups:
         return []
     first = prepared.groups[0]
     name = dict(converted.labels).get(LABEL_NAME, "")
     graphs = []
     for column, kind in enumerate(first.sample_types[:max_graphs]):
-        values = np.zeros(prepared.symbols.node_count, np.int64)
-        for group in prepared.groups:
-            np.add.at(values, group.sample_node, group.sample_values[column])
+        profile = _merged(prepared, column)
         type_id = profile_type_id(name, kind.name, kind.unit, first.period_type.name, first.period_type.unit)
-        graph = build_flamegraph(StackProfile(prepared.symbols, values), max_nodes)
-        graphs.append(InspectedGraph(converted.labels, type_id, kind.unit, int(np.count_nonzero(values)), graph))
+        stacks, graph = int(np.count_nonzero(profile.node_self)), build_flamegraph(profile, max_nodes)
+        graphs.append(InspectedGraph(converted.labels, type_id, kind.unit, stacks, graph))
     return graphs

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
+from typing import TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -12,6 +14,8 @@ from ingest.profiles.stacks.frame_names import with_named_frames
 from ingest.profiles.stacks.line_kernels import at_or_below, sum_by_line
 from ingest.profiles.stacks.projection_kernels import node_totals
 from ingest.profiles.stacks.symbols import writable
+
+Key = TypeVar("Key", bound=Hashable)
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,32 +38,46 @@ class FunctionLines:
     lines: tuple[SourceLine, ...]  #: sorted by file and line; lines with a zero total are omitted
 
 
-def lines_of_function(profile: StackProfile, name: str, most: int) -> FunctionLines:
-    """Return a function's source lines with the largest totals, at most ``most`` lines.
+class FunctionFrames:
+    """The distinct frames of one function in a profile.
 
     ``profile`` must still have its locations; it must not be merged by function name.
     """
-    symbols = writable(profile.symbols)
-    symbols = with_named_frames(symbols, np.ones(len(symbols.location_mapping), np.bool_))
-    values = np.require(profile.node_self, np.int64, ["C", "W"])
-    lines = np.flatnonzero(_is_named(symbols, name.encode())[symbols.line_function])
-    spelled = (symbols.function_filename[symbols.line_function[lines]], np.maximum(symbols.line_number[lines], 0))
-    places, place_of_line = np.unique(np.array(spelled, np.int64), axis=1, return_inverse=True)
-    line_places = np.full(len(symbols.line_function), -1, np.int64)
-    line_places[lines] = place_of_line.ravel()
-    count = places.shape[1]
-    selves, sums = sum_by_line(
-        symbols.node_parent, symbols.node_location, values, node_totals(symbols.node_parent, values),
-        symbols.location_line_offsets, line_places, count,
-    )  # fmt: skip
-    largest = np.argsort(-sums[:count], kind="stable")[:most]
-    found = [
-        SourceLine(symbols.string(int(places[0, at])), int(places[1, at]), int(selves[at]), int(sums[at]))
-        for at in largest.tolist()
-        if sums[at]
-    ]
-    found.sort(key=lambda line: (line.file, line.line))
-    return FunctionLines(int(selves[count]), int(sums[count]), int(values.sum()), tuple(found))
+
+    def __init__(self, profile: StackProfile, name: str) -> None:
+        symbols = writable(profile.symbols)
+        self.symbols = symbols = with_named_frames(symbols, np.ones(len(symbols.location_mapping), np.bool_))
+        self._values = np.require(profile.node_self, np.int64, ["C", "W"])
+        self._totals = node_totals(symbols.node_parent, self._values)
+        self._lines = np.flatnonzero(_is_named(symbols, name.encode())[symbols.line_function])
+        self.functions: list[int] = symbols.line_function[self._lines].tolist()  #: per frame, an index into `symbols`
+        self.line_numbers: list[int] = np.maximum(symbols.line_number[self._lines], 0).tolist()  #: per frame
+
+    def sums(self, keys: Sequence[Key]) -> dict[Key, tuple[int, int]]:
+        """Return the self and total value by key, given one key per frame. Zero totals are omitted.
+
+        A stack counts once towards the total of a key, even if it is recursive.
+        """
+        symbols = self.symbols
+        numbers = {key: number for number, key in enumerate(dict.fromkeys(keys))}
+        line_keys = np.full(len(symbols.line_function), -1, np.int64)
+        line_keys[self._lines] = [numbers[key] for key in keys]
+        selves, totals = sum_by_line(
+            symbols.node_parent, symbols.node_location, self._values, self._totals, symbols.location_line_offsets,
+            line_keys, len(numbers),
+        )  # fmt: skip
+        return {key: (int(selves[number]), int(totals[number])) for key, number in numbers.items() if totals[number]}
+
+
+def lines_of_function(profile: StackProfile, name: str, most: int) -> FunctionLines:
+    """Return a function's source lines with the largest totals, at most ``most`` lines."""
+    frames = FunctionFrames(profile, name)
+    files = {one: frames.symbols.string(frames.symbols.function_filename[one]) for one in set(frames.functions)}
+    sums = frames.sums([(files[one], line) for one, line in zip(frames.functions, frames.line_numbers, strict=True)])
+    largest = sorted(sums, key=lambda key: (-sums[key][1], key))[:most]
+    self_value, total_value = frames.sums([name] * len(frames.functions)).get(name, (0, 0))
+    lines = tuple(SourceLine(*key, *sums[key]) for key in sorted(largest))
+    return FunctionLines(self_value, total_value, int(profile.node_self.sum()), lines)
 
 
 def nodes_with_function(symbols: Symbols, name: str) -> NDArray[np.bool_]:

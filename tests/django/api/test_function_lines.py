@@ -12,6 +12,9 @@ from ingest.adapters.tenants.tenant_settings import TenantSettings
 from ingest.api.proto import profile_pb2
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.wiring import processes
+from phlareweb.agent import schemas
+from phlareweb.agent.delivery.pprof import encode_pprof
+from phlareweb.agent.delivery.profiles import ProcessProfile, Samples
 from tests.django.api.conftest import Site
 from tests.support.profiles.pprof import pprof
 from tests.support.site.fakes import NoTenants
@@ -78,3 +81,27 @@ def test_an_unknown_function_has_the_value_zero(two_releases: Site) -> None:
 def test_functions_are_listed_with_file_and_line(two_releases: Site) -> None:
     response = two_releases.get("functions", profile_type=CPU).json()
     assert (response["files"], response["functions"]) == (["/app/cart.py"], [["price", 0, 12]])
+
+
+def test_listings_have_links_only_for_a_single_revision(two_releases: Site) -> None:
+    def links(**query: str) -> list[str | None]:
+        response = two_releases.get("function", profile_type=CPU, function="price", **query).json()
+        assert response["has_repository"]
+        return [line["url"] for line in response["listings"][0]["lines"]]
+
+    response = two_releases.get("function", profile_type=CPU, function="price").json()
+    assert (response["release_label"], response["releases"]) == ("service_git_ref", ["new", "old"])
+    assert links() == [None, None]
+    assert links(query='{service_git_ref="old"}') == ["https://github.com/acme/shop/blob/old/cart.py#L12"]
+
+
+def test_a_file_has_listings_without_being_stored(site: Site) -> None:
+    price = "price", "/app/cart.py", 12
+    samples: Samples = {((price,), ()): [50, 5], ((("idle", "", 0),), ()): [20, 2]}
+    source = f"source:{'a' * 16}:11\ndef price():\n    return load()"
+    body = encode_pprof(ProcessProfile(schemas.CPU, 1, 2, samples), {price: source})
+    response = site.post("api/v1/inspect/function?function=price&profile=1", body, "application/octet-stream").json()
+    lines = [(line["line"], line["text"], line["total_value"]) for line in response["listings"][0]["lines"]]
+    assert (response["whole"], lines) == (7, [(11, "def price():", 0), (12, "    return load()", 5)])
+    beyond = site.post("api/v1/inspect/function?function=price&profile=2", body, "application/octet-stream")
+    assert (beyond.status_code, beyond.json()["message"]) == (400, "profile is 2, but the file has only 2 profiles.")

@@ -168,6 +168,7 @@ ROWS = [
     Row("api/v1/write", "POST", Kind.PUSH),
     Row("api/v1/upload", "POST", Kind.PUSH),
     Row("api/v1/inspect", "POST", Kind.QUERY),
+    Row("api/v1/inspect/function", "POST", Kind.QUERY),
     Row("api/v1/inspect/time-order", "POST", Kind.QUERY),
     Row("api/v1/profile-types", "GET", Kind.QUERY),
     Row("api/v1/labels", "GET", Kind.QUERY),

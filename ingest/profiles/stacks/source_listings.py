@@ -1,0 +1,89 @@
+"""The source text of a function with the values of its lines, for each version of the text.
+
+Profiles carry the text in the ``system_name`` of their functions. :mod:`phlareweb.agent.delivery.source_text` describes
+the format. Text is only ever shown with the samples of a file that has the same digest.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from ingest.profiles.stacks.columns import StackProfile
+from ingest.profiles.stacks.function_lines import FunctionFrames
+
+MAX_LISTINGS: Final = 20
+#: The limit for the text of one listing. The agent stays far below it, but any client can write the field.
+MAX_TEXT_LINES: Final = 1000
+_SOURCE: Final = re.compile(r"source:([0-9a-f]{16})(?::([1-9][0-9]{0,8})\n(.*))?", re.DOTALL)
+
+
+@dataclass(frozen=True, slots=True)
+class ListedLine:
+    """A line that has text, a value, or both."""
+
+    line: int  #: 0 = unknown
+    text: str | None
+    self_value: int
+    total_value: int
+
+
+@dataclass(frozen=True, slots=True)
+class Listing:
+    """One version of a function in one file, or all its samples in that file for which there is no text."""
+
+    file: str
+    self_value: int
+    total_value: int
+    lines: tuple[ListedLine, ...]  #: sorted by line number
+
+
+class _Version(NamedTuple):
+    file: str
+    text: tuple[tuple[int, str], ...]  #: by line number
+
+
+def listings_of_function(profile: StackProfile, name: str, limit: int) -> tuple[Listing, ...]:
+    """Return the listings of a function, largest first. Each has at most ``limit`` lines without text.
+
+    Versions of a file in which the function has the same text and position share a listing.
+    """
+    frames = FunctionFrames(profile, name)
+    symbols = frames.symbols
+    sources = {
+        one: (symbols.string(symbols.function_filename[one]), symbols.string(symbols.function_system_name[one]))
+        for one in set(frames.functions)
+    }
+    version_of = _versions(set(sources.values()))
+    versions = sorted(set(version_of.values()))
+    number_of = {version: number for number, version in enumerate(versions)}
+    numbers = [number_of[version_of[sources[one]]] for one in frames.functions]
+    by_line: dict[int, dict[int, tuple[int, int]]] = defaultdict(dict)
+    for (number, line), values in frames.sums(list(zip(numbers, frames.line_numbers, strict=True))).items():
+        by_line[number][line] = values
+    largest = sorted(frames.sums(numbers).items(), key=lambda item: (-item[1][1], item[0]))[:MAX_LISTINGS]
+    return tuple(
+        Listing(versions[number].file, *values, _lines(dict(versions[number].text), by_line[number], limit))
+        for number, values in largest
+    )
+
+
+def _versions(sources: Iterable[tuple[str, str]]) -> dict[tuple[str, str], _Version]:
+    """Return the version of each (file, system name). Excerpts with the same digest are combined."""
+    digests = {}
+    texts: dict[tuple[str, str], dict[int, str]] = defaultdict(dict)
+    for file, system_name in sorted(sources):
+        found = _SOURCE.fullmatch(system_name)
+        key = digests[file, system_name] = file, found[1] if found else ""
+        if found and found[2]:
+            texts[key].update(enumerate(found[3].split("\n"), int(found[2])))
+    versions = {key: _Version(key[0], tuple(sorted(texts[key].items())[:MAX_TEXT_LINES])) for key in digests.values()}
+    return {source: versions[key] for source, key in digests.items()}
+
+
+def _lines(text: dict[int, str], values: dict[int, tuple[int, int]], limit: int) -> tuple[ListedLine, ...]:
+    without_text = sorted(values.keys() - text.keys(), key=lambda line: (-values[line][1], line))[:limit]
+    return tuple(ListedLine(line, text.get(line), *values.get(line, (0, 0))) for line in sorted([*text, *without_text]))
