@@ -69,7 +69,7 @@ export class ChangeTable {
 
   line(row) {
     const called = visible(row.name);
-    const name = element('button', { class: 'function-link', title: `Callers and callees of ${called}`, onclick: () => this.onselect(row.name) }, called);
+    const name = element('button', { class: 'function-link', title: `Source, callers and callees of ${called}`, onclick: () => this.onselect(row.name) }, called);
     const cells = this.heads.map(({ dataset: { column } }) => (column in row ? this.value(row, column) : this.change(row, column)));
     const { totals, judgement } = this.options;
     const mayBeChance = judgement?.mayBeChance(row.name, changeOf(row.left_total, row.right_total, ...totals, 'share').change);

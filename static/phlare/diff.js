@@ -10,11 +10,11 @@ import { DiffView, VIEW_DEFAULTS, searchBySlash } from './diff_view.js';
 import { missingNotice, preferredType, queryOf, staleText } from './explore_data.js';
 import { decode, functions } from './flame_data.js';
 import { counted, exact, percent, quantity } from './format.js';
+import { FunctionPanel } from './function_panel.js';
 import { Loader } from './loader.js';
 import { queryBounds } from './longest_range.js';
 import { keepInMenu } from './menu_links.js';
-import { onDemand } from './on_demand.js';
-import { ALL_ORIGINS, offerOrigins, originsNotices, originsOf, originsText } from './origins.js';
+import { ALL_ORIGINS, offerOrigins, originsNotices, originsOf, originsText, sourceNote } from './origins.js';
 import { $, complain, element, failure, getJson, getPartial, setText, showNotices, showStatus, tenant, withParameters } from './page.js';
 import { listTypes } from './profile_types.js';
 import { shares } from './share.js';
@@ -43,14 +43,13 @@ let notices = {}; // by part of the page
 let isInitialised = false;
 let shownAt = 0; // when the shown data was loaded; 0 = nothing is shown
 
-const lines = onDemand('functionView', ({ SideLines }) => new SideLines($('view').querySelector('.diff-lines')));
-const view = new DiffView($('view'), {
-  onfunction: showLines,
+const panel = new FunctionPanel(state, (action, frame) => view.act(action, frame));
+const view = new DiffView($('view'), panel, {
   onset: (changes) => state.set(changes, { replace: 'q' in changes }),
   onneed: () => loadTable(),
   onlink: async (q) => setText($('status'), await copyText(linkTo({ q })) ? 'Link copied' : 'Copy failed. Use the address bar.'),
 });
-const cause = new Cause($('cause'), (found) => view.judge(found), (name) => view.open(name));
+const cause = new Cause($('cause'), (found) => view.judge(found), (name) => panel.open(name));
 const timeline = new DiffTimeline($('timeline'), {
   onselect: (from, until) => go({ ...timesOf(state.values), ...withLinkedSide({ [`${dragged()}_from`]: String(from), [`${dragged()}_until`]: String(until) }) }),
   onsplit: (cutMs) => split(() => cutMs),
@@ -78,10 +77,10 @@ function go(changes) {
   load();
 }
 
-/** Load the source lines of a function on both sides; a library or a file has none. */
-function showLines(name) {
-  const resolved = current;
-  lines().then((one) => one.show(resolved, resolved.frames ? '' : name, Boolean(originsText(resolved))), (error) => setNotices('lines', [failure('Could not load source lines', error)]));
+/** The profiles of one side, for the function panel. */
+function sideOf(resolved, side) {
+  const parameters = { ...rangeOf(resolved, side), query: resolved[`${side}_query`], profile_type: resolved.type, ...originsOf(resolved), max_nodes: maxNodes };
+  return { parameters, note: sourceNote(resolved) };
 }
 
 /** Compare the time before and after a point of the timeline. */
@@ -220,7 +219,7 @@ async function loadGraph(resolved) {
   $('profiles').textContent = counted(response.profiles, 'profile');
   const graph = decode(response);
   setNotices('view', [...partialNotice(response), ...truncationNotice(graph), ...SIDES.flatMap((side) => emptySideNotice(side, response))]);
-  view.show({ graph, unit: response.unit, rows: isCut(graph) ? null : functionRows(functions(graph)) });
+  view.show({ graph, unit: response.unit, sides: SIDES.map((side) => sideOf(resolved, side)), isTruncated: isCut(graph), rows: isCut(graph) ? null : functionRows(functions(graph)) });
   shownAt = Date.now();
   showStatus('loaded', `Updated ${clock(shownAt)}`);
   // The summary covers all functions, so it would not match a filtered graph.
@@ -283,6 +282,7 @@ function emptySideNotice(side, response) {
 function showNothing() {
   shownAt = 0;
   $('view').hidden = true;
+  panel.show(null);
   for (const side of SIDES) $(`${side}-total`).textContent = '';
   $('profiles').textContent = '';
   timeline.set({ lines: [[], []], bands: bands(current), ...outer(current), unit: '' });

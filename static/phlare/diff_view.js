@@ -1,5 +1,4 @@
-// The comparison of two queries or two files: one graph with both, two graphs side by side, a table of changes, or one function
-// between its callers and callees.
+// The comparison of two queries or two files: one graph with both, two graphs side by side, or a table of changes.
 // Static parts are in templates/ingest/diff_view.html; diff.css shows and hides them by view and mode.
 import { changeOf, sideText } from './change.js';
 import { ChangeTable } from './change_table.js';
@@ -9,7 +8,6 @@ import { changeScale } from './flame_colours.js';
 import { functions, literally, search } from './flame_data.js';
 import { counted, percent, quantity } from './format.js';
 import { element } from './page.js';
-import { Sandwich, functionIn, written } from './sandwich.js';
 
 /** The view options and their defaults; pages store them in the URL. */
 export const VIEW_DEFAULTS = { view: 'both', mode: 'share', palette: 'blueOrange', q: '', only: 'all', runtimes: '', fn: '' };
@@ -34,14 +32,13 @@ export function searchBySlash() {
 
 export class DiffView {
   /**
-   *
    * @param host contains the markup of templates/ingest/diff_view.html
-   * @param callbacks `onset(changes)`: the user
-   * changed some of VIEW_DEFAULTS; `onneed()`: the table is visible and needs rows; `onlink(q)`: the user requested a
-   * link to this search; `onfunction(name)`: that function's sandwich is shown
+   * @param {import('./function_panel.js').FunctionPanel} panel
+   * @param callbacks `onset(changes)`: the user changed some of VIEW_DEFAULTS; `onneed()`: the table is visible and
+   *   needs rows; `onlink(q)`: the user requested a link to this search
    */
-  constructor(host, { onset, onneed = () => {}, onlink = () => {}, onfunction = () => {} }) {
-    Object.assign(this, { host, onset, onneed, onlink, onfunction, options: { ...VIEW_DEFAULTS }, shown: null, rows: null, graphs: {} });
+  constructor(host, panel, { onset, onneed = () => {}, onlink = () => {} }) {
+    Object.assign(this, { host, panel, onset, onneed, onlink, options: { ...VIEW_DEFAULTS }, shown: null, rows: null, graphs: {} });
     const part = (selector) => host.querySelector(selector);
     this.controls = [...host.querySelectorAll('[name]')];
     this.choices = {};
@@ -52,7 +49,7 @@ export class DiffView {
     this.trail = part('.trail');
     this.scale = part('.scale');
     this.figures = [...host.querySelectorAll('figure')];
-    this.table = new ChangeTable(part('.diff-table'), (name) => this.open(name));
+    this.table = new ChangeTable(part('.diff-table'), (name) => panel.open(name));
     this.back.addEventListener('click', () => this.each((graph) => graph.undo()));
     for (const control of this.controls) control.addEventListener(control.type === 'button' ? 'click' : 'input', () => this.change({ [control.name]: control.type !== 'checkbox' ? control.value : control.checked ? '' : 'shown' }));
     this.set({});
@@ -66,14 +63,15 @@ export class DiffView {
 
   /**
    * Show a diff graph.
-   * @param shown `graph`, decoded; `unit`; and `rows`: the functions of both sides, or null if they are loaded later
+   * @param shown `graph`, decoded; `unit`; and `rows`: the functions of both sides, or null if they are loaded later;
+   *   `sides` and `isTruncated` are for the function panel
    */
-  show({ graph, unit, rows = null, count = rows?.length ?? 0 }) {
+  show({ graph, unit, sides, isTruncated, rows = null, count = rows?.length ?? 0 }) {
     this.shown = { graph, unit, totals: [graph.sides.left[0], graph.sides.right[0]] };
     this.drawn = ''; // the mode in which the overlay was drawn
-    this.between = null; // graph, function and mode of the sandwich
     this.paired = false;
     this.fill(rows, count);
+    this.panel.show({ graph, unit, sides, isTruncated, initial: () => mostChanged(graph, this.shown.totals, this.options.mode) });
   }
 
   /** Set the table's rows; null until they are loaded. */
@@ -98,6 +96,7 @@ export class DiffView {
     }
     this.scale.replaceChildren(...changeScale(palette).map((colour) => element('span', { style: `background: ${colour}` })));
     this.table.set(this.options);
+    this.panel.set({ change: palette, mode });
     this.draw();
   }
 
@@ -112,7 +111,6 @@ export class DiffView {
       this.graphs.overlay.set({ change: palette, mode });
     }
     if (view === 'side' && !this.paired) this.drawPair();
-    if (view === 'sandwich') this.drawSandwich(mode, palette);
     this.mark();
   }
 
@@ -131,23 +129,6 @@ export class DiffView {
     overlay.show(this.overlaid(mode), { unit: this.shown.unit, title: 'Flame graph of A and B', transforms });
   }
 
-  /** Draw the sandwich of the selected function, or else of the function whose self value changed most. */
-  drawSandwich(mode, palette) {
-    const { unit, totals } = this.shown, graph = this.overlaid(mode);
-    if (!this.sandwich) {
-      this.sandwich = new Sandwich(this.host.querySelector('.diff-sandwich'), { onmenu: (action, frame) => this.act(action, frame), onchange: () => this.tellTrail() });
-      Object.assign(this.graphs, { callers: this.sandwich.callers, callees: this.sandwich.callees });
-    }
-    const name = this.options.fn ? functionIn(graph, this.options.fn) : mostChanged(graph, totals, mode);
-    const { between } = this;
-    if (between?.graph !== graph || between.name !== name) {
-      this.between = { graph, name };
-      this.sandwich.show(graph, name, { unit, totals, mode });
-      this.onfunction(name);
-    }
-    this.sandwich.set({ change: palette, mode });
-  }
-
   drawPair() {
     const { unit, totals, graph } = this.shown;
     this.paired = true;
@@ -162,27 +143,21 @@ export class DiffView {
     const graph = new FlameGraph(host, {
       onframe: (frame) => this.each((other) => { if (other !== graph) other.hover(frame && frame.node > 0 && frame.frames === 1 ? frame.name : null); }),
       onmenu: (action, frame) => this.act(action, frame),
+      onselect: (frame) => this.panel.follow(frame, graph),
       onchange: () => this.tellTrail(),
     });
     return graph;
   }
 
-  /** Show a function between its callers and callees. */
-  open(name) {
-    this.change({ view: 'sandwich', fn: written(name) });
-    this.sandwich.callees.host.focus({ preventScroll: true }); // the focused element is now hidden
-    this.host.scrollIntoView();
-  }
-
   act(action, frame) {
     if (action === 'search') this.change({ q: literally(frame.name) });
-    if (action === 'sandwich') this.open(frame.name);
+    if (action === 'sandwich') this.panel.open(frame.name);
     if (action === 'link') this.onlink(literally(frame.name));
   }
 
   /** Call `act` for each visible graph. */
   each(act) {
-    const inView = { both: ['overlay'], overlay: ['overlay'], side: [0, 1], sandwich: ['callers', 'callees'], table: [] }[this.options.view];
+    const inView = { both: ['overlay'], overlay: ['overlay'], side: [0, 1], table: [] }[this.options.view];
     return inView.map((name) => this.graphs[name]).filter(Boolean).map(act);
   }
 

@@ -1,5 +1,4 @@
 // API parameters of the explore page, as pure functions of its state and the current time.
-import { queryOf, serviceOf } from './explore_data.js';
 import { literally } from './flame_data.js';
 import { ALL_ORIGINS, originsOf } from './origins.js';
 import { formatSelector, including, parseSelector } from './selector.js';
@@ -10,9 +9,7 @@ const ALL_NODES = 1048576;
 const SPARK_POINTS = 40;
 const MOST_GROUPS = 50;
 const MOST_FUNCTIONS = 10_000;
-const MOST_LINES = 40;
 const HOUR_MS = 3_600_000;
-const HISTORY_MS = 30 * 24 * HOUR_MS;
 const REFRESHES = ['10', '30', '60', '300']; // the intervals that the page offers, in seconds
 
 export const DEFAULTS = {
@@ -74,9 +71,6 @@ export function graphParameters(values, nowMs) {
 /** Parameters of the function table, for the same profiles as the graph. */
 export const topParameters = (values, nowMs) => ({ ...graphParameters(values, nowMs), max_nodes: '', limit: MOST_FUNCTIONS });
 
-/** Parameters of a function's source lines, for the same profiles as the graph. */
-export const functionParameters = (values, nowMs, name) => ({ ...graphParameters(values, nowMs), ...ALL_ORIGINS, max_nodes: '', limit: MOST_LINES, function: name });
-
 /**
  * Parameters for the source locations of functions. Only the last hour: locations rarely change, and long ranges are
  * slow.
@@ -88,22 +82,6 @@ export function placesParameters(values, nowMs) {
 
 /** Parameters of the list of services with their profile types. */
 export const servicesParameters = (values, nowMs) => ({ ...rangeOf(values, nowMs), labels: 'service_name,__profile_type__' });
-
-/**
- * Parameters of a function's history, stable for an hour. Null unless one service is selected, since a wider query
- * would be slow.
- */
-export function historyParameters({ query, type }, nowMs, name) {
-  const service = serviceOf(query);
-  const until = Math.floor(nowMs / HOUR_MS) * HOUR_MS;
-  return service ? { from: until - HISTORY_MS, until, query: queryOf(service), profile_type: type, function: name } : null;
-}
-
-/** The page state that shows the last hour of an entry of /api/v1/occurrences. */
-export function lastHour({ labels, until_ms: until }) {
-  const query = formatSelector(Object.entries(labels).map(([name, value]) => ({ name, op: '=', value })));
-  return { query, from: String(until - HOUR_MS), until: String(until), sel: '', refresh: '', profile: '', span: '', band: '' };
-}
 
 /** The chart's request, as [path, parameters]. */
 export function chartQuestion(values, nowMs) {

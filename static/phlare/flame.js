@@ -31,11 +31,12 @@ export class FlameGraph {
    * @param {(frame: ?Frame) => void} [callbacks.onframe] the hovered frame changed
    * @param {(action: string, frame: ?Frame) => void} [callbacks.onmenu] actions that the page handles: 'sandwich', 'search', 'diff',
    *   'link', 'copied', 'not copied', 'help'
+   * @param {(frame: Frame, graph: FlameGraph) => void} [callbacks.onselect] the frame of a function was clicked, and is now zoomed
    * @param {(graph: FlameGraph) => void} [callbacks.onchange] zoom, transforms or the data changed
    * @param {typeof functions} [callbacks.functionsOf] self and total by function, if the page has more exact values than the graph
    */
-  constructor(host, { onframe = () => {}, onmenu = () => {}, onchange = () => {}, functionsOf = functions } = {}) {
-    Object.assign(this, { host, onframe, onmenu, onchange, functionsOf });
+  constructor(host, { onframe = () => {}, onmenu = () => {}, onselect = () => {}, onchange = () => {}, functionsOf = functions } = {}) {
+    Object.assign(this, { host, onframe, onmenu, onselect, onchange, functionsOf });
     Object.assign(this, { unit: '', title: '', matched: null, found: null, pointed: -1, run: null, hovered: -1, runs: [] });
     this.options = { view: 'icicle', scheme: 'package', change: 'blueOrange', mode: 'share' };
     this.build();

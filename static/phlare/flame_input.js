@@ -1,4 +1,4 @@
-// Pointer and keyboard input of a flame graph: click zooms, right click opens the menu, drag pans, Ctrl with the wheel
+// Pointer and keyboard input of a flame graph: click zooms and selects, right click opens the menu, drag pans, Ctrl with the wheel
 // scales. See flame_touch.js for touch gestures.
 import { depthOf } from './flame_data.js';
 import { ontouch } from './flame_touch.js';
@@ -104,7 +104,11 @@ function onclick(flame, event) {
   const run = flame.runAt(event.offsetX, event.offsetY);
   const { x, total } = flame.graph;
   if (run) flame.showRange(x[run.first], x[run.end - 1] + total[run.end - 1]);
-  else if (node >= 0) flame.zoom(node);
+  else if (node >= 0) {
+    const frame = flame.frame(node);
+    flame.zoom(node);
+    if (node && frame.name !== 'other') flame.onselect(frame, flame);
+  }
   flame.tooltip.hide();
 }
 

@@ -1,5 +1,5 @@
-// Tables of a function's values by source line and by release.
-import { percent, quantity, signed } from './format.js';
+// Tables of a function's values by release and by service.
+import { percent, signed } from './format.js';
 import { visible } from './frame_name.js';
 import { cell, element } from './page.js';
 import { dateTime } from './time_range.js';
@@ -12,24 +12,6 @@ const named = (scope, ...content) => element('th', { scope }, ...content);
 
 function table(caption, heads, rows) {
   return element('table', {}, element('caption', {}, caption), element('thead', {}, row(...heads.map((head) => named('col', head)))), element('tbody', {}, ...rows));
-}
-
-/**
- * The lines in a response of /api/v1/function, grouped by file, or the reason why there are none. Each line links to
- * its source. Bars are relative to the function, percentages to all profiles. `isPart`: the graphs beside the table
- * show only some of the calls.
- */
-export function lineTable({ lines, revision, unit, whole, total_value: all }, isPart = false) {
-  const known = lines.filter(({ file, line }) => file || line);
-  if (!known.length) return element('p', { class: 'dim' }, all ? 'These profiles have no source location for this function.' : 'This function is not in these profiles.');
-  const value = (part) => element('td', { style: `--share: ${part / all}` }, quantity(part, unit), ' ', element('small', {}, percent(part / whole)));
-  const rows = known.flatMap(({ file, line, url, self_value: self, total_value: total }, at) => {
-    const text = line ? `Line ${line}` : 'Unknown line';
-    const link = url ? element('a', { href: url, target: '_blank', rel: 'noopener noreferrer' }, text) : text;
-    return [file !== known[at - 1]?.file && row(element('th', { scope: 'rowgroup', colspan: 3, class: 'file' }, file ? visible(file) : 'Unknown file')), row(named('row', link), value(self), value(total))];
-  });
-  const commit = revision.replace(/^([0-9a-f]{10})[0-9a-f]{30,}$/, '$1');
-  return table(`Source lines${commit ? ` at ${visible(commit)}` : ''}${isPart ? ', all calls' : ''}`, ['Line', 'Self', 'Total'], rows);
 }
 
 /**
@@ -54,11 +36,26 @@ export function releaseTable(response) {
 }
 
 /**
- * The services and releases in a response of /api/v1/occurrences, most recent first. `link` returns the URL of an
- * entry.
+ * The services and releases that ran a function, most recent first, as {labels, from, until}.
+ * @param compacted a response of /api/v1/occurrences @param recent the function's /api/v1/timeline by service and version
  */
-export function serviceTable({ occurrences }, link) {
-  const latest = [...occurrences].sort((a, b) => b.until_ms - a.until_ms).slice(0, MOST_SERVICES);
-  return table(latest.length ? 'Services that ran this function in the last year' : 'No compacted profiles contain this function yet', ['Service', 'Since', 'Until'], latest.map((one) => (
-    row(named('row', element('a', { href: link(one) }, visible(Object.values(one.labels).join(' ')))), cell(dateTime(one.from_ms)), cell(dateTime(one.until_ms))))));
+export function servicesOf(compacted, recent) {
+  const found = new Map();
+  const add = ({ service_name: service, version }, from, until) => {
+    const key = JSON.stringify([service, version || '']), known = found.get(key) ?? { from, until };
+    found.set(key, { labels: { service_name: service, ...(version && { version }) }, from: Math.min(from, known.from), until: Math.max(until, known.until) });
+  };
+  for (const one of compacted.occurrences) add(one.labels, one.from_ms, one.until_ms);
+  for (const { labels, timestamps_ms: times, values } of recent.series) {
+    const seen = times.filter((_, at) => values[at]);
+    if (seen.length) add(labels, seen[0] - recent.step_ms, seen.at(-1));
+  }
+  return [...found.values()].sort((a, b) => b.until - a.until);
+}
+
+/** The result of servicesOf as a table. `link` returns the URL of a row. */
+export function serviceTable(services, link, isComplete) {
+  const caption = services.length ? 'Services that ran this function in the last year' : 'No service ran this function in the last year';
+  return table(`${caption}${isComplete ? '' : ' (partial result)'}`, ['Service', 'Since', 'Until'], services.slice(0, MOST_SERVICES).map((one) => (
+    row(named('row', element('a', { href: link(one) }, visible(Object.values(one.labels).join(' ')))), cell(dateTime(one.from)), cell(dateTime(one.until))))));
 }

@@ -1,9 +1,20 @@
-// A function's daily share of its service, from totals that are retained longer than the profiles.
+// A chart of a function's share over time.
 import { valueAxis } from './chart_scale.js';
 import { percent } from './format.js';
-import { visible } from './frame_name.js';
 import { TOP, TimeChart, lineColour } from './time_chart.js';
 import { dateTime } from './time_range.js';
+
+/** The chart data for a response of /api/v1/history. */
+export function dailyShares({ series, from_ms: from, until_ms: until, step_ms: step }) {
+  return { from, until, step, points: (series[0]?.points ?? []).map((one) => ({ time: one.timestamp_ms, share: one.total_value / one.whole })) };
+}
+
+/** The step and points for two responses of /api/v1/timeline: of the function, and of all profiles. */
+export function sharesOfTimelines({ series: [own] }, { series: [all], step_ms: step }, from) {
+  const values = new Map(own?.timestamps_ms.map((time, at) => [time, own.values[at]]));
+  const points = (all?.timestamps_ms ?? []).map((time, at) => ({ time: time - step, share: (values.get(time) ?? 0) / all.values[at] }));
+  return { step, points: points.filter(({ time, share }) => time >= from && Number.isFinite(share)) };
+}
 
 export class FunctionHistory extends TimeChart {
   /** @param {HTMLElement} host has a canvas and a paragraph for the caption */
@@ -13,12 +24,11 @@ export class FunctionHistory extends TimeChart {
     this.points = [];
   }
 
-  /** Show a response of /api/v1/history; hidden if nothing is stored yet. */
-  show({ series, from_ms: from, until_ms: until, step_ms: step }, name) {
-    const points = (series[0]?.points ?? []).map((one) => ({ time: one.timestamp_ms, share: one.total_value / one.whole }));
-    this.host.hidden = !points.length;
-    if (!points.length) return;
-    Object.assign(this, { from, until, step, points, name: visible(name), unit: '%' });
+  /** Show shares over time; hidden if the function has none. A point's time is the start of its step. */
+  show({ from, until, step, points }, title) {
+    this.host.hidden = !points.some(({ share }) => share);
+    if (this.host.hidden) return;
+    Object.assign(this, { from, until, step, points, title, unit: '%' });
     this.axis = valueAxis(100 * Math.max(...points.map(({ share }) => share)), '%', 2);
     this.tell();
     this.queue();
@@ -28,7 +38,7 @@ export class FunctionHistory extends TimeChart {
   tell(point) {
     const [first, last] = [this.points[0], this.points.at(-1)];
     const text = point ? `${percent(point.share)} from ${dateTime(point.time)}` : `${percent(first.share)} at the start, ${percent(last.share)} at the end`;
-    this.caption.textContent = `${this.name} in the last 30 days: ${text}`;
+    this.caption.textContent = `${this.title}: ${text}`;
     if (!point) this.canvas.ariaLabel = this.caption.textContent;
   }
 

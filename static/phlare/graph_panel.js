@@ -1,47 +1,47 @@
-// The profile panel of the explore page: flame graph, table, sandwich view and call tree, with search and transforms. The
-// page loads the data.
+// The profile panel of the explore page: flame graph, table and call tree, with search and transforms. The page loads
+// the data.
 import { CallTree } from './call_tree.js';
 import { FlameGraph } from './flame.js';
 import { functions, literally } from './flame_data.js';
 import { zoomedOn } from './flame_trail.js';
 import { PRESETS } from './flame_transforms.js';
 import { counted, percent, quantity } from './format.js';
+import { FunctionPanel, written as writtenName } from './function_panel.js';
 import { FunctionTable } from './function_table.js';
-import { Sandwich, functionIn, written as writtenName } from './sandwich.js';
 import { opens } from './menu.js';
 import { $, element } from './page.js';
 
-const VIEWS = { flame: ['flame'], table: ['functions'], both: ['flame', 'functions'], sandwich: ['function', 'sandwich'], tree: ['call-tree'], across: ['across'] };
+const VIEWS = { flame: ['flame'], table: ['functions'], both: ['flame', 'functions'], tree: ['call-tree'], across: ['across'] };
 const KEYS = Object.keys(VIEWS);
 const MOST_STEPS_CHARS = 6000; // of steps in a link; proxies limit the length of URLs
 
 export class GraphPanel {
   /**
-   *
    * @param state the PageState; this panel owns view, q, fn, steps, direction and colour
-   * @param callbacks
-   * {onsteps(flame): the steps changed, onfunction(name): that function's sandwich is shown, onaction(action, frame):
-   * diff, link, help, wantsTop(): rows of the table that the server summed up, null while there are none, onacross():
-   * values of a label are to be shown side by side}
+   * @param callbacks `onsteps(flame)`: the steps changed; `onaction(action, frame)`: diff, link or help; `onacross()`:
+   *   show the values of a label side by side; `side()`: the shown profiles, for the function panel; `wantsTop()`: the
+   *   server's rows of the function table, or null until they are loaded
    */
-  constructor(state, { onsteps, onfunction, onaction, onacross, wantsTop = () => null }) {
-    Object.assign(this, { state, onsteps, onfunction, onacross, wantsTop, answer: null, ready: false, restoring: false });
+  constructor(state, { onsteps, onaction, onacross, side, wantsTop = () => null }) {
+    Object.assign(this, { state, onsteps, onacross, side, wantsTop, answer: null, ready: false, restoring: false });
     const menu = this.menu = (action, frame) => this.act(action, frame, onaction);
+    this.function = new FunctionPanel(state, menu);
+    const onselect = this.onselect = (frame, graph) => this.function.follow(frame, graph);
     this.flame = new FlameGraph($('flame'), {
       onframe: (frame) => this.table?.hover(frame && frame.frames === 1 ? frame.name : null),
       onmenu: menu,
+      onselect,
       onchange: () => this.changed(),
       functionsOf: (profile) => this.rows(profile),
     });
-    this.table = new FunctionTable($('functions'), { onhover: (name) => this.flame.hover(name), onselect: (name) => this.openSandwich(name) });
-    this.sandwich = new Sandwich($('sandwich'), { onmenu: menu });
-    this.tree = new CallTree($('call-tree'), { onselect: (node, name) => this.openSandwich(name) });
+    this.table = new FunctionTable($('functions'), { onhover: (name) => this.flame.hover(name), onselect: (name) => this.function.open(name) });
+    this.tree = new CallTree($('call-tree'), { onselect: (node, name) => this.function.open(name) });
     this.ready = true;
     this.controls();
   }
 
   /** Create another flame graph that shares the frame menu. */
-  graphIn(host, onframe) { return new FlameGraph(host, { onframe, onmenu: this.menu }); }
+  graphIn(host, onframe) { return new FlameGraph(host, { onframe, onmenu: this.menu, onselect: this.onselect }); }
 
   controls() {
     for (const button of document.querySelectorAll('#views [data-view]')) button.addEventListener('click', () => this.setView(button.dataset.view));
@@ -68,12 +68,15 @@ export class GraphPanel {
 
   /** Show a response. Pass `graph` to show something other than its decoded graph. */
   show(response, graph = response) {
+    const isNew = response !== this.answer;
     this.answer = response;
     $('graph-views').dataset.shown = '';
     $('graph-views').classList.remove('skeleton');
     this.restoring = true; // transforms come from the URL and must not be written back
     this.flame.show(graph, { unit: response.unit, title: 'Flame graph', transforms: this.steps() });
     this.restoring = false;
+    const { base } = this.flame.steps;
+    if (isNew) this.function.show({ graph: base, unit: response.unit, sides: [this.side()], isTruncated: response.hidden_nodes > 0, initial: () => this.rows(base)[0]?.name ?? '' });
     this.restore();
   }
 
@@ -126,33 +129,16 @@ export class GraphPanel {
     if (held && (!$('trail').contains(held) && held !== $('undo') || !trail.length)) this.takeFocus();
   }
 
-  setView(view, more = {}) {
-    this.state.set({ view, ...more });
+  setView(view) {
+    this.state.set({ view });
     this.views();
   }
 
-  /** Show the callers and callees of a function. Resets the zoom if the function is outside it. */
-  openSandwich(name) {
-    const { name: found, names } = this.flame.part.profile;
-    if (!found.includes(names.indexOf(name))) this.flame.zoom(0);
-    this.setView('sandwich', { fn: writtenName(name) });
-    if ($('graph-views').getBoundingClientRect().top < 0) $('graph-views').scrollIntoView(); // on a phone the table was far below
-  }
-
-  /** The state for a link to a frame: its sandwich in that view, or else a zoom, by name if the path is too long. */
+  /** The state for a link to a frame: a zoom, by name if the path is too long. Frames of the function panel have no path. */
   stateOf({ name, path }) {
-    if (viewOf(this.state.values.view) === 'sandwich') return { fn: writtenName(name) };
+    if (!path) return { fn: writtenName(name) };
     const steps = written(zoomedOn(this.flame.steps, path).steps.map(({ transform }) => transform));
     return encodeURIComponent(steps).length > MOST_STEPS_CHARS ? { q: `^${literally(name)}$` } : { steps };
-  }
-
-  /** Whether a zoom or transforms restrict the table, tree and sandwich to part of the data. */
-  get isPart() { return this.flame.part.profile !== this.flame.steps.base; }
-
-  /** The function to show in the sandwich: the selected function, or else the first row of the table. */
-  sandwichFunction(graph) {
-    const { fn } = this.state.values;
-    return fn ? functionIn(graph, fn) : this.rows(graph)[0]?.name ?? '';
   }
 
   views() {
@@ -171,7 +157,6 @@ export class GraphPanel {
       this.tableGraph = profile;
       this.table.show(this.rows(profile), whole, unit);
     }
-    if (view === 'sandwich') this.showSandwich(profile, this.sandwichFunction(profile));
     this.across();
     if (view === 'tree' && this.treeGraph !== drawn) {
       this.treeGraph = drawn;
@@ -181,15 +166,6 @@ export class GraphPanel {
 
   /** Update the side-by-side view from the state, if it is visible. */
   across() { if (this.answer && this.state.values.view === 'across') this.onacross(); }
-
-  /** Show a function between its callers and its callees. */
-  showSandwich(graph, name) {
-    if (this.sandwichGraph === graph && this.sandwichName === name) return;
-    Object.assign(this, { sandwichGraph: graph, sandwichName: name });
-    this.sandwich.show(graph, name, { unit: this.answer.unit, whole: this.flame.whole });
-    this.sandwich.search(this.state.values.q);
-    this.onfunction(name);
-  }
 
   /** Function rows. If the graph omits small frames, the server's rows are used, so that every number is exact. */
   rows(profile) { return (profile === this.flame.steps.base ? this.wantsTop() : null) ?? functions(profile); }
@@ -206,7 +182,6 @@ export class GraphPanel {
     $('search-result').textContent = this.found ? `${counted(this.found.functions, 'function')} · ${percent(this.found.share)}` : '';
     this.table.filter(text);
     this.tree.search(text);
-    this.sandwich.search(text);
     this.across();
   }
 
@@ -221,12 +196,12 @@ export class GraphPanel {
     $('direction').ariaPressed = view === 'flame';
     $('colour').value = scheme;
     if (this.flame.view !== view || this.flame.options.scheme !== scheme) this.flame.set({ view, scheme });
-    this.sandwich.set({ scheme });
+    this.function.set({ scheme });
     this.across();
   }
 
   act(action, frame, onaction) {
-    if (action === 'sandwich' && frame) this.openSandwich(frame.name);
+    if (action === 'sandwich' && frame) this.function.open(frame.name);
     else if (action === 'search' && frame) {
       $('search').value = `^${literally(frame.name)}$`;
       this.state.set({ q: $('search').value });

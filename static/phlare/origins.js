@@ -20,6 +20,9 @@ export function originsText({ hide, focus, frames }) {
   ].filter(Boolean).join(' ');
 }
 
+/** A caveat for source lines, to which the filters do not apply; empty if there are no filters. */
+export const sourceNote = (values) => originsText(values) && 'These lines cover all calls, regardless of the library and file filters.';
+
 /** The notices about the active filters. */
 export function originsNotices(values, change) {
   const text = originsText(values);

@@ -1,23 +1,19 @@
 // The sandwich view of a function: callers above, callees below, merged over all call sites.
 import { FlameGraph } from './flame.js';
 import { valuesOf, valuesText } from './frame_values.js';
-import { NO_NAME, visible } from './frame_name.js';
+import { visible } from './frame_name.js';
 import { sandwich } from './flame_transforms.js';
 import { element } from './page.js';
 
-/** Encode and decode a function name for the URL, where an empty name would mean no function. */
-export const written = (name) => name || NO_NAME;
-export const functionIn = ({ names }, text) => (text === NO_NAME && !names.includes(text) ? '' : text);
-
 export class Sandwich {
-  /** @param {HTMLElement} host the container @param {{onmenu?: Function, onchange?: Function}} callbacks of both flame graphs */
-  constructor(host, { onmenu, onchange } = {}) {
+  /** @param {HTMLElement} host the container @param {{onmenu?: Function, onselect?: Function}} callbacks of both flame graphs */
+  constructor(host, { onmenu, onselect } = {}) {
     const hover = (frame) => { for (const graph of this.halves ?? []) graph.hover(frame?.name ?? null); };
     const [above, below] = [element('div'), element('div')];
     this.heading = element('p', { class: 'sandwich-heading' });
     host.classList.add('sandwich');
     host.replaceChildren(above, this.heading, below);
-    this.halves = [this.callers, this.callees] = [above, below].map((half) => new FlameGraph(half, { onframe: hover, onmenu, onchange }));
+    this.halves = [this.callers, this.callees] = [above, below].map((half) => new FlameGraph(half, { onframe: hover, onmenu, onselect }));
     this.callers.view = 'flame';
   }
 
@@ -38,9 +34,5 @@ export class Sandwich {
   /** Set options of both flame graphs. */
   set(options) {
     for (const graph of this.halves) graph.set(options);
-  }
-
-  search(text) {
-    for (const graph of this.halves) graph.search(text);
   }
 }

@@ -1,7 +1,7 @@
 // What the explore page asks for: each part of its state in the parameters it belongs to, and in no other.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { DEFAULTS, FIRST_NODES, aroundSelection, chartQuestion, comparison, comparisonWithBefore, fixedTimes, graphParameters, groupQuery, lastHour, linesParameters, movedRange, refreshSeconds, topParameters } from '../phlare/explore_query.js';
+import { DEFAULTS, FIRST_NODES, aroundSelection, chartQuestion, comparison, comparisonWithBefore, fixedTimes, graphParameters, groupQuery, linesParameters, movedRange, refreshSeconds, topParameters } from '../phlare/explore_query.js';
 import { ALL_ORIGINS } from '../phlare/origins.js';
 
 const NOW = 1_700_000_000_000, HOUR = 3_600_000;
@@ -80,9 +80,4 @@ test('a range is moved by its length, widened around its middle, and never later
 test('the page refreshes as often as it offers to, and not where nothing can change', () => {
   for (const [refresh, seconds] of [['30', 30], ['', 0], ['0.001', 0], ['-1', 0], ['often', 0]]) assert.equal(refreshSeconds(values({ refresh })), seconds, refresh);
   assert.equal(refreshSeconds(values({ refresh: '30', from: '1', until: '2' })), 0);
-});
-
-test('an occurrence leads to the last hour in which a function ran', () => {
-  const state = lastHour({ labels: { service_name: 'a"b', version: '1' }, from_ms: 0, until_ms: NOW });
-  assert.deepEqual([state.query, state.from, state.until], ['{service_name="a\\"b", version="1"}', String(NOW - HOUR), String(NOW)]);
 });

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { DEFAULTS, comparison, functionParameters, topParameters } from '../phlare/explore_query.js';
+import { DEFAULTS, comparison, topParameters } from '../phlare/explore_query.js';
 import { ALL_ORIGINS, originsOf, originsText } from '../phlare/origins.js';
 import { originRows, toggled } from '../phlare/origins_menu.js';
 
@@ -17,11 +17,10 @@ test('all that is chosen is said', () => {
   assert.equal(originsText(CHOSEN), 'Each frame is a file. Only stacks through re; percentages are relative to these stacks. Merged into callers: json, C:\\app.py.');
 });
 
-test('tables and comparisons have the choice, and source lines are of all calls', () => {
+test('tables and comparisons have the choice', () => {
   const values = { ...DEFAULTS, ...CHOSEN };
   assert.deepEqual(originsOf(topParameters(values, 1e12)), CHOSEN);
   assert.deepEqual(originsOf(comparison(values, 1e12, '{}', '{}')), CHOSEN);
-  assert.deepEqual(originsOf(functionParameters(values, 1e12, 'f')), ALL_ORIGINS);
 });
 
 test('libraries are listed by their largest share, of one side or of two', () => {
