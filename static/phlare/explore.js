@@ -3,7 +3,7 @@ import { CachedLoader } from './cached_loader.js';
 import { copyText } from './clipboard.js';
 import { Completion } from './completion.js';
 import { bandText, byPreference, initialState, failureTexts, hiddenText, missingNotice, pointsAfter, queryOf, resolutionText, serviceOf, servicesOf, slotsAfter, staleText, typeOf, typesOf } from './explore_data.js';
-import { DEFAULTS, aroundSelection, bandOf, chartQuestion, comparison, comparisonWithBefore, countedRange, fixedTimes, functionParameters, graphParameters, groupQuery, historyParameters, lastHour, linesParameters, movedRange, placesParameters, rangeOf, refreshSeconds, selectionOf, servicesParameters, topParameters } from './explore_query.js';
+import { DEFAULTS, aroundSelection, bandOf, chartQuestion, comparison, comparisonWithBefore, countedRange, fixedTimes, graphParameters, groupQuery, linesParameters, movedRange, placesParameters, rangeOf, refreshSeconds, selectionOf, servicesParameters, topParameters } from './explore_query.js';
 import { exportMenu } from './export_menu.js';
 import { decode, follow } from './flame_data.js';
 import { keepPlaces } from './function_places.js';
@@ -14,7 +14,7 @@ import { queryBounds } from './longest_range.js';
 import { keepInMenu } from './menu_links.js';
 import { MetricStrip, metricParameters } from './metric_strip.js';
 import { onDemand } from './on_demand.js';
-import { offerOrigins, originsNotices, originsText } from './origins.js';
+import { offerOrigins, originsNotices, sourceNote } from './origins.js';
 import { $, address, element, failure, getJson, getPartial, setText, showNotices, showStatus, tenant, withParameters } from './page.js';
 import { poll } from './poller.js';
 import { listTypes } from './profile_types.js';
@@ -50,10 +50,6 @@ const PARTS = {
   labels: ['labels', 'labels'],
   lines: ['services', 'service totals'],
   releases: ['releases', 'releases'],
-  history: ['history', 'the history'],
-  shares: ['function-releases', 'releases of the function'],
-  source: ['lines', 'source lines'],
-  where: ['where', 'services of the function'],
 };
 const MAIN = ['services', 'timeline', 'graph']; // if one of these fails, the page is stale
 const loaders = Object.fromEntries(Object.entries(PARTS).map(([part, [id, of, what = `Loading ${of}`]]) => [part, new CachedLoader($(id), { what })]));
@@ -69,8 +65,6 @@ let shownAt = 0;
 let deepened = new Set(); // paths of the shown graph whose small frames were loaded
 let refreshing = null;
 let placesKey = null; // query and type for which source locations were loaded
-let functionName = null; // the function whose source lines are shown
-let historyKey = null; // parameters of the history that is shown
 
 const services = new ServiceList($('services'), $('service-filter'), $('service'), { onpick: (name) => lookAt(queryOf(name), { group: '', profile: '', span: '', band: '', columns: [] }) });
 const labels = new LabelBar($('labels'), { onquery: (query) => change({ query }) });
@@ -92,14 +86,13 @@ const legend = new Legend($('legend'), {
   onopen: (value) => lookAt(groupQuery(state.values, value), { group: '' }),
   difference: (a, b) => diffAddress(comparison(state.values, nowMs, groupQuery(state.values, a), groupQuery(state.values, b))),
 });
-const historyHost = $('history').firstElementChild;
-const functionView = onDemand('functionView', (view) => ({ ...view, history: new view.FunctionHistory(historyHost) }));
 const sideBySide = onDemand('sideBySide', ({ SideBySide }) => new SideBySide($('across'), {
-  state, onselect: (name) => panel.openSandwich(name),
+  state, onselect: (name) => panel.function.open(name),
   graphIn: (host, onframe) => panel.graphIn(host, onframe), difference: (a, b) => diffAddress(comparison(state.values, nowMs, a, b)),
 }));
 const panel = new GraphPanel(state, {
-  onsteps: deepen, onfunction: showFunction, onaction: act, wantsTop: () => answers.get('top')?.functions,
+  onsteps: deepen, onaction: act, wantsTop: () => answers.get('top')?.functions,
+  side: () => ({ parameters: graphParameters(state.values, nowMs), note: sourceNote(state.values) }),
   onacross: () => sideBySide().then((view) => view.show(graphParameters(state.values, nowMs)), (error) => setNotices('across', [failure('Could not open the view', error)])),
 });
 offerOrigins($('origins'), { state, change, question: () => ['/api/v1/top', topParameters(state.values, nowMs)] });
@@ -177,7 +170,6 @@ async function fetchPart(loader, path, parameters) {
 
 function retry() {
   for (const one of Object.values(loaders)) if (!one.controller) one.forget();
-  if (failures.has('history')) showHistory(panel.sandwichName);
   load();
 }
 
@@ -296,7 +288,7 @@ async function offerMetrics() {
 function showGraph(response) {
   if (response !== panel.answer) {
     deepened = new Set();
-    for (const part of ['top', 'deep', 'source']) { answers.delete(part); failures.delete(part); } // of the previous graph
+    for (const part of ['top', 'deep']) { answers.delete(part); failures.delete(part); } // of the previous graph
     panel.show(response);
     if (!shownAt) requestAnimationFrame(() => setTimeout(() => performance.mark('phlare-first-graph'))); // after it is painted
     shownAt = Date.now();
@@ -376,42 +368,6 @@ async function showPlaces() {
   if (placesKey !== key) return;
   keepPlaces(found ?? { files: [], functions: [] });
   panel.table.list.refresh();
-}
-
-/** Load the details of the function in the sandwich view. */
-function showFunction(chosen) {
-  const name = state.values.frames ? '' : chosen; // libraries and files have no details
-  if (name !== functionName) { // a refresh shows the old details until the new ones arrive
-    fill('lines');
-    loaders.where.cancel();
-    fill('where', name && element('button', { onclick: () => showWhere(name) }, 'Where else does it run?'));
-  }
-  functionName = name;
-  showHistory(name);
-  if (name) loadPart('source', '/api/v1/function', functionParameters(state.values, nowMs, name), (response, { lineTable }) => (
-    fill('lines', lineTable(response, panel.isPart || Boolean(originsText(state.values))))), functionView);
-  else loaders.source.cancel();
-}
-
-/** List the services that have a function. */
-const showWhere = (name) => loadPart('where', '/api/v1/occurrences', { function: name, profile_type: state.values.type }, (found, { serviceTable }) => (
-  fill('where', serviceTable(found, (one) => state.link(lastHour(one))))), functionView);
-
-const fill = (id, content) => $(id).replaceChildren(...(content ? [content] : []));
-
-/** Load the history of a function unless it is already shown: a refresh would not change it. */
-async function showHistory(name) {
-  const parameters = name ? historyParameters(state.values, nowMs, name) : null;
-  const key = JSON.stringify(parameters);
-  if (key === historyKey) return;
-  historyKey = key;
-  historyHost.hidden = true;
-  fill('function-releases');
-  for (const part of ['history', 'shares']) { failures.delete(part); loaders[part].cancel(); }
-  const response = parameters && await loadPart('history', '/api/v1/history', parameters, (found, { history }) => history.show(found, name), functionView);
-  if (historyKey !== key || !parameters) return;
-  if (!response) historyKey = null;
-  else if (response.series.length) loadPart('shares', '/api/v1/history', { ...parameters, group_by: 'version' }, (found, { releaseTable }) => fill('function-releases', releaseTable(found)), functionView);
 }
 
 /** A permalink to the current view or to one of its frames, with absolute times. */

@@ -7,12 +7,12 @@ import { firstTab, pairsOf, serviceNameOf, tabsOf } from './file_pairs.js';
 import { FlameGraph } from './flame.js';
 import { decode, functions, literally } from './flame_data.js';
 import { counted, percent, quantity } from './format.js';
+import { FunctionPanel } from './function_panel.js';
 import { FunctionTable } from './function_table.js';
 import { Loader } from './loader.js';
 import { step } from './menu.js';
 import { onDemand } from './on_demand.js';
 import { $, complain, element, failure, getJson, noticeElement, sendJson, showNotices, showStatus, withParameters } from './page.js';
-import { Sandwich } from './sandwich.js';
 import { PageState } from './state.js';
 import { clock } from './time_range.js';
 import { explainWidth } from './width_hint.js';
@@ -28,26 +28,26 @@ let files = []; // of {file, answer, error}
 let maxBytes = Infinity;
 let tabs = [];
 let tab = null; // the shown tab
-let sandwich = null; // of a function of one file
 let times = null; // the flame chart, while it is shown
 
-const flame = new FlameGraph($('flame'), { onframe: (frame) => table.hover(frame && frame.node > 0 ? frame.name : null), onmenu: act, onchange: ({ trail }) => { $('back').disabled = !trail.length; } });
-const timeOrder = onDemand('timeOrder', ({ TimeOrder }) => new TimeOrder($('time-order'), FlameGraph, (action, frame) => { if (action === 'search') act(action, frame); }));
-const table = new FunctionTable($('functions'), { onhover: (name) => flame.hover(name), onselect: (name) => search(literally(name)) });
-const compare = new DiffView($('compare'), { onset: (changes) => state.set(changes, { replace: true }) });
+const panel = new FunctionPanel(state, (action, frame) => ($('compare').hidden ? act(action, frame) : compare.act(action, frame)));
+const flame = new FlameGraph($('flame'), {
+  onframe: (frame) => table.hover(frame && frame.node > 0 ? frame.name : null), onmenu: act, onselect: (frame) => panel.follow(frame, flame),
+  onchange: ({ trail }) => { $('back').disabled = !trail.length; },
+});
+const timeOrder = onDemand('timeOrder', ({ TimeOrder }) => new TimeOrder($('time-order'), FlameGraph, act));
+const table = new FunctionTable($('functions'), { onhover: (name) => flame.hover(name), onselect: (name) => panel.open(name) });
+const compare = new DiffView($('compare'), panel, { onset: (changes) => state.set(changes, { replace: true }) });
 
 function act(action, frame) {
   if (action === 'search') search(literally(frame.name));
-  if (action === 'sandwich') showSandwich(frame.name);
+  if (action === 'sandwich') panel.open(frame.name);
 }
 
-/** Show a function between its callers and callees, below the flame graph. */
-function showSandwich(name) {
-  $('between').hidden = false;
-  $('between').open = true;
-  sandwich ??= new Sandwich($('sandwich'), { onmenu: act });
-  sandwich.show(flame.part.profile, name, { unit: flame.unit, whole: flame.whole });
-  $('between').scrollIntoView({ block: 'nearest' });
+/** The file and the index of one of its profiles, for the function panel. */
+function sideOf(profile) {
+  const { file, answer } = files.find((one) => one.answer?.profiles.includes(profile));
+  return { file, parameters: { ...hints(), profile: answer.profiles.indexOf(profile) } };
 }
 
 function search(text) {
@@ -66,6 +66,7 @@ const hints = () => ({ type: $('kind').value, sample_rate: $('rate').value });
 function take(chosen) {
   const brought = [...chosen].slice(0, MAX_FILES).map((file) => ({ file, answer: null, error: null }));
   if (!brought.length) return;
+  state.set({ fn: '' }, { replace: true });
   files = brought.length < MAX_FILES ? [...files.slice(0, MAX_FILES - 1), ...brought] : brought;
   showNotices(chosen.length > MAX_FILES ? [['info', `Only the first two of ${chosen.length} files are compared.`]] : []);
   read();
@@ -155,8 +156,8 @@ function draw() {
   drawTabs();
   $('single').hidden = !tab || both;
   $('compare').hidden = !tab || !both;
-  if (!tab) return;
-  if (both) showPair(tab);
+  if (!tab) panel.show(null);
+  else if (both) showPair(tab);
   else showOne(tab);
 }
 
@@ -164,10 +165,11 @@ const kinds = (response) => [...new Set(tabsOf(response).map(({ label }) => labe
 
 function showOne({ graph, unit }) {
   const decoded = decode(graph);
-  $('between').hidden = true;
   const { file, answer } = files.find((one) => one.answer);
   flame.show(decoded, { unit, title: file.name });
-  table.show(functions(decoded), graph.total, unit);
+  const rows = functions(decoded);
+  table.show(rows, graph.total, unit);
+  panel.show({ graph: decoded, unit, sides: [sideOf(graph)], initial: () => rows[0]?.name ?? '' });
   $('single-total').textContent = `${quantity(graph.total, unit)} in ${counted(graph.samples, 'unique stack')}`;
   search(state.values.q);
   showOrder(file, answer.may_have_times);
@@ -195,7 +197,7 @@ async function showOrder(file, hasTimes) {
 function showPair({ graphs, unit }) {
   const graph = joined(...graphs.map(decode));
   compare.set(Object.fromEntries(Object.keys(VIEW_DEFAULTS).map((name) => [name, state.values[name]])));
-  compare.show({ graph, unit, rows: functionRows(functions(graph)) });
+  compare.show({ graph, unit, sides: graphs.map(sideOf), rows: functionRows(functions(graph)) });
 }
 
 function drawTabs() {
