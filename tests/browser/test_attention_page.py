@@ -20,7 +20,7 @@ from ingest.demo.rules import GROUP, NAMESPACE
 from ingest.demo.schedule import ROLLOUT_SECONDS, schedule
 from ingest.demo.sender import PushTally, send_all
 from ingest.time_units import NS_PER_SECOND
-from tests.browser.conftest import PHONE, OpenPage, fits_its_width, picture, screens
+from tests.browser.conftest import OpenPage, fits_its_width, picture, screens
 from tests.support.browser.axe import violations
 from tests.support.browser.explore_page import has_state
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
@@ -97,20 +97,25 @@ def first_page(open_page: OpenPage, troubled: Cluster) -> Page:
     return page
 
 
-def test_a_slower_release_leads_to_the_line_of_source(first_page: Page) -> None:
+def test_a_slower_release_leads_to_its_source_text_in_one_click(first_page: Page) -> None:
     first_page.get_by_role("link", name="checkout 1.5.0 got slower: load_tax_rate is new").click()
     expect(first_page.locator("#lines")).to_contain_text("python_checkout/app.py")
-    expect(first_page.locator("#lines").get_by_text("Line 78")).to_be_visible()
+    hottest = first_page.locator("#lines .hottest")
+    expect(hottest.get_by_role("rowheader")).to_have_text("78")
+    expect(hottest.locator("code")).to_have_text("rates: dict[str, int] = json.loads(json.dumps(RATES))")
+    expect(hottest).to_be_in_viewport(ratio=1)
 
 
 def test_a_leaking_pod_leads_to_the_allocating_function_on_a_phone(open_page: OpenPage, troubled: Cluster) -> None:
-    page = open_page(size=PHONE, port=troubled.port)
+    page = open_page(size=(390, 844), port=troubled.port)
     page.goto("/")
     assert fits_its_width(page)
     page.get_by_role("link", name="Memory of sessions-a (sessions) only grows").click()
-    expect(page.locator(".sandwich-heading")).to_contain_text("remember_session")
-    expect(page.locator(".sandwich-heading")).to_be_visible()
-    has_state(page, query='pod="sessions-a"')
+    panel = page.get_by_role("region", name="remember_session")
+    expect(panel.get_by_role("heading", name="remember_session")).to_be_in_viewport(ratio=1)
+    expect(panel.locator("#function-scope")).to_contain_text('pod="sessions-a"')
+    expect(panel.locator("#function-scope")).to_be_in_viewport(ratio=1)
+    expect(panel.locator(".sandwich-heading")).to_contain_text("remember_session")
     assert fits_its_width(page)
 
 

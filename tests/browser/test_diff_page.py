@@ -133,16 +133,15 @@ def test_graph_table_and_search_use_the_same_comparison_mode(page: Page) -> None
 def test_a_function_is_shown_between_its_callers_and_callees_on_both_sides(page: Page) -> None:
     visit(page, sides(left_query=CHECKOUT, right_query=CHECKOUT, view="overlay", q="^show_cart$"))
     page.locator(".diff-overlay canvas").click(button="right", position={"x": 300, "y": 90})
-    page.get_by_role("menuitem", name="Sandwich view").click()
-    assert url_parameters(page)["view"] == "sandwich"
+    page.get_by_role("menuitem", name=controls.OPEN_FUNCTION).click()
     name = url_parameters(page)["fn"]
     expect(page.locator(".sandwich-heading")).to_have_text(
         re.compile(rf"callers · {name} · A .* %, B .* %, .* · callees")
     )
     expect(page.get_by_role("application", name=f"Callers of {name}")).to_be_visible()
-    expect(page.get_by_role("application", name=f"Callees of {name}")).to_be_focused()
+    expect(page.locator("#function-panel")).to_be_focused()
     page.go_back()
-    expect(page.locator(".diff-overlay canvas")).to_be_visible()
+    expect(page.locator("#function-panel")).to_be_hidden()
     visit(page, sides(left_query=CHECKOUT, right_query=CHECKOUT, view="sandwich"))
     expect(page.locator(".sandwich-heading")).to_contain_text("callees")
 

@@ -134,5 +134,5 @@ def test_a_name_from_a_profile_is_escaped(page: Page, cluster: Cluster) -> None:
     answer_with(page, "**/api/v1/flamegraph**", 200, json.dumps(payload))
     for view in ("both", "sandwich", "tree"):
         explore(page, query=CHECKOUT, type=CPU, view=view)
-        expect(page.locator("#graph-views")).to_contain_text("<img src=x" if view != "sandwich" else "onerror")
-        assert page.locator("#graph-views img").count() == 0
+        expect(page.locator("#function-panel" if view == "sandwich" else "#graph-views")).to_contain_text("<img src=x")
+        assert page.locator("main img").count() == 0

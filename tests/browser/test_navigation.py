@@ -75,17 +75,15 @@ def test_a_service_on_the_services_page_leads_to_its_graph(page: Page) -> None:
     expect(page.locator("#facts")).to_have_text(SOME_PROFILES)
 
 
-def test_table_tree_and_sandwich_follow_the_zoomed_frame(page: Page) -> None:
+def test_table_and_tree_follow_the_zoomed_frame(page: Page) -> None:
     name = "Billing.packInvoice"
     steps = json.dumps([{"kind": "zoom", "path": ["Billing.main", "Billing.invoiceOrder", name]}])
-    explore(page, query='{service_name="billing"}', type=CPU, view="table", steps=steps, q="Billing", fn=name)
+    explore(page, query='{service_name="billing"}', type=CPU, view="table", steps=steps, q="Billing")
     rows = page.locator("#functions .list-body [role=row]")
     expect(rows).to_have_count(1)
     expect(rows).to_contain_text("packInvoice")
     page.get_by_role("button", name=controls.CALL_TREE).click()
     expect(page.get_by_role("treegrid").locator("[aria-level='1']")).to_contain_text("packInvoice")
-    page.get_by_role("button", name=controls.SANDWICH).click()
-    expect(page.get_by_role("application", name=re.compile(f"^Callers of {name}, .* in 0 frames"))).to_be_visible()
 
 
 def test_two_groups_are_chosen_for_a_comparison_on_a_phone(open_page: OpenPage) -> None:

@@ -116,9 +116,9 @@ def test_headline_and_rows_of_a_diff_lead_to_the_lines_of_each_side(open_page: O
         assert box is not None
         assert box["x"] + box["width"] <= PHONE[0], "name and all numbers are seen without scrolling sideways"
     headline.click()
-    before, after = (page.locator(f".diff-lines .side-{side}") for side in (0, 1))
+    before, after = (page.locator(f"#lines .side-{side}") for side in (0, 1))
     expect(before).to_contain_text("This function is not in these profiles.")
-    expect(after.get_by_text("Line 78")).to_be_in_viewport()
+    expect(after.get_by_text("json.loads(json.dumps(RATES))")).to_be_in_viewport()
     expect(page.locator(".sandwich-heading")).to_contain_text("load_tax_rate")
     picture(page, "diff-lines")
     assert violations(page) == []
@@ -126,9 +126,13 @@ def test_headline_and_rows_of_a_diff_lead_to_the_lines_of_each_side(open_page: O
     loaded(page)
     page.locator(".changes").get_by_role("button", name="price_items", exact=True).click()
     expect(before).to_contain_text("python_checkout/app.py")
+    page.get_by_role("button", name=controls.CLOSE_FUNCTION).click()
     page.get_by_role("button", name="Libraries").click()
     page.get_by_label("Group frames by this list").check()
+    page.keyboard.press("Escape")
+    page.locator(".changes").get_by_role("button", name="json", exact=True).click()
     expect(page.locator(".sandwich-heading")).to_contain_text("json")
+    expect(page.locator("#lines")).to_have_text("Only named functions have source lines and a history.")
 
 
 def test_the_width_hint_stays_until_closed_and_hovering_shifts_no_layout(open_page: OpenPage) -> None:

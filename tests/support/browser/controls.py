@@ -11,8 +11,12 @@ FROM, TO = "From", "To"
 
 # Explore.
 TIME_RANGE, LAST_15_MINUTES = "Time range", "Last 15 minutes"
-CALL_TREE, SANDWICH, HIDE_PYTHON = "Call tree", "Sandwich", "Python internals"
+CALL_TREE, HIDE_PYTHON = "Call tree", "Python internals"
 ALL_PROFILES, ALL_FRAMES = "Show all profiles", "All"
+
+# The function panel.
+OPEN_FUNCTION, CLOSE_FUNCTION = "Source, callers and callees", "Close the function panel"
+WHERE_ELSE = "Where else does it run?"
 
 # Diff.
 PREVIOUS_PERIOD, DAY_EARLIER, HALVES = "Previous period", "24 h ago", "First vs second half"
