@@ -31,7 +31,7 @@ const ACTIONS = {
   Enter: 'zoom', Escape: 'back', Backspace: 'back', u: 'back', 0: 'reset', f: 'focus', F: 'subtree', s: 'sandwich', x: 'hide',
   m: 'merge', r: 'collapse', i: 'invert', c: 'copy', C: 'copyStack', d: 'diff', '?': 'help',
 };
-const NEEDS_FRAME = new Set(['zoom', 'focus', 'subtree', 'sandwich', 'hide', 'merge', 'copy', 'copyStack']);
+const NEEDS_FRAME = new Set(['zoom', 'focus', 'subtree', 'hide', 'merge', 'copy', 'copyStack']);
 
 function onkey(flame, event) {
   if (event.ctrlKey || event.metaKey || event.altKey || event.target !== flame.host) return;
@@ -43,8 +43,9 @@ function onkey(flame, event) {
   else if (key === '-') flame.scale(flame.width / 2, 1 / KEY_SCALE);
   else if (key === 'ContextMenu' || (key === 'F10' && event.shiftKey)) openMenuAtFrame(flame);
   else if (ACTIONS[key]) {
-    const frame = flame.frame(flame.pointed);
-    if (NEEDS_FRAME.has(ACTIONS[key]) && !frame) return;
+    const opensFunction = ACTIONS[key] === 'sandwich'; // of the zoomed frame, if no other is selected
+    const frame = flame.frame(opensFunction && flame.pointed < 0 ? flame.zoomedNode : flame.pointed);
+    if (opensFunction ? !frame?.node : NEEDS_FRAME.has(ACTIONS[key]) && !frame) return;
     flame.act(ACTIONS[key], frame);
   } else return;
   event.preventDefault();

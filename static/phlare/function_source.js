@@ -24,7 +24,7 @@ function lineTable({ lines }, unit, whole) {
       element('th', { scope: 'row' }, url ? element('a', { href: url, target: '_blank', rel: 'noopener noreferrer', 'aria-label': `Line ${number} in the repository` }, number) : number),
       element('td', {}, total ? [quantity(total, unit), ' ', element('small', {}, percent(total / whole))] : []),
       element('td', {}, self ? quantity(self, unit) : ''),
-      element('td', {}, code(indent + (text && visible(text)))));
+      element('td', { style: `--indent: ${indent.replaceAll('\t', '    ').length}` }, code(indent + (text && visible(text)))));
   });
   const heads = ['Line', 'Total', 'Self', 'Code'].map((head) => element('th', { scope: 'col' }, head));
   return element('table', { class: 'listing' }, element('thead', {}, element('tr', {}, heads)), element('tbody', {}, rows));

@@ -43,7 +43,7 @@ def test_the_share_of_a_function_is_stated_and_charted(page: Page) -> None:
     assert "function=show_cart" in requested.value.url
     caption = page.locator("#history figcaption")
     expect(caption).to_have_text(re.compile(r"30 days.*\b2\.0 %.*\b44\.0 %"))
-    picture(page, "explore-function-history")
+    picture(page, "explore-function-history", whole=False)
     chart = page.locator("#history canvas")
     box = chart.bounding_box()
     assert box is not None

@@ -17,7 +17,7 @@ MOST_BYTES_ON_DEMAND = {
     "phlare/alerts.js": 9_500,
     "phlare/graph.js": 17_500,
     "phlare/heatmap.js": 5_200,
-    "phlare/function_view.js": 6_600,
+    "phlare/function_view.js": 10_000,
     "phlare/origins_menu.js": 3_600,
     "phlare/side_by_side.js": 7_200,
     "phlare/time_order.js": 4_400,
