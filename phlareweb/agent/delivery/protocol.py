@@ -74,8 +74,14 @@ def decode_message(body: bytes) -> ProcessMessage:
 
 def peer_uid(connection: _socket.socket) -> int:
     """Return the effective user id of the process at the other end."""
+    return peer_ids(connection)[0]
+
+
+def peer_ids(connection: _socket.socket) -> tuple[int, int]:
+    """Return the effective user id and group id of the process at the other end."""
     credentials = connection.getsockopt(_socket.SOL_SOCKET, _socket.SO_PEERCRED, _PEER_CREDENTIALS.size)
-    return int(_PEER_CREDENTIALS.unpack(credentials)[1])
+    _, uid, gid = _PEER_CREDENTIALS.unpack(credentials)
+    return uid, gid
 
 
 def spawn_uploader(address: str, *arguments: str) -> int:

@@ -7,6 +7,8 @@ import hashlib
 import os
 import stat
 import warnings
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import cached_property, lru_cache
 from importlib.util import decode_source
 from typing import NamedTuple
@@ -24,6 +26,14 @@ class Excerpt(NamedTuple):
 
     first_line: int
     text: str
+
+
+class SourceRequest(NamedTuple):
+    """The process for which source files are read."""
+
+    loaded_after_ns: int  #: the Unix time after which it loaded its code; 0 if it sends no source text
+    uid: int
+    gid: int
 
 
 class _Scope(NamedTuple):
@@ -82,27 +92,52 @@ def _scopes(parent: ast.AST, is_top_level: bool) -> list[_Scope]:
     return scopes
 
 
-def read_source(loaded_after_ns: int, path: str) -> SourceFile | None:
-    """Return a Python file that a process loaded after the Unix time ``loaded_after_ns``.
+def read_source(request: SourceRequest, path: str) -> SourceFile | None:
+    """Return a Python file that a process has loaded.
 
-    Returns None if the file is unreadable or too large, or if it has changed since that time: the process may then run
-    other code than the file contains.
+    Returns None if the file is too large, if the process may not read it, or if it has changed since the process
+    started: the process may then run other code than the file contains.
     """
     if not (os.path.isabs(path) and path.endswith(".py")):
         return None
     try:
-        status = os.stat(path)
-        if not stat.S_ISREG(status.st_mode) or status.st_size > MAX_FILE_BYTES:
-            return None
-        found = _read(path, status.st_ino, status.st_ctime_ns)
-        # Checked after reading, so that a concurrent write is noticed.
-        return found if max(os.stat(path).st_ctime_ns, _redirected_ns(path)) <= loaded_after_ns else None
+        with _file_permissions_of(request.uid, request.gid):
+            status = os.stat(path)
+            if not stat.S_ISREG(status.st_mode) or status.st_size > MAX_FILE_BYTES:
+                return None
+            found = _read(path, request.uid, status.st_ino, status.st_ctime_ns)
+            # Checked after reading, so that a concurrent write is noticed.
+            changed_ns = max(os.stat(path).st_ctime_ns, _redirected_ns(path))
+        return found if changed_ns <= request.loaded_after_ns else None
     except (OSError, ValueError):
         return None
 
 
+@contextmanager
+def _file_permissions_of(uid: int, gid: int) -> Iterator[None]:
+    """Make this thread access files as the given user. Raises PermissionError if it cannot.
+
+    The uploader of a server that starts as root also serves its unprivileged workers, and must not disclose other files
+    to them.
+    """
+    if uid in (0, os.geteuid()):
+        yield
+        return
+    import ctypes
+
+    libc = ctypes.CDLL(None)
+    previous_gid, previous_uid = libc.setfsgid(gid), libc.setfsuid(uid)
+    try:
+        if libc.setfsuid(-1) != uid:  # reports no errors, but an invalid id returns the current one
+            raise PermissionError(f"cannot access files as user {uid}")
+        yield
+    finally:
+        libc.setfsuid(previous_uid)
+        libc.setfsgid(previous_gid)
+
+
 @lru_cache(maxsize=1024)
-def _read(path: str, _inode: int, _changed_ns: int) -> SourceFile:
+def _read(path: str, _uid: int, _inode: int, _changed_ns: int) -> SourceFile:
     with open(path, "rb") as file:
         return SourceFile(file.read(MAX_FILE_BYTES))
 

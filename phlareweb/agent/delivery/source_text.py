@@ -19,7 +19,7 @@ from contextlib import suppress
 from functools import cache, partial
 
 from phlareweb.agent.delivery.profiles import Frame, ProcessProfile
-from phlareweb.agent.delivery.source_files import Excerpt, SourceFile, read_source
+from phlareweb.agent.delivery.source_files import Excerpt, SourceFile, SourceRequest, read_source
 
 #: Code is hot if it has at least this share of a profile.
 HOT_SHARE = 0.01
@@ -75,25 +75,22 @@ def _hot_functions(profile: ProcessProfile) -> list[tuple[str, str]]:
 class SourceReader:
     """Reads source text on a separate thread, so that a slow file system or an error cannot hold up an upload."""
 
-    def __init__(self, read: Callable[[int, str], SourceFile | None] = read_source) -> None:
+    def __init__(self, read: Callable[[SourceRequest, str], SourceFile | None] = read_source) -> None:
         self._read = read
         self._thread: threading.Thread | None = None
 
-    def system_names(self, profiles: Sequence[tuple[ProcessProfile, int]]) -> list[SystemNames]:
-        """Return the system names for each profile; they are empty if they were not ready in time.
-
-        Each profile comes with the Unix time after which its process loaded its code, or 0 if it sends no source.
-        """
+    def system_names(self, profiles: Sequence[tuple[ProcessProfile, SourceRequest]]) -> list[SystemNames]:
+        """Return the system names for each profile; they are empty if they were not ready in time."""
         found: list[SystemNames] = [{} for _ in profiles]
         read = cache(self._read)
 
         def fill() -> None:
-            for index, (profile, loaded_ns) in enumerate(profiles):
-                if loaded_ns:
+            for index, (profile, request) in enumerate(profiles):
+                if request.loaded_after_ns:
                     with suppress(Exception):  # a traceback would go to the program's stderr
-                        found[index] = system_names(profile, partial(read, loaded_ns))
+                        found[index] = system_names(profile, partial(read, request))
 
-        if any(loaded_ns for _, loaded_ns in profiles) and not (self._thread and self._thread.is_alive()):
+        if any(request.loaded_after_ns for _, request in profiles) and not (self._thread and self._thread.is_alive()):
             self._thread = threading.Thread(target=fill, daemon=True)
             self._thread.start()
             self._thread.join(_READ_SECONDS)

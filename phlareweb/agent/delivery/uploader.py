@@ -22,9 +22,16 @@ from phlareweb.agent.delivery.pprof import encode_push_request
 from phlareweb.agent.delivery.process_slots import ProcessSlots, host_label
 from phlareweb.agent.delivery.procfs import parent_pid, start_time
 from phlareweb.agent.delivery.profiles import LabelPairs, ProfileSchema
-from phlareweb.agent.delivery.protocol import EXIT_WAIT_SECONDS, UPLOADER_VARIABLE, Destination, ProcessMessage
+from phlareweb.agent.delivery.protocol import (
+    EXIT_WAIT_SECONDS,
+    UPLOADER_VARIABLE,
+    Destination,
+    ProcessMessage,
+    peer_ids,
+)
 from phlareweb.agent.delivery.push_client import TIMEOUT_SECONDS, PushClient
 from phlareweb.agent.delivery.reporter import Reporter, RunOptions, RunReporter, say
+from phlareweb.agent.delivery.source_files import SourceRequest
 from phlareweb.agent.delivery.source_text import SourceReader
 from phlareweb.agent.delivery.upload_queue import UploadQueue
 
@@ -43,8 +50,8 @@ class _Stream:
     queue: UploadQueue
     due: float = 0.0  #: monotonic time of the next upload; the first profile is uploaded at once
     window: dict[tuple[LabelPairs, ProfileSchema], ProfileAccumulator] = field(default_factory=dict)
-    #: The earliest ``source_loaded_ns`` of each series in the window, which a restarted process may continue.
-    loaded_ns: dict[LabelPairs, int] = field(default_factory=dict)
+    #: For each series in the window, the request of its oldest process. A restarted process may continue a series.
+    source_requests: dict[LabelPairs, SourceRequest] = field(default_factory=dict)
 
 
 @dataclass(slots=True)
@@ -89,7 +96,7 @@ class Uploader:
 
     def _handle(self, messages: Iterable[tuple[ProcessMessage, socket.socket]]) -> None:
         for message, connection in messages:
-            self._record(message)
+            self._record(message, SourceRequest(message.source_loaded_ns, *peer_ids(connection)))
             if self._run is None and not self._add_owner(message.origin_pid):
                 self._add_owner(message.pid)
             if message.is_last and self._end_process(message):
@@ -104,7 +111,7 @@ class Uploader:
             self._listener.wake_at_exit_of(pid)
         return pid in self._owners
 
-    def _record(self, message: ProcessMessage) -> None:
+    def _record(self, message: ProcessMessage, source: SourceRequest) -> None:
         slot = self._slot(message.pid, message.service)
         labels = {**self._host, **dict(message.labels), "service_name": message.service, "process": str(slot)}
         stream = self._stream(message.destination)
@@ -113,7 +120,7 @@ class Uploader:
             key = (tuple(labels.items()), profile.schema)
             if profile.samples or profile.schema.is_gauge or key in stream.window:
                 stream.window.setdefault(key, ProfileAccumulator(profile.schema, _MAX_SAMPLES)).add(profile)
-                stream.loaded_ns[key[0]] = min(message.source_loaded_ns, stream.loaded_ns.get(key[0], 2**63))
+                stream.source_requests[key[0]] = min(source, stream.source_requests.get(key[0], source))
 
     def _slot(self, pid: int, service: str) -> int:
         if pid not in self._processes:
@@ -159,13 +166,13 @@ class Uploader:
         for destination, stream in self._streams.items():
             if stream.window and (now >= stream.due or not only_due):
                 stream.queue.put(self._push_request(stream))
-                stream.loaded_ns = {}
+                stream.source_requests = {}
                 on_schedule = stream.due <= now < stream.due + destination.upload_seconds
                 stream.window, stream.due = {}, (stream.due if on_schedule else now) + destination.upload_seconds
 
     def _push_request(self, stream: _Stream) -> bytes:
         series = [(labels, merged.profile) for (labels, _), merged in stream.window.items()]
-        names = self._sources.system_names([(profile, stream.loaded_ns[labels]) for labels, profile in series])
+        names = self._sources.system_names([(profile, stream.source_requests[labels]) for labels, profile in series])
         return encode_push_request(
             (dict(labels), profile, found) for (labels, profile), found in zip(series, names, strict=True)
         )

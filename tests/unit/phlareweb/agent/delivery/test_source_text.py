@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import tempfile
 import threading
 import time
 from collections.abc import Mapping
@@ -13,7 +14,7 @@ import pytest
 from phlareweb.agent import schemas
 from phlareweb.agent.delivery.procfs import program_start_ns
 from phlareweb.agent.delivery.profiles import ProcessProfile, Stack
-from phlareweb.agent.delivery.source_files import MAX_FILE_BYTES, Excerpt, SourceFile, read_source
+from phlareweb.agent.delivery.source_files import MAX_FILE_BYTES, Excerpt, SourceFile, SourceRequest, read_source
 from phlareweb.agent.delivery.source_text import MAX_TEXT_BYTES, SourceReader, system_names
 from tests.support.cluster.cluster import wait_for
 
@@ -33,6 +34,7 @@ class Cart:
 """
 LINES = SHOP.decode().split("\n")
 FAR_FUTURE_NS = 2**62
+NOBODY = 65534
 
 
 def profile_of(stacks: Mapping[Stack, int]) -> ProcessProfile:
@@ -93,8 +95,12 @@ def test_the_size_limit_drops_the_coldest_functions() -> None:
     assert sum(map(len, texts.values())) <= MAX_TEXT_BYTES
 
 
-def start_process(folder: Path) -> int:
-    """Return a time that is after all earlier changes of files and before all later ones."""
+def own_request(loaded_after_ns: int) -> SourceRequest:
+    return SourceRequest(loaded_after_ns, os.geteuid(), os.getegid())
+
+
+def start_process(folder: Path) -> SourceRequest:
+    """Return the request of a process that starts after all earlier changes of files and before all later ones."""
     clock = folder / "clock"
     clock.touch()
     started_ns = clock.stat().st_ctime_ns
@@ -104,17 +110,17 @@ def start_process(folder: Path) -> int:
         return clock.stat().st_ctime_ns > started_ns
 
     wait_for(has_ticked, 5, "the file system's clock advances")
-    return started_ns
+    return own_request(started_ns)
 
 
 def test_a_file_that_changed_after_the_start_is_not_sent(tmp_path: Path) -> None:
     path = tmp_path / "shop.py"
     path.write_bytes(SHOP)
-    started_ns = start_process(tmp_path)
-    assert read_source(started_ns, str(path)) is not None
+    request = start_process(tmp_path)
+    assert read_source(request, str(path)) is not None
     path.write_bytes(SHOP.replace(b"* 2", b"* 3"))
     os.utime(path, (0, 0))  # as rsync and tar do
-    assert read_source(started_ns, str(path)) is None
+    assert read_source(request, str(path)) is None
 
 
 @pytest.mark.parametrize("is_link", [True, False])
@@ -125,11 +131,11 @@ def test_a_rollback_to_older_files_is_not_sent(tmp_path: Path, is_link: bool) ->
     current = tmp_path / "current"
     deploy = current.symlink_to if is_link else lambda release: release.rename(current)
     deploy(tmp_path / "new")
-    started_ns = start_process(tmp_path)
-    assert read_source(started_ns, str(current / "shop.py")) is not None
+    request = start_process(tmp_path)
+    assert read_source(request, str(current / "shop.py")) is not None
     current.rename(tmp_path / "before")
     deploy(tmp_path / "old")
-    assert read_source(started_ns, str(current / "shop.py")) is None
+    assert read_source(request, str(current / "shop.py")) is None
 
 
 def test_only_regular_python_files_of_limited_size_are_read(tmp_path: Path) -> None:
@@ -137,21 +143,29 @@ def test_only_regular_python_files_of_limited_size_are_read(tmp_path: Path) -> N
     (tmp_path / "large.py").write_bytes(b"#" * (MAX_FILE_BYTES + 1))
     (tmp_path / "page.html").write_bytes(SHOP)
     paths = [str(tmp_path / name) for name in ("pipe.py", "large.py", "page.html", "missing.py", "nul\0.py")]
-    assert [read_source(FAR_FUTURE_NS, path) for path in (*paths, "<string>", "")] == [None] * 7
+    assert [read_source(own_request(FAR_FUTURE_NS), path) for path in (*paths, "<string>", "")] == [None] * 7
+
+
+def test_a_process_of_another_user_gets_only_files_that_it_may_read() -> None:
+    own, other = own_request(FAR_FUTURE_NS), SourceRequest(FAR_FUTURE_NS, NOBODY, NOBODY)
+    with tempfile.NamedTemporaryFile(suffix=".py", dir="/tmp") as file:  # readable only by its owner
+        assert [read_source(request, file.name) is None for request in (own, other, own)] == [False, True, False]
+        os.chmod(file.name, 0o644)
+        assert (read_source(other, file.name) is not None) == (os.geteuid() == 0), "only root can act as another user"
 
 
 def test_a_blocked_file_system_does_not_hold_up_uploads() -> None:
     released, paths = threading.Event(), []
 
-    def read(_loaded_ns: int, path: str) -> None:
+    def read(_request: SourceRequest, path: str) -> None:
         paths.append(path)
         released.wait()
 
     reader, profile = SourceReader(read), profile_of({(("f", "/a.py", 1),): 1})
     try:
-        assert reader.system_names([(profile, 0)]) == [{}]
+        assert reader.system_names([(profile, own_request(0))]) == [{}]
         assert paths == [], "nothing is read unless a process asks for it"
-        assert [reader.system_names([(profile, 1)]) for _ in range(2)] == [[{}], [{}]]
+        assert [reader.system_names([(profile, own_request(1))]) for _ in range(2)] == [[{}], [{}]]
         wait_for(lambda: paths == ["/a.py"], 30, "only one thread has started to read")
     finally:
         released.set()
