@@ -57,8 +57,8 @@ class IngesterStep(bootsteps.StartStopStep):
         pool = parent.pool_cls.__module__.rpartition(".")[2]
         if pool not in POOL_MODULES:
             raise ImproperlyConfigured(
-                f"An ingester cannot run in the {pool} pool: each child process would hold a part of the heads. "
-                f"Start the worker with -P solo (or -P threads)."
+                f"An ingester cannot run in the {pool} pool, because each child process would have only a "
+                "part of the ingester's in-memory data. Start the worker with -P solo (or -P threads)."
             )
         if not settings.INGEST.instance_id:
             raise ImproperlyConfigured("An ingester needs an instance id: set PHLARE_INSTANCE_ID.")

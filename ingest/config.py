@@ -248,9 +248,8 @@ class IngestConfig:
         """Return one message per contradiction in the retention settings."""
         if self.retention_delay_seconds < self.longest_query_seconds:
             return [
-                f"The deletion delay ({self.retention_delay_seconds:g} s) is shorter than the time for which "
-                f"a query may read a block ({self.longest_query_seconds:g} s, three times the query "
-                "deadline)."
+                f"The deletion delay ({self.retention_delay_seconds:g} s) is too short: a running query may "
+                f"read a block for up to {self.longest_query_seconds:g} s (three times the query deadline)."
             ]
         return []
 
@@ -258,8 +257,8 @@ class IngestConfig:
         """Return one message per contradiction between settings."""
         if self.shard_lookback_seconds < self.upload_seconds:
             return [
-                f"The shard lookback ({self.shard_lookback_seconds:g} s) is shorter than the time until "
-                f"profiles are uploaded ({self.upload_seconds:g} s: head age, upload interval and retry "
-                "delay), so queries could miss them."
+                f"The shard lookback ({self.shard_lookback_seconds:g} s) is too short, so queries could miss "
+                f"profiles that are not uploaded yet. An upload can take up to {self.upload_seconds:g} s "
+                "(head age plus upload interval plus retry delay)."
             ]
         return []

@@ -50,7 +50,7 @@ class Took:
 
 def pytest_configure(config: pytest.Config) -> None:
     """Register the marker."""
-    explained = "CPU time budget of the test, or of one function in the test including its callees"
+    explained = "CPU time budget for the whole test, or for one function and its callees"
     config.addinivalue_line("markers", f'{_MARKER}(milliseconds, function=""): {explained}')
 
 

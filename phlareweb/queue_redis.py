@@ -11,7 +11,7 @@ from ring.core.desc import MAIN_REDIS
 
 _URLS, _OWN = "PHLARE_QUEUE_REDIS_URLS", "PHLARE_QUEUE_REDIS"
 _ENTRY = re.compile(r"([A-Za-z0-9][A-Za-z0-9_.-]{0,63})=(.+)")
-_HINT = "Write zone-a=redis://host-a:6379/0,zone-b=redis://host-b:6379/0; a comma in a password is %2C."
+_HINT = "Write zone-a=redis://host-a:6379/0,zone-b=redis://host-b:6379/0. Write a comma in a password as %2C."
 
 
 def queue_redis(env: Environment, main_url: str, zone: str) -> tuple[Mapping[str, str], str]:

@@ -41,7 +41,7 @@ def database(url: str, default_file: Path, variable: str, max_connections: int =
         port = parts.port
     except ValueError:  # its message may contain part of the password
         return Problem(
-            ProblemId.NOT_A_URL, variable, f"{variable}: host or port of the address cannot be read.", ESCAPES
+            ProblemId.NOT_A_URL, variable, f"{variable}: the host or port of the URL cannot be read.", ESCAPES
         )
     name = unquote(parts.path.removeprefix("/"))
     if parts.scheme == "sqlite" and name and not parts.netloc:
@@ -102,7 +102,7 @@ def redis(url: str, variable: str) -> Problem | None:
         _ = parts.port
     except ValueError:  # its message may contain part of the password
         return Problem(
-            ProblemId.NOT_A_URL, variable, f"{variable}: host or port of the address cannot be read.", ESCAPES
+            ProblemId.NOT_A_URL, variable, f"{variable}: the host or port of the URL cannot be read.", ESCAPES
         )
     located = parts.path if parts.scheme == "unix" else parts.hostname
     if parts.scheme not in _REDIS_SCHEMES or not located:
@@ -153,7 +153,7 @@ def site(env: Environment, variable: str) -> str:
     url = server(env, variable).rstrip("/")
     if not url or not parse_address(url).headers:
         return url
-    message = f"{variable}: contains credentials, which every link would expose."
+    message = f"{variable}: the URL contains credentials, which would be exposed in every link that is built from it."
     env.problems.append(Problem(ProblemId.NOT_A_URL, variable, message, "Write https://profiles.example.com."))
     return ""
 

@@ -109,9 +109,12 @@ class RingConfig:
             return [f"The token strategy {self.token_strategy!r} is neither 'random' nor 'spread-minimizing'."]
         problems = []
         if not 1 <= len(self.spread_zones) <= 8 or len(set(self.spread_zones)) != len(self.spread_zones):
-            problems.append("The spread-minimizing strategy needs 1 to 8 different zones in spread_zones.")
+            problems.append("The spread-minimizing strategy needs between 1 and 8 distinct zones in spread_zones.")
         if self.tokens_per_instance > 512:
-            problems.append("The spread-minimizing strategy gives at most 512 tokens to an instance.")
+            problems.append("The spread-minimizing strategy supports at most 512 tokens per instance.")
         if self.tokens_file_dir:
-            problems.append("The spread-minimizing strategy computes its tokens: leave tokens_file_dir empty.")
+            problems.append(
+                "The spread-minimizing strategy computes tokens instead of storing them, so tokens_file_dir "
+                "must be empty."
+            )
         return problems

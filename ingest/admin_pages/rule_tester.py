@@ -70,7 +70,10 @@ class RuleTestForm(forms.Form):
 
     labels = forms.CharField(
         label="Series labels",
-        help_text='One name=value per line, or process_cpu{service_name="checkout"}, including sample labels.',
+        help_text=(
+            "Series labels and sample labels. Write one name=value per line, or a series such as "
+            'process_cpu{service_name="checkout"}.'
+        ),
         initial=EXAMPLE,
         max_length=MAX_TEXT_CHARS,
         widget=UnfoldAdminTextareaWidget(attrs={"rows": 5, "spellcheck": "false"}),

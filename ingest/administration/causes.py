@@ -96,7 +96,8 @@ _OF_REDISES = {
         'Run "manage.py queues" to find the ingester with a backlog.',
     ),
     RedisFaultKind.UNKNOWN: (
-        "Redis {name} is not configured in this process, so pushes for {ingesters} go through the main Redis.",
+        "Redis {name} is not configured in this process, so pushes for {ingesters} are sent through the "
+        "main Redis instead.",
         "Restart this process with {name} listed in {variable}.",
     ),
 }
@@ -144,11 +145,11 @@ def _of_storage(facts: HealthFacts) -> Iterator[HealthCause]:
         if storage.incident.is_about_bucket:
             return
     if storage.is_recovering:
-        text = "The catalogue is older than the bucket, so queries may fail or lack data."
+        text = "The catalogue is out of date compared with the bucket, so queries may fail or lack data."
         yield HealthCause(
             "recovering",
             text,
-            "A worker rebuilds the catalogue. If the problem persists, see the worker's log.",
+            "A worker will rebuild the catalogue. If the problem persists, see the worker's log.",
             passes=facts.is_young,
         )
     if storage.damaged:
@@ -195,7 +196,7 @@ def _of_redises(facts: HealthFacts) -> Iterator[HealthCause]:
         if name != MAIN_REDIS and 0 < spare_copies < len(domains):
             yield HealthCause(
                 f"redis-layout {name}",
-                f"Pushes fail if Redis {name} is lost: it has the queues of {_named(sorted(domains))}.",
+                f"Pushes fail if Redis {name} is lost, because it hosts the queues of {_named(sorted(domains))}.",
                 "Give each zone its own Redis; see docs/scale.md.",
             )
 

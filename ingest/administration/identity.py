@@ -85,7 +85,7 @@ _MESSAGES: Final = {
         'settings with "manage.py installation accept --force".',
     ),
     Incident.BUCKET_MISSING: (
-        f"The bucket is missing, or is not this installation's: it has no readable {IDENTITY_KEY}.",
+        f"The bucket is missing or does not belong to this installation: it has no readable {IDENTITY_KEY}.",
         "Mount the bucket's volume, or correct PHLARE_BUCKET_DIR or PHLARE_S3_*. If the bucket is lost, "
         "restore a backup. To continue with the bucket's current contents, run \"manage.py installation "
         'accept".',

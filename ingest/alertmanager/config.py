@@ -76,11 +76,14 @@ def parse_config(text: str) -> AlertmanagerConfig:
     config, templates = fields.get("alertmanager_config"), fields.get("template_files")
     if not isinstance(config, yaml.ScalarNode):
         raise InvalidConfigError(
-            "The request needs alertmanager_config: the text of Alertmanager's configuration file."
+            "The request needs the field alertmanager_config, which contains the text of Alertmanager's "
+            "configuration file."
         )
     files = {} if templates is None or _is_empty(templates) else _fields(templates, "template_files")
     if len(files) > MAX_TEMPLATES or not all(isinstance(one, yaml.ScalarNode) for one in files.values()):
-        raise InvalidConfigError(f"template_files must map at most {MAX_TEMPLATES} file names to their text.")
+        raise InvalidConfigError(
+            f"template_files must be a mapping from file names to template text, with at most {MAX_TEMPLATES} entries."
+        )
     found = AlertmanagerConfig(config.value, {name: one.value for name, one in files.items()})
     if len(msgspec.json.encode(found)) > 2 * MAX_BYTES:  # YAML aliases can expand the document
         raise InvalidConfigError(f"The configuration has more than {MAX_BYTES} bytes.")
@@ -133,7 +136,9 @@ def _reject_file_fields(root: yaml.Node) -> None:
             continue
         node.flow_style = False
         if len(path) > _ConfigComposer.max_depth:
-            raise InvalidConfigError(f"Line {node.start_mark.line + 1}: aliases nest values too deeply.")
+            raise InvalidConfigError(
+                f"Line {node.start_mark.line + 1}: values are nested too deeply once YAML aliases are expanded."
+            )
         if isinstance(node, yaml.SequenceNode):
             waiting += [(item, path) for item in node.value]
             continue

@@ -26,7 +26,11 @@ _REQUEST_SECONDS = Histogram(
 )
 _PUSHED = Counter("phlare_pushed_profiles", "Profiles pushed, by status.", ["tenant", "outcome"])
 _SAMPLES = Counter("phlare_pushed_samples", "Samples of metrics pushed, by status.", ["tenant", "outcome"])
-_DISCARDED = Counter("pyroscope_discarded_samples", "Profiles rejected or empty.", ["reason", "tenant"])
+_DISCARDED = Counter(
+    "pyroscope_discarded_samples",
+    "Profiles that were discarded because they were rejected or empty.",
+    ["reason", "tenant"],
+)
 _DISCARDED_BYTES = Counter(
     "pyroscope_discarded_bytes",
     "Bytes of rejected or empty profiles: the decompressed size, or the received size if the profile was not read.",
@@ -157,7 +161,7 @@ def _write_de_amplification(families: list[Metric]) -> list[Metric]:
     return [
         GaugeMetricFamily(
             f"phlare_uploaded_{what}_per_profile",
-            f"Write de-amplification: {what} written to the bucket per stored profile since the process started.",
+            f"Average number of {what} written to the bucket per stored profile since the process started.",
             value=totals.get(f"phlare_uploaded_{what}_total", 0.0) / profiles,
         )
         for what in ("objects", "bytes")

@@ -83,8 +83,8 @@ def restore(
         present = {key for key in target.bucket.list("") if not key.startswith(f"{METADATA_FOLDER}/")}
         if present - files.keys() or not (mark.exists() or target.database.is_empty()):
             raise BackupError(
-                "This installation has data, which would be lost. Set PHLARE_DATA_DIR to an empty folder, "
-                "or configure an empty database and bucket. To replace only the database, add "
+                "This installation has data, which a restore would overwrite. Set PHLARE_DATA_DIR to an "
+                "empty folder, or configure an empty database and bucket. To replace only the database, add "
                 "--database-only."
             )
         if not present:
@@ -106,7 +106,8 @@ def restore_database(
     mark = target.data_dir / RESTORE_MARK
     if mark.exists() and mark.read_text() == _BUCKET_WAS_EMPTY:
         raise BackupError(
-            "A full restore has not finished, so the bucket may lack blocks. Repeat it without --database-only."
+            "An earlier full restore has not finished, so the bucket may lack blocks. Repeat the restore "
+            "without --database-only."
         )
     with _opened(folder) as contents:
         generation, chosen = _choose(folder, contents, number, target.database)

@@ -132,7 +132,8 @@ def _check_same_installation(folder: Path, contents: BackupContents, source: Bac
         is_same = contents.manifest is None or contents.manifest.installation == source.key_hash
     if not is_same:
         raise BackupError(
-            f"{folder} is the backup of another installation, or of a bucket that was lost. Choose an empty folder."
+            f"{folder} is the backup of another installation, or of an earlier bucket that has since been "
+            "lost. Choose an empty folder."
         )
 
 
@@ -145,8 +146,8 @@ def _check_not_emptied(folder: Path, contents: BackupContents, profiles: int) ->
     has_identity = any(one.bucket_id for one in contents.generations)
     if not has_identity and contents.manifest is not None and contents.manifest.profiles and not profiles:
         raise BackupError(
-            f"{folder} has {contents.manifest.profiles} profiles, but this server has none. Restore the "
-            "backup, or choose an empty folder."
+            f"The backup in {folder} has {contents.manifest.profiles} profiles, but this server has none. "
+            "Restore that backup, or choose an empty folder for a new backup."
         )
 
 

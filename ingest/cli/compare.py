@@ -61,7 +61,10 @@ def _without_exit_1(command: Callable[..., Any]) -> Callable[..., Any]:
     "limit",
     default="+1pp",
     show_default=True,
-    help="Change in percentage points that fails the check: +2pp for growth, -2pp for shrinkage, 2pp for both.",
+    help=(
+        "Fail if a function's share changes by this many percentage points: +2pp for an increase, -2pp for a "
+        "decrease, 2pp for either."
+    ),
 )
 @click.option("--format", "format_name", type=click.Choice([*FORMATS, "json"]), default="text", show_default=True)
 @range_options
@@ -110,7 +113,9 @@ def _limit(text: str) -> Limit:
     found = _LIMIT.fullmatch(text.strip())
     points = None if found is None else parse_percentage(found[2])
     if found is None or points is None:
-        raise click.BadParameter(f"{text!r} is not a threshold; write +2pp.", param_hint="--fail-if")
+        raise click.BadParameter(
+            f"{text!r} is not a threshold. Write percentage points, such as +2pp.", param_hint="--fail-if"
+        )
     return Limit(found[1], points)
 
 
@@ -141,4 +146,4 @@ def _parse_time(text: str, now_ns: int) -> int:
 
 
 def _reject(text: str) -> NoReturn:
-    raise click.UsageError(f'{no_time(text)} For a release write its labels, such as version="1.5.0".')
+    raise click.UsageError(f'{no_time(text)} To select a release, write its labels, such as version="1.5.0".')

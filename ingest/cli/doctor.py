@@ -34,10 +34,13 @@ _ADVICE_BY_REASON = {
     "forbidden": "The token lacks the required scope or belongs to another tenant. Use another token.",
     "missing_tenant": "Multi-tenancy is on: set the tenant with --tenant or PHLARE_TENANT.",
     "bad_tenant": "A tenant id consists of letters, digits and !-_.*'().",
-    "deadline": "Ingesters did not confirm in time: see /ring and `manage.py queues` for slow or unavailable ones.",
+    "deadline": (
+        "Ingesters did not confirm the push in time. Use /ring and `manage.py queues` to find slow or "
+        "unavailable ingesters."
+    ),
     "ingester_unavailable": "Too few ingesters accept writes: see /ring.",
-    "redis_full": "Redis is nearly full: an ingester is unavailable or too slow; see `manage.py queues`.",
-    "rate_limited": "The tenant exceeds its ingestion rate: wait, or raise the limit; see `phlare limits`.",
+    "redis_full": "Redis is nearly full, because an ingester is unavailable or too slow; see `manage.py queues`.",
+    "rate_limited": "The tenant exceeds its ingestion rate limit. Wait, or raise the limit; see `phlare limits`.",
     "series_limit": "The tenant has too many series: look for a label with many values; see `phlare limits`.",
     "not_in_ingestion_window": "The clocks of this machine and the server differ: synchronise them.",
 }
@@ -250,7 +253,10 @@ def _push(server: Server, profile: _TestProfile) -> CheckResult:
     stored = response.document().get("stored", [])
     if not stored:
         return CheckResult(
-            "push", CheckStatus.FAILED, "accepted, but nothing was stored", "A relabelling rule may have dropped it."
+            "push",
+            CheckStatus.FAILED,
+            "accepted, but nothing was stored",
+            "A relabelling rule may have dropped the test profile.",
         )
     return CheckResult("push", CheckStatus.OK, "written to the WALs of a quorum of ingesters")
 
@@ -295,7 +301,7 @@ def judge_reading(hop: str, graph: dict[str, object], value: int) -> CheckResult
         return CheckResult(hop, CheckStatus.FAILED, f"the profile {count}", advice)
     if unavailable:
         return CheckResult(
-            hop, CheckStatus.WARNING, f"counts once, although {unavailable} did not respond", "See /ring."
+            hop, CheckStatus.WARNING, f"counted once, although {unavailable} did not respond", "See /ring."
         )
     return CheckResult(hop, CheckStatus.OK, "counted once although it was sent twice")
 

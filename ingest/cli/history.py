@@ -53,7 +53,7 @@ def history(
         click.echo(table(head, rows, right=range(len(head) - 5, len(head))))
     else:
         click.echo(f"{printable(function)} was not found in the roll-ups of this range.")
-    click.echo(f"Sums by {format_duration(result['step_ms'] / 1000)}, {_span(result)} UTC.", err=True)
+    click.echo(f"Totals per {format_duration(result['step_ms'] / 1000)}, {_span(result)} UTC.", err=True)
     _warn_missing(result)
     for span in result.get("repeated", []):  # older servers omit this field
         click.echo(
@@ -100,7 +100,9 @@ def _selector(service: str) -> str:
 
 def _warn_missing(result: dict[str, Any]) -> None:
     for span in result["missing"]:
-        click.echo(f"Incomplete: {_span(span)}; not compacted yet, or older than the oldest roll-up.", err=True)
+        click.echo(
+            f"Incomplete: {_span(span)}. These hours are not compacted yet, or older than the oldest roll-up.", err=True
+        )
 
 
 def _span(span: dict[str, Any]) -> str:

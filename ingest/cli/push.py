@@ -47,7 +47,12 @@ class FileResult:
     default="",
     help="Type of the values, such as cpu or wall. Used if a file does not specify the type.",
 )
-@click.option("--sample-rate", type=COUNT, default=0, help="Sampling rate in Hz of files that count samples.")
+@click.option(
+    "--sample-rate",
+    type=COUNT,
+    default=0,
+    help="Sampling rate in Hz, for files that count samples instead of measuring time.",
+)
 @click.option(
     "--time",
     "moment",

@@ -13,16 +13,19 @@ _HTML_ENDINGS = (".html", ".htm")
 
 
 @click.command()
-@click.option("--service", default="", help="Only this service; default: all.")
+@click.option("--service", default="", help="Report on this service only. Default: all services.")
 @click.option(
-    "--from", "start", default="", help="Start: now-30d, a date or Unix time; default: a week before the end."
+    "--from",
+    "start",
+    default="",
+    help="Start of the period, such as now-30d, a date or Unix time. Default: a week before the end.",
 )
 @click.option("--until", default="now", show_default=True, help="End of the period.")
 @click.option(
     "--format",
     "format_name",
     type=click.Choice(["markdown", "html"]),
-    help="Default: html for a file that ends in .html, else markdown.",
+    help="Output format. Default: html if the output file ends in .html, otherwise markdown.",
 )
 @click.option(
     "-o",

@@ -39,7 +39,12 @@ def _parse_time(context: click.Context, parameter: click.Parameter, text: str | 
 @click.option("--tenant", envvar="PHLARE_TENANT", help="Read this tenant only.")
 @click.option("--service", help="Read this service only.")
 @click.option("--type", "profile_type", help="Read this profile type only, such as cpu.")
-@click.option("--from", "since_ns", callback=_parse_time, help="Start: now-30m, 2h ago, a date or Unix time.")
+@click.option(
+    "--from",
+    "since_ns",
+    callback=_parse_time,
+    help="Start of the time range, such as now-30m, 2h ago, a date or Unix time.",
+)
 @click.option("--until", "until_ns", callback=_parse_time, help="End of the time range.")
 @click.option("--format", "format_name", type=click.Choice(_FORMATS), default="table", show_default=True)
 @click.option("--json", "format_name", flag_value="json", help="The same as --format json.")

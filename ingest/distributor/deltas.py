@@ -129,7 +129,7 @@ def summed(
         if not waiting:
             late = sum(one.late for one in streams.values())
             return AccumulatedDeltas(found, len(deltas) - sum(map(len, found)) - late, late)
-    raise TotalsUnavailableError("other requests keep changing the same series")
+    raise TotalsUnavailableError("concurrent requests repeatedly updated the same series")
 
 
 def _add(streams: Sequence[_Stream], deltas: Any) -> tuple[I64, I64, Any]:

@@ -165,16 +165,17 @@ class RateLimiter:
 def _larger_than_burst(size_bytes: int, limits: Limits) -> Rejection:
     message = (
         f"The request has {size_bytes} bytes of labels and uncompressed profiles. That is more than the "
-        f"burst of {format_bytes(limits.ingestion_burst_bytes)} (ingestion_burst_bytes), so the request can "
-        "never be accepted. Send fewer profiles per request, or raise the burst."
+        f"burst limit of {format_bytes(limits.ingestion_burst_bytes)} (ingestion_burst_bytes), so the "
+        "request can never be accepted. Send fewer profiles per request, or raise the burst limit."
     )
     return Rejection(Reason.BODY_SIZE_LIMIT_EXCEEDED, message)
 
 
 def _used_up(size_bytes: int, retry_after_seconds: int, limits: Limits) -> RateRejection:
     message = (
-        f"The tenant sends more than {format_bytes(limits.ingestion_rate_bytes_per_second)} per second with "
-        f"bursts of {format_bytes(limits.ingestion_burst_bytes)} (ingestion_rate_bytes_per_second, "
+        "Rate limit exceeded: the tenant sends more than "
+        f"{format_bytes(limits.ingestion_rate_bytes_per_second)} per second with bursts of "
+        f"{format_bytes(limits.ingestion_burst_bytes)} (ingestion_rate_bytes_per_second, "
         f"ingestion_burst_bytes). This request has {size_bytes} bytes of labels and uncompressed profiles. "
         f"Nothing was stored; try again in {retry_after_seconds} s."
     )

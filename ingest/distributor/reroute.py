@@ -121,7 +121,7 @@ class Rerouter:
             done = replace(done, reads=self._queues.drop_reads(instance), left=self._queues.depth(instance))
             while (message := self._queues.oldest(instance)) is not None:
                 if self._clock_seconds() >= until:
-                    return self._stopped(done, "The time limit of one run was reached.")
+                    return self._stopped(done, "The time limit for one rerouting run was reached.")
                 step = self._move(instance, message)
                 if isinstance(step, str):
                     return self._stopped(done, step)
@@ -149,7 +149,7 @@ class Rerouter:
         if opened.writes:
             wait.open = len(opened.writes)
             if not self._batcher.submit(opened.writes):
-                return "Too much data is waiting for ingesters."
+                return "The ingesters' backlog is too large."
             self._batcher.wait(wait, self._deadline_seconds)
         verdicts = [write.verdict for write in opened.writes]
         if QuorumOutcome.PENDING in verdicts or QuorumOutcome.FAILED_SERVER in verdicts:

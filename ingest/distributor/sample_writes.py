@@ -87,7 +87,7 @@ class SampleWriter:
         wait = PushWait(len(records))
         writes = [Write(encode_samples(tenant, samples), target, wait) for target, samples in records]
         if not self._batcher.submit(writes):
-            return Rejection(Reason.INGESTER_UNAVAILABLE, "Too much data is waiting for ingesters; nothing was stored.")
+            return Rejection(Reason.INGESTER_UNAVAILABLE, "The ingesters' backlog is too large; nothing was stored.")
         self._batcher.wait(wait, self._deadline_seconds)
         verdicts = [write.verdict for write in writes]
         if QuorumOutcome.FAILED_SERVER in verdicts:

@@ -56,21 +56,20 @@ MOST_EXEMPLARS_A_MINUTE: Final = 300
 _EXEMPLAR_CHARS: Final = 128
 _NO_TIME_OF_SAMPLES: Final = Rejection(
     Reason.NOT_IN_INGESTION_WINDOW,
-    "The time is before 1970 or too far in the future (reject_newer_than): check the sender's clock.",
+    "A sample's timestamp is before 1970 or too far in the future (reject_newer_than): check the sender's clock.",
 )
 _TOO_OLD: Final = Rejection(
     Reason.OUT_OF_ORDER,
-    "Some samples are older than the tenant's newest sample by more than out_of_order_window; the other "
-    "samples are stored.",
+    "Some samples are more than out_of_order_window behind the tenant's newest sample; the other samples are stored.",
 )
 _LATE_DELTA: Final = Rejection(
     Reason.OUT_OF_ORDER,
-    "Some deltas are not newer than the previous delta of their series, and were not added. Give each "
-    "sender its own service.instance.id.",
+    "Some delta samples were rejected, because they are not newer than the previous sample of their series. "
+    "Give each sender its own service.instance.id.",
 )
-_NO_TOTALS: Final = Rejection(Reason.BAD_REQUEST, "This server does not sum deltas.")
+_NO_TOTALS: Final = Rejection(Reason.BAD_REQUEST, "This server does not convert delta metrics to cumulative values.")
 _LARGE_DELTAS: Final = Rejection(
-    Reason.BAD_REQUEST, "The deltas have too many buckets to be summed; send fewer at once."
+    Reason.BAD_REQUEST, "The delta histograms have too many buckets to be summed; send fewer per request."
 )
 
 
@@ -157,7 +156,7 @@ class SampleDistributor:
                 chosen, passed_histograms = self._chosen(tenant, sent, known, limits, rejected, elections)
                 histograms = [part for some in chosen for part in _with_ends_apart(some)]
         except TotalsUnavailableError as error:
-            message = f"The deltas could not be added to their totals: {error}"
+            message = f"The delta samples could not be added to their running totals: {error}"
             return PushResult(push_id, (_failed(Rejection(Reason.INGESTER_UNAVAILABLE, message)),))
         parts = [*floats, *histograms]
         counts = self._writer.write(tenant, parts, known)

@@ -41,7 +41,7 @@ class DiscoveredSources:
         if any(mark.exists() for mark in marks) or (block := TsdbBlock(folder)).is_deletable:
             self.notes.append(f"{folder}: skipped, it is marked for deletion")
         elif block.is_downsampled:
-            self.notes.append(f"{folder}: skipped, it is downsampled and has no samples")
+            self.notes.append(f"{folder}: skipped, it is downsampled and has no raw samples")
         else:
             self.sources.append(block)
 

@@ -12,8 +12,8 @@ SEES_NO_FORKS: Final = frozenset({"com.grafana.pyroscope/python", "pyspy"})
 
 #: Advice for profiling forked children with those agents.
 IN_EACH_FORK: Final = (
-    "Call pyroscope.configure in each forked process: in post_fork for gunicorn, in the initializer of a "
-    "process pool, at worker_process_init for Celery."
+    "Call pyroscope.configure in each forked process. With gunicorn, use the post_fork hook; with a process "
+    "pool, its initializer; with Celery, the worker_process_init signal."
 )
 
 #: Example code that sets a label, per agent.

@@ -64,18 +64,18 @@ WORDS: dict[str, str] = {
     Suspect.TIME_1970: "The profile's time is in 1970: seconds or milliseconds were sent instead of nanoseconds.",
     Suspect.NO_DURATION: "The profile has no duration, so values cannot be shown per second.",
     Suspect.CLOCK_SKEW: (
-        "The profile's timestamp differs from its arrival time: the sender's clock is wrong, or the profile is "
-        "old. Look for the profile at its timestamp."
+        "The profile's timestamp is far from its arrival time: the sender's clock is wrong, or the profile "
+        "is old. To see the profile, query a range that includes its timestamp."
     ),
     "truncated_stacks": "Stacks deeper than the limit were truncated on the leaf side.",
     "truncated_strings": "Names longer than the limit were truncated at the beginning.",
     "negative_samples": "Samples with a negative value were dropped.",
-    "negative_values": "Negative values were stored as zero; the other values of their samples were kept.",
+    "negative_values": "Negative values were stored as zero; the other values of the affected samples are unchanged.",
     "damaged_texts": "Text that is not UTF-8 was stored with a replacement character for each invalid sequence.",
     "samples_with_unknown_location": "Samples that refer to missing locations were dropped.",
     "zero_samples": "Samples without a value were dropped.",
     Reason.DROPPED_BY_RELABEL_RULES: "A relabelling rule of the tenant dropped the profile, or some of its label sets.",
-    Reason.EMPTY_PROFILE: "Nothing remained to be stored.",
+    Reason.EMPTY_PROFILE: "After invalid and dropped samples were removed, nothing remained to be stored.",
 }
 
 

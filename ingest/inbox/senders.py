@@ -146,7 +146,7 @@ def shared_series_note(label: str, value: str) -> Note:
     The note advises setting ``label`` to ``value`` to distinguish the processes.
     """
     text = "Several processes send profiles with the same labels, so memory in use and other gauges may be too low."
-    return Note(Topic.SHARED, text, f"Add the label `{label}` in the agent, with {value} as its value.")
+    return Note(Topic.SHARED, text, f"Add the label `{label}` in the agent's configuration, and set it to {value}.")
 
 
 def findings_of(senders: Iterable[Sender]) -> list[SenderFinding]:
@@ -178,9 +178,9 @@ def _if_busy(sender: Sender) -> str:
     """Return the advice for a program that appears idle but may be busy."""
     if sender.client in SEES_NO_FORKS:
         return (
-            f"{_EXPECTED} If the program is busy, the work is done by forked processes, which this agent "
-            f"does not see (such as workers of gunicorn --preload, Celery or a process pool). {IN_EACH_FORK} "
-            "`phlare attach PID --children` shows all of the processes now."
+            f"{_EXPECTED} If the program is busy, its work is done by forked processes, such as the workers "
+            "of gunicorn --preload, Celery or a process pool. This agent does not profile forks. "
+            f"{IN_EACH_FORK} `phlare attach PID --children` shows all of the processes now."
         )
     return (
         f"{_EXPECTED} If the program is busy, check whether another process does the work, and look for errors "

@@ -35,7 +35,9 @@ class FrameFilter:
         regexes = (*self.include_regexes, *self.exclude_regexes)
         count = len(self.include_names) + len(self.exclude_names) + len(regexes)
         if count > MAX_CONDITIONS:
-            raise ValueError(f"{count} names and regular expressions are given, at most {MAX_CONDITIONS} are allowed")
+            raise ValueError(
+                f"the frame filter has {count} names and regular expressions, at most {MAX_CONDITIONS} are allowed"
+            )
         for pattern in regexes:
             _compiled(pattern)
 

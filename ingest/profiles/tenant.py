@@ -37,7 +37,10 @@ def validate_tenant(text: str) -> str | Rejection:
             Reason.BAD_TENANT, f"tenant id has {len(tenant)} characters, at most {MAX_TENANT_BYTES} are allowed"
         )
     if TOKEN.match(tenant) is not None:
-        return Rejection(Reason.BAD_TENANT, "this is an API token, not a tenant id; send it as Authorization: Bearer")
+        return Rejection(
+            Reason.BAD_TENANT,
+            "the value is an API token, not a tenant id; send tokens in the header Authorization: Bearer",
+        )
     if "|" in tenant:
         return Rejection(Reason.BAD_TENANT, "exactly one tenant id is allowed here, but several were sent")
     if tenant in (".", ".."):

@@ -74,7 +74,7 @@ def _merged(
                 np.add.at(node_self, group.sample_node, values)
                 found.setdefault((kind, group.period_type), []).append(StackProfile(prepared.symbols, node_self))
     if not found:
-        return Rejection(Reason.EMPTY_PROFILE, "The file holds no samples with a value.")
+        return Rejection(Reason.EMPTY_PROFILE, "The file has no samples with a non-zero value.")
     return tuple(
         UploadedProfile(ProfileType("", kind.name, kind.unit, period.name, period.unit), merge_profiles(profiles))
         for (kind, period), profiles in found.items()

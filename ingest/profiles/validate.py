@@ -66,7 +66,7 @@ def check_profile(decoded: DecodedProfile, limits: Limits, now_ns: int) -> Valid
     """Validate a decoded profile. Truncates long strings and repairs function ids in place."""
     time_ns = int(decoded.header[wire.TIME_NANOS])
     if not 0 < decoded.type_count <= MAX_SAMPLE_TYPES:
-        return _malformed(f"the profile has {decoded.type_count} sample types, 1 to {MAX_SAMPLE_TYPES} are allowed")
+        return _malformed(f"the profile has {decoded.type_count} sample types, but must have 1 to {MAX_SAMPLE_TYPES}")
     rejection = (
         check_window(time_ns, limits, now_ns)
         or check_size(len(decoded.raw), limits)
@@ -156,7 +156,7 @@ def _broken_rule(status: int, index: int, number: int, decoded: DecodedProfile, 
         check.ZERO_LOCATION_ID: f"location {index} has id 0",
         check.ZERO_FUNCTION_ID: f"function {index} has id 0",
         check.VALUE_COUNT: f"sample {index} has {number} values for {decoded.type_count} sample types",
-        check.FIRST_STRING: "the first string of the string table is not empty",
+        check.FIRST_STRING: "the first entry of the string table must be the empty string",
         check.TYPE_STRING: f"sample type {index} refers to string {number}, but there are only {strings} strings",
         check.LABEL_STRING: f"label {index} refers to string {number}, but there are only {strings} strings",
         check.MAPPING_STRING: f"mapping {index} refers to string {number}, but there are only {strings} strings",

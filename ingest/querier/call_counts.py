@@ -185,7 +185,9 @@ def _is_of_service(matcher: Matcher) -> bool:
 
 
 def _lacks(names: Collection[str]) -> str:
-    return f"Calls are not counted by {', '.join(sorted(names))}. Remove that from the selector."
+    return (
+        f"Calls are not counted by {', '.join(sorted(names))}. Remove the matchers on those labels from the selector."
+    )
 
 
 class _Reader:
@@ -210,7 +212,10 @@ class _Reader:
         replies = self._noted(self._querier.profile_counts(sel, empty.step_ms, group_by))
         groups = {tuple(map(tuple, one.labels)) for one in replies}
         if len(groups) * empty.steps > _MAX_CELLS:
-            message = f"The selector matches {len(groups)} routes of processes. Select fewer, or a shorter range."
+            message = (
+                f"The selector matches {len(groups)} combinations of route and process, which is too many. "
+                "Select fewer, or a shorter range."
+            )
             raise QueryRejectedError(Rejection(Reason.QUERY_LIMIT, message))
         totals: dict[Labels, F64] = defaultdict(lambda: np.zeros(empty.steps))
         for one in replies:

@@ -74,7 +74,7 @@ class CallMetric:
         try:
             rates = Evaluator(self.source, steps).evaluate(parse(query))
         except QueryError as error:
-            message = f"The counter of the setting call_metrics cannot be read: {error}"
+            message = f"The counter that the setting call_metrics names cannot be read: {error}"
             raise QueryRejectedError(Rejection(Reason.QUERY_LIMIT, message)) from error
         assert isinstance(rates, Vector)
         rates = rates.floats()

@@ -76,7 +76,10 @@ def occurrences(history: History, query: OccurrenceQuery) -> Occurrences:
         if sum(table.num_rows for table in tables) > 2 * MOST:
             tables = [added(tables)]
             if tables[0].num_rows > MOST:
-                message = f"More than {MOST} functions, services and releases match. Enter more of the function name."
+                message = (
+                    f"The search matches more than {MOST} combinations of functions, services and releases. "
+                    "Enter more of the function name."
+                )
                 raise QueryRejectedError(Rejection(Reason.BAD_REQUEST, message))
     rows = added(tables).to_pylist() if tables else []
     matching = _joined([row for row in rows if _matches(query, row)])

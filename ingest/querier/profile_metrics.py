@@ -40,8 +40,8 @@ _OF_FUNCTIONS: Final[Mapping[str, Callable[[HistoryPoint, float], float]]] = {
 }
 METRICS: Final[Mapping[str, str]] = {
     VALUE: (
-        "Rate per second of a profile type, such as CPU cores. For a gauge, such as memory in use, this is the "
-        "gauge's value."
+        "The value of a profile type per second; for CPU time, this is the number of cores. For a gauge, "
+        "such as memory in use, this is the gauge's value."
     ),
     "profile_function_self": "Like profile_value, for the self value of the function that the selector names.",
     "profile_function_total": "Like profile_value, for one function including its callees.",

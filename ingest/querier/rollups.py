@@ -189,7 +189,7 @@ class RollupQuerier:
             if one.block not in rows and (one.has_block or one.block in blocks):
                 continue
             if not request.start_ns <= one.times_ns[0] <= one.times_ns[1] < request.end_ns:
-                left_out[one.block] = "stores its costs as a single sum that extends beyond the query range"
+                left_out[one.block] = "has only one total for a period that extends beyond the query range"
             elif one.block not in rows and one.deletions:
                 left_out[one.block] = "includes costs of profiles that have since been deleted"
             else:
@@ -295,7 +295,7 @@ class RollupQuerier:
             if query.request.weighting is None:
                 return _Sums(count, merge_profiles(file.trees(cells)))
             if rows is not None and file.gauge_version < GAUGE_VERSION:
-                return "has gauge weights that an earlier version computed"
+                return "has gauge weights that were computed by an earlier version of phlareweb"
             known = [_with_times(cell, query.interval_ns) for cell in cells]
             there = Coverage.union(cell.present for cell in known if cell.present is not None)
             return _Sums(count, *merge_weighted(file.gauge_trees(known)), there.to_bytes())

@@ -143,7 +143,8 @@ class Retention:
         now_ns = self._records.now_ns()
         if abs(began_ns - now_ns) > MAX_CLOCK_DIFFERENCE_NS:
             raise ClockSkewError(
-                f"The clock of the database and that of this worker are {abs(began_ns - now_ns) / 1e9:.0f} s apart."
+                "The clock of the database and the clock of this worker are "
+                f"{abs(began_ns - now_ns) / 1e9:.0f} s apart."
             )
         done = RetentionResult()
         tenants = self._records.due(self._valid_periods, now_ns, self._waited_since_ns(now_ns))
@@ -247,8 +248,8 @@ class Retention:
         written = (meta.tenant, meta.level, meta.retention_rule)
         if written != (block.tenant, block.level, block.retention_rule) or meta.max_time_ns >= cutoff:
             raise CatalogueMismatchError(
-                f"Block {block.ulid} was skipped because its meta.json and the catalogue differ in tenant, "
-                "time or rule: run catalogue rebuild."
+                f"Block {block.ulid} was skipped because its meta.json and its catalogue row disagree on the "
+                "tenant, time range or retention rule: run catalogue rebuild."
             )
 
     def _delete_objects(self, block: CatalogueBlock) -> bool:

@@ -186,7 +186,7 @@ def _template_chars(node: yaml.Node) -> int:
 def _rule(node: yaml.Node) -> Rule:
     fields = _fields(node, _RULE, "a rule")
     if ("alert" in fields) == ("record" in fields):
-        raise _fault(node, "a rule must have either alert or record")
+        raise _fault(node, "a rule must have either the field alert or the field record")
     is_alert = "alert" in fields
     name = _name(fields, "alert" if is_alert else "record", node)
     if not is_alert:

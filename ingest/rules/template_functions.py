@@ -36,7 +36,7 @@ _IN_SCRIPTS: Final = {
 def bounded(text: str) -> str:
     """Return ``text``, or raise ValueError if it exceeds ``MAX_CHARS``."""
     if len(text) > MAX_CHARS:
-        raise ValueError(f"a text has more than {MAX_CHARS} characters")
+        raise ValueError(f"a string in the template has more than {MAX_CHARS} characters")
     return text
 
 

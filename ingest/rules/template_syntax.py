@@ -241,7 +241,7 @@ class _Parser:
             variables.append(self._takes("path"))
             sign = self._takes("sign")
         if variables and (sign == "," or len(variables) > most_variables):
-            raise TemplateSyntaxError("there are more variables than values")
+            raise TemplateSyntaxError("the template assigns more variables than there are values")
         expression, depth = self._command(()), self._depth
         while self._takes("sign", "|"):
             self._descend()

@@ -164,7 +164,7 @@ class _Expansion:
     def _add(self, text: str, is_written: bool) -> None:
         self._chars += len(text)
         if self._chars > MAX_CHARS:
-            raise ValueError(f"the text has more than {MAX_CHARS} characters")
+            raise ValueError(f"the template's output has more than {MAX_CHARS} characters")
         self._pieces.append(Piece(text, is_written))
 
     def _control(self, node: Control, scope: Scope) -> Jump | None:

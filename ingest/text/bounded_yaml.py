@@ -54,7 +54,7 @@ class BoundedComposer(Composer, CParser, BaseResolver):  # type: ignore[misc]
         """Return the next node. The node and all its descendants count towards the limits."""
         event = self.peek_event()
         if event.anchor is not None and not self.allows_aliases:
-            raise _exceeded(event, "anchors and aliases are not supported; write every value out")
+            raise _exceeded(event, "anchors and aliases are not supported; write each value in full")
         if isinstance(event, yaml.AliasEvent):
             node = super().compose_node(parent, index)
             if event.anchor not in self._sizes:

@@ -13,7 +13,10 @@ from typing import Final
 from urllib.parse import SplitResult, unquote, unquote_to_bytes, urlsplit
 
 #: A hint for the usual cause of an invalid URL: an unescaped password, part of which is parsed as the port.
-ESCAPES: Final = "In a password write %40 for @, %3A for :, %2F for /, %3F for ?, %23 for # and %2C for a comma."
+ESCAPES: Final = (
+    "Percent-encode special characters in a password: write %40 for @, %3A for :, %2F for /, %3F for ?, %23 for "
+    "# and %2C for a comma."
+)
 _SCHEMES: Final = ("http", "https")
 #: Shorter strings are too common to treat as secrets, and so are plain words in a path, such as ``services``.
 _LEAST_SECRET: Final = 4

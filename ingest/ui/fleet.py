@@ -59,7 +59,7 @@ class FleetPage:
             self.notices.append(f"The numbers may be too low. These sources did not respond: {', '.join(missing)}.")
         elif any(name.startswith(f"{ROLLUPS}/") for name in missing):
             self.notices.append(
-                "Some profiles in this range were deleted, and their roll-ups cannot be used for this page."
+                "Some profiles in this range were deleted, and this page cannot use their roll-ups instead."
             )
         if result.sources.approximate:
             self.notices.append(APPROXIMATE_NOTICE)

@@ -146,7 +146,9 @@ def _forget(request: HttpRequest) -> HttpResponse:
         return rejection_response(actor)
     instance = request.POST.get("forget", "")
     if not instance:
-        return rejection_response(Rejection(Reason.BAD_REQUEST, "The form field forget must name an instance."))
+        return rejection_response(
+            Rejection(Reason.BAD_REQUEST, "The form field `forget` must contain the id of an instance.")
+        )
     is_forced = request.POST.get("force", "") == "true"
     rejection = rejection_of(get_ring_actions().forget(actor, instance, is_forced, QueueAction.REROUTE))
     return HttpResponseRedirect(request.path) if rejection is None else rejection_response(rejection)

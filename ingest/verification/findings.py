@@ -33,8 +33,8 @@ ADVICE: Mapping[BlockProblemKind, str] = {
         "rebuild` to add it now."
     ),
     BlockProblemKind.UNFINISHED: (
-        "If the ingester that began the upload is gone, delete the block's folder. Otherwise the upload "
-        "resumes automatically."
+        "If the ingester that began the upload no longer exists, delete the block's folder. Otherwise the "
+        "upload resumes automatically."
     ),
     BlockProblemKind.OVERDUE: (
         "Check that Celery beat and a general worker are running, and look for `retention_left_something` "

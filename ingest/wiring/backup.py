@@ -116,7 +116,9 @@ def _flush_stopped() -> None:
     }
     ring = _load_ring()
     if ring is None and not (settings.REDIS_IS_EMBEDDED or _up_lock().exists()):
-        raise BackupError("Redis is unavailable, so it is unknown whether ingesters have data to upload. Start Redis.")
+        raise BackupError(
+            "Redis is unavailable, so the command cannot check whether ingesters have data to upload. Start Redis."
+        )
     # An ingester leaves the ring only when it has uploaded everything.
     if elsewhere := [one.id for one in (ring[0].instances if ring else ()) if one.id not in directories]:
         raise BackupError(

@@ -60,7 +60,11 @@ def reserve_upload(body_bytes: int) -> Iterator[Rejection | None]:
         yield None
         return
     with _get_limiter().take(body_bytes) as is_admitted:
-        yield None if is_admitted else Rejection(Reason.DEADLINE, "Other large files are being read. Try again later.")
+        yield (
+            None
+            if is_admitted
+            else Rejection(Reason.DEADLINE, "The server is busy parsing other large files. Try again later.")
+        )
 
 
 def _get_limiter() -> InflightUploadLimiter:

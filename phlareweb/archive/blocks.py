@@ -78,7 +78,7 @@ def _read(place: BucketLocation, path: str) -> StoredBlock | str | None:
     except FileNotFoundError:
         return None
     except (ValueError, KeyError, TypeError):
-        return f"{path} is damaged: `phlareweb verify` says what to do."
+        return f"{path} is damaged. Run `phlareweb verify` to see how to repair it."
 
 
 def _block(meta: Any, folder: str) -> StoredBlock:

@@ -48,7 +48,9 @@ class Archive:
         except BaseException as error:
             self.duckdb.close()
             if isinstance(error, (OSError, library("pyarrow").ArrowException, duckdb.Error)):
-                raise ArchiveError(f"A file cannot be read; `phlareweb verify` says what to do. {error}") from error
+                raise ArchiveError(
+                    f"A file cannot be read. Run `phlareweb verify` to see how to repair it. {error}"
+                ) from error
             raise
 
     def sql(self, query: str) -> Any:

@@ -52,6 +52,6 @@ def _reasons(snapshot: Snapshot, configured_size: int, size: int, members: int) 
     else:
         reasons.append(
             f"{count(members, 'instance')} of {len(snapshot)} {'is' if members == 1 else 'are'} selected by "
-            "the tenant's id: every process selects the same instances until the ring changes."
+            "hashing the tenant's id. Every process selects the same instances until the ring changes."
         )
     return reasons

@@ -205,6 +205,7 @@ class IngesterProcess:
         if not is_updated:
             return ActionResult(
                 ActionOutcome.FAILED,
-                f"{name} has uploaded everything, but its ring entry could not be removed: forget the instance.",
+                f"{name} has uploaded everything, but its ring entry could not be removed: forget the "
+                f"instance with `manage.py ring forget {name}`.",
             )
         return ActionResult(ActionOutcome.DONE, f"{name} has uploaded everything and left the ring. It can be stopped.")

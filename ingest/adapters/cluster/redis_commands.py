@@ -90,7 +90,7 @@ class RedisIngesters:
             return ActionResult(
                 ActionOutcome.NO_ANSWER, f"{waited}; the command may still be running, and retrying is safe."
             )
-        return ActionResult(ActionOutcome.NO_ANSWER, f"{waited}; the request was withdrawn.")
+        return ActionResult(ActionOutcome.NO_ANSWER, f"{waited}; the request was withdrawn and will not run.")
 
     def _liveness_check(self, instance: str) -> Callable[[], bool]:
         """Return a function that returns False once a previously reporting ingester stops reporting its status."""

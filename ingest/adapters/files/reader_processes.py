@@ -21,7 +21,7 @@ from ingest.profiles.reasons import Reason, Rejection
 
 T = TypeVar("T")
 
-_BUSY = Rejection(Reason.DEADLINE, "Other large files are being read. Try again later.")
+_BUSY = Rejection(Reason.DEADLINE, "The server is busy parsing other large files. Try again later.")
 
 
 @dataclass(frozen=True, slots=True)

@@ -80,12 +80,12 @@ class RedisCopy(Generic[T]):
         stored_ms, signature, content = found
         if None in found or int(stored_ms) <= at_ms:
             return None
-        problem = "The cached copy is signed with another PHLARE_SECRET_KEY."
+        problem = "The copy in Redis was signed with a different PHLARE_SECRET_KEY."
         if is_signed(self._key, content, signature):
             try:
                 return RecordsSnapshot(self._decoder.decode(content), int(stored_ms))
             except msgspec.DecodeError as error:
-                problem = f"The cached copy was written by another version: {error}"
+                problem = f"The copy in Redis was written by another version of phlareweb: {error}"
         if signature != self._rejected_signature:
             self._rejected_signature = signature
             log.warning("copy_refused", key=self._key, problem=problem)

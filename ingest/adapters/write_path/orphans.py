@@ -93,7 +93,13 @@ class Orphans:
             return QueueOutcome(instance, why_left=f"The ring cannot be read: {error}.")
         member = self._ring.snapshot.ring.get(instance)
         if member is not None and member.reads_from(redis_name):
-            return QueueOutcome(instance, why_left=f"{instance} is in the ring and keeps its queue.")
+            return QueueOutcome(
+                instance,
+                why_left=(
+                    f"{instance} is in the ring and keeps its queue. Only the queue of an ingester that has left the "
+                    "ring can be changed."
+                ),
+            )
         done = see_to()
         log.info("queue_seen_to", **asdict(done))
         count_rerouted(done)

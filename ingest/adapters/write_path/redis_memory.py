@@ -32,7 +32,7 @@ PERIOD_SECONDS = 1.0
 
 _FULL = Rejection(
     Reason.REDIS_FULL,
-    "Redis is nearly full of pushes that ingesters have not processed yet; nothing was stored. Try again.",
+    "Redis is nearly full because ingesters have a backlog of pushes; nothing was stored. Try again.",
 )
 
 

@@ -180,7 +180,7 @@ def _authenticated(request: Request, name: str, password: str) -> Any:
 def _by_session(request: Request) -> Principal | Rejection:
     user: Any = getattr(request, "user", None)
     if user is None or not user.is_authenticated:
-        return _unauthenticated("Send an API token as Authorization: Bearer, or sign in.")
+        return _unauthenticated("Send an API token in the header Authorization: Bearer, or sign in.")
     site_request: Any = request
     if site_request.method not in _SAFE:
         why = csrf_failure(site_request)

@@ -86,6 +86,8 @@ class SsoMiddleware(RemoteUserMiddleware):
         header, peer = str(request.META.get(self._config.user_key, "")), str(request.META.get("REMOTE_ADDR", ""))
         if not header or self._config.trusts(peer):
             return header
-        message = "Ignored a single sign-on header: the address is not in PHLARE_SSO_TRUSTED_PROXIES."
+        message = (
+            "Ignored a single sign-on header, because the client's IP address is not in PHLARE_SSO_TRUSTED_PROXIES."
+        )
         note_denial(Actor(UNKNOWN, peer), "", Reason.UNAUTHENTICATED.value, message)
         return ""

@@ -93,10 +93,10 @@ def diff(call: RpcCall, request: messages.AdHocProfilesDiffRequest) -> RpcRespon
 
 def _fetch(tenant: str, key: str) -> tuple[AdHocUpload, tuple[UploadedProfile, ...]]:
     if _KEY.fullmatch(key) is None:
-        raise invalid("id is missing, or contains characters other than letters, digits and . _ -")
+        raise invalid("The field `id` is missing, or contains characters other than letters, digits and . _ -")
     found = pages.get_adhoc_profiles().get(tenant, key)
     if found is None:
-        raise ConnectError(ConnectCode.NOT_FOUND, f"There is no upload {key}.")
+        raise ConnectError(ConnectCode.NOT_FOUND, f"There is no uploaded file with the id {key}.")
     return found[0], _read(tenant, found[1])
 
 

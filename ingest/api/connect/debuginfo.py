@@ -95,7 +95,9 @@ def _receive(request: HttpRequest, build_id: str) -> Rejection | None:
     if why_not := _why_closed():
         return Rejection(Reason.BAD_REQUEST, f"Debug information is not accepted: {why_not}.")
     if not _ROOM.acquire(blocking=False):
-        return Rejection(Reason.DEADLINE, "Other debug information is being uploaded. Try again later.")
+        return Rejection(
+            Reason.DEADLINE, "The server is busy with other uploads of debug information. Try again later."
+        )
     try:
         with tempfile.NamedTemporaryFile(prefix="debuginfo-") as file:
             problem = copy_body(request.META, file, settings.INGEST.debuginfo_max_bytes, MAGIC)

@@ -19,7 +19,7 @@ _QUERIER_API = 1
 
 #: Feature flags that Pyroscope's UI checks: name, whether it is enabled here, and description.
 _FLAGS = (
-    ("v2StorageLayer", False, "Only one storage layer exists."),
+    ("v2StorageLayer", False, "This server has no v2 storage layer."),
     ("pyroscopeRuler", False, "Recording rules are not supported."),
     ("pyroscopeRulerFunctions", False, "Recording rules are not supported."),
     ("utf8LabelNames", True, "Label names are UTF-8."),
@@ -60,7 +60,7 @@ def set_setting(call: RpcCall, request: settings_pb2.SetSettingsRequest) -> RpcR
     """Store a setting. Its modification time defaults to now. Raises ``already_exists`` if a newer value is stored."""
     sent = request.setting
     if not request.HasField("setting") or not sent.name:
-        raise invalid("setting is missing, or has no name.")
+        raise invalid("The field `setting` is missing, or the setting has no name.")
     if len(sent.name) > MAX_SETTING_NAME_CHARS or len(sent.value) > MAX_SETTING_VALUE_CHARS:
         raise invalid(
             f"A setting's name may have at most {MAX_SETTING_NAME_CHARS} characters, and its value at most "
@@ -77,7 +77,7 @@ def set_setting(call: RpcCall, request: settings_pb2.SetSettingsRequest) -> RpcR
             f"The setting {sent.name[:80]} was changed more recently than the value in this request.",
         )
     if stored is SaveResult.FULL:
-        raise invalid(f"The tenant has {MAX_SETTINGS} settings, which is the maximum.")
+        raise invalid(f"The tenant already has the maximum of {MAX_SETTINGS} settings.")
     response = settings_pb2.SetSettingsResponse()
     response.setting.name, response.setting.value = setting.name, setting.value
     response.setting.modifiedAt = setting.modified_at_ms

@@ -74,7 +74,7 @@ def _choice(request: Any) -> SampleFilter:
     if traces and spans:
         raise invalid("trace_id_selector and span_selector cannot be used together.")
     if any(not any(one) for one in (*traces, *spans)):
-        raise invalid("An id must not be all zeros.")
+        raise invalid("A trace id or span id must not be all zeros.")
     stacks = request.stack_trace_selector if _STACKS in fields else types_pb2.StackTraceSelector()
     return SampleFilter(
         profile_ids=profile_ids,
@@ -105,7 +105,7 @@ def _ids(request: Any, field: str, form: re.Pattern[str], named: str) -> tuple[b
     """Validate the ids in a field, and return them sorted and deduplicated."""
     texts = getattr(request, field)
     if len(texts) > _MAX_IDS:
-        raise invalid(f"{field} has {len(texts)} ids; {_MAX_IDS} are allowed.")
+        raise invalid(f"{field} has {len(texts)} ids; at most {_MAX_IDS} are allowed.")
     for text in texts:
         if not form.fullmatch(text):
             raise invalid(f"{field}: {text[:64]!r} is not {named}.")

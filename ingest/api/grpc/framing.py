@@ -39,7 +39,10 @@ def only_message(framed: bytes, encoding: str, max_bytes: int, max_ratio: int) -
     if len(message) < length:
         return Rejection(Reason.BAD_REQUEST, f"The message ended after {len(message)} of {length} bytes.")
     if len(message) > length:
-        return Rejection(Reason.BAD_REQUEST, "A unary request has one message, but more data follows.")
+        return Rejection(
+            Reason.BAD_REQUEST,
+            "A unary request must have exactly one message, but more data follows the first message.",
+        )
     if not flags & COMPRESSED:
         return message
     if encoding not in ("gzip", ""):

@@ -130,7 +130,7 @@ class GrpcServer:
             text = f"The message did not arrive within {self._read_timeout_seconds:g} s (PHLARE_READ_TIMEOUT_SECONDS)."
             raise ConnectError(ConnectCode.DEADLINE_EXCEEDED, text, {"Phlare-Reason": Reason.DEADLINE.value}) from None
         if not isinstance(message, bytes):
-            raise invalid("The call has no message.")
+            raise invalid("The gRPC call has no message.")
         return message
 
     async def _check_health(self, context: _Context) -> bytes:
@@ -154,7 +154,9 @@ class GrpcServer:
 
     async def _dispatch(self, rpc: Rpc[RequestT], message: bytes, context: _Context) -> tuple[bytes, _Metadata]:
         if self._pending_bytes > _MAX_PENDING_BYTES:
-            raise rejection_error(Rejection(Reason.DEADLINE, "Too many messages are in progress. Try again later."))
+            raise rejection_error(
+                Rejection(Reason.DEADLINE, "The server is processing too many gRPC messages. Try again later.")
+            )
         remaining = context.time_remaining()
         ended = threading.Event()
         incoming = IncomingCall(

@@ -62,7 +62,7 @@ def copy_body(environ: Mapping[str, Any], sink: IO[bytes], max_bytes: int, magic
     if announced > max_bytes:
         return _too_large(max_bytes)
     if not announced and not _ends_by_itself(environ):
-        return Rejection(Reason.BAD_REQUEST, "The body has no length.")
+        return Rejection(Reason.BAD_REQUEST, "The request needs a Content-Length header.")
     left = announced or max_bytes + 1
     stream = environ["wsgi.input"]
     copied = 0

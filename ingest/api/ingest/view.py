@@ -120,7 +120,8 @@ def _query(query_string: str) -> dict[str, str] | Rejection:
     except UnicodeDecodeError:
         return Rejection(
             Reason.BAD_REQUEST,
-            "The query string is not UTF-8. Percent-encode other characters as UTF-8, such as ö as %C3%B6.",
+            "The query string is not UTF-8. Percent-encode non-ASCII characters as UTF-8: for example, "
+            "write ö as %C3%B6.",
         )
     except ValueError:
         return Rejection(Reason.BAD_REQUEST, f"The query string has more than {_MAX_PARAMETERS} parameters.")

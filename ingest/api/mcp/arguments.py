@@ -41,7 +41,12 @@ class ToolArguments(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
 
     max_bytes: Annotated[
         int,
-        Meta(description=f"Response limit in bytes, {LEAST_BYTES} to {MOST_BYTES}. Raise it if lines were left out."),
+        Meta(
+            description=(
+                f"Maximum size of the response in bytes, from {LEAST_BYTES} to {MOST_BYTES}. Raise it if lines were "
+                "left out."
+            )
+        ),
     ] = DEFAULT_BYTES
 
 
@@ -68,7 +73,10 @@ class ProfileArguments(RangeArguments, kw_only=True):
     profile_type: Annotated[
         str,
         Meta(
-            description="Profile type (what is measured), as list_services names it. Default: CPU time if there is any."
+            description=(
+                "Profile type (what is measured), as returned by list_services. Default: CPU time, if the "
+                "service has that type."
+            )
         ),
     ] = ""
 

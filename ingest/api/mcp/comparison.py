@@ -47,8 +47,8 @@ class Compare(ProfileArguments):
         str,
         Meta(
             description=(
-                "Start of the baseline's time range. Default: the main range if `base` is given, otherwise the "
-                "preceding range."
+                "Start of the baseline's time range. Default: if `base` is given, the baseline uses the "
+                "same range as `service`; otherwise it uses the preceding range."
             )
         ),
     ] = ""

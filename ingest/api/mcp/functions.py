@@ -69,10 +69,10 @@ def function_neighbors(caller: Caller, args: FunctionArguments) -> TextBuilder:
         _headline(selection, whole, merged.profiles),
         f"{shown(function)}: self {part(found.own, whole).strip()}, total {part(found.total, whole).strip()} of all",
         f"Its most expensive stack, from the root: {' > '.join(map(shown, found.path[-12:]))}",
-        "Called by (share of its total):",
+        "Called by (as a share of this function's total):",
     )
     report.add(*(f"{part(value, found.total)}  {shown(name) or '(the root)'}" for name, value in found.callers[:10]))
-    report.add("Calls (share of its total):", f"{part(found.own, found.total)}  (itself)")
+    report.add("Calls (as a share of this function's total):", f"{part(found.own, found.total)}  (itself)")
     report.add(*(f"{part(value, found.total)}  {shown(name)}" for name, value in found.callees))
     return report
 

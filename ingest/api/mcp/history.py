@@ -51,9 +51,9 @@ class FunctionHistory(FunctionArguments):
         str,
         Meta(
             description=(
-                "Start of the range, such as `now-6h` or `now-30d`. Ranges of up to a day are read from "
-                "profiles, including the newest. Longer ranges are read from hourly roll-ups, which reach back "
-                "a year but lack the last few hours."
+                "Start of the range, such as `now-6h` or `now-30d`. Ranges of up to a day are read from raw "
+                "profiles and include the newest data. Longer ranges are read from hourly roll-ups, which "
+                "reach back a year but lack the last few hours."
             )
         ),
     ] = "now-6h"
@@ -145,7 +145,10 @@ def _from_rollups(selection: Selection, function: str) -> tuple[list[Point], lis
         for one in line.points
     ]
     notes = (
-        ("Roll-ups may lack profiles for: {}. Query that period with a range of a day or less.", found.missing),
+        (
+            "Roll-ups may lack profiles for: {}. To see that period, query it with a range of a day or less.",
+            found.missing,
+        ),
         ("Totals may be too high for: {}. Percentages are still valid.", found.repeated),
     )
     return points, [

@@ -60,7 +60,7 @@ def _stored(selection: Selection) -> list[str]:
     querier, what = processes.get_querier(), shown(selector_text(selection.matchers))
     between = span(selection.start_ms, selection.end_ms)
     if complete(querier.series(selection, (LABEL_SERVICE_NAME,))):
-        return [f"There is data for {what} from {between}, which the other tools can read."]
+        return [f"There is data for {what} from {between}. The other tools can read it."]
     extent = complete(querier.extent(selection.tenants[0]))
     if extent is None:
         return [

@@ -57,17 +57,18 @@ TOOLS: Final = (
         "compare",
         "What got slower and why",
         "Compares two releases, label values or time ranges of a service. Shows which functions changed, "
-        "which functions caused the change, and whether the change is statistically significant. Answers: "
-        "what got slower since the last release? For releases give service='checkout{version=\"1.5.0\"}' "
-        "and base='version=\"1.4.0\"'.",
+        "which functions caused the change, and whether the change is statistically significant. Use it to "
+        "find out what got slower since the last release. To compare releases, pass "
+        "service='checkout{version=\"1.5.0\"}' and base='version=\"1.4.0\"'.",
         Compare,
         compare,
     ),
     Tool(
         "cost_per_call",
         "Cost per request or task",
-        "Lists the routes and tasks of a service: calls per second, CPU time, waiting and SQL queries per call, and "
-        "the change since the last release. Answers: which route is expensive, and is it slower or called more often?",
+        "Lists the routes and tasks of a service. For each, shows the calls per second, the CPU time, "
+        "waiting time and SQL queries per call, and the change since the last release. Use it to find out "
+        "which route is expensive, and whether it got slower or is called more often.",
         CostPerCall,
         cost_per_call,
     ),
@@ -75,15 +76,16 @@ TOOLS: Final = (
         "top_functions",
         "Most expensive functions",
         "Lists the functions of a service by their share of CPU time (or of another profile type), both "
-        "excluding and including callees. Answers: what is this service busy with?",
+        "excluding and including callees. Use it to find out where a service spends its time.",
         TopFunctions,
         top_functions,
     ),
     Tool(
         "function_neighbors",
         "Callers and callees of a function",
-        "Shows who calls a function and what it calls, each with its share, and the most expensive stack that leads to "
-        "it. Answers: why is this function called so much, and where does its time go?",
+        "Shows a function's callers and callees, each with its share, and the most expensive stack that "
+        "leads to the function. Use it to find out why a function is called so much, and where its time "
+        "goes.",
         FunctionArguments,
         function_neighbors,
     ),
@@ -97,8 +99,8 @@ TOOLS: Final = (
     Tool(
         "function_history",
         "History of a function",
-        "Shows the share that a function took over time and when it changed most. Answers: since when is this slow, "
-        "and did the fix help?",
+        "Shows a function's share over time, and when that share changed most. Use it to find out when a "
+        "function became slow, and whether a fix helped.",
         FunctionHistory,
         function_history,
     ),

@@ -56,7 +56,7 @@ def metrics_of(body: bytes) -> bytes | Rejection:
 
 def _document(body: bytes) -> dict[str, Any]:
     if len(body) > MAX_JSON_BYTES:
-        raise invalid(f"A JSON request may have at most {MAX_JSON_BYTES} bytes; send protobuf.")
+        raise invalid(f"A JSON request may have at most {MAX_JSON_BYTES} bytes. Send larger requests as protobuf.")
     if (rejection := check_json_values(body)) is not None:
         raise rejection_error(rejection)
     try:

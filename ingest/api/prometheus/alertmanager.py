@@ -60,7 +60,7 @@ class _AlertmanagerView(PrometheusView):
         """Convert an exception into an error response."""
         if isinstance(exc, _DisabledError):  # not 404, because mimirtool would hide the message
             return responses.failure(
-                412, "unavailable", "Tenants have no Alertmanager: set PHLARE_ALERTMANAGER_PROGRAM."
+                412, "unavailable", "Per-tenant Alertmanagers are not enabled: set PHLARE_ALERTMANAGER_PROGRAM."
             )
         if isinstance(exc, InvalidConfigError):
             return responses.failure(400, "bad_data", str(exc))

@@ -59,7 +59,9 @@ class FailureResponse(serializers.Serializer):
     status = serializers.CharField(help_text="`error`.")
     errorType = serializers.CharField(help_text="Kind of error, such as `bad_data`.")
     error = serializers.CharField()
-    location = ErrorLocationResponse(required=False, help_text="Only from `query` and `query_range`.")
+    location = ErrorLocationResponse(
+        required=False, help_text="Present only in responses of `query` and `query_range`."
+    )
 
 
 #: Authentication and permission errors use the same format as on all other routes.

@@ -114,7 +114,7 @@ class NoveltyResponse(serializers.Serializer):
     """Whether the tenant is new. The first token or role creates a tenant, even if its name is misspelt."""
 
     tenant_is_new = serializers.BooleanField(
-        help_text="Whether the tenant has no profiles, settings, roles or other active tokens."
+        help_text="Whether the tenant is new: it has no profiles, settings, roles or other active tokens."
     )
     similar_tenant = serializers.CharField(allow_blank=True, help_text="An existing tenant with a similar name.")
 

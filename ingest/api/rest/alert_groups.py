@@ -42,11 +42,11 @@ class ActiveAlertResponse(serializers.Serializer):
     level = serializers.CharField(
         help_text="Rank of the severity: `critical`, `error`, `warning`, `unspecified`, `info`."
     )
-    labels = _pairs("Labels that differ between the alerts of the group.")
-    annotations = _pairs("Annotations that differ between the alerts of the group.")
+    labels = _pairs("This alert's labels, without those that all alerts of the group share.")
+    annotations = _pairs("This alert's annotations, without those that all alerts of the group share.")
     value = serializers.FloatField(allow_null=True, help_text="Value of the expression; null if it is not finite.")
     active_ms = serializers.IntegerField(help_text="When the expression began to return this series.")
-    runbook_url = serializers.CharField(help_text="An HTTP or HTTPS URL, or empty.")
+    runbook_url = serializers.CharField(help_text="HTTP or HTTPS URL of the alert's runbook; empty if there is none.")
     explore = serializers.CharField(help_text="Path of the page with the service's profiles, or empty.")
     silence = SilenceResponse(allow_null=True)
 
@@ -66,9 +66,11 @@ class AlertGroupsResponse(ShownResponse):
     """Active alerts by rule."""
 
     groups = AlertGroupResponse(many=True)
-    may_silence = serializers.BooleanField(help_text="Whether the caller has the admin scope, which silences require.")
+    may_silence = serializers.BooleanField(
+        help_text="Whether the caller has the admin scope, which is required to manage silences."
+    )
     silences_problem = serializers.CharField(
-        help_text="Why silences can be neither read nor created, and what to do; empty if they can."
+        help_text="If silences are unavailable, the reason and what to do. Otherwise empty."
     )
 
 

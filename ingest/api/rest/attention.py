@@ -23,9 +23,10 @@ class FindingShownResponse(serializers.Serializer):
     kind = serializers.ChoiceField(choices=[kind.value for kind in FindingKind])
     text = serializers.CharField()
     advice = serializers.CharField(help_text="Recommended action, if one is known.")
-    severity = serializers.CharField(help_text="The `severity` label of an alert; otherwise empty.")
+    severity = serializers.CharField(help_text="If the finding is an alert, its `severity` label. Otherwise empty.")
     details = serializers.ListField(
-        child=serializers.CharField(), help_text="Labels that identify the alerts of a rule."
+        child=serializers.CharField(),
+        help_text="If the finding is an alert, the labels that identify the alerts of its rule.",
     )
     is_silenced = serializers.BooleanField(help_text="Whether all firing alerts of the rule are silenced.")
     path = serializers.CharField(help_text="Path of the page of this site that explains the finding.")

@@ -62,10 +62,19 @@ class FindingResponse(serializers.Serializer):
     )
     is_certain = serializers.BooleanField(help_text="Whether the change is statistically significant.")
     is_cause = serializers.BooleanField(
-        help_text="Whether this function itself caused the change, rather than load, a caller or a callee."
+        help_text=(
+            "Whether this function itself caused the change. False if the change is a side effect of load, a "
+            "caller or a callee."
+        )
     )
     load_points = serializers.FloatField(help_text="The part of `points` that is due to a change of load.")
-    within = CallerSharesResponse(allow_null=True, help_text="Set for a cause whose shares are distorted by load.")
+    within = CallerSharesResponse(
+        allow_null=True,
+        help_text=(
+            "The function's shares of its caller. Set only if the function caused a change and a change of load "
+            "distorts its shares of the whole profile."
+        ),
+    )
 
 
 class MeanCallResponse(serializers.Serializer):
@@ -73,21 +82,35 @@ class MeanCallResponse(serializers.Serializer):
 
     calls = serializers.IntegerField()
     cpu_ns = serializers.FloatField()
-    queries = serializers.FloatField(help_text="SQL queries; 0 if the profiler does not count them.")
+    queries = serializers.FloatField(help_text="Number of SQL queries per call; 0 if the profiler does not count them.")
 
 
 class HandlerChangeResponse(serializers.Serializer):
     """A route or task whose cost per call changed significantly."""
 
-    label = serializers.CharField(help_text="`route`, `endpoint` or `task`. Empty for all handlers together.")
-    name = serializers.CharField(help_text="The value of that label.")
+    label = serializers.CharField(
+        help_text=(
+            "The label that identifies the handler: `route`, `endpoint` or `task`. Empty in the row for all "
+            "handlers together."
+        )
+    )
+    name = serializers.CharField(help_text="The value of the label that identifies the handler.")
     left = MeanCallResponse()
     right = MeanCallResponse()
-    cpu_change = serializers.CharField(allow_null=True, help_text="`grew` or `shrank`; null if not significant.")
-    query_change = serializers.CharField(allow_null=True, help_text="`grew` or `shrank`; null if not significant.")
+    cpu_change = serializers.CharField(
+        allow_null=True,
+        help_text="Change of the CPU time per call: `grew` or `shrank`. Null if there is no significant change.",
+    )
+    query_change = serializers.CharField(
+        allow_null=True,
+        help_text="Change of the queries per call: `grew` or `shrank`. Null if there is no significant change.",
+    )
     query_source = serializers.CharField(help_text="The `file:line` that issues the additional queries, if known.")
     points = serializers.FloatField(
-        help_text="What the change adds at equal traffic, in percent of all CPU time or, if more, of all queries."
+        help_text=(
+            "The cost that the change adds at equal traffic. This is a percentage of all CPU time or of all "
+            "queries, whichever percentage is larger."
+        )
     )
 
 
@@ -102,9 +125,13 @@ class CompareResponse(ValuesResponse):
     why_unsure = serializers.CharField(
         help_text="Why the result is inconclusive. Empty unless the verdict is `unsure`."
     )
-    caveat = serializers.CharField(help_text="What the verdict cannot rule out. Empty unless the verdict is `load`.")
+    caveat = serializers.CharField(
+        help_text="An alternative explanation that the comparison cannot rule out. Empty unless the verdict is `load`."
+    )
     per_call = serializers.BooleanField(help_text="Whether routes and tasks were compared by their cost per call.")
-    why_not_per_call = serializers.CharField(help_text="Why a comparison of CPU time is not per call.")
+    why_not_per_call = serializers.CharField(
+        help_text="The reason why a comparison of CPU time could not be made per call, if any."
+    )
     handlers = HandlerChangeResponse(many=True, help_text="Up to 50 changed routes and tasks, largest change first.")
     left = SizeResponse()
     right = SizeResponse()

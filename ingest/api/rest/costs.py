@@ -58,10 +58,17 @@ class CostsQuery(shapes.RangeQuery):
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
         attrs = super().validate(attrs)
         if "function" in attrs and "library" not in attrs:
-            raise serializers.ValidationError({"function": "requires `library`, as listed with by=function."})
+            raise serializers.ValidationError(
+                {"function": "requires the parameter `library`, as listed with by=function."}
+            )
         if "library" not in attrs and (attrs["by"], attrs["order"]) == ("function", "total"):
             raise serializers.ValidationError(
-                {"order": "the list of all functions can only be sorted by self; choose a library to sort by total."}
+                {
+                    "order": (
+                        "the list of all functions can only be sorted by self time. To sort by total time, choose a "
+                        "library."
+                    )
+                }
             )
         return attrs
 
@@ -121,7 +128,7 @@ class CostsResponse(shapes.QueryResponse):
     """The requested cost lists."""
 
     from_ms = serializers.IntegerField(
-        help_text="Start of the averaged range; later than `from` if the profiles begin later."
+        help_text="Start of the range that the averages cover. This is later than `from` if the profiles begin later."
     )
     until_ms = serializers.IntegerField()
     cores = serializers.FloatField(help_text="CPU cores used by all services together.")

@@ -48,7 +48,8 @@ class DeletionResponse(serializers.Serializer):
     created_at = serializers.IntegerField()
     created_by = serializers.CharField()
     removed_at = serializers.IntegerField(
-        allow_null=True, help_text="When a check confirmed that no block contains the deleted profiles any more."
+        allow_null=True,
+        help_text="When the server confirmed that the deleted profiles have been removed from all blocks.",
     )
 
     def get_fields(self) -> dict[str, serializers.Field]:
@@ -71,7 +72,7 @@ class CountResponse(serializers.Serializer):
         help_text="Number of matching profiles. Each profile is counted once per sample type."
     )
     samples = serializers.IntegerField(
-        help_text="Number of matching metric samples. Counts above 3 million are lower bounds."
+        help_text="Number of matching metric samples. If the count exceeds 3 million, the true number may be higher."
     )
 
 

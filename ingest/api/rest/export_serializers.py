@@ -88,7 +88,7 @@ class TopFunctionResponse(serializers.Serializer):
     """One function."""
 
     name = serializers.CharField()
-    self = serializers.IntegerField(help_text="Value of the function itself.")
+    self = serializers.IntegerField(help_text="Value of the function itself, excluding its callees.")
     total = serializers.IntegerField(
         help_text="Value of the function and everything it called. Each stack counts once."
     )

@@ -60,7 +60,7 @@ class HistoryPointResponse(serializers.Serializer):
         help_text="Value of the function including its callees. A stack with recursion counts once."
     )
     whole = serializers.IntegerField(
-        help_text="Total value of all matching profiles. Divide by this value to compute shares."
+        help_text="Total value of all matching profiles. Divide the function's values by this total to compute shares."
     )
     profiles = serializers.IntegerField(help_text="Number of profiles that contain the function.")
 
@@ -90,8 +90,8 @@ class HistoryResponse(SpanResponse, shapes.ShownResponse):
     missing = SpanResponse(
         many=True,
         help_text=(
-            "Hours whose roll-ups may be incomplete. These hours are not compacted yet, or precede the oldest "
-            "roll-ups that are stored."
+            "Hours whose roll-ups may be incomplete. Either these hours are not compacted yet, or they "
+            "precede the oldest roll-ups that are stored."
         ),
     )
     repeated = SpanResponse(

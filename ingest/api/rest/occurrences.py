@@ -37,8 +37,8 @@ class OccurrenceResponse(SpanResponse):
     profile_types = serializers.ListField(child=serializers.CharField())
     profiles = serializers.IntegerField(
         help_text=(
-            "Number of profiles that contain the function. With several profile types, this is the largest count of "
-            "any type."
+            "Number of profiles that contain the function. If it occurs in several profile types, this is "
+            "the count for the type with the most such profiles."
         )
     )
 

@@ -49,7 +49,10 @@ class PushView(ApiView):
             OpenApiParameter(
                 "labels",
                 {"type": "object", "additionalProperties": {"type": "string"}},
-                description="All other parameters become labels. Names of the form `__name__` are reserved.",
+                description=(
+                    "All other parameters become labels. Names that begin and end with two underscores, such as "
+                    "`__name__`, are reserved."
+                ),
             ),
         ],
         request={"application/octet-stream": OpenApiTypes.BINARY},

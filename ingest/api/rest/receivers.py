@@ -43,8 +43,8 @@ class ReceiverResponse(serializers.Serializer):
     hint = serializers.CharField(help_text="Recommended action.")
     message = serializers.CharField(
         help_text=(
-            "Summary of the receiver's state. Mentions notifications for the caller's tenant that were rejected "
-            "in the last day."
+            "Summary of the receiver's state. It also reports if the receiver rejected notifications for "
+            "the caller's tenant in the last day."
         )
     )
 
@@ -55,8 +55,8 @@ class ReceiversResponse(serializers.Serializer):
     receivers = ReceiverResponse(many=True)
     is_known = serializers.BooleanField(
         help_text=(
-            "Whether the list of receivers is known. False after the first start, until a worker has reported "
-            "its receivers."
+            "Whether the list of receivers is known. This is false after the server's first start, until a "
+            "worker has reported its receivers."
         )
     )
     may_test = serializers.BooleanField(help_text="Whether the caller may test the receivers.")

@@ -43,7 +43,9 @@ _MAX_DIGITS = 18
 
 _ERRORS = {400: shapes.ErrorResponse, 503: shapes.ErrorResponse}
 _TIME = "A time in any format that `/api/v1` accepts, such as `now-1h`, a date or Unix time. Default: `now`."
-_QUERY = 'Selector with the profile type in front: `process_cpu:cpu:nanoseconds:cpu:nanoseconds{service_name="web"}`.'
+_QUERY = (
+    'A profile type followed by a selector, such as `process_cpu:cpu:nanoseconds:cpu:nanoseconds{service_name="web"}`.'
+)
 _NODES = [
     OpenApiParameter(
         name,
@@ -172,7 +174,7 @@ class RenderDiffView(RenderView):
         left, right = self.asked(request, "left"), self.asked(request, "right")
         if left.profile_type != right.profile_type:
             raise RequestRejectedError(
-                Rejection(Reason.BAD_REQUEST, "leftQuery and rightQuery must be of one profile type.")
+                Rejection(Reason.BAD_REQUEST, "leftQuery and rightQuery must have the same profile type.")
             )
         result = processes.get_querier().diff(left.selection, right.selection, _max_nodes(request))
         return self.document(result, flamebearer_diff(result.value, left.profile_type))

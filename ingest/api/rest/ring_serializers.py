@@ -51,7 +51,9 @@ class FlushQuery(serializers.Serializer):
 class ForgetQuery(serializers.Serializer):
     """Options for removing an instance."""
 
-    force = serializers.BooleanField(default=False, help_text="Forget the instance even if it still sends heartbeats.")
+    force = serializers.BooleanField(
+        default=False, help_text="Remove the instance from the ring even if it still sends heartbeats."
+    )
     queue = serializers.ChoiceField(
         choices=[queue_action.value for queue_action in QueueAction],
         default=QueueAction.REROUTE.value,
@@ -77,7 +79,10 @@ class InstanceResponse(serializers.Serializer):
     id = serializers.CharField()
     addr = serializers.CharField(help_text="Address with which the instance registered.")
     queue_redis = serializers.CharField(
-        help_text="Name of the Redis that holds the instance's push queue. `main` is the Redis that holds the ring."
+        help_text=(
+            "Name of the Redis server that hosts the instance's push queue. `main` is the server that also "
+            "stores the ring."
+        )
     )
     zone = serializers.CharField()
     state = serializers.CharField(
@@ -136,10 +141,13 @@ class RingResponse(serializers.Serializer):
     )
     healthy_count = serializers.IntegerField()
     ownership_spread = serializers.FloatField(
-        help_text="Largest deviation of an instance's ownership from the mean of its zone, as a fraction of that mean."
+        help_text=(
+            "Imbalance of the ring: the largest difference between an instance's ownership and its zone's mean "
+            "ownership, as a fraction of that mean."
+        )
     )
     writable_share = serializers.FloatField(
-        help_text="Fraction of the series that can currently be pushed, from 0 to 1."
+        help_text="Fraction of all series for which pushes are currently accepted, from 0 to 1."
     )
     readable = serializers.BooleanField(help_text="Whether a query finds every acknowledged profile.")
     instances = InstanceResponse(many=True)
@@ -149,7 +157,7 @@ class RingResponse(serializers.Serializer):
     )
     verdict = VerdictResponse()
     problems = serializers.ListField(
-        child=serializers.CharField(), help_text="The problems of the health status, if any."
+        child=serializers.CharField(), help_text="The problems that the server's health status reports, if any."
     )
     notices = serializers.ListField(child=serializers.CharField())
 
@@ -162,15 +170,13 @@ class ChangeResponse(serializers.Serializer):
     before = serializers.CharField(
         allow_blank=True,
         help_text=(
-            "State of the instance before the change, which may be UNHEALTHY. Empty if the instance had no ring "
-            "entry before the change."
+            "State of the instance before the change, including UNHEALTHY. Empty if the instance had no ring entry."
         ),
     )
     after = serializers.CharField(
         allow_blank=True,
         help_text=(
-            "State of the instance after the change, which may be UNHEALTHY. Empty if the ring entry was "
-            "deleted by this change."
+            "State of the instance after the change, including UNHEALTHY. Empty if the change deleted the ring entry."
         ),
     )
     reason = serializers.CharField()
@@ -221,14 +227,16 @@ class ShardResponse(serializers.Serializer):
 class OwnersResponse(serializers.Serializer):
     """The ingesters that currently receive the pushes of a series."""
 
-    series = serializers.CharField(help_text="The series labels, in the form that is hashed.")
+    series = serializers.CharField(
+        help_text="The series labels as the string that is hashed to place the series on the ring."
+    )
     token = serializers.IntegerField(help_text="0 to 2**32 - 1.")
     instances = serializers.ListField(
         child=serializers.CharField(), help_text="Ingesters that own the series, in the order of the ring."
     )
-    max_errors = serializers.IntegerField(help_text="Number of owners that can fail without failing the push.")
+    max_errors = serializers.IntegerField(help_text="Number of owners that can fail while a push still succeeds.")
     absent = serializers.ListField(
-        child=serializers.CharField(), help_text="Owners that are unavailable. Their data waits in their queues."
+        child=serializers.CharField(), help_text="Owners that are unavailable. Pushes for them wait in their queues."
     )
     why_not = serializers.CharField(help_text="Why a push would be rejected now; empty if it would be accepted.")
     shard = ShardResponse()

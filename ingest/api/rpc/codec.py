@@ -60,7 +60,7 @@ def decode(codec: Codec, body: bytes, message_type: type[MessageT], max_items: i
         _check_lists(message, max_items)
         return message
     if not body:
-        raise invalid("The JSON body is empty; an empty message is written {}.")
+        raise invalid("The JSON body is empty. To send an empty message, send {}.")
     if (rejection := check_json_values(body)) is not None:
         raise rejection_error(rejection)
     try:

@@ -37,9 +37,15 @@ _PAUSE_SECONDS = 0.5
 @click.option(
     "--children", is_flag=True, help="Also profile the Python processes that the target starts, such as workers."
 )
-@click.option("--follow", is_flag=True, help="When the process ends, wait until the same command is started again.")
+@click.option(
+    "--follow",
+    is_flag=True,
+    help="When the process ends, wait until the same command is started again, and profile the new process.",
+)
 @click.option("--wall", is_flag=True, help="Measure wall time, which includes waiting, instead of CPU time.")
-@click.option("--native", is_flag=True, help="Also show C, C++ and Cython frames; pauses the program for longer.")
+@click.option(
+    "--native", is_flag=True, help="Also show C, C++ and Cython frames. Each sample then pauses the program for longer."
+)
 @click.option("--service", default="", help="Service name. Default: the name of the program.")
 @click.option("-l", "--label", "labels", multiple=True, metavar="NAME=VALUE", help="Label as name=value; repeatable.")
 @click.option("--rate", type=click.IntRange(1, 1000), default=100, show_default=True, help="Samples per second.")

@@ -51,8 +51,8 @@ def what_it_needs(pid: int, found: Circumstances, command: Sequence[str]) -> str
     """
     if found.scope >= 3:
         return (
-            "The kernel forbids attaching to processes: kernel.yama.ptrace_scope is 3, which only a reboot "
-            "resets. Start the program with `phlare run` instead."
+            "The kernel forbids attaching to processes, because kernel.yama.ptrace_scope is 3. Only a "
+            "reboot can reset that value. Start the program with `phlare run` instead."
         )
     if found.is_root and not found.has_capability:
         return (

@@ -21,13 +21,13 @@ from ingest.wiring import installation
 class Command(BaseCommand):
     """Lists or rebuilds the catalogue."""
 
-    help = "List the blocks in the bucket with their state, or rebuild the list from the bucket."
+    help = "List the blocks in the catalogue with their state, or rebuild the catalogue from the bucket."
     requires_system_checks = ("phlare",)  # the other checks import the whole web application
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         """Declare the actions."""
         parser.add_argument("action", choices=["list", "rebuild", "set-aside", "put-back"], help="what to do")
-        parser.add_argument("block", nargs="?", help="name of the block, for set-aside and put-back")
+        parser.add_argument("block", nargs="?", help="id of the block (required by the actions set-aside and put-back)")
         parser.add_argument("--tenant", help="list only the blocks of this tenant")
 
     def handle(self, *args: Any, **options: Any) -> None:
@@ -86,7 +86,7 @@ class Command(BaseCommand):
         except StorageError as error:
             raise CommandError(f"Cannot read the bucket; no block was removed from the catalogue: {error}") from error
         except DatabaseError as error:
-            raise CommandError(f"Cannot write the catalogue; run this again: {error}") from error
+            raise CommandError(f"Cannot write the catalogue; run the command again: {error}") from error
         for note in done.left_out:
             self.stderr.write(f"left out {note}")
         for ulid in done.removed:

@@ -21,7 +21,7 @@ from ingest.wiring.installation import require_consistency
 class Command(BaseCommand):
     """Shows and runs compaction."""
 
-    help = "Show pending compaction jobs, run them now, or retry jobs that were set aside after failures."
+    help = "Show pending compaction jobs, run them now, or retry jobs that were quarantined after repeated failures."
     requires_system_checks = ("phlare",)  # the other checks import the whole web application
 
     def add_arguments(self, parser: ArgumentParser) -> None:

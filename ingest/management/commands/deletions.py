@@ -47,7 +47,7 @@ class Command(CommandWithExamples):
         """Declare the actions."""
         actions = parser.add_subparsers(dest="action", required=True)
         create = actions.add_parser("create", help="delete profiles; this cannot be undone")
-        create.add_argument("tenant", help="id of the tenant; anonymous while multi-tenancy is off")
+        create.add_argument("tenant", help="id of the tenant; use `anonymous` if multi-tenancy is off")
         create.add_argument("selector", help="selector of the series to delete, as in queries; {} selects all series")
         create.add_argument(
             "--from", dest="start", required=True, help="time of the first profile to delete, as in queries"

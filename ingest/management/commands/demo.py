@@ -51,7 +51,9 @@ class Command(BaseCommand):
         parser.add_argument("--threads", type=whole_number, default=8, help="concurrent pushes")
         mode = parser.add_mutually_exclusive_group()
         mode.add_argument("--once", action="store_true", help="exit after the history has been pushed (the default)")
-        mode.add_argument("--follow", action="store_true", help="keep pushing as time passes, until Ctrl-C")
+        mode.add_argument(
+            "--follow", action="store_true", help="continue to push new profiles in real time, until Ctrl-C"
+        )
 
     def handle(self, *_args: Any, **options: Any) -> None:
         """Run the command."""
@@ -125,7 +127,9 @@ class Command(BaseCommand):
         for line in tally.lines():
             self.stdout.write(line)
         if interrupted:
-            self.stdout.write("interrupted; the profiles counted above are stored, and a second run completes the rest")
+            self.stdout.write(
+                "interrupted; the profiles counted above are stored. Run the command again to complete the history"
+            )
             sys.exit(_INTERRUPTED)
         if not_stored:
             sys.exit(1)

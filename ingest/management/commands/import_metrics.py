@@ -58,7 +58,7 @@ class Command(CommandWithExamples):
             default=[],
             type=_label,
             metavar="NAME=VALUE",
-            help="add a label to series that lack it; give the external_labels that remote write adds",
+            help="add a label to the series that lack it; use this for each of Prometheus' external_labels",
         )
         parser.add_argument("--again", action="store_true", help="also import sources that were imported before")
         add_yes(parser)

@@ -26,9 +26,9 @@ class Command(BaseCommand):
     """Shows the installation ids of the database and the bucket, or accepts a replaced database or bucket."""
 
     help = (
-        "Show whether the database and the bucket belong together (exit code 1 if not), or accept their "
-        "current state after one of them was lost. Retention, compaction and backups are paused while they "
-        "do not match."
+        "Show whether the database and the bucket belong together (exit code 1 if not). If one of them was "
+        "lost, this command can also accept the current pair. Retention, compaction and backups are paused "
+        "while the two do not match."
     )
     requires_system_checks = ("phlare",)  # the other checks import the whole web application
 
@@ -62,7 +62,7 @@ class Command(BaseCommand):
         if pairing.incident is not None:
             raise CommandError(f"{pairing.incident.message} {pairing.incident.advice}{_commands(differences)}")
         if pairing.is_behind:
-            self.stdout.write("The database is an older copy. A worker recovers it from the bucket.")
+            self.stdout.write("The database is an older copy. A worker will bring it up to date from the bucket.")
         else:
             self.stdout.write("There is no incident.")
 

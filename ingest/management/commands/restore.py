@@ -47,7 +47,10 @@ class Command(BaseCommand):
         mode.add_argument(
             "--database-only",
             action="store_true",
-            help="replace the database and leave the bucket's blocks as they are; the current database is set aside",
+            help=(
+                "replace only the database, and leave the bucket's blocks unchanged; a copy of the current "
+                "database is saved"
+            ),
         )
         mode.add_argument("--skip-damaged", action="store_true", help="leave out blocks that are damaged in the backup")
 

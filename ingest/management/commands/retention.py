@@ -48,7 +48,8 @@ class Command(CommandWithExamples):
         parser.add_argument("--tenant", help="only this tenant; default: every tenant with blocks")
         parser.add_argument("--period", help="preview with this period, such as 30d; 0 keeps blocks indefinitely")
         parser.add_argument(
-            "--rules", help="preview with these retention rules; reads all blocks to count the data of each rule"
+            "--rules",
+            help="preview with these retention rules; reads all blocks to measure how much data each rule matches",
         )
 
     def handle(self, *args: Any, **options: Any) -> None:

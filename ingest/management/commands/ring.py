@@ -54,14 +54,16 @@ class Command(BaseCommand):
         ready = actions.add_parser(
             "ready",
             help=(
-                "exit with 0 if pushes are accepted or the given ingester is ready; otherwise print the reason "
-                "and exit with 1"
+                "exit with 0 if pushes are accepted (with an id: if that ingester is ready); otherwise "
+                "print the reason and exit with 1"
             ),
         )
         ready.add_argument("instance", nargs="?")
         forget = actions.add_parser("forget", help="remove an instance that will not come back")
         forget.add_argument("instance")
-        forget.add_argument("--force", action="store_true", help="forget the instance even if it is healthy")
+        forget.add_argument(
+            "--force", action="store_true", help="remove the instance from the ring even if it is healthy"
+        )
         queue_actions = [queue_action.value for queue_action in QueueAction]
         forget.add_argument(
             "--queue",
@@ -77,11 +79,16 @@ class Command(BaseCommand):
         flush = actions.add_parser("flush", help="flush an ingester: upload all its data")
         flush.add_argument("instance")
         flush.add_argument("--wait", action="store_true", help="wait until the upload has finished")
-        prepare = actions.add_parser("prepare-shutdown", help="upload everything and unregister at the next shutdown")
+        prepare = actions.add_parser(
+            "prepare-shutdown",
+            help="make an ingester upload everything and unregister from the ring at its next shutdown",
+        )
         prepare.add_argument("instance")
         choice = prepare.add_mutually_exclusive_group()
         choice.add_argument(
-            "--off", action="store_true", help="cancel the preparation, so that the settings apply to the next shutdown"
+            "--off",
+            action="store_true",
+            help="undo prepare-shutdown, so that the next shutdown follows the normal settings",
         )
         choice.add_argument("--show", action="store_true", help="only show what the next shutdown will do")
         shutdown = actions.add_parser("shutdown", help="have an ingester upload everything and leave the ring now")

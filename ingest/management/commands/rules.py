@@ -53,14 +53,16 @@ class Command(CommandWithExamples):
         load = actions.add_parser("load", help="replace the rules of a namespace with the rules in a file")
         load.add_argument("file", type=Path)
         load.add_argument("--namespace", help="namespace of the rules (default: the name of the file)")
-        load.add_argument("--yes", action="store_true", help="delete the namespace's rules if the file has none")
+        load.add_argument(
+            "--yes",
+            action="store_true",
+            help="if the file has no rules, delete the namespace's rules without confirmation",
+        )
         show = actions.add_parser("show", help="print rules as YAML")
         delete = actions.add_parser("delete", help="delete all rules of a namespace")
         delete.add_argument("namespace")
         receivers = actions.add_parser("receivers", help="list the receivers of alerts, or test one of them")
-        receivers.add_argument(
-            "--test", metavar="NAME", help="send a test notification to this receiver through a worker"
-        )
+        receivers.add_argument("--test", metavar="NAME", help="have a worker send a test notification to this receiver")
         for action in (load, show, delete, receivers):
             action.add_argument("--tenant", default=DEFAULT_TENANT, help="default: %(default)s")
 

@@ -63,7 +63,7 @@ class Command(CommandWithExamples):
         actions = parser.add_subparsers(dest="action", required=True)
         actions.add_parser("list", help="list the tenants with overrides")
         show = actions.add_parser(
-            "show", help="show every setting of a tenant, which ones are overridden, and its shard"
+            "show", help="show a tenant's settings, marking the overridden ones, and its shuffle shard"
         )
         show.add_argument("tenant", help="id of the tenant, as sent in requests")
         change = actions.add_parser("set", help="change one setting of a tenant")

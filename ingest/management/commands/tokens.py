@@ -52,7 +52,7 @@ class Command(CommandWithExamples):
         """Declare the actions."""
         actions = parser.add_subparsers(dest="action", required=True)
         create = actions.add_parser("create", help="create a token and print it")
-        create.add_argument("tenant", help="id of the tenant; anonymous while multi-tenancy is off")
+        create.add_argument("tenant", help="id of the tenant; use `anonymous` if multi-tenancy is off")
         create.add_argument(
             "--name", required=True, help="purpose of the token, such as the name of the agent that uses it"
         )

@@ -53,8 +53,8 @@ _MAX_KEYS_BYTES: Final = 128 << 20
 _KEY_BYTES: Final = 64
 _NOT_SUMMED: Final = Rejection(
     Reason.BAD_REQUEST,
-    "Values have to be cumulative, or deltas of a monotonic metric: set "
-    "OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE=cumulative for the SDK.",
+    "Delta temporality is supported only for monotonic metrics. In the SDK, set "
+    "OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE=cumulative.",
 )
 
 

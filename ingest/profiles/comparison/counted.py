@@ -36,7 +36,7 @@ def with_handlers(
 ) -> Comparison:
     """Add the changes per call to a comparison. ``shares`` is None if only the whole service has a count."""
     if shares is None and found.verdict is ComparisonVerdict.LOAD:
-        return replace(found, why_not_per_call="Calls are not counted per route, and their mix has changed.")
+        return replace(found, why_not_per_call="Calls are not counted per route, and the mix of routes has changed.")
     signs = {sign for one in handlers for sign in (one.cpu_sign, one.query_sign) if sign}
 
     def checked(one: FunctionChange) -> FunctionChange:

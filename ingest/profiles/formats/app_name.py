@@ -53,7 +53,10 @@ def parse_app_name(text: str) -> AppName | Rejection:
     if _APP.fullmatch(app) is None:
         return Rejection(
             Reason.BAD_REQUEST,
-            f"The application name {app[:_MESSAGE_CHARS]!r} needs one or more letters, digits or any of _ . - /"
+            (
+                f"The application name {app[:_MESSAGE_CHARS]!r} must be non-empty and contain only letters, "
+                "digits and the characters _ . - /"
+            )
             if app
             else "The parameter name is missing: set it to the name of the application.",
         )
@@ -64,8 +67,8 @@ def parse_app_name(text: str) -> AppName | Rejection:
         if _KEY.fullmatch(key) is None:
             return Rejection(
                 Reason.BAD_REQUEST,
-                f"The label name {key[:_MESSAGE_CHARS]!r} in the application name needs one or more letters, digits "
-                "or any of _ .",
+                f"The label name {key[:_MESSAGE_CHARS]!r} in the application name must be non-empty and "
+                "contain only letters, digits, underscores and dots.",
             )
         labels[key] = match[2].strip()
         position = match.end()

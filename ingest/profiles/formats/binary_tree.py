@@ -68,7 +68,7 @@ class _Reader:
     def finish(self) -> None:
         """Raise ConversionError if there is data after the last node."""
         if self._position != len(self._data):
-            raise malformed(f"{len(self._data) - self._position} bytes follow the last node")
+            raise malformed(f"{len(self._data) - self._position} unexpected bytes follow the last node")
 
     def _varint(self) -> int:
         value = 0

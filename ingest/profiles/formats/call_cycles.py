@@ -72,7 +72,10 @@ class StepLimit:
         """Count steps; raises ConversionError beyond the limit."""
         self._left -= steps
         if self._left < 0:
-            raise too_large("too many functions call each other to estimate stacks; profile a smaller part")
+            raise too_large(
+                "stacks cannot be estimated, because too many functions call each other recursively; profile a "
+                "smaller part of the program"
+            )
 
 
 def cycle_routes(budgets: CycleBudgets, limit: StepLimit) -> list[CycleRoute]:

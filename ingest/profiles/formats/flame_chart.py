@@ -135,7 +135,7 @@ def _bars(track: Track, origin_ns: int, names: dict[str, int], capacity: int) ->
             name, start_ns, self_ns = open_.pop()
             made.extend((len(open_), start_ns - origin_ns, now_ns - start_ns, self_ns, name))
         if len(made) > 5 * capacity:
-            raise too_large(f"the file has more than {_MAX_MADE} calls; record a shorter time")
+            raise too_large(f"the file has more than {_MAX_MADE} calls; make a shorter recording")
 
     for node, start_ns, end_ns in track.stretches:
         if node not in paths:

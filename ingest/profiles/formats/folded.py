@@ -41,7 +41,9 @@ def read_groups(data: bytes, tree: StackTree, factor: int) -> None:
         else:
             tree.add(_node(tree, stack, nodes), count * factor)
     if skipped and not nodes:
-        raise malformed(f"no line ends in a count, and line {skipped} is a single word")
+        raise malformed(
+            f"the file is not in collapsed format: no line ends in a count, and line {skipped} is a single word"
+        )
 
 
 def read_lines(data: bytes, tree: StackTree, factor: int) -> None:

@@ -280,5 +280,5 @@ def _pairs(first: list[Item], second: list[int | None], what: str) -> list[tuple
 
 def _at(table: Sequence[Item], index: int, what: str) -> Item:
     if not 0 <= index < len(table):
-        raise malformed(f"{what} {index} is out of range: there are {len(table)} entries")
+        raise malformed(f"the {what} index {index} is out of range: there are {len(table)} entries in its table")
     return table[index]

@@ -79,7 +79,8 @@ def convert_memray_csv(data: bytes, hints: ImportHints, limits: Limits) -> list[
             _, objects, size, _, thread, stack = (row[index].strip() for index in column_indexes)
             if not thread:
                 raise malformed(
-                    f"line {rows.line_num} has no thread, so it is not an allocation; remove rows with totals"
+                    f"line {rows.line_num} has no thread, so it is not an allocation; remove any summary "
+                    "rows from the file"
                 )
             node = ROOT
             for frame in reversed(stack.split("|")) if stack else ():
@@ -111,7 +112,7 @@ def convert_memray_json(data: bytes, hints: ImportHints, limits: Limits) -> list
                 raise malformed(f"function {index} is outside the {len(frames)} functions of the file")
             node = tree.child(node, frames[index])
         if len(event.cost) != 1:
-            raise malformed("an event must have exactly one cost")
+            raise malformed("each event in the file must have exactly one cost value")
         tree.add(node, event.cost[0])
     return _converted(tree, hints)
 

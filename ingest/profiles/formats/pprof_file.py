@@ -112,9 +112,10 @@ def _since_start_notes(decoded: DecodedProfile, name: str) -> tuple[str, ...]:
         return ()
     values, endpoint = found[0], name if name == "block" else found[1]
     return (
-        f"This profile has no duration. Go's /debug/pprof counts {values} since the process started, so several such "
-        f"uploads add up to too much. To upload repeatedly, fetch /debug/pprof/{endpoint}?seconds=30, or use "
-        "godeltaprof or a Pyroscope agent, which send differences.",
+        f"This profile has no duration. Go's /debug/pprof counts {values} since the process started, so "
+        "repeated uploads count the same values again. To upload repeatedly, fetch "
+        f"/debug/pprof/{endpoint}?seconds=30, or use godeltaprof or a Pyroscope agent, which send "
+        "differences.",
     )
 
 
@@ -195,7 +196,7 @@ def _with_nanoseconds(message: PprofMessage) -> PprofMessage:
     values = message.samples.values
     is_too_large = (values > MAX_VALUE // scale) | (values < -(MAX_VALUE // scale))
     if is_too_large.any() or abs(message.period * period_factor) > MAX_VALUE:
-        raise malformed("a time does not fit into 64 bits of nanoseconds")
+        raise malformed("a time value does not fit into 64 bits when it is converted to nanoseconds")
     return replace(
         message,
         sample_types=types,

@@ -47,7 +47,7 @@ def convert_pstats(data: bytes, hints: ImportHints, limits: Limits) -> list[Conv
     """
     rows = MarshalReader(data).read()
     if not isinstance(rows, dict):
-        raise malformed("not the statistics of a Python profiler: the top-level value is not a dict")
+        raise malformed("the file is not the output of a Python profiler: the top-level value is not a dict")
     is_sampled = bool(rows.pop(_SAMPLED, False))
     meaning = hints.timed("wall")
     if meaning.sample_type.name not in ("wall", "cpu"):
@@ -73,8 +73,8 @@ def _notes(functions: Sequence[FunctionStats], nodes: Sequence[CallNode], hints:
     ]
     if not hints.kind:
         notes.append(
-            "pstats does not record its clock, so this is shown as wall time. For CPU time (yappi's default, "
-            "profiling.sampling --mode cpu), set the type to cpu."
+            "pstats does not record which clock was used, so the values are shown as wall time. If they are "
+            "CPU time (as with yappi's default clock or profiling.sampling --mode cpu), set the type to cpu."
         )
     whole_ns = sum(node.self_ns for node in nodes) or 1
     if (share := sum(node.self_ns for node in nodes if node.function == NOT_PROFILED) / whole_ns) > _NOTABLE:
@@ -85,7 +85,8 @@ def _notes(functions: Sequence[FunctionStats], nodes: Sequence[CallNode], hints:
         )
     if (share := invented_ns(functions, nodes) / whole_ns) > _NOTABLE:
         notes.append(
-            f"{share:.1%} of the time is in recursive stacks where a frame was omitted or added to match the totals."
+            f"{share:.1%} of the time is in recursive stacks that are approximate: a frame was omitted or "
+            "added so that each function's total matches the file."
         )
     return tuple(notes)
 

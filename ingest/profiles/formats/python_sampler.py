@@ -75,7 +75,7 @@ class _ByteReader:
     def index(self, size: int) -> int:
         index = self.varint()
         if index >= size:
-            raise malformed(f"index {index} is outside its table of {size} entries")
+            raise malformed(f"index {index} is out of range: the table has {size} entries")
         return index
 
 
@@ -107,7 +107,10 @@ def convert_python_binary(data: bytes, hints: ImportHints, limits: Limits) -> li
     converted = _converted(tree, meaning, mode, hints)
     rate, signature = struct.unpack_from(order + _STATISTICS, data, len(data) - _FOOTER_BYTES - _STATISTICS_BYTES)
     if signature == b"TACHSTAT" and 0 < (share := rate * interval_us * 1000 / NS_PER_SECOND) < _LOW_RATE:
-        note = f"The profiler took only {share:.0%} of the requested samples, so times are too low by that factor."
+        note = (
+            f"The profiler took only {share:.0%} of the requested samples, so the times shown are only "
+            f"{share:.0%} of the real times."
+        )
         converted = replace(converted, notes=(*converted.notes, note))
     return [converted]
 
@@ -200,7 +203,7 @@ def convert_python_jsonl(data: bytes, hints: ImportHints, limits: Limits) -> lis
     for frame_id, count in samples.items():
         frame = frames.get(frame_id)
         if frame is None or not {frame.func_str_id, frame.path_str_id} <= strings.keys():
-            raise malformed(f"frame {frame_id} or one of its names is not defined")
+            raise malformed(f"frame {frame_id} is not defined, or refers to a name that is not defined")
         node = tree.child(ROOT, tree.frame(strings[frame.func_str_id], strings[frame.path_str_id], frame.line))
         tree.add(node, count * meaning.factor)
     converted = _converted(tree, meaning, meta.mode, hints)

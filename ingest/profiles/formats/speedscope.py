@@ -157,7 +157,9 @@ def _convert(
         elif profile.type == "sampled":
             _read_samples(profile, part, track)
         else:
-            raise malformed(f"the profile {profile.name[:100]!r} is neither evented nor sampled")
+            raise malformed(
+                f"the profile {profile.name[:100]!r} has an unknown type: it is neither evented nor sampled"
+            )
     notes = _notes(parts)
     return [replace(_converted(key[0], part, from_ns), notes=notes) for key, part in parts.items()]
 
@@ -262,7 +264,7 @@ def _read_events(profile: _Profile, part: _Part, track: Track | None) -> None:
         if event.type == "O":
             stack.append((part.tree.child(node, _frame(part, event.frame)), event.frame))
         elif event.type != "C":
-            raise malformed(f"an event has the type {event.type[:20]!r}, not O or C")
+            raise malformed(f"an event has the type {event.type[:20]!r}, not O or C (open or close)")
         elif not stack or stack[-1][1] != event.frame:
             raise malformed(f"an event closes the frame {event.frame}, which is not the one that was opened last")
         else:
@@ -282,7 +284,7 @@ def _scale(unit: str, meaning: Meaning) -> int:
 
 def _frame(part: _Part, index: int) -> int:
     if not 0 <= index < len(part.frames):
-        raise malformed(f"frame {index} is outside the {len(part.frames)} frames of the file")
+        raise malformed(f"frame index {index} is out of range: the file has {len(part.frames)} frames")
     return part.frames[index]
 
 

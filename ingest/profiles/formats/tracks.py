@@ -31,7 +31,7 @@ class Tracks:
         """Count one more interval. Raises ConversionError above the limit."""
         self._stretches += 1
         if self._stretches > MAX_INTERVALS:
-            raise too_large(f"stacks change more than {MAX_INTERVALS} times in the file; record a shorter time")
+            raise too_large(f"stacks change more than {MAX_INTERVALS} times in the file; make a shorter recording")
 
 
 class Track:

@@ -8,9 +8,9 @@ RECORD_PYTHON_STACKS = "record stacks with phlare run, py-spy record or python -
 _OF_MEMRAY = "a memray recording; export it with memray transform csv"
 _OF_GPERFTOOLS = "from gperftools; convert it with pprof -proto PROGRAM FILE > profile.pb.gz"
 _BY_SPEEDSCOPE = "open it in speedscope, export it from there and upload the exported file"
-_PAGE = "a web page; upload the profile it was made from"
-_DRAWING = "a drawing; upload the profile it was made from"
-_PICTURE = "a picture; upload the profile it was made from"
+_PAGE = "a web page; upload the profile from which the page was generated"
+_DRAWING = "a drawing; upload the profile from which the drawing was generated"
+_PICTURE = "a picture; upload the profile from which the picture was generated"
 _GO_TEXT = "Go's human-readable text format; fetch the profile without debug= in the URL"
 
 #: Descriptions by file prefix.
@@ -29,13 +29,13 @@ _BEGINNINGS = (
     (b"7z\xbc\xaf", "a 7z archive; unpack it"),
     (b"Rar!", "a rar archive; unpack it"),
     (b"\x1f\x8b", "compressed with gzip twice; unpack it once"),
-    (b"BZh", "compressed with bzip2; only gzip is unpacked"),
-    (b"\x28\xb5\x2f\xfd", "compressed with zstd; only gzip is unpacked"),
-    (b"\xfd7zXZ", "compressed with xz; only gzip is unpacked"),
+    (b"BZh", "compressed with bzip2, but only gzip is supported; unpack it first"),
+    (b"\x28\xb5\x2f\xfd", "compressed with zstd, but only gzip is supported; unpack it first"),
+    (b"\xfd7zXZ", "compressed with xz, but only gzip is supported; unpack it first"),
     (b"\x89PNG", _PICTURE),
     (b"%PDF", _PICTURE),
     (b"<!", _PAGE),
-    (b"<?xml", "a drawing or a web page; upload the profile it was made from"),
+    (b"<?xml", "a drawing or a web page; upload the profile from which it was generated"),
     (b"<html", _PAGE),
     (b"<svg", _DRAWING),
 )

@@ -170,7 +170,8 @@ def _check_required(labels: Labels) -> Rejection | None:
     if SEPARATOR in metric_name:
         return Rejection(
             Reason.INVALID_LABELS,
-            f"series {describe_labels(labels)} has a colon in __name__, which separates the parts of a profile type",
+            f"series {describe_labels(labels)} has a colon in __name__; colons are reserved for separating "
+            "the parts of a profile type",
         )
     if not label_value(labels, LABEL_SERVICE_NAME):
         return Rejection(

@@ -117,7 +117,8 @@ def parse_position(text: str) -> DefaultRulesPosition | Rejection:
         return DefaultRulesPosition(text)
     except ValueError:
         return _bad_request(
-            f"{text[:100]!r} is not a position of the default rules; choose from {', '.join(DefaultRulesPosition)}."
+            f"{text[:100]!r} is not a valid position for the default rules; choose from "
+            f"{', '.join(DefaultRulesPosition)}."
         )
 
 

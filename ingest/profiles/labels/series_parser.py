@@ -23,7 +23,8 @@ def parse_series(text: str, limits: Limits) -> Labels | Rejection:
         if matcher.op != "=":
             return Rejection(
                 Reason.BAD_SELECTOR,
-                f"{matcher.name}{matcher.op} can match several series. Give all labels of one series, each with =",
+                f"{matcher.name}{matcher.op} can match several series. Give all labels of one series, each "
+                'in the form name="value"',
             )
     labels = sort_labels((one.name, one.value) for one in matchers if one.value and one.name not in ROW_LABELS)
     stored = without_directives(labels)

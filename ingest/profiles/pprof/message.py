@@ -173,7 +173,7 @@ def _consistent_samples(message: PprofMessage) -> SampleColumns:
     if len(label_offsets) == 1 and not len(samples.label_key):
         label_offsets = np.zeros(count + 1, np.int64)
     if types != len(message.sample_types):
-        raise ValueError(f"{types} rows of values for {len(message.sample_types)} sample types")
+        raise ValueError(f"there are {types} rows of values, but {len(message.sample_types)} sample types")
     _check_offsets(samples.location_offsets, count, len(samples.location), "locations of samples")
     _check_offsets(label_offsets, count, len(samples.label_key), "labels of samples")
     if len(samples.label_key) != len(samples.label_str):
@@ -200,4 +200,4 @@ def _check_offsets(offsets: I64, rows: int, items: int, what: str) -> None:
         and bool((offsets[1:] >= offsets[:-1]).all())
     )
     if not fits:
-        raise ValueError(f"the offsets of the {what} do not partition {items} entries into {rows} rows")
+        raise ValueError(f"the offsets of the {what} do not divide their {items} entries into {rows} rows")

@@ -34,7 +34,7 @@ def contradictions(limits: Limits) -> list[str]:
         )
     if limits.ingestion_body_limit_bytes < limits.max_profile_size_bytes:
         found.append(
-            f"No request could hold the largest profile: ingestion_body_limit_bytes "
+            "A profile of the maximum size would not fit into a request: ingestion_body_limit_bytes "
             f"({format_bytes(limits.ingestion_body_limit_bytes)}) is below max_profile_size_bytes "
             f"({format_bytes(limits.max_profile_size_bytes)})."
         )
@@ -67,7 +67,7 @@ def retention_contradiction(limits: Limits, held_ns: int) -> str | None:
     shortest_minutes = -(-shortest_ns // NS_PER_MINUTE)  # rounded up, so that the suggested value is accepted
     return (
         f"Profiles would be deleted before they are uploaded to the bucket: {name} "
-        f"({format_duration(period_ns / 1e9)}) is below {format_duration(shortest_minutes * 60)}, which is "
-        f"reject_older_than ({format_duration(limits.reject_older_than_ns / 1e9)}) plus the time that "
-        "profiles may stay on ingesters. A period of 0 retains everything indefinitely."
+        f"({format_duration(period_ns / 1e9)}) is below {format_duration(shortest_minutes * 60)}. That "
+        f"minimum is reject_older_than ({format_duration(limits.reject_older_than_ns / 1e9)}) plus the time "
+        "that profiles may stay on ingesters. A period of 0 retains everything indefinitely."
     )

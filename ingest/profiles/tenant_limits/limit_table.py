@@ -138,7 +138,8 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
     LimitInfo(
         "ingestion_body_limit_bytes",
         _REQUESTS,
-        "Maximum size of a request body, and of all its profiles together after decompression.",
+        "Maximum size of a request body. The limit also applies to the total size of the request's profiles "
+        "after decompression.",
         minimum=1,
     ),
     LimitInfo("max_decompression_ratio", _REQUESTS, "Maximum ratio of uncompressed to compressed size.", minimum=1),
@@ -154,7 +155,7 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
     LimitInfo(
         "max_profile_symbol_value_length",
         _REQUESTS,
-        "Maximum length of a symbol name in bytes. Longer names are truncated at the start.",
+        "Maximum length of a symbol name in bytes. Longer names are truncated by removing their beginning.",
         minimum=1,
     ),
     LimitInfo(
@@ -166,8 +167,9 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
     LimitInfo(
         "max_global_series_per_tenant",
         _LABELS,
-        "Maximum number of active series. A label set is active if it had a profile in the last 10 to 20 minutes, "
-        "and counts once per sample type. Above the limit, new series are rejected. 0 disables the limit.",
+        "Maximum number of active series. A series is active if it received a profile in the last 10 to 20 "
+        "minutes. Each sample type counts as a separate series. Above the limit, new series are rejected. 0 "
+        "disables the limit.",
     ),
     LimitInfo(
         "max_label_names_per_series",
@@ -183,8 +185,8 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
     LimitInfo(
         "max_sessions_per_series",
         _LABELS,
-        "Maximum number of distinct session ids per series. If this is 0, gauge profiles retain the whole "
-        "session id and other profiles drop it.",
+        "Maximum number of distinct session ids per series. If this is 0, gauge profiles store the session "
+        "id unchanged, and other profiles are stored without it.",
     ),
     LimitInfo(
         "ingestion_relabeling_rules",
@@ -196,8 +198,8 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
     LimitInfo(
         "ingestion_relabeling_default_rules_position",
         _RULES,
-        "Position of the default rules relative to the tenant's rules: first, last or disabled. The default rules "
-        "give profiles from Go's delta profiler their usual names.",
+        "Position of the default relabelling rules relative to the tenant's rules: first, last or disabled. "
+        "The default rules rename profiles from Go's delta profiler to the standard names, such as memory.",
         check=lambda text: _error_message(parse_position(text)),
         choices=tuple(position.value for position in DefaultRulesPosition),
     ),
@@ -263,8 +265,9 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
     LimitInfo(
         "call_metrics",
         _QUERIES,
-        "Counters of requests or tasks, one selector per line, such as http_requests_total. If a service's profiler "
-        "does not count calls, costs per call use the first counter that has series for that service.",
+        "Metrics that count requests or tasks, such as http_requests_total. Write one selector per line. If "
+        "a service's profiler does not count calls, its costs per call are computed from the first of these "
+        "metrics that has series for the service.",
         check=lambda text: _error_message(parse_call_metrics(text)),
     ),
     LimitInfo(

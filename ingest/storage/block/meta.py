@@ -171,12 +171,16 @@ def _check(meta: BlockMeta, block: str) -> None:
         raise BlockDamagedError(block, META_FILE, f"belongs to block {meta.ulid!r}")
     if meta.out_of_order != (meta.version == OUT_OF_ORDER_VERSION):
         raise BlockDamagedError(
-            block, META_FILE, f"version {meta.version} does not allow out_of_order {meta.out_of_order}"
+            block,
+            META_FILE,
+            f"format version {meta.version} does not allow the value {meta.out_of_order} for out_of_order",
         )
     is_ruled = meta.version in (RULE_VERSION, RULED_SAMPLES_VERSION)
     if bool(meta.retention_rule) != is_ruled and meta.version != HISTOGRAMS_VERSION:
         raise BlockDamagedError(
-            block, META_FILE, f"version {meta.version} does not allow retention_rule {meta.retention_rule!r}"
+            block,
+            META_FILE,
+            f"format version {meta.version} does not allow the value {meta.retention_rule!r} for retention_rule",
         )
     known = [SAMPLES_FORMATS, _SAMPLES_FORMATS_1] if meta.is_of_samples else [TRACES_FORMATS, FORMATS]
     if meta.version == HISTOGRAMS_VERSION:

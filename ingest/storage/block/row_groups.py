@@ -133,7 +133,7 @@ def _extent(group: Any) -> GroupExtent:
     columns = {group.column(number).path_in_schema: group.column(number) for number in range(group.num_columns)}
     series, time_ns = columns["series_index"].statistics, columns["time_ns"].statistics
     if not (series and series.has_min_max and time_ns and time_ns.has_min_max):
-        raise ValueError("a row group without statistics")
+        raise ValueError("a row group has no statistics")
     return GroupExtent(
         series.min, series.max, time_ns.min, time_ns.max, group.num_rows, columns[schema.STACK_IDS].num_values,
         sum(one.total_compressed_size for one in columns.values()),
@@ -146,7 +146,7 @@ def _flat_lists(lists: Any) -> tuple[I64, Any]:
     offsets = np.array(rows.offsets, np.int64)
     flat = rows.flatten()
     if rows.null_count or flat.null_count:
-        raise ValueError("a null in a required column")
+        raise ValueError("a required column contains a null")
     if pa.types.is_fixed_size_binary(flat.type):
         halves = np.frombuffer(flat.buffers()[1], ">u8")[2 * flat.offset :][: 2 * len(flat)]
         return offsets - offsets[0], halves.astype(np.uint64).reshape(-1, 2)

@@ -164,7 +164,7 @@ def column(table: Any, name: str, dtype: Any) -> NDArray[Any]:
 def owned(values: Any, dtype: Any) -> NDArray[Any]:
     """Copy Arrow values to a new, writable numpy array. Raises ValueError if there are nulls."""
     if values.null_count:
-        raise ValueError("a null in a required column")
+        raise ValueError("a required column contains a null")
     return np.array(values.to_numpy(zero_copy_only=False) if isinstance(values, pa.Array) else values.to_numpy(), dtype)
 
 
@@ -192,7 +192,7 @@ def _strings(columns: list[Any]) -> tuple[I64, U8, list[U32]]:
         places = [np.zeros(0, np.int64)]
         for chunk in texts.dictionary_encode().chunks:
             if chunk.null_count:
-                raise ValueError("a null in a required column")
+                raise ValueError("a required column contains a null")
             places.append(chunk.indices.to_numpy().astype(np.int64) + known)
             dictionaries.append(chunk.dictionary.cast(pa.large_string()))
             known += len(chunk.dictionary)

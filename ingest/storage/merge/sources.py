@@ -102,7 +102,8 @@ def _add_series(block: Block, fingerprints: dict[Labels, int]) -> list[Labels]:
             raise BlockDamagedError(
                 block.part_id,
                 schema.SERIES,
-                f"a series has the fingerprint {fingerprint} here, but a different fingerprint in other blocks",
+                f"a series has the fingerprint {fingerprint} in this block, but a different fingerprint in "
+                "other blocks",
             )
     block.forget()
     return labels

@@ -124,7 +124,7 @@ def _content(
     offsets = np.concatenate(([0], np.cumsum(counts, dtype=np.int64)))
     ends = np.concatenate(([0], np.cumsum(lengths, dtype=np.int64)))
     if not offsets[-1] == len(values) == samples or ends[-1] != len(identities):
-        raise ValueError("the sizes of the series do not add up to the column lengths")
+        raise ValueError("the sample counts of the series do not add up to the column lengths")
     # Validate the UTF-8 now, so that any identity can later be decoded into labels without error.
     if identities.view(np.int8).min(initial=0) < -1:  # a byte that is neither ASCII nor 0xff
         identities.tobytes().replace(b"\xff", b"").decode()

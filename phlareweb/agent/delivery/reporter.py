@@ -22,8 +22,8 @@ from phlareweb.agent.delivery.run_profile import RunProfile, cache_path, prune_c
 
 _MS_NS = 1_000_000
 _NOT_LOADED = (
-    "not profiled: no Python process loaded the profiler. It needs Python 3.11 or later, without -I, -E and -S, and "
-    "the PYTHONPATH that phlare run sets."
+    "not profiled: no Python process loaded the profiler. The program must use Python 3.11 or later, must "
+    "not use the options -I, -E or -S, and must not override the PYTHONPATH that phlare run sets."
 )
 
 

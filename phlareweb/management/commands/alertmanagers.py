@@ -44,19 +44,23 @@ class Command(BaseCommand):
         parser.add_argument(
             "--host",
             default="127.0.0.1",
-            help="address to listen on, reachable only by web processes and workers; default: %(default)s",
+            help=(
+                "address to listen on; only web processes and workers should be able to reach it (default: %(default)s)"
+            ),
         )
 
     def handle(self, *_args: Any, **options: Any) -> None:
         """Supervise the Alertmanager processes, and stop them on exit."""
         program = shutil.which(settings.INGEST.alertmanager_program)
         if program is None:
-            raise CommandError("Set PHLARE_ALERTMANAGER_PROGRAM to a program, such as prometheus-alertmanager.")
+            raise CommandError(
+                "Set PHLARE_ALERTMANAGER_PROGRAM to the Alertmanager executable, such as prometheus-alertmanager."
+            )
         folder = settings.DATA_DIR / "alertmanager"
         try:
             DirectoryLock(folder).acquire()
         except DirectoryInUseError as error:
-            raise CommandError(f"Another process runs the Alertmanagers in {folder}.") from error
+            raise CommandError(f"Another process is already running the Alertmanagers in {folder}.") from error
         ending = threading.Event()
         for number in (signal.SIGINT, signal.SIGTERM):
             signal.signal(number, lambda *_: ending.set())

@@ -38,7 +38,9 @@ class Command(migrate.Command):
                     is_new=not (had_identity_table or had_data), is_upgrade=had_data and not had_identity_table
                 )
         except StorageError as error:
-            self.stderr.write(f"The bucket is unavailable; a worker will compare the database with it: {error}")
+            self.stderr.write(
+                f"The bucket is unavailable, so a worker will check later that it matches the database: {error}"
+            )
         connection.close()
 
     def _compare(self, is_new: bool, is_upgrade: bool) -> None:

@@ -140,7 +140,7 @@ def test_invalid_json_is_rejected_in_json(site: Site, name: str) -> None:
 def test_json_has_its_own_size_limit(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(json_request, "MAX_JSON_BYTES", 100)
     status, _, message = error(site.post(PATH, json.dumps(as_json(request())), JSON))
-    assert (status, "send protobuf" in message) == (400, True)
+    assert (status, "Send larger requests as protobuf" in message) == (400, True)
 
 
 @pytest.mark.parametrize(

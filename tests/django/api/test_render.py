@@ -191,7 +191,7 @@ def test_two_queries_are_one_document(filled: Site) -> None:
 def test_two_types_are_not_compared(filled: Site) -> None:
     response = render(filled, "render-diff", **sides(filled, right=HEAP))
     assert response.status_code == 400
-    assert "one profile type" in response.json()["message"]
+    assert "the same profile type" in response.json()["message"]
 
 
 @pytest.mark.parametrize("wrong", [{"leftQuery": ""}, {"rightQuery": "{}"}, {"leftFrom": "0"}, {"rightUntil": "0"}])

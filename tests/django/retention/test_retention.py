@@ -122,7 +122,7 @@ def test_nothing_but_the_folder_of_the_block_is_touched(scene: Scene) -> None:
     ("wrong", "words"),
     [
         pytest.param({"prefix": "theirs"}, "which belongs to another tenant", id="the folder of another tenant"),
-        pytest.param({"max_time_ns": START_NS - 31 * DAY_NS}, "differ in tenant, time", id="an older time"),
+        pytest.param({"max_time_ns": START_NS - 31 * DAY_NS}, "disagree on the tenant, time", id="an older time"),
     ],
 )
 def test_a_row_that_does_not_match_its_block_deletes_nothing(

@@ -262,5 +262,5 @@ def test_a_tenant_is_shown_with_its_shard_and_the_reasons_for_it(store: RedisRin
     members = re.search(r"^shard: (i-\d), (i-\d), (i-\d)$", shown, re.MULTILINE)
     assert members is not None
     assert len(set(members.groups())) == 3
-    assert "3 instances of 6 are selected by the tenant" in shown
+    assert "3 instances of 6 are selected by hashing the tenant" in shown
     assert "shard: i-0, i-1, i-2, i-3, i-4, i-5\n  The shard size is 0" in shown_tenant("team-b")

@@ -151,7 +151,7 @@ def test_costs_outlast_the_profiles_and_unusable_rollups_are_named(days: Scene) 
     assert cores(get(days)["libraries"], "library") == LIBRARIES
     days.bucket.delete(f"{TENANT}/rollups/{rolled_up[1]}/{COSTS}")
     assert get(days)["sources"]["missing"] == [{"name": f"rollups/{rolled_up[1]}", "reason": "has no costs"}]
-    assert "their roll-ups cannot be used for this page" in page(days)
+    assert "this page cannot use their roll-ups" in page(days)
 
 
 def test_money_is_shown_if_a_price_is_set(days: Scene, settings: Any) -> None:
@@ -176,7 +176,7 @@ def test_the_page_summarizes_costs_and_links_to_the_source_in_the_same_tenant(da
     ("parameters", "said"),
     [
         ({"from": "yesteryear"}, "is not a time"),
-        ({"function": "dumps"}, "requires `library`"),
+        ({"function": "dumps"}, "requires the parameter `library`"),
         ({"library": "python:<b>"}, "<code>&lt;b&gt;</code> took no CPU time"),
         ({"tenant": "other"}, "No CPU time in this time range"),
     ],

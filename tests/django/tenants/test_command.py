@@ -81,7 +81,7 @@ def test_terminal_control_characters_in_a_rule_are_escaped() -> None:
         (("team-a", "out-of-order-window", "9999d"), "Must be from 0s to 366d"),
         (("team-a", "max-profile-size-bytes", "big"), "not a size"),
         (("team-a", "max-profile-size-bytes", "0"), "Must be from 1 to 1TiB"),
-        (("team-a", "max-profile-size-bytes", "1GiB"), "No request could hold the largest profile"),
+        (("team-a", "max-profile-size-bytes", "1GiB"), "would not fit into a request"),
         (("team-a", "max-flamegraph-nodes-max", "10"), "exceeds the allowed maximum"),
         (("team/a", "shard-size", "6"), "tenant id contains '/'"),
         (("..", "shard-size", "6"), "must not be '..'"),

@@ -89,7 +89,7 @@ def test_only_changed_settings_are_in_the_history(page: Client) -> None:
         ({"max_label_names_per_series": "1"}, "Must be from 2 to"),
         ({"reject_older_than": "9999d"}, "Must be from 0s to 366d"),
         ({"ingestion_tenant_shard_size": "2"}, "smaller than the replication factor"),
-        ({"max_profile_size_bytes": "1GiB"}, "No request could hold the largest profile"),
+        ({"max_profile_size_bytes": "1GiB"}, "would not fit into a request"),
     ],
 )
 def test_an_invalid_limit_is_rejected_with_a_message(page: Client, values: dict[str, str], words: str) -> None:

@@ -89,11 +89,11 @@ FAULTS = {
     "two zones on the main Redis": (facts(on("x", "main", "main")), HealthState.OK, ALL, ALL, []),
     "two zones on another Redis": (
         facts(on("x", "x", "y")), HealthState.DEGRADED, ALL, ALL,
-        ["Pushes fail if Redis x is lost: it has the queues of a, b. Give each zone"],
+        ["Pushes fail if Redis x is lost, because it hosts the queues of a, b. Give each zone"],
     ),
     "two ingesters without zones on one Redis": (
         facts(on("x", "y", "z", "x", zones=False)), HealthState.DEGRADED, ALL, ALL,
-        ["x is lost: it has the queues of i0, i3"]
+        ["x is lost, because it hosts the queues of i0, i3"]
     ),
     "one copy survives no loss anyway": (facts(on("x", "x", "y", copies=1)), HealthState.OK, ALL, ALL, []),
     "the Redis of one zone is away": (
@@ -116,7 +116,7 @@ FAULTS = {
     ),
     "this process knows the main Redis only": (
         facts(on("x", "y", "z"), redis_faults=dict.fromkeys("xyz", UNKNOWN)), HealthState.DEGRADED, ALL, ALL,
-        ["Redis x is not configured in this process, so pushes for i0 go through the main Redis.", "with x listed in"],
+        ["Redis x is not configured in this process, so pushes for i0 are sent", "with x listed in"],
     ),
     "and that is away": (
         facts(on("x", "y", "z"), redis_faults=dict.fromkeys("xyz", UNKNOWN), away={Service.REDIS: 5}),

@@ -86,5 +86,5 @@ def test_a_request_need_not_have_templates(templates: str) -> None:
 
 
 def test_a_configuration_sent_without_its_wrapping_is_rejected_with_a_hint() -> None:
-    with pytest.raises(InvalidConfigError, match="needs alertmanager_config"):
+    with pytest.raises(InvalidConfigError, match="needs the field alertmanager_config"):
         parse_config("route: {receiver: a}")

@@ -70,7 +70,7 @@ def test_a_push_that_failed_stores_its_total_when_it_is_repeated(scene: Scene) -
 def test_late_or_conflicting_delta_is_rejected_and_not_added(scene: Scene) -> None:
     scene.push(sold({2: 5}))
     [rejected] = scene.push(sold({1: 1, 2: 6})).items
-    assert (rejected.dropped, "not added" in rejected.message) == ({Reason.OUT_OF_ORDER: 2}, True)
+    assert (rejected.dropped, "were rejected" in rejected.message) == ({Reason.OUT_OF_ORDER: 2}, True)
     scene.push(sold({3: 1}))
     assert scene.by_second() == {2: 5, 3: 6}
 

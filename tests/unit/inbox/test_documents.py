@@ -147,7 +147,7 @@ def test_every_anomaly_and_every_loss_has_a_message() -> None:
         pytest.param(
             GOOD._replace(verdict=PushStatus.CLIPPED, suspects=(Suspect.CLOCK_SKEW,), dropped=("truncated_stacks",)),
             ItemResult(0, 0, Outcome.STORED, dropped={"truncated_stacks": 4, "zero_samples": 1}),
-            ["The profile's timestamp differs", "Stacks deeper"],
+            ["The profile's timestamp is far from", "Stacks deeper"],
             id="everything that is odd and lost",
         ),
     ],

@@ -51,7 +51,7 @@ def test_a_look_back_shorter_than_data_stays_on_ingesters_is_rejected(
     )
     found = config.validate()
     assert len(found) == problems
-    assert all("so queries could miss them" in sentence for sentence in found)
+    assert all("so queries could miss profiles" in sentence for sentence in found)
 
 
 @pytest.mark.parametrize(("delay_seconds", "problems"), [(90.0, 0), (89.0, 1), (0.0, 1)])
@@ -62,4 +62,4 @@ def test_a_deletion_that_does_not_wait_for_queries_is_rejected(
         tmp_path, query_deadline_seconds=30, retention_delay_seconds=delay_seconds
     ).validate_retention()
     assert len(found) == problems
-    assert all("for which a query may read a block" in sentence for sentence in found)
+    assert all("a running query may read a block" in sentence for sentence in found)

@@ -36,8 +36,10 @@ def reason(data: bytes, limits: Limits = ANY_TIME) -> Reason | None:
         pytest.param(GOOD.encode() + message(2, packed(1, [1])), "0 values", id="a sample without values"),
         pytest.param(GOOD.encode() + message(4, b""), "location 1 has id 0", id="a location with id 0"),
         pytest.param(GOOD.encode() + message(5, number(2, 1)), "function 1 has id 0", id="a function with id 0"),
-        pytest.param(message(6, b"x") + GOOD.encode(), "first string", id="a first string that is not empty"),
-        pytest.param(message(1, b""), "first string", id="no strings at all"),
+        pytest.param(
+            message(6, b"x") + GOOD.encode(), "first entry of the string table", id="a first string that is not empty"
+        ),
+        pytest.param(message(1, b""), "first entry of the string table", id="no strings at all"),
         pytest.param(message(1, number(1, 99)) + message(6, b""), "sample type 0 refers", id="a type out of range"),
         pytest.param(message(1, number(1, -1)) + message(6, b""), "sample type 0 refers", id="a negative string index"),
         pytest.param(message(1, b"") + message(6, b""), "has no name", id="a sample type without a name"),

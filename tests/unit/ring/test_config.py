@@ -44,11 +44,11 @@ def test_silence_is_three_missed_heartbeats_within_reason(
         ({"can_join_timeout_seconds": -1.0}, "can_join_timeout_seconds must not be negative"),
         ({"auto_forget_seconds": 60.0}, "longer than the heartbeat timeout"),
         ({"token_strategy": "lucky"}, "neither"),
-        ({"token_strategy": "spread-minimizing"}, "1 to 8 different zones"),
-        ({"token_strategy": "spread-minimizing", "spread_zones": ("a", "a")}, "1 to 8 different zones"),
+        ({"token_strategy": "spread-minimizing"}, "1 and 8 distinct zones"),
+        ({"token_strategy": "spread-minimizing", "spread_zones": ("a", "a")}, "1 and 8 distinct zones"),
         (
             {"token_strategy": "spread-minimizing", "spread_zones": ("a",), "tokens_file_dir": "/x"},
-            "leave tokens_file_dir empty",
+            "tokens_file_dir must be empty",
         ),
         (
             {"token_strategy": "spread-minimizing", "spread_zones": ("a",), "tokens_per_instance": 600},

@@ -59,7 +59,7 @@ def test_rule_identity_survives_changes_of_expression_and_position() -> None:
         ("summary: '", "summary: '" + 4096 * "x", "more than 4096 characters"),
         ("for: 5m", "fro: 5m", "Line 13, column 9: 'fro' is not a field of a rule"),
         ("- alert: Slow", "- severity: high", "'severity' is not a field"),
-        ("record: job:requests:rate5m", "for: 5m", "either alert or record"),
+        ("record: job:requests:rate5m", "for: 5m", "either the field alert or the field record"),
         ("record: job:requests:rate5m", "record: sum(x)", "not a valid metric name"),
         ("humanize }}", "humanise }}", "Line 18, column 20: summary: 'humanise' is not a function"),
         ('severity: "1"', "a-b: 1", "not a valid label"),

@@ -178,7 +178,7 @@ def _read_events(
     types, table, steps = layouts.tables()
     is_readable = table[:, 0] != _NOT_READABLE
     if not is_readable[table[:, 2] < _OTHERS].all():
-        raise malformed(f"the metadata at byte {chunk.metadata} describes an event that cannot be read")
+        raise malformed(f"the metadata at byte {chunk.metadata} describes an event type that cannot be read")
     types, table = types[is_readable], table[is_readable]
     has_labels = np.array([one.has_labels for one in EVENT_TYPES] + [False] * (1 + len(others)), np.uint8)[table[:, 2]]
     report = np.zeros(kernels.REPORT_SIZE, np.int64)

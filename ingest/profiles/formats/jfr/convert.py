@@ -30,7 +30,8 @@ from ingest.time_units import NS_PER_SECOND
 #: The profiler's sampling event, if the recording states it.
 _LABEL_EVENT = "jfr_event"
 _GUESSED_INTERVAL = (
-    "The recording does not state its sampling interval, so 10 ms is assumed. Set the sample rate if it differs."
+    "The recording does not state its sampling interval, so 10 ms is assumed. If the interval was "
+    "different, set the sample rate."
 )
 
 

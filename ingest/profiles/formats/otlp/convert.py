@@ -132,9 +132,8 @@ class _Converter:
         if location_count(self._stacks, samples.stack) > self._max_profile_bytes:
             return Rejection(
                 Reason.PROFILE_SIZE_LIMIT,
-                f"the stacks of the profile have more than {self._max_profile_bytes} locations in total; "
-                "each location takes a byte or more, so the profile exceeds the size limit "
-                "(max_profile_size_bytes)",
+                "the profile exceeds the size limit (max_profile_size_bytes): its stacks have more than "
+                f"{self._max_profile_bytes} locations in total, and each location takes at least one byte",
             )
         if naming.is_counted_in_periods:
             largest = max(int(samples.value.max()), -int(samples.value.min()))
@@ -162,7 +161,7 @@ class _Converter:
         if not is_inside.all() or not self._stacks.is_sound[stack].all():
             return _malformed("the stack of a sample refers to an entry that is not in the dictionary")
         if ((link < 0) | (link >= max(1, self._dictionary.link_count))).any():
-            return _malformed("the link of a sample is not in the dictionary")
+            return _malformed("the span link of a sample is not in the dictionary")
         if ((attributes < 0) | (attributes >= max(1, self._dictionary.attribute_count))).any():
             return _malformed("an attribute of a sample is not in the dictionary")
         return OtlpSamples(stack, link, sent.value[rows], attributes, offsets - offsets[0])

@@ -96,7 +96,7 @@ def tree_node_of(tree_nodes: dict[int, int], ident: int) -> int:
     """Return the tree node for a sample's V8 node id. Raises ConversionError if it is unknown."""
     tree_node = tree_nodes.get(ident)
     if tree_node is None:
-        raise malformed(f"a sample names the node {ident}, which is not in the tree")
+        raise malformed(f"a sample refers to the node {ident}, which is not in the tree")
     return tree_node
 
 

@@ -134,7 +134,7 @@ def test_a_tenant_without_rules_has_the_default_ones() -> None:
     [
         pytest.param(Limits(ingestion_relabeling_rules="["), id="rules"),
         pytest.param(Limits(sample_type_relabeling_rules="[{target_label: a}]"), id="rules for sample types"),
-        pytest.param(Limits(ingestion_relabeling_default_rules_position="x"), id="a position"),
+        pytest.param(Limits(ingestion_relabeling_default_rules_position="x"), id="a valid position"),
     ],
 )
 def test_rules_that_cannot_be_read_store_nothing(limits: Limits) -> None:

@@ -57,5 +57,5 @@ def test_only_a_block_with_a_rule_needs_a_reader_that_knows_rules(tmp_path: Path
     for meta in metas:
         assert BlockMeta.from_json(meta.to_json(), meta.ulid) == meta
         wrong = msgspec.structs.replace(meta, version=4 - meta.version).to_json()
-        with pytest.raises(BlockDamagedError, match="does not allow retention_rule"):
+        with pytest.raises(BlockDamagedError, match=r"does not allow the value .* for retention_rule"):
             BlockMeta.from_json(wrong, meta.ulid)

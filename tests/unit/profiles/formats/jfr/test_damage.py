@@ -114,13 +114,13 @@ DAMAGES: dict[str, tuple[bytes, str]] = {
     "metadata where an event is": (with_header("metadata", FIRST_EVENT), "there is no metadata event at byte 68"),
     "metadata that says it is longer": (
         with_bytes(METADATA_AT, b"\xff\xff\xff\x7f"),
-        f"runs past the end of its chunk (at byte {METADATA_AT} of the metadata)",
+        f"extends past the end of its chunk (at byte {METADATA_AT} of the metadata)",
     ),
     "metadata of too many strings": (with_metadata(strings=1 << 30, rest=b""), "there is no metadata event"),
     "metadata of a negative number of strings": (with_metadata(strings=-1, rest=b""), "there is no metadata event"),
     "metadata with a string that is cut off": (
         with_metadata(strings=1, rest=b"\x03\x09root"),
-        "a string has an unknown encoding or runs past the end",
+        "a string has an unknown encoding or extends past the end of the data",
     ),
     "metadata with a string of unknown encoding": (with_metadata(strings=1, rest=b"\x09"), "unknown encoding"),
     "metadata without elements": (with_metadata(strings=1, rest=TEXT_ROOT), "is cut off"),
@@ -141,30 +141,30 @@ DAMAGES: dict[str, tuple[bytes, str]] = {
     ),
     "an event of a class that is not there": (
         with_classes({"jdk.ThreadPark": [("stackTrace", "test.Missing")]}),
-        "describes an event that cannot be read",
+        "describes an event type that cannot be read",
     ),
     "an event that contains itself": (
         with_classes({"jdk.ThreadPark": [("self", "jdk.ThreadPark")]}),
-        "describes an event that cannot be read",
+        "describes an event type that cannot be read",
     ),
     "an event that doubles and doubles": (
         with_classes({**EACH_TWICE, "test.C12": [], "jdk.ThreadPark": [("all", "test.C0")]}),
-        "describes an event that cannot be read",
+        "describes an event type that cannot be read",
     ),
     "arrays of arrays of arrays": (
         with_classes({"test.Self": [("all", "[]test.Self")], "jdk.ThreadPark": [("all", "[]test.Self")]}),
-        "describes an event that cannot be read",
+        "describes an event type that cannot be read",
     ),
     "an event of size 0": (
         with_bytes(FIRST_EVENT, b"\x80\x80\x80\x00"),
-        f"an event is shorter than its fields, or runs past the end of its chunk (at byte {FIRST_EVENT}",
+        f"an event is too short to contain its fields, or extends past the end of its chunk (at byte {FIRST_EVENT}",
     ),
     "an event that runs past the chunk": (with_bytes(FIRST_EVENT, b"\xff\xff\xff\x7f"), "at byte 68 of an event"),
     "an event of a negative size": (with_bytes(FIRST_EVENT, b"\xff" * 8 + b"\x7f"), "at byte 68 of an event"),
     "an event whose fields are cut off": (with_event("jdk.ThreadPark", b"\1\1\1"), "cut off (at byte 68 of an event)"),
     "an event whose text is cut off": (
         with_event("jdk.ActiveSetting", b"\1\3\x7fevent"),
-        "a string has an unknown encoding or runs past the end (at byte 68",
+        "a string has an unknown encoding or extends past the end of the data (at byte 68",
     ),
     "a checkpoint that is cut off": (with_event("checkpoint", b"\1"), "cut off"),
     "constants of a class that is not there": (
