@@ -194,9 +194,10 @@ def measured(names: Collection[str]) -> Iterator[Mapping[str, Stopwatch]]:
 
 
 def cost_of_a_call() -> tuple[float, float]:
-    """Return the overhead of one measured call in CPU seconds, as two values.
+    """Return two measurements of the overhead of one timed call, in CPU seconds.
 
-    The first is the overhead that the stopwatch records, and the second is the overhead that the caller experiences.
+    The first is the part of the overhead that the stopwatch itself records. The second is the whole overhead, as seen
+    by the caller.
     """
     inside, outside = [], []
     for _ in range(_SAMPLES):

@@ -18,8 +18,8 @@ def queue_redis(env: Environment, main_url: str, zone: str) -> tuple[Mapping[str
     """Return the URLs of the additional Redis servers by name, and the name of the server that has this process's
     queue.
 
-    If several names have the same URL, only the alphabetically first name is used. The ring then shows which ingesters
-    share a server.
+    If several names have the same URL, only the alphabetically first name is used, so that the ring shows which
+    ingesters share a server.
     """
     listed = _listed(env)
     names = {main_url: MAIN_REDIS}
@@ -34,7 +34,10 @@ def queue_redis(env: Environment, main_url: str, zone: str) -> tuple[Mapping[str
 
 
 def _listed(env: Environment) -> dict[str, str]:
-    """Return the valid entries. Problems refer to an entry by position, because its text may contain a password."""
+    """Return the valid entries of the list of Redis servers.
+
+    An invalid entry is reported by its position instead of its text, because the text may contain a password.
+    """
     listed: dict[str, str] = {}
     for position, text in enumerate(env.env_secret(_URLS).replace(",", " ").split(), start=1):
         entry = _ENTRY.fullmatch(text)

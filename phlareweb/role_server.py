@@ -58,7 +58,10 @@ class Pulse:
         return "It is starting." if self._last_seconds is None else self._stall()
 
     def why_restart(self) -> str:
-        """Return why the process needs a restart, or an empty string. A stall during a Redis outage does not count."""
+        """Return why the process needs a restart, or an empty string.
+
+        If the main loop stalls while Redis is unavailable, no restart is needed.
+        """
         stall = self._stall()
         return stall if stall and self._redis_responds() else ""
 

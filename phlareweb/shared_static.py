@@ -30,7 +30,10 @@ _TIMEOUT_SECONDS = 2.0
 
 
 class SharedStatic:
-    """The static files of all versions that ran within the last day. They are signed, because browsers execute them."""
+    """Stores the static files of all server versions that ran within the last day.
+
+    The files are signed, because they include scripts that browsers will execute.
+    """
 
     def __init__(self, client: redis.Redis) -> None:
         self._client = client

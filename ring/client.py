@@ -50,7 +50,7 @@ _MAX_MISSED_POLLS = 4
 
 @dataclass(frozen=True, slots=True)
 class _CachedRing:
-    """Result of one successful read. It is replaced atomically, so readers need no lock."""
+    """The result of one successful read of the ring. The client replaces it atomically, so readers need no lock."""
 
     snapshot: Snapshot
     revision: int

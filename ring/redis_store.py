@@ -168,8 +168,9 @@ class RedisRingStore:
         return LoadedRing(view, fields.get("epoch", ""), tuple(damaged), silent)
 
     def heartbeats(self, instance_ids: Sequence[str]) -> Heartbeats:
-        """Return the heartbeats of these instances, and the ring's revision. A new revision means a change other than a
-        heartbeat.
+        """Return the heartbeats of these instances, and the ring's revision.
+
+        The revision increases with every change to the ring except heartbeats.
         """
         names = ["revision", "epoch", *(f"heartbeat:{instance_id}" for instance_id in instance_ids)]
         with self.client.pipeline(transaction=True) as pipe:

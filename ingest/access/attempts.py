@@ -57,10 +57,10 @@ class AttemptLimiter:
         return 0.0
 
     def succeeded(self, source: str) -> None:
-        """Subtract a successful attempt from the count.
+        """Remove a successful attempt from the source's count.
 
-        The count is not reset to zero. Otherwise a client that knows one password could get unlimited guesses at other
-        passwords.
+        Earlier failures still count. Otherwise a client that knows one password could reset its count and get unlimited
+        guesses at other passwords.
         """
         began, count = self._counts.get(source, (0.0, 0))
         if count > 1:
@@ -70,7 +70,7 @@ class AttemptLimiter:
 
 
 class LogThrottle:
-    """Allows one log entry per source and period, with a cap on the total."""
+    """Allows one log entry per client address and period, and limits the total number of entries per period."""
 
     def __init__(self, period_seconds: float, most: int, max_sources: int = MAX_SOURCES) -> None:
         """Allow at most ``most`` entries per ``period_seconds`` across all sources."""

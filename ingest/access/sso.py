@@ -15,7 +15,7 @@ MAX_USERNAME_CHARS: Final = 150
 
 @dataclass(frozen=True, slots=True)
 class UserRights:
-    """The roles of a user by tenant, and the flags of the account."""
+    """A user's role in each tenant, and the account's staff and superuser flags."""
 
     roles: Mapping[str, Role] = field(default_factory=dict)
     is_staff: bool = False
@@ -24,7 +24,9 @@ class UserRights:
 
 @dataclass(frozen=True, slots=True)
 class SsoConfig:
-    """Single sign-on settings. SSO is off if there are no trusted proxies. Headers are given as WSGI keys."""
+    """Single sign-on settings. SSO is off if there are no trusted proxies. Header names are in WSGI form
+    (``HTTP_…``).
+    """
 
     trusted_proxies: tuple[IPv4Network | IPv6Network, ...]
     user_key: str

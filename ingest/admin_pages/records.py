@@ -116,9 +116,9 @@ class AuditEntryAdmin(ReadOnlyAdmin):
 
 
 class TenantChangeAdmin(ReadOnlyAdmin):
-    """The admin for the settings history.
+    """The admin for the history of tenant settings.
 
-    Rows cannot be deleted, because queries use former shard sizes to find older data.
+    Rows cannot be deleted, because queries use the recorded shard sizes to find the ingesters that have older data.
     """
 
     list_display = ("changed_at", "of_tenant", "name", "new_value", "effective_at", "changed_by")

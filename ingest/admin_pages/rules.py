@@ -82,7 +82,7 @@ class RuleGroupAdmin(EditableAdmin):
         return () if obj is None else ("tenant", "namespace")
 
     def save_model(self, request: HttpRequest, obj: RuleGroup, form: Any, change: bool) -> None:
-        """Save the groups. The admin continues with the first one."""
+        """Save all rule groups in the form. The admin's log entry and redirect then refer to the first group."""
         groups = form.cleaned_data["text"]
         save_groups(obj.tenant, obj.namespace, groups, actor_of(request))
         saved = RuleGroup.objects.get(tenant=obj.tenant, namespace=obj.namespace, name=groups[0].name)

@@ -79,7 +79,9 @@ class DamagedBlock:
 
 @dataclass(frozen=True, slots=True)
 class StorageFacts:
-    """The state of the stored data, as opposed to the availability of the services that store it."""
+    """Problems with the stored data, such as damaged blocks. Outages of the bucket or the database are tracked
+    elsewhere.
+    """
 
     incident: Incident | None = None
     is_recovering: bool = False  #: the catalogue is older than the bucket
@@ -110,7 +112,7 @@ class HealthFacts:
     storage: StorageFacts = StorageFacts()
 
     def is_reached(self, one: Instance) -> bool:
-        """Return whether the Redis that carries an ingester's pushes is working."""
+        """Return whether pushes can reach an ingester, that is, whether the Redis server with its queue is working."""
         name = one.queue_redis
         if name in self.redis_faults and self.redis_faults[name].trouble is RedisFaultKind.UNKNOWN:
             name = MAIN_REDIS

@@ -82,7 +82,9 @@ class HealthChecks:
         self._running: dict[tuple[str, str], _Round] = {}
 
     def components(self, more: Sequence[ComponentCheck] = ()) -> list[Component]:
-        """Run the checks and return the results in order. ``more`` adds checks of transient components."""
+        """Run the checks and return their results in order. ``more`` has extra checks, for components that
+        come and go.
+        """
         rounds = [self._begin(check) for check in (*self._checks, *more)]
         deadline = self._clock_seconds() + self._wait_seconds
         return [self._end(one, deadline) for one in rounds]

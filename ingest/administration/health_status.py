@@ -53,7 +53,9 @@ class HealthStatus:
 
     @property
     def is_ready(self) -> bool:
-        """Whether a load balancer may send pushes. Partial failure counts as ready, because a retry may succeed."""
+        """Whether a load balancer may send pushes. This is also true if only some pushes fail, because a retry may
+        succeed.
+        """
         return self.pushes is not Coverage.NONE
 
     @property
@@ -159,13 +161,11 @@ def _in(found: Mapping[str, Condition], wanted: Collection[Condition]) -> frozen
 
 
 def _since(facts: HealthFacts, verdict: HealthStatus) -> int | None:
-    """Return the start time of the failure that caused the current status.
+    """Return the time since which the installation has had its current status, or None if no known failure explains it.
 
-    Returns None if the status is older than all known failures.
-
-    The time is found by binary search over past states. Each past state is reconstructed from the failures that still
-    exist, ignoring failures that have been repaired. The reconstructed health therefore only gets worse over time, as
-    the binary search requires.
+    The time is found by a binary search over past states. Each past state is reconstructed from the failures that still
+    exist and had already begun; repaired failures are ignored. The reconstructed health therefore only gets worse over
+    time, as the binary search requires.
     """
 
     def is_as_now(at_ms: int) -> bool:
@@ -215,7 +215,9 @@ def _as_of(facts: HealthFacts, at_ms: int) -> HealthFacts:
 
 
 def _with_read_only(facts: HealthFacts, members: Collection[Instance], read_only: Collection[str]) -> HealthFacts:
-    """Return the health facts for a hypothetical ring of `members`, in which exactly ``read_only`` are read-only."""
+    """Return the health facts for a hypothetical ring of `members`, in which only those in ``read_only``
+    are read-only.
+    """
     changed = [
         one if one.read_only == (one.id in read_only) else replace(one, read_only=not one.read_only) for one in members
     ]

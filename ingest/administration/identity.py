@@ -57,7 +57,9 @@ class Incident(StrEnum):
 
     @property
     def is_about_bucket(self) -> bool:
-        """Whether the wrong bucket may be configured, in which case the bucket's contents cannot be trusted."""
+        """Whether this incident suggests that the wrong bucket is configured. If so, the bucket's contents cannot be
+        trusted.
+        """
         return self in (Incident.BUCKET_MISSING, Incident.WRONG_BUCKET)
 
     @property
@@ -138,12 +140,16 @@ class Pairing:
 
     @property
     def is_behind(self) -> bool:
-        """Whether the catalogue and the deletions have yet to be recovered from the bucket."""
+        """Whether the database is out of date, so that its catalogue and deletions must still be recovered from the
+        bucket.
+        """
         if self.bucket is None or self.incident is Incident.WRONG_BUCKET:
             return False
         return self.bucket.sequence > self.database.sequence
 
     @property
     def is_consistent(self) -> bool:
-        """Whether it is safe to delete objects based on the database."""
+        """Whether the database matches the bucket, so that it is safe to delete the objects that the database marks as
+        obsolete.
+        """
         return self.incident is None and not self.is_behind

@@ -12,7 +12,10 @@ PERIOD_SECONDS = 10.0
 
 
 class Outages:
-    """Checks services periodically. While a service is failing, checks run on every call. Not thread-safe."""
+    """Checks services periodically and tracks their outages. Not thread-safe.
+
+    While a service is failing, the checks run on every call instead of periodically.
+    """
 
     def __init__(
         self, checks: HealthChecks, clock_seconds: Callable[[], float], clock_ms: Callable[[], int], misses: int = 2

@@ -41,10 +41,10 @@ class PeriodicRunner:
 
 
 class BackgroundRunner:
-    """A daemon thread for one periodic task. The thread ends with the process, even in the middle of a run.
+    """Runs one periodic task on its own daemon thread. The thread ends with the process, even in the middle of a run.
 
-    A worker's few task threads are not used for periodic tasks. Two runs that wait for block reads could occupy all
-    task threads, and no thread would be left to execute those reads.
+    Periodic tasks do not use the worker's task threads, because there are only a few of them. Two periodic tasks that
+    wait for block reads could occupy all task threads, and leave none to execute those reads.
     """
 
     def __init__(self, name: str, work: Callable[[], float | None]) -> None:

@@ -20,8 +20,10 @@ class StorageMonitor:
     def __init__(
         self, poll: Callable[[], StorageFacts], period_seconds: Callable[[StorageFacts], float | None]
     ) -> None:
-        """Create the monitor. ``period_seconds`` maps a result to the delay before the next poll, or to
-        None to stop.
+        """Create the monitor.
+
+        ``period_seconds`` is called with each poll's result. It returns the delay before the next poll, or None to stop
+        polling.
         """
         self._poll = poll
         self._period_seconds = period_seconds

@@ -62,7 +62,9 @@ BLANK: Final = AlertmanagerConfig(
 
 
 class _ConfigComposer(BoundedComposer):
-    """Leaves YAML scalars as they were typed. For example, Alertmanager must not receive 09:00 as a number."""
+    """Leaves YAML scalars unconverted, as the user wrote them. Otherwise 09:00, for example, would be read
+    as a number.
+    """
 
     max_depth = 40
     allows_aliases = True
@@ -91,11 +93,11 @@ def parse_config(text: str) -> AlertmanagerConfig:
 
 
 def files_of(config: AlertmanagerConfig) -> Mapping[str, str]:
-    """Return the files for Alertmanager by their relative paths. Raises InvalidConfigError.
+    """Return the files that Alertmanager loads, keyed by relative path. Raises InvalidConfigError.
 
-    Go names a template after its file, so each template file retains its base name. Each template also gets its own
-    folder, for two reasons: two templates may have the same base name, and Alertmanager would treat a file name in the
-    configuration as a glob pattern.
+    Go names a template after its file, so each template file retains its base name. Each template is placed in a
+    separate folder, for two reasons. Two templates may have the same base name. And if the configuration listed the
+    file name itself, Alertmanager would treat that name as a glob pattern.
     """
     sections = _document(config.alertmanager_config, "The configuration")
     if unknown := sections.keys() - _SECTIONS:
@@ -115,7 +117,7 @@ def files_of(config: AlertmanagerConfig) -> Mapping[str, str]:
 def _file_name(name: str) -> str:
     """Return the base name of a template, or a placeholder if the base name is not a valid file name.
 
-    The definitions inside the template work under either name.
+    The template's ``define`` actions work regardless of the file name.
     """
     base = name.rpartition("/")[2]
     is_usable = base not in ("", ".", "..") and "\0" not in base and len(base.encode()) <= _MAX_FILE_NAME_BYTES
@@ -123,11 +125,13 @@ def _file_name(name: str) -> str:
 
 
 def _reject_file_fields(root: yaml.Node) -> None:
-    """Raise InvalidConfigError for a field that names a file. Also switch all YAML collections to block style.
+    """Raise InvalidConfigError if a field names a file. As a side effect, switch all YAML collections to block style.
 
-    A node that is referenced by aliases is checked once per reference. The YAML composer has already limited the number
-    of references. Block style is needed because flow style would require quotes around some plain scalars, which would
-    turn those scalars into strings.
+    Block style is needed because flow style would put quotes around some plain scalars, which would turn them into
+    strings.
+
+    A node is checked again for each alias that refers to it. This is safe because the YAML composer limits the number
+    of aliases.
     """
     waiting: list[tuple[yaml.Node, tuple[str, ...]]] = [(root, ())]
     while waiting:

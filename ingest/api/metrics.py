@@ -67,9 +67,9 @@ def observe_push(tenant: str, result: PushResult) -> None:
 
 
 def observe_rejected(tenant: str, reason: Reason, profiles: int, size_bytes: int) -> None:
-    """Count the profiles of a push that was rejected as a whole.
+    """Update the metrics for a push that was rejected as a whole.
 
-    The profiles count as discarded. If the reason is the rate limit, they are also added to the counter of pushed
+    Its profiles are counted as discarded. If the reason is the rate limit, they are also added to the counter of pushed
     profiles, with the outcome "rejected".
     """
     observe_discarded(tenant, reason, profiles, size_bytes)

@@ -38,7 +38,7 @@ class BackupContents:
 
     @property
     def unindexed(self) -> Manifest | None:
-        """The manifest of the last complete backup run, or None if that run has a generation.
+        """The manifest of the last complete backup run if that run has no generation, otherwise None.
 
         A run has no generation if an earlier version made the backup, or if the generation's index is damaged.
         """

@@ -42,7 +42,7 @@ Progress = Callable[[Iterator[object], int], Iterable[object]]
 
 @dataclass(slots=True)
 class ObjectIndex:
-    """The objects of a backup that passed verification, and the reason for each object that failed."""
+    """An index of a backup's objects. Lists the objects that passed verification, and why each of the others failed."""
 
     checksums: dict[str, str] = field(default_factory=dict)  #: by key
     problems: dict[str, str] = field(default_factory=dict)  #: why the backup lacks a block or an object, by its path
@@ -77,7 +77,10 @@ class ObjectStore:
         return dict(zip(checksums, _run(find, list(checksums), progress), strict=True))
 
     def index_mirror(self, progress: Progress) -> ObjectIndex:
-        """Build an index for a bucket mirror that lacks one, verifying each object with its file format's checksums."""
+        """Build the index of a backup's bucket mirror, if an earlier run did not leave one.
+
+        Each object is verified with the checksums that its file format contains.
+        """
 
         def verify(item: tuple[str, Collection[str]]) -> ObjectIndex:
             folder, names = item

@@ -55,7 +55,7 @@ class RestoreTarget:
 
 @dataclass(frozen=True, slots=True)
 class RestoreResult:
-    """What was restored."""
+    """The result of a restore."""
 
     manifest: Manifest
     files: Path  #: the folder with the database, the keys and the settings

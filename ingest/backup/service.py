@@ -67,8 +67,10 @@ class BackupSource:
 
     @property
     def key_hash(self) -> str:
-        """A hash of the secret key. Older versions, which have no bucket or database ids, use it to identify the
-        installation.
+        """A hash of the secret key.
+
+        Backups made by older versions have no bucket or database id, and identify their installation by this hash
+        instead.
         """
         return hashlib.sha256(self.files[SECRET_KEY]).hexdigest()[:16]
 
@@ -140,8 +142,8 @@ def _check_same_installation(folder: Path, contents: BackupContents, source: Bac
 def _check_not_emptied(folder: Path, contents: BackupContents, profiles: int) -> None:
     """Raise BackupError if an installation without profiles would overwrite an old-format backup that has profiles.
 
-    An old-format backup records no bucket id, so it cannot otherwise be distinguished from the backup of a new
-    installation that has the same secret key.
+    An old-format backup records no bucket id. Without this check, a new installation with the same secret key would be
+    mistaken for the installation that made the backup.
     """
     has_identity = any(one.bucket_id for one in contents.generations)
     if not has_identity and contents.manifest is not None and contents.manifest.profiles and not profiles:
@@ -154,8 +156,8 @@ def _check_not_emptied(folder: Path, contents: BackupContents, profiles: int) ->
 def _index_last_run(
     folder: Path, manifest: Manifest, identity: DatabaseIdentity, scratch: Path, progress: Progress
 ) -> Generation:
-    """Create a generation for the last backup run, which has none, so that the usual retention of generations applies
-    to it.
+    """Turn the last backup run into a generation, if it was made without one. It then expires like any other
+    generation.
     """
     draft = scratch / "last-run"
     draft.mkdir(mode=0o700)

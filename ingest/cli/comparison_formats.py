@@ -27,7 +27,9 @@ class Limit:
     points: float  #: percentage points
 
     def exceeded(self, result: Mapping[str, Any]) -> list[dict[str, Any]]:
-        """Return the significant changes of routes, tasks and functions that reach the threshold at equal load."""
+        """Return the routes, tasks and functions whose change is significant and, at equal load, reaches
+        the threshold.
+        """
         if result["verdict"] in ("equal", "load"):
             return []
         sides = {"+": {1}, "-": {-1}, "": {1, -1}}[self.sign]
@@ -101,7 +103,10 @@ def _costs(one: Mapping[str, Any]) -> list[str]:
 
 
 def _code_points(one: Mapping[str, Any]) -> float:
-    """Return the change that is not due to load. Older servers do not report that part."""
+    """Return a function's change in percentage points, without the part that is due to a change of load.
+
+    Older servers do not report the part that is due to load, so the whole change is returned for them.
+    """
     return float(one["points"] - one.get("load_points", 0.0))
 
 

@@ -45,7 +45,10 @@ def costs(
     until: str,
     limit: str,
 ) -> None:
-    """List what libraries cost in all services; with LIBRARY, such as python:json, its services and callers."""
+    """List the CPU cost of each library across all services.
+
+    If you name a LIBRARY, such as python:json, list the services and callers that use it instead.
+    """
     parameters = {
         "library": library, "function": function, "by": "function" if functions else "", "service": service,
         "order": "total" if total else "", "from": start, "until": until, "limit": limit,

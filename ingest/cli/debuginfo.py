@@ -31,7 +31,7 @@ def debuginfo() -> None:
 @click.argument("files", nargs=-1, required=True, type=click.Path(path_type=Path))
 @server_options
 def upload(context: Context, files: tuple[Path, ...]) -> None:
-    """Upload FILES: binaries with debug information (-g), or the .debug files that were split off them.
+    """Upload debug information. FILES are binaries built with -g, or their separate .debug files.
 
     An error in one file does not affect the others.
     """
@@ -52,7 +52,10 @@ def upload(context: Context, files: tuple[Path, ...]) -> None:
 @debuginfo.command("list")
 @server_options
 def list_binaries(context: Context) -> None:
-    """List binaries with their build IDs. Flame graphs show addresses for `wanted` and `missing` ones."""
+    """List binaries with their build IDs.
+
+    If a binary's state is `wanted` or `missing`, flame graphs show addresses instead of its function names.
+    """
     response = context.server().get("/api/v1/binaries")
     if context.as_json:
         print_json(response)

@@ -32,7 +32,7 @@ from ingest.time_units import MS_PER_HOUR
 def history(
     context: Context, function: str, service: str, profile_type: str, start: str, until: str, by: str, step: str
 ) -> None:
-    """Print the share of FUNCTION day by day, also after its profiles were deleted."""
+    """Print the share of FUNCTION day by day. This works even after the profiles have expired."""
     parameters = {
         "function": function, "query": _selector(service), "profile_type": profile_type, "from": start, "until": until,
         "group_by": by, "step": step,
@@ -71,7 +71,9 @@ def history(
 @click.option("--until", default="now", show_default=True, help="End of the time range.")
 @server_options
 def where(context: Context, function: str, prefix: bool, service: str, start: str, until: str) -> None:
-    """List the services and releases that run FUNCTION, and since when, also after their profiles were deleted."""
+    """List the services and releases that run FUNCTION, and since when. This works even after the profiles have
+    expired.
+    """
     parameters = [("function", function), ("query", _selector(service)), ("from", start), ("until", until)]
     result = context.server().get("/api/v1/occurrences", [*parameters, *([("prefix", "true")] if prefix else [])])
     if context.as_json:

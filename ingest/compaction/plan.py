@@ -209,7 +209,7 @@ def _may_share_rows(
 
 
 def _at_work(inside: Iterable[CompactionCandidate], level: int) -> set[str]:
-    """Return the blocks that a job of ``level`` could use as sources."""
+    """Return the blocks that a job of the given ``level`` could use as source blocks."""
     return {block.ulid for block in inside if block.level in (level - 1, level)}
 
 
@@ -259,10 +259,10 @@ def _size(blocks: Iterable[CompactionCandidate]) -> int:
 
 
 def turn_ns(now_ns: int, place: int, size_bytes: int) -> int:
-    """Return a job's scheduling priority as a timestamp. Lower values run first.
+    """Return a job's scheduling priority, expressed as a timestamp. Lower values run first.
 
-    ``place`` is the job's position in its tenant's plan. Each position adds a minute to the timestamp, so that tenants
-    alternate. Each MiB of the job adds a second, so that small jobs run before large jobs but cannot starve the large
-    jobs.
+    ``place`` is the job's position in its tenant's plan. Each position adds a minute, so that the jobs of different
+    tenants alternate. Each MiB of input adds a second, so that small jobs run first but cannot delay a large job
+    forever.
     """
     return now_ns + place * 60 * 10**9 + size_bytes * 10**9 // (1 << 20)

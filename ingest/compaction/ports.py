@@ -73,7 +73,7 @@ class CompactionDatabaseError(Exception):
 
 
 class StaleJobError(Exception):
-    """The job is obsolete: a source was replaced or deleted, or another worker has claimed the job."""
+    """The compaction job is obsolete: a source block was replaced or deleted, or another worker has claimed the job."""
 
 
 class Merger(Protocol):
@@ -87,11 +87,11 @@ class Merger(Protocol):
         scratch: Path,
         duplicates: RowKeys,
     ) -> list[BlockMeta]:
-        """Write blocks that contain each profile of the sources once, split into windows of ``window_ns``.
+        """Merge the source blocks into new, deduplicated blocks, one set for each time window of ``window_ns``.
 
-        Deleted profiles are omitted. Rows of level-1 sources are also omitted if their keys are in ``duplicates``. Each
-        output is a complete block, including ``meta.json``, in ``scratch/<ULID>``. Any exception fails the job.
-        BlockDamagedError identifies an unreadable source.
+        Deleted profiles are omitted. A row of a level-1 source block is also omitted if its key is in ``duplicates``.
+        Each output is a complete block, including ``meta.json``, in ``scratch/<ULID>``. Any exception fails the job.
+        BlockDamagedError identifies an unreadable source block.
         """
 
 
@@ -148,7 +148,9 @@ class CompactionCatalogue(Protocol):
         """Renew the lease on a running job."""
 
     def prefix(self, claim: Claim) -> str:
-        """Return the tenant's folder in the bucket. Raises StaleJobError unless every source is still visible."""
+        """Return the tenant's folder in the bucket. Raises StaleJobError if a source block of the job is no longer
+        visible.
+        """
 
     def let_go(self, claim: Claim, untouched: Sequence[str]) -> Claim:
         """Record that no deletion affects the source blocks in ``untouched``, and return the claim without those
@@ -156,20 +158,20 @@ class CompactionCatalogue(Protocol):
         """
 
     def register(self, claim: Claim, outputs: Sequence[BlockMeta], prefix: str) -> None:
-        """Add the outputs as PENDING, before they are uploaded."""
+        """Add the job's output blocks to the catalogue as PENDING. Call this method before uploading them."""
 
     def commit(self, claim: Claim, outputs: Sequence[BlockMeta]) -> None:
-        """Atomically replace the sources with the outputs and finish the job.
+        """Atomically replace the job's source blocks with its output blocks, and finish the job.
 
-        Raises StaleJobError, and changes nothing, if the claim is no longer valid or a block has changed since it was
-        planned or registered.
+        Raises StaleJobError, and changes nothing, if the claim is no longer valid or if one of the blocks has changed
+        since it was planned or registered.
         """
 
     def discard(self, outputs: Sequence[BlockMeta]) -> None:
-        """Schedule the deletion of those outputs that are still PENDING."""
+        """Schedule the deletion of the job's output blocks that are still PENDING."""
 
     def drop(self, claim: Claim) -> None:
-        """Remove a stale job. Its remaining sources are planned again."""
+        """Remove a stale job. Those of its source blocks that still exist are planned again."""
 
     def fail(self, claim: Claim, reason: str, damaged: str | None) -> JobState:
         """Record a failure and return the job's new state. ``damaged`` is the source block that caused the failure, if

@@ -58,9 +58,9 @@ def _overlapping(blocks: Iterable[RolledUpBlock]) -> Iterator[list[RolledUpBlock
 
 
 def _jobs_for(group: list[RolledUpBlock], bounds: PlanLimits) -> list[list[CompactionCandidate]]:
-    """Return the source blocks of each job for a group of overlapping blocks.
+    """Split a group of overlapping blocks into jobs, and return the source blocks of each job.
 
-    The whole group becomes one job if it fits within the job size limit and its blocks were not all committed together.
+    The whole group becomes one job if it fits within the job size limit, unless all its blocks were committed together.
     Otherwise each block with an outdated roll-up gets its own job.
     """
     blocks = [one.block for one in group]

@@ -149,14 +149,16 @@ class Compactor:
         self._catalogue.commit(claim, outputs)
 
     def _duplicates(self, claim: Claim, prefix: str, sources: Sequence[LocalSource]) -> RowKeys:
-        """Return the rows of the level-1 sources that are already in a compacted block outside the job."""
+        """Return the rows of the job's level-1 source blocks that are already stored in a compacted block outside the
+        job.
+        """
         uploads = [Block(source.folder, source.meta) for source in sources if source.meta.level == 1]
         if not (uploads and claim.neighbours):
             return NO_ROWS
         return self._duplicates_of(uploads, self._bucket, prefix, claim.neighbours)
 
     def _may_hold_deleted(self, claim: Claim, prefix: str, ulid: str) -> bool:
-        """Return whether a source may contain deleted profiles, judging by its series list."""
+        """Return whether a source block may contain deleted profiles, based on the block's list of series."""
         try:
             return is_any_deleted(claim.deletions, self._series_of(self._bucket, prefix, ulid))
         except ObjectNotFoundError:

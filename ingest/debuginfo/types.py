@@ -67,7 +67,7 @@ class DebugFiles(Protocol):
     def claim(self, now_ms: int, most: int) -> Sequence[tuple[str, str]]:
         """Claim (tenant, build ID) pairs to fetch from a debuginfod server, and mark them as UPLOADING.
 
-        Binaries that the server did not have become eligible again after :data:`MISSING_MS`.
+        If the server did not have a binary, that binary can be claimed again after :data:`MISSING_MS`.
         """
 
     def named(self, tenants: Collection[str], build_ids: Collection[str]) -> Mapping[str, tuple[str, int]]:

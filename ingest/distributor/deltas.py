@@ -80,8 +80,8 @@ class _Stream:
     late: int = 0
 
     def sort_out(self, read: bytes, times_ms: Sequence[int], marks: Sequence[int]) -> None:
-        """Compare each delta with the stored total, and classify it as new, retried or late. The total's value is not
-        changed.
+        """Classify each delta as new, retried or late, by comparing it with the stored total. The total is not
+        modified.
         """
         self.read, self.added, self.again, self.late = read, [], [], 0
         total = self.total = _decoder.decode(read) if read else _Total()
@@ -166,10 +166,11 @@ def _add(streams: Sequence[_Stream], deltas: Any) -> tuple[I64, I64, Any]:
 
 
 def _rounds(owners: I64) -> list[tuple[I64, int]]:
-    """Return the passes that compute a separate prefix sum for each run of equal ``owners``.
+    """Plan a vectorized prefix sum that restarts wherever the value of ``owners`` changes.
 
-    Each pass is a pair ``(rows, distance)``: every element in ``rows`` adds the element that is ``distance`` positions
-    before it. The distance doubles with each pass, so a long run needs only a few passes.
+    Returns a list of passes. Each pass is a pair ``(rows, distance)``: to every element in ``rows``, add the element
+    that is ``distance`` positions before it. The distance doubles with each pass, so a long run needs only a few
+    passes.
     """
     found, distance = [], 1
     while len(rows := np.flatnonzero(owners[distance:] == owners[:-distance]) + distance):

@@ -18,7 +18,7 @@ FAILOVER_SECONDS: Final = 30.0
 
 
 class Replica(NamedTuple):
-    """One of the servers of a cluster."""
+    """One Prometheus server in a high-availability cluster."""
 
     cluster: str
     name: str

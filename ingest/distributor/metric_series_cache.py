@@ -56,7 +56,7 @@ class NumberedSamples(Generic[V]):
 
     @property
     def counts(self) -> I64:
-        """int64[series], the number of samples per series."""
+        """The number of samples in each series, as an int64 array."""
         return np.diff(self.offsets)
 
     def where(self, mask: Flags) -> NumberedSamples[V]:
@@ -136,9 +136,9 @@ class TenantMetricCache:
         return samples.of_series(~np.isin(whose, unelected))
 
     def uncounted(self, numbers: I64, generation: int) -> I64:
-        """Return the indexes into ``numbers`` of the series that have not been counted towards the series limit.
+        """Return the series that have not been counted towards the series limit, as indexes into ``numbers``.
 
-        A count is valid only for one generation of the series limiter's cache.
+        All series have to be counted again whenever the series limiter's cache starts a new generation.
         """
         return np.flatnonzero((self._columns[_GENERATION][numbers] != generation) | (generation == 0))
 

@@ -59,11 +59,11 @@ class Publisher(Protocol):
     """Sends batches to the ingesters' queues."""
 
     def publish(self, batch: Batch) -> Mapping[str, AckCode]:
-        """Send the batch. Return the instances whose ack must not be awaited, each with a code that gives the reason.
+        """Send the batch. Return the ingesters whose ack the caller must not wait for, each with a reason code.
 
-        The code BACKLOGGED means that the message was queued anyway. Any other code means that the message was not
-        queued. An instance that is already known to be unavailable is returned only if its message could not be queued.
-        If the broker is down, this method returns every instance and does not raise.
+        The code BACKLOGGED means that the message was still queued. Any other code means that it was not queued. An
+        ingester that is already known to be unavailable is returned only if its message could not be queued. If the
+        broker is down, this method returns all ingesters instead of raising.
         """
         ...
 

@@ -74,7 +74,7 @@ class RateRejection:
 
 @dataclass(slots=True)
 class _Account:
-    """One distributor's lease for one tenant."""
+    """The bytes that this distributor has leased from one tenant's shared token bucket."""
 
     lock: threading.Lock = field(default_factory=threading.Lock)
     balance_bytes: int = 0  #: negative if a push was larger than it was charged
@@ -115,16 +115,18 @@ class RateLimiter:
         return None
 
     def charge(self, tenant: str, more_bytes: int, limits: Limits) -> None:
-        """Charge the bytes by which a push exceeded its declared size. This never rejects the push."""
+        """Charge the tenant for the bytes by which a push exceeded its declared size. The push is never rejected for
+        this.
+        """
         if more_bytes > 0 and limits.ingestion_rate_bytes_per_second:
             account = self._account(tenant)
             with account.lock:
                 account.balance_bytes -= more_bytes
 
     def _borrow(self, tenant: str, account: _Account, size_bytes: int, ahead_bytes: int, limits: Limits) -> float:
-        """Lease more bytes from the shared token bucket, because the local balance is too small for a push.
+        """Lease more bytes from the shared token bucket, when the local balance is too small for a push.
 
-        Returns the number of bytes by which the bucket falls short.
+        Returns the number of bytes that the shared bucket could not supply.
         """
         now_seconds = self._clock_seconds()
         rate, burst = limits.ingestion_rate_bytes_per_second, limits.ingestion_burst_bytes

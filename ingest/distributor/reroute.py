@@ -81,7 +81,7 @@ class QueueOutcome:
 
 @dataclass(slots=True)
 class _ReroutedMessage:
-    """The records of one message, placed on the current ring."""
+    """The records of one queued message, with their replica sets on the current ring."""
 
     writes: list[Write] = field(default_factory=list)
     records: int = 0
@@ -241,7 +241,9 @@ class AbsenceWatch:
 
 
 def together(done: QueueOutcome, step: QueueOutcome) -> QueueOutcome:
-    """Add up two outcomes. If both give a reason why messages remain in the queue, the first reason is used."""
+    """Return the sum of two outcomes. If both state why messages remain in the queue, the first outcome's reason is
+    used.
+    """
     return replace(
         done,
         messages=done.messages + step.messages,

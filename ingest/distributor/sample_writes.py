@@ -33,7 +33,8 @@ class SampleWriter:
     ) -> list[int] | Rejection:
         """Write the samples, and return for each part the number of samples that a quorum stored.
 
-        Samples that were not stored were too old. If the write fails, a retryable rejection is returned instead.
+        A number can be lower than the part's size, because ingesters reject samples that are too old. If the write
+        fails, a retryable rejection is returned instead.
         """
         owners: list[int] = []
         records: list[tuple[ReplicaSet, Samples[Any]]] = []

@@ -235,7 +235,7 @@ class SampleDistributor:
     def _store_exemplars(self, tenant: str, request: SentSamples, is_good: Flags, limits: Limits) -> int:
         """Store exemplars and return how many were stored.
 
-        Exemplars are rate-limited, because each exemplar needs as much memory as a series.
+        Exemplars are rate-limited, because each one takes as much memory as a whole series.
         """
         minute = self._now_ns() // NS_PER_MINUTE
         if minute != self._minute:
@@ -258,9 +258,9 @@ class SampleDistributor:
         return stored
 
     def _store_metadata(self, tenant: str, metadata: Sequence[Metadata], limits: Limits) -> None:
-        """Store metric metadata as separate series, with one sample per interval.
+        """Store metric metadata as separate series, each with one sample per interval.
 
-        A failure is not reported, because senders resend their metadata regularly.
+        Failures are ignored, because senders resend their metadata regularly.
         """
         now_ms = self._now_ns() // NS_PER_MS // _METADATA_MS * _METADATA_MS
         if now_ms != self._described_ms or len(self._described) > MAX_DESCRIBED:
@@ -303,7 +303,7 @@ class SampleDistributor:
 
 
 class _RejectedSamples:
-    """Counts rejected samples by reason, with the first message of each reason."""
+    """Counts rejected samples by reason, and records the first error message for each reason."""
 
     def __init__(self, found: Iterable[tuple[Rejection, int]] = ()) -> None:
         self._found: dict[tuple[Reason, str], tuple[str, int]] = {}
@@ -337,7 +337,7 @@ def _failed(why: Rejection) -> ItemResult:
 
 
 def _with_ends_apart(samples: NumberedSamples[Histograms]) -> list[NumberedSamples[Any]]:
-    """Split histograms from staleness markers, which are stored as floats."""
+    """Separate the staleness markers from the histograms, because the markers are stored as float samples."""
     is_end = samples.values.heads[:, SUM].view(np.uint64) == STALE
     ends = samples.where(is_end)
     floats = NumberedSamples(ends.numbers, ends.offsets, ends.times_ms, ends.values.heads[:, SUM].copy())

@@ -78,7 +78,7 @@ def series_of(sample_types: tuple[SampleType, ...], period_type: SampleType, pla
 
 
 def series_of_metric(identity: bytes) -> GroupSeries:
-    """Return a metric's series in the form that the limiter uses: a group that has a single series."""
+    """Wrap a metric's series in a group of one series, which is the form that the series limiter takes."""
     key = xxhash.xxh64_intdigest(identity, seed=1)  # a different seed than for label sets of profiles
     return GroupSeries(key, (_signed(key),))
 
@@ -106,7 +106,9 @@ class SeriesLimiter:
         return self._generation if self._clock_seconds() < self._window_ends_seconds else 0
 
     def unknown(self, tenant: str, groups: Sequence[GroupSeries], limits: Limits) -> bool:
-        """Return whether any of these groups must be registered. Costs one lookup per group."""
+        """Return whether any of these groups is missing from the cache and must be registered. Costs one lookup per
+        group.
+        """
         if not groups or not limits.max_global_series_per_tenant:
             return False
         if self._clock_seconds() >= self._window_ends_seconds:

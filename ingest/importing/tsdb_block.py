@@ -72,7 +72,9 @@ class TsdbBlock:
         return self._meta.thanos.downsample.resolution > 0
 
     def fingerprint(self) -> bytes:
-        """Return the ULID and the tombstones. Everything else in a block is immutable."""
+        """Return the block's ULID and tombstones, which identify its content because the rest of a block is
+        immutable.
+        """
         return repr((self._meta.ulid, sorted(read_tombstones(self._folder / "tombstones").items()))).encode()
 
     def batches(self) -> Iterator[SampleBatch]:

@@ -121,7 +121,7 @@ class Index:
     def _all_series(self, data: Bytes, table: int) -> I64:
         """Return the references of all series.
 
-        The index stores them under the empty label, which is the first entry of the postings table.
+        The index lists all series in the postings of the empty label, which are the first entry of the postings table.
         """
         count, start, end = self._section(data, table, "table of postings")
         if not count:

@@ -32,7 +32,7 @@ _EXPECTED = "This is expected if the program is idle or has exited."
 
 
 class Topic(StrEnum):
-    """The category of a note."""
+    """The kind of problem that a note about a sender describes."""
 
     FAULT = "fault"  #: the agent version has a known bug
     EMPTY = "empty"  #: all its profiles were empty
@@ -54,7 +54,7 @@ _TITLES = {
 
 
 class Note(NamedTuple):
-    """An observation about a sender, with advice in case it is unexpected."""
+    """An observation about a sender, with advice for the case that the observed behaviour is not intended."""
 
     topic: Topic
     text: str
@@ -143,7 +143,7 @@ def notes_on(sender: Sender, work: Work | None, is_latest: bool, now_ms: int) ->
 def shared_series_note(label: str, value: str) -> Note:
     """Return the note for a service whose processes all write to one series.
 
-    The note advises setting ``label`` to ``value`` to distinguish the processes.
+    The note advises the user to set the label ``label`` to ``value``, so that each process gets its own series.
     """
     text = "Several processes send profiles with the same labels, so memory in use and other gauges may be too low."
     return Note(Topic.SHARED, text, f"Add the label `{label}` in the agent's configuration, and set it to {value}.")
@@ -175,7 +175,9 @@ def _without_releases(sender: Sender, label: str) -> Note:
 
 
 def _if_busy(sender: Sender) -> str:
-    """Return the advice for a program that appears idle but may be busy."""
+    """Return the advice for a program whose profiles show no activity, for the case that the program is
+    actually busy.
+    """
     if sender.client in SEES_NO_FORKS:
         return (
             f"{_EXPECTED} If the program is busy, its work is done by forked processes, such as the workers "

@@ -35,8 +35,9 @@ class PushStatus(StrEnum):
 
 
 class Cause(NamedTuple):
-    """The properties that all pushes in one inbox row share. This is a tuple for speed, as every push creates an
-    instance.
+    """The sender and the outcome that all pushes in one inbox row have in common.
+
+    This is a named tuple instead of a dataclass for speed, because an instance is created for every push.
     """
 
     tenant: str
@@ -55,7 +56,7 @@ class Cause(NamedTuple):
 
 
 class LatestPush(NamedTuple):
-    """The last push of a row."""
+    """Details of the most recent push in an inbox row."""
 
     at_ms: int
     body_bytes: int  #: size of the whole request body; 0 if unknown

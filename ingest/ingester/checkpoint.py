@@ -21,9 +21,10 @@ from ingest.storage.wal.format import RecordKind
 
 @dataclass(frozen=True, slots=True)
 class CheckpointPlan:
-    """The plan for a checkpoint.
+    """The plan for a WAL checkpoint.
 
-    The plan includes every head that has no block yet. It may also include heads whose block is written after planning.
+    The checkpoint retains the records of every head that has no block at planning time, even if the block is written
+    before the checkpoint finishes.
     """
 
     number: int  #: the checkpoint replaces the segments up to this one

@@ -16,10 +16,10 @@ class DirectoryInUseError(StorageError):
 
 
 class DirectoryLock:
-    """An ``flock`` on the file ``lock``, which the kernel releases even if the process crashes.
+    """An ``flock`` on the file ``lock``. The kernel releases the lock even if the process crashes.
 
-    The file is never removed, because two processes could then lock two different files of the same name. The file
-    contains the last holder's process id, for error messages only.
+    The file is never removed. If it were, one process could hold a lock on the removed file while another locks a new
+    file of the same name. The file contains the process id of the last holder, which is used only in error messages.
     """
 
     def __init__(self, directory: Path) -> None:

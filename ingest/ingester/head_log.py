@@ -99,9 +99,10 @@ class HeadLog:
         memory_limiter: ReplayMemoryLimiter,
         progress: Callable[[WalRecord], None],
     ) -> HeadLogOpenResult:
-        """Replay the WAL, then start a new segment. Must return before any other method is called.
+        """Replay the WAL, then start a new segment. No other method may be called until this one has returned.
 
-        Heads are visible during the replay, so that the memory limiter ``room`` can write sealed heads as blocks.
+        The heads are already accessible during the replay, so that the memory limiter ``room`` can write sealed heads
+        as blocks.
         """
         replayer = Replayer(self._new_head, self._new_ulid, self._now_ns, has_block, memory_limiter)
         self._tenants = replayer.result.tenants
@@ -170,11 +171,11 @@ class HeadLog:
         return due
 
     def truncate(self) -> None:
-        """Delete the checkpoint and the oldest segments if they are no longer needed.
+        """Delete the checkpoint and the oldest WAL segments if they are no longer needed.
 
-        The files are needed if they have records of a head that has no block yet. They are also needed if they contain
-        the opening marker of an already written head whose records continue in later segments. In both cases only a new
-        checkpoint can free the space. Raises WalWriteError or OSError.
+        A file is still needed if it has records of a head that has no block yet. It is also needed if it has the
+        HEAD_OPEN marker of a head that does have a block, but whose records continue in later segments. In both cases,
+        only a new checkpoint can free the space. Raises WalWriteError or OSError.
         """
         number = self._replaceable()
         if number is None or self._written_marks(number):
@@ -190,9 +191,10 @@ class HeadLog:
     def plan_checkpoint(self, log_bytes: int) -> CheckpointPlan | None:
         """Return the plan for a checkpoint, or None if a checkpoint is not worthwhile.
 
-        There are two reasons for a checkpoint. First, old segments may be needed only for their marker records; a
-        checkpoint with just those markers replaces the segments. Second, the WAL may exceed ``log_bytes`` while more
-        than half of the data to be replaced is obsolete; the checkpoint then copies the records that are still needed.
+        A checkpoint is worthwhile in two cases. In the first, old segments are needed only for their marker records, so
+        a checkpoint with just those markers can replace them. In the second, the WAL is larger than ``log_bytes`` and
+        more than half of the data in the old segments is obsolete. The checkpoint then copies the records that are
+        still needed.
         """
         number = self._replaceable()
         if number is not None:
@@ -293,10 +295,10 @@ class HeadLog:
         return number if number >= max(wal.first_segment, self._checkpoint + 1) else None
 
     def _written_marks(self, number: int) -> tuple[HeadMark, ...]:
-        """Return the HEAD_WRITTEN markers that are needed if the segments up to ``number`` are deleted.
+        """Return the HEAD_WRITTEN markers that a checkpoint needs in order to replace the segments up to ``number``.
 
-        A head needs a marker if its block is already written, and it has records both in the deleted segments and in
-        later segments.
+        A head needs such a marker if its block is already written, and it has records both in the replaced segments and
+        in later segments.
         """
         living = {head.part_id for head in self.heads()}
         gone = [one for one in self._extents.items() if one[0] not in living]
@@ -325,7 +327,10 @@ class HeadLog:
 
 
 def _replaced(extent: Extent, number: int) -> Extent:
-    """Return a copy of ``extent`` in which the bytes of segments up to ``number`` are assigned to the checkpoint."""
+    """Return a copy of ``extent`` for the time after a checkpoint has replaced the segments up to ``number``.
+
+    The bytes that ``extent`` has in those segments are counted for the checkpoint instead.
+    """
     moved: Extent = {}
     for segment, size in extent.items():
         place = CHECKPOINT_SEGMENT if segment <= number else segment

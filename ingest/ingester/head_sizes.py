@@ -30,7 +30,9 @@ class HeadSizes:
             return self._open_bytes + self._sealed_bytes
 
     def measure(self, head: AnyHead) -> None:
-        """Record a head's current size and state. A head that has a block no longer counts."""
+        """Record a head's current size and state. Once a head has been written as a block, its size is no longer
+        counted.
+        """
         size = head.memory_bytes
         with self._lock:
             self._remove(head.part_id)
@@ -49,9 +51,9 @@ class HeadSizes:
     def too_large(self, grown: Sequence[AnyHead], head_max_bytes: int, heads_max_bytes: int) -> list[AnyHead]:
         """Measure the heads in ``grown``, and return the heads that should be sealed.
 
-        A head is sealed if it exceeds ``head_max_bytes``. In addition, if all open heads together exceed half of
-        ``heads_max_bytes``, the largest heads are sealed until the open heads use at most three eighths of that limit.
-        With this margin, a scan of all heads is needed only after they have grown by another eighth of the limit.
+        A head should be sealed if it exceeds ``head_max_bytes``. In addition, if all open heads together exceed half of
+        ``heads_max_bytes``, the largest are sealed until the rest use at most three eighths of that limit. Because of
+        this margin, the next scan of all heads is needed only after they have grown by an eighth of the limit.
         """
         for head in grown:
             self.measure(head)

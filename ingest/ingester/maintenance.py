@@ -143,8 +143,8 @@ class Maintenance:
     def _seal(self, flush: bool) -> None:
         """Seal the heads that are due, or all heads if a flush was requested.
 
-        A flush is repeated only if sealing fails. A failed upload is retried anyway, and repeating the flush because of
-        it would create many small blocks.
+        A flush request stays pending only if sealing fails, not if the upload fails. Uploads are retried anyway, and
+        sealing again after each failed upload would create many small blocks.
         """
         store = self._store
         try:
@@ -173,7 +173,7 @@ class Maintenance:
         self.is_upload_failing = False
 
     def _ship_batch(self, batch: Sequence[Block]) -> None:
-        """Upload blocks, then add the uploaded blocks to the catalogue, even if some uploads failed."""
+        """Upload a batch of blocks. Add those that were uploaded to the catalogue, even if other uploads failed."""
         visible: list[tuple[Meta, str]] = []
         arrived: list[tuple[Block, UploadStats]] = []
 

@@ -168,11 +168,11 @@ class Replayer:
 
 
 class ReplayMemoryLimiter:
-    """Limits the memory of heads during a replay, by writing sealed heads as blocks.
+    """Limits the memory of heads during a WAL replay, by writing sealed heads as blocks.
 
-    The limit is half of the total memory limit for heads, which is also the threshold for sealing heads in normal
-    operation. Before the crash, the open heads together were below this threshold. The open heads therefore fit within
-    the limit once the sealed heads have been written.
+    The replay's limit is half of the total memory limit for heads. In normal operation, heads are sealed at that same
+    threshold, so the heads that were open before the crash fit within the limit once the sealed heads have been
+    written.
     """
 
     def __init__(self, bound_bytes: int, write_blocks: Callable[[], int], held_bytes: Callable[[], int]) -> None:

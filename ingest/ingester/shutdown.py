@@ -30,7 +30,7 @@ HAND_OVER = ShutdownPlan(flush=True, unregister=True, clear_tokens=True)
 def shutdown_plan(configured: ShutdownPlan, is_prepared: bool, unregister: bool | None) -> ShutdownPlan:
     """Return the plan for a shutdown.
 
-    The shutdown marker has the highest priority, then the operator's ``unregister`` option, then the settings.
+    The shutdown marker overrides the operator's ``unregister`` option, which in turn overrides the settings.
     """
     if is_prepared:
         return HAND_OVER

@@ -318,17 +318,19 @@ class IngesterStore:
         return SampleHead(ulid, tenant, self._config.instance, created_at_ns, self._hash_seed)
 
     def _oldest_sample_ms(self, tenant: str) -> int:
-        """Return the oldest sample timestamp that is accepted for a tenant.
+        """Return the oldest timestamp that is accepted for a tenant's metric samples.
 
-        This is the tenant's newest timestamp minus a tolerance. The tolerance is the out-of-order window or half of a
-        head's maximum age, whichever is larger.
+        This is the tenant's newest timestamp minus the out-of-order window or half of a head's maximum age, whichever
+        is larger.
         """
         newest_ns = max((part.max_time_ns for part in self.sample_parts(tenant)), default=None)
         reach_ns = max(self._window_ns_of(tenant), self._config.head_max_age_ns // 2)
         return -(2**62) if newest_ns is None else (newest_ns - reach_ns) // 1_000_000
 
     def _recall_heads(self) -> None:
-        """Initialise the head sizes and each tenant's times from the replayed heads and local blocks."""
+        """After a replay, initialise the head sizes and each tenant's admission times from the heads and
+        local blocks.
+        """
         for head_log in self._head_logs.values():
             for head in head_log.heads():
                 self._sizes.measure(head)
@@ -346,7 +348,7 @@ class IngesterStore:
         return sum(head.memory_bytes for head_log in self._head_logs.values() for head in head_log.heads())
 
     def _log(self, admission: Admission, received: Sequence[ReceivedPayload]) -> str:
-        """Write the records that have the given :class:`Admission` to their WAL.
+        """Append the records that were classified as the given :class:`Admission` to the WAL for that class.
 
         Returns an error message, or an empty string on success.
         """

@@ -81,9 +81,9 @@ def progress() -> CompilationProgress | None:
 
 
 class OptionalKernels:
-    """A kernel module that the caller can work without.
+    """Tracks whether an optional kernel module is available. Callers use a slower path until it is.
 
-    The object is truthy while the module is waiting to be compiled by another process.
+    The object is true while another process has yet to compile the module.
     """
 
     def __init__(self, module: str) -> None:

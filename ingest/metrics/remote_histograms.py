@@ -160,7 +160,10 @@ def _real(number: int, values: F64) -> U8:
 
 
 def _by_row(columns: Sequence[U8], rows: I64, count: int) -> Any:
-    """Return an Arrow array with the bytes of ``count`` histograms. ``rows`` maps each encoded row to its histogram."""
+    """Return an Arrow array with the encoded bytes of each of ``count`` histograms.
+
+    ``rows`` gives, for each encoded row, the index of the histogram that the row belongs to.
+    """
     lines = np.hstack(columns)
     offsets = offsets_of(np.bincount(rows, minlength=count)) * lines.shape[1]
     return pa.Array.from_buffers(pa.large_binary(), count, [None, pa.py_buffer(offsets), pa.py_buffer(lines.tobytes())])

@@ -119,7 +119,7 @@ def _faults(draft: UncheckedHistograms) -> Iterator[tuple[str, Flags]]:
 
 
 def _coarser(indices: I64, schemas: F64) -> I64:
-    """Convert the bucket indexes of histograms whose resolution is too high to the highest supported schema.
+    """Reduce the resolution of histograms whose schema is higher than supported, by converting their bucket indexes.
 
     The bucket indexes of all other histograms are unchanged.
     """

@@ -102,9 +102,10 @@ class Membership(models.Model):
 
 
 class AuditEntry(models.Model):
-    """One audit log entry with its result.
+    """One entry of the audit log.
 
-    An entry records either a denied access, or an action on an ingester, token, role or setting.
+    An entry records either a request that was denied, or an action on an ingester, token, role or setting, with its
+    result.
     """
 
     at = models.DateTimeField("time", auto_now_add=True)

@@ -34,7 +34,7 @@ class BlockRecord(models.Model):
         max_length=16,
         choices=[(state.value, state.value) for state in BlockState],
         default=BlockState.KEPT.value,
-        help_text="Queries only read stored blocks.",
+        help_text="Lifecycle state of the block. Queries only read stored blocks.",
     )
     state_since_ms = models.BigIntegerField(
         default=0,
@@ -49,7 +49,10 @@ class BlockRecord(models.Model):
     is_superseded = models.BooleanField(
         default=False,
         db_default=False,
-        help_text="Whether other blocks contain this block's profiles. Remains true while this block is being deleted.",
+        help_text=(
+            "Whether compaction has copied this block's profiles into other blocks. Remains true while this "
+            "block is being deleted."
+        ),
     )
     retention_rule = models.TextField(
         blank=True,
@@ -86,7 +89,10 @@ class BlockRecord(models.Model):
 
 
 class RollupRecord(models.Model):
-    """The roll-up of one compacted block, see :mod:`ingest.compaction.rollups`. It has the same states as a block."""
+    """The catalogue row for the roll-up of one compacted block. A roll-up has the same lifecycle states as a block.
+
+    See :mod:`ingest.compaction.rollups`.
+    """
 
     ulid = models.CharField(max_length=26, unique=True, help_text="Unique ID of the block.")
     tenant = models.CharField(max_length=MAX_TENANT_BYTES)
@@ -136,7 +142,7 @@ class CompactionJob(models.Model):
     """
 
     tenant = models.CharField(max_length=MAX_TENANT_BYTES)
-    level = models.PositiveSmallIntegerField(help_text="Level of the blocks that replace the sources.")
+    level = models.PositiveSmallIntegerField(help_text="Compaction level of the blocks that replace the source blocks.")
     window_start_ns = models.BigIntegerField(help_text="Start of the hour or day that the source blocks overlap.")
     sources = models.JSONField(help_text="ULIDs of the blocks to be replaced.")
     size_bytes = models.BigIntegerField(help_text="Size of the sources.")

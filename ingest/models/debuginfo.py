@@ -9,7 +9,9 @@ from ingest.profiles.tenant import MAX_TENANT_BYTES
 
 
 class DebugFileRecord(models.Model):
-    """One binary of a tenant, by its build ID. Files and symbols are in the bucket."""
+    """The state of one binary's debug information, identified by tenant and build ID. The data itself is in
+    the bucket.
+    """
 
     tenant = models.CharField(max_length=MAX_TENANT_BYTES)
     build_id = models.CharField(max_length=64, help_text="GNU build ID, hexadecimal.")

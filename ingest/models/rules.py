@@ -16,12 +16,14 @@ class RuleGroup(models.Model):
         validators=[is_tenant_id],
         help_text="Use anonymous if multi-tenancy is disabled.",
     )
-    namespace = models.CharField(max_length=255, help_text="Corresponds to the name of a rule file in Prometheus.")
+    namespace = models.CharField(
+        max_length=255, help_text="Namespace of the group. Corresponds to the name of a rule file in Prometheus."
+    )
     name = models.CharField("group", max_length=255)
     definition = models.TextField(
         help_text=(
-            "The rules as JSON. After a group is deleted, its row remains with this field empty until the "
-            "receivers have been notified that its alerts ended."
+            "The rules as JSON. Empty for a deleted group, whose row remains until the receivers have been "
+            "notified that its alerts ended."
         )
     )
     state = models.BinaryField(default=b"", help_text="State of each rule and its alerts, as MessagePack.")

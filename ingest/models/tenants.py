@@ -128,7 +128,7 @@ class TenantChange(models.Model):
     changed_at = models.DateTimeField("changed at")
     effective_at = models.DateTimeField(
         "effective at",
-        help_text="When the new value takes effect for writes. For all other operations it takes effect immediately.",
+        help_text="When the new value takes effect for writes. Other operations use the new value immediately.",
     )
     changed_by = models.CharField("changed by", max_length=255)
 

@@ -70,9 +70,10 @@ class RequestBudget:
         self._last_stream = stream, size_bytes
 
     def refund(self, stream: bytes) -> None:
-        """Undo the last charge if that charge was for ``stream``.
+        """Undo the last charge if it was for ``stream``.
 
-        This avoids counting a stream twice when it is read again after format detection.
+        Format detection decompresses a stream that is then decompressed again for parsing. The refund prevents counting
+        it twice.
         """
         last, size_bytes = self._last_stream
         if stream is last:

@@ -74,11 +74,12 @@ def hold_ends(process: U64, time_ns: I64, duration_ns: I64, now_ns: int = 0) -> 
 
 
 def duration_ends(process: U64, time_ns: I64, duration_ns: I64, now_ns: int) -> I64:
-    """Like :func:`hold_ends`, for cumulative profiles such as CPU time, which cover exactly their duration.
+    """Like :func:`hold_ends`, but for summed profile types such as CPU time, where a profile covers exactly its
+    duration.
 
-    A profile without a duration covers one nanosecond. Cumulative profiles do not record which labels came from
-    samples, so ``process`` identifies a series rather than a process. A series may be absent from the next profile, so
-    the wait for its next profile is shorter than for a gauge.
+    A profile without a duration covers one nanosecond. These profiles do not record which labels came from samples, so
+    ``process`` identifies a series instead of a process. A series can be absent from the process's next profile, so its
+    newest profile is extended for a shorter time than a gauge's.
     """
     distinct_process, _, index = distinct_timestamps(process, time_ns)
     is_newest = _is_newest(distinct_process)[index] & (duration_ns >= _MIN_DURATION_NS) & (duration_ns <= MAX_GAP_NS)
@@ -116,9 +117,10 @@ def sample_label_names(value: str) -> list[str]:
 
 
 def with_unmarked_samples(process: U64, time_ns: I64, series: I64, labels_of: Callable[[int], Labels]) -> U64:
-    """Return the process of each row, including rows of series that predate ``__sample_labels__``.
+    """Return the process of each row, also for old series that were stored before the label ``__sample_labels__``
+    existed.
 
-    An old series A is assigned to the process of series B if A has all the labels of B, and every timestamp of A also
+    An old series A belongs to the same process as series B if A has all the labels of B, and every timestamp of A also
     occurs in B.
     """
     by_time = np.sort(time_ns)
@@ -147,10 +149,10 @@ def _is_newest(process: U64) -> NDArray[np.bool_]:
 
 
 def _ends(time_ns: I64, length_ns: I64, is_newest: NDArray[np.bool_], delivery_ns: I64 | int, now_ns: int) -> I64:
-    """Return the end of each profile's interval, normally ``time_ns + length_ns``.
+    """Return the end of each profile's interval, which is normally ``time_ns + length_ns``.
 
-    The newest profile of a process is extended to ``now_ns`` while the next profile may still arrive. A profile is sent
-    when its interval is over, so the next profile is due ``length_ns`` after the end.
+    The newest profile of a process is extended to ``now_ns``, unless the next profile is overdue. An agent sends a
+    profile at the end of its interval, so the next profile is due ``length_ns`` after the end of the newest one.
     """
     end_ns: I64 = np.minimum(time_ns, _MAX_NS - length_ns) + length_ns
     if not now_ns:

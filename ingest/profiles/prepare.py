@@ -226,10 +226,10 @@ def _prepared(
 def _series_of_sets(
     label_sets: Sequence[Labels], tenant: str, series_labels: Labels, is_gauge: bool, limits: Limits
 ) -> tuple[list[StoredSeries], list[int], tuple[Rejection, ...], int]:
-    """Map sample label sets to series.
+    """Map each set of sample labels to the series in which its samples are stored.
 
-    Returns the distinct series, the series index of each set (-1 for none), the rejections of invalid label sets, and
-    the number of label sets that a relabelling rule dropped.
+    Returns four values: the distinct series, the series index of each label set (-1 for none), the rejections of
+    invalid label sets, and the number of label sets that a relabelling rule dropped.
     """
     series: list[StoredSeries] = []
     group_of_labels: dict[Labels, int] = {}
@@ -259,9 +259,10 @@ def has_gauge(sample_types: Sequence[SampleType]) -> bool:
 def stored_series(
     tenant: str, series_labels: Labels, sample_labels: Labels, is_gauge: bool, limits: Limits
 ) -> StoredSeries | Rejection | None:
-    """Return the series for samples with these labels, or None if a rule drops them.
+    """Return the series for samples with these labels, or None if a relabelling rule drops them.
 
-    A gauge series also identifies its process: it retains the session id and lists which labels came from samples.
+    For a gauge, the series must identify the sending process. It therefore retains the session id, and has a label that
+    lists which of its labels came from samples.
     """
     relabeling = relabeling_of(limits)
     if isinstance(relabeling, Rejection):

@@ -12,7 +12,9 @@ from ingest.profiles.frame_filter import FrameFilter
 
 
 class ExemplarKind(StrEnum):
-    """What an exemplar of a timeline point refers to. A heatmap counts items of the same kind."""
+    """Whether an exemplar of a timeline point is a profile or a span. The same choice determines what a
+    heatmap counts.
+    """
 
     NONE = "none"
     INDIVIDUAL = "individual"  #: a profile

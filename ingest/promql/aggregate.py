@@ -74,8 +74,8 @@ class Members:
         self.high: I64 = before[cells[None, :] + starts[1:, None]]
 
     def result(self, values: F64) -> Vector:
-        """Build a vector from per-group ``values``. A group has a value at each step at which it has at least one
-        member.
+        """Build a vector from the per-group ``values``. A group has a value only at the steps where one of its members
+        has one.
         """
         return Vector(self.labels, values, self.high > self.low)
 
@@ -109,10 +109,10 @@ def folded(
     notes: Notes,
     stack: Callable[[Iterable[Vector]], Vector],
 ) -> Vector:
-    """Aggregate one or more pages of series incrementally, retaining only the per-group results.
+    """Aggregate one or more pages of series incrementally, so that only the per-group results stay in memory.
 
-    A page that contains histograms is retained in full, because all members of a group are needed to decide whether
-    their histograms can be added. ``stack`` concatenates vectors and enforces the size limits.
+    A page that contains histograms is retained in full, because whether histograms can be added depends on all members
+    of their group. ``stack`` is the function that concatenates vectors and enforces the size limits.
     """
     found: Vector | None = None
     for part in parts:

@@ -78,8 +78,8 @@ def with_number(operator: str, vector: Vector, number: F64, notes: Notes, *, is_
 def _result(named: Vector, operator: str, left: Operand, right: Operand, notes: Notes, as_number: bool) -> Vector:
     """Apply an operator to two operands whose series are already aligned.
 
-    ``named`` is a vector that provides three things: the result's labels, the (series, step) cells in which both
-    operands have a value, and the values that a comparison without ``bool`` returns.
+    The result takes its labels from the vector ``named``, and has values only in the (series, step) cells where
+    ``named`` has values. For a comparison without ``bool``, the result's values also come from ``named``.
     """
     with np.errstate(all="ignore"):
         values = (ARITHMETIC.get(operator) or COMPARISONS[operator])(left.values, right.values)
@@ -187,7 +187,9 @@ def braced(labels: Labels) -> str:
 
 
 def _filled(left: Vector, right: Vector, matching: Matching) -> tuple[Vector, Vector]:
-    """Return both operands with their fill values inserted wherever only the other operand has a value."""
+    """Return both operands, with each missing value replaced by the operand's fill value if the other operand has a
+    value.
+    """
     return (
         _with_missing(left, right, matching, matching.fill_left),
         _with_missing(right, left, matching, matching.fill_right),

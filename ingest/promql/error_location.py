@@ -68,7 +68,7 @@ def locate_error(query: str) -> ErrorLocation | None:
 
 
 class _Locator:
-    """A recursive descent over one query."""
+    """A recursive-descent parser that searches one query for its first error."""
 
     def __init__(self, query: str) -> None:
         self._query, self._index = query, 0
@@ -167,7 +167,9 @@ class _Locator:
                 raise self._unexpected(f'"," or "{closing}"')
 
     def _check(self, start: int) -> None:
-        """Stop if the parser rejects the text from ``start`` to the last consumed token."""
+        """End the search with an error if the real parser rejects the text from ``start`` to the last
+        consumed token.
+        """
         end = self._tokens[self._index - 1].end
         try:
             parse(self._query[start:end])

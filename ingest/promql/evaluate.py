@@ -591,8 +591,10 @@ def _named(function: str, found: Vector) -> Vector:
 
 
 def _without_resets(placed: IndexedHistograms) -> IndexedHistograms:
-    """Clear counter reset hints. One sample may be returned at many steps, and its hint would then signal a reset at
-    each step.
+    """Clear the counter reset hints of histograms.
+
+    An instant selector can return the same sample at many steps, and its hint would then wrongly signal a reset at each
+    of them.
     """
     hints = placed.table.heads[:, HINT]
     return IndexedHistograms(placed.rows, placed.table.with_hints(np.where(hints == RESET, NO_HINT, hints)))

@@ -119,8 +119,8 @@ def _below(table: Histograms, buckets: Buckets, limits: F64) -> F64:
 def _one_sided(table: Histograms, buckets: Buckets, is_meant: Flags) -> tuple[F64, F64]:
     """Return the lower and upper bounds of all buckets, narrowing the zero bucket where possible.
 
-    If a histogram has no negative buckets, its zero bucket starts at 0. If it has no positive buckets, its zero bucket
-    ends at 0. This applies only to the histograms that ``is_meant`` selects, and only if they have other buckets.
+    If a histogram has only positive buckets, its zero bucket starts at 0. If it has only negative buckets, its zero
+    bucket ends at 0. Only the histograms that the mask ``is_meant`` selects are narrowed.
     """
     rows, lower, upper, _ = buckets
     is_negative = (table.keys < 0) & ~table.is_custom[table.rows]

@@ -100,8 +100,8 @@ class _Mixed:
     def _growth(self, first: I64, last: I64) -> math.HistogramSums:
         """Return each counter's increase: the last sample minus the first, plus the value before each reset.
 
-        If a reset directly follows the first sample, that sample would be subtracted and added again. The first sample
-        is omitted instead, because its bucket layout may be incompatible.
+        If a reset directly follows the first sample, that sample would cancel out of this formula. It is then omitted
+        altogether, because its bucket layout may be incompatible with the later samples.
         """
         is_reset = np.append(False, math.are_resets(self._table, np.arange(1, len(self._table))))
         resets, before = np.flatnonzero(is_reset), offsets_of(is_reset)

@@ -29,7 +29,7 @@ class Notes:
 
     @property
     def warnings(self) -> Sequence[str]:
-        """Problems that make the result wrong or incomplete."""
+        """Messages about problems that make the query result wrong or incomplete."""
         return tuple(self._warnings)
 
     @property
@@ -48,7 +48,7 @@ class Notes:
         self._infos.update(dict.fromkeys(infos))
 
     def warn_of(self, message: str, labels: Sequence[Labels], cells: Flags) -> None:
-        """Add a warning for each metric that the (series, step) mask ``cells`` selects at any step."""
+        """Add a warning for each metric that has at least one true cell in the (series, step) mask ``cells``."""
         for name in _names(labels, cells):
             self.warn(_about(message, name))
 

@@ -46,14 +46,16 @@ def check_buckets(count: int) -> None:
 
 @dataclass(frozen=True, slots=True)
 class IndexedHistograms:
-    """The native histograms in an array of values. The float array has NaN at their positions."""
+    """The native histograms among an array of sample values. The array of floats has NaN wherever the value is a
+    histogram.
+    """
 
     rows: I64  #: same shape as the values: the row in ``table``, or -1 for a float
     table: Histograms
 
     @classmethod
     def of(cls, flags: Flags, table: Histograms) -> IndexedHistograms:
-        """Place the histograms of ``table``, in order, at the positions where ``flags`` is true."""
+        """Assign the histograms of ``table``, in order, to the positions at which ``flags`` is true."""
         rows = np.full(flags.shape, -1)
         rows[flags] = np.arange(len(table))
         return cls(rows, table)
@@ -275,7 +277,9 @@ def stacked(vectors: Sequence[Vector]) -> Vector:
 
 
 def some_of(cells: Flags, mask: Flags) -> Flags:
-    """Return a copy of the boolean array ``cells`` in which the true entries are replaced by the values of ``mask``."""
+    """Return a copy of the boolean array ``cells`` in which the true entries are replaced, in order, by the entries of
+    ``mask``.
+    """
     found = cells.copy()
     found[cells] = mask
     return found

@@ -167,10 +167,10 @@ def conditions(selector: ast.VectorSelector) -> list[list[Matcher]]:
 
 
 def are_of_profiles(matchers: Iterable[Matcher]) -> bool:
-    """Return whether the matchers explicitly name profile metrics.
+    """Return whether the matchers explicitly name the metrics that are derived from profiles.
 
-    Other selectors, such as ``{__name__=~".*_total"}``, apply only to stored metrics; otherwise they would read all
-    profiles.
+    Other selectors, such as ``{__name__=~".*_total"}``, match only stored metrics. If they also matched profile
+    metrics, they would have to read all profiles.
     """
     name_matchers = (one for one in matchers if one.name == METRIC_NAME_LABEL and one.op in ("=", "=~"))
     return any(one.value.startswith(_OF_PROFILES) for one in name_matchers)

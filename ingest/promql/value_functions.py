@@ -61,8 +61,8 @@ def _days(values: F64) -> F64:
 def _in(unit: str, since: str) -> Callable[[F64], F64]:
     """Build a function that extracts one field from timestamps, such as the hour of the day.
 
-    The function counts the whole ``unit`` periods (here hours) since the start of the enclosing ``since`` period (here
-    the day).
+    The function counts how many whole ``unit`` periods have passed since the start of the enclosing ``since`` period.
+    For the hour of the day, ``unit`` is an hour and ``since`` is a day.
     """
 
     def count(values: F64) -> F64:

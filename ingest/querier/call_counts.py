@@ -1,7 +1,8 @@
-"""Pairs profiles with the calls that caused them, by process, handler and time step.
+"""Matches profiles with the calls that caused them, by process, handler and time step.
 
-Calls come from the ``calls`` profiles, or else from a counter that the tenant has named. A cost per call is true only
-if numerator and denominator cover the same processes and time, so every series marks the steps in which they do.
+Call counts come from the ``calls`` profiles, or else from a counter metric that the tenant has configured. A cost per
+call is correct only if the cost and the count cover the same processes and the same time. Each series therefore marks
+the steps for which this is the case.
 """
 
 from __future__ import annotations
@@ -60,7 +61,10 @@ class CallSource(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class CallSeries:
-    """The calls and costs of one handler in the processes with one label set. Arrays have one entry per step."""
+    """The call counts and costs of one handler, summed over the processes that share a label set.
+
+    Each array has one entry per time step.
+    """
 
     process: Labels  #: includes the ``by`` labels of the query
     handler: Handler | None  #: None for the cost outside any call
@@ -103,12 +107,14 @@ class CallCounts:
     def of(
         self, sel: Selection, step_ms: int, by: Sequence[str] = (), also: Sequence[ProfileType] = ()
     ) -> QueryResult[CountedCalls]:
-        """Return the calls per process, handler and step, with the totals of ``sel.profile_type`` and of ``also``.
+        """Return the call counts per process, handler and step, together with their costs.
 
-        The profile types must be additive. ``by`` names process labels that the series must have, such as the release
-        label. Steps should be longer than the interval between profiles; for a counter they are at least two minutes.
-        Raises QueryRejectedError and
-        UnavailableError.
+        The costs are the totals of ``sel.profile_type`` and of the profile types in ``also``. These types must not be
+        gauges. ``by`` lists process labels that the resulting series must have, such as the release label. A step
+        should be longer than the interval between profiles. If calls come from a counter metric, a step is at least two
+        minutes.
+
+        Raises QueryRejectedError and UnavailableError.
         """
         start_ms, end_ms = self._querier.bounds(sel)
         empty = CountedCalls(CallSource.NONE, start_ms, end_ms, min(step_ms, end_ms - start_ms + 1))
@@ -180,7 +186,9 @@ class CallCounts:
 
 
 def _is_of_service(matcher: Matcher) -> bool:
-    """Return whether a matcher is for the service or for a private label, which counts need not have."""
+    """Return whether a matcher is for the service name or a private label. Call counts are not required to have these
+    labels.
+    """
     return matcher.name == LABEL_SERVICE_NAME or matcher.name.startswith("__")
 
 
@@ -237,7 +245,7 @@ class _Reader:
 
 @dataclass(frozen=True, slots=True)
 class _Process:
-    """All lines of one process. The first type of ``costs`` decides what is covered."""
+    """The time series of one process. The first profile type in ``costs`` determines which steps have profiles."""
 
     steps: int
     calls: list[tuple[Handler | None, _Line]]
@@ -275,7 +283,7 @@ class _Process:
 
 @dataclass(frozen=True, slots=True)
 class _Pairing:
-    """Joins lines of calls and of costs."""
+    """Joins the time series of call counts with the time series of costs."""
 
     process_labels: Sequence[str]  #: labels that both have
     #: Labels that only the costs have. A process's calls belong to one of their values while no other value has costs.

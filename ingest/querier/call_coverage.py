@@ -1,7 +1,7 @@
-"""Decides in which steps the profiles and the call counts of a process cover the same time.
+"""Finds the time steps in which a process's profiles and its call counts cover the same time.
 
-A cost per call is true only over such steps. All arrays have one entry per step. If counting starts or stops within a
-step, that step has all of its cost but only some of its calls, so the steps next to a gap are excluded with the gap.
+A cost per call is correct only for such steps. If counting starts or stops within a step, that step has all of its cost
+but only some of its calls. The steps next to a gap are therefore excluded too. All arrays have one entry per step.
 """
 
 from __future__ import annotations
@@ -27,10 +27,11 @@ class HandlerSteps(NamedTuple):
 
 
 def covered_by_profile(handlers: Iterable[HandlerSteps], has_samples: Mask, step_ns: int) -> Mask:
-    """Return the steps that the ``calls`` profiles of a process cover. ``has_samples`` marks its steps with any cost.
+    """Return a mask of the steps that a process's ``calls`` profiles cover.
 
-    A process sends no count for an interval in which no call ended. A step without counts is therefore a gap only if a
-    handler has samples in it, and these cannot belong to a call that was still running.
+    ``has_samples`` marks the steps in which the process has any cost. A process sends no count for an interval in which
+    no call ended. A step without counts is therefore a gap only if a handler has samples in it that a still running
+    call cannot explain.
     """
     handlers = list(handlers)
     has_calls = np.any([one.calls > 0 for one in handlers] or [np.zeros_like(has_samples)], axis=0)
@@ -45,10 +46,10 @@ def covered_by_profile(handlers: Iterable[HandlerSteps], has_samples: Mask, step
 
 
 def covered_by_metric(has_samples: Mask, has_rate: Mask) -> Mask:
-    """Return the steps in which a process has both profiles and samples of the counter.
+    """Return a mask of the steps in which a process has both profiles and samples of the counter metric.
 
-    The first and last step of a process's life are excluded too, because it is scraped and profiled from different
-    instants.
+    The first and last step of the process's life are excluded, because scraping and profiling do not start and stop at
+    the same time.
     """
     return ~_widened(~(has_samples & has_rate), np.ones_like(has_samples))
 
@@ -61,7 +62,10 @@ def longest_run(mask: Mask) -> tuple[int, int]:
 
 
 def _in_flight(handler: HandlerSteps, is_active: Mask, step_ns: int) -> Mask:
-    """Return the steps whose samples fit into the mean duration of the handler's next completed calls."""
+    """Return the steps whose samples could belong to calls that were still running.
+
+    This is judged by the mean duration of the next calls that the handler completed.
+    """
     steps, ends = np.arange(len(is_active)), np.flatnonzero(handler.calls > 0)
     if not len(ends):
         return np.zeros_like(is_active)
@@ -74,7 +78,7 @@ def _in_flight(handler: HandlerSteps, is_active: Mask, step_ns: int) -> Mask:
 
 
 def _widened(gaps: Mask, is_active: Mask) -> Mask:
-    """Return the gaps, together with the nearest active step on each side of them."""
+    """Return the gaps, each extended to the nearest active step on either side."""
     inner = gaps[is_active]
     near = inner.copy()
     near[1:] |= inner[:-1]

@@ -49,9 +49,10 @@ class CallMetric:
         profile_labels: Collection[str],
         range_ms: tuple[int, int],
     ) -> CallMetric | None:
-        """Return the series of ``counter`` that satisfy those of ``matchers`` whose label the counter has.
+        """Return the series of ``counter`` that match ``matchers``. Matchers on labels that the counter lacks are
+        ignored.
 
-        Returns None if there are none, or if the counter has no label for the service.
+        Returns None if no series matches, or if the counter has no label that identifies the service.
         """
         label_sets = [dict(labels) for labels in source.label_sets([counter], *range_ms)]
         present = {name for labels in label_sets for name in labels}

@@ -141,10 +141,10 @@ class _Step:
 
 
 class _Copies:
-    """Detects hours in which a service's profiles may be counted twice.
+    """Detects the hours in which a service's profiles may be counted twice.
 
-    This can happen if two roll-ups overlap in time and both cover the same service and hour. One roll-up may then
-    contain replicas that an ingester uploaded after the other replicas had been compacted.
+    This can happen if two roll-ups cover the same service and hour, and overlap in time. One of them may then contain
+    replicas that an ingester uploaded after the other replicas had been compacted.
     """
 
     def __init__(self) -> None:
@@ -321,10 +321,10 @@ def _labels_of(sums: HourSums) -> Labels:
 def _without_deleted(
     stored: Sequence[HourSums], rollup: StoredRollup, profile_type: ProfileType, missing: list[Span]
 ) -> list[HourSums]:
-    """Return the hourly sums that no deletion affects. The hours of the affected sums are added to ``missing``.
+    """Return the hourly sums that no deletion affects, and add the affected hours to ``missing``.
 
-    Deleted profiles cannot be subtracted from a sum. Those hours become available again when compaction has rewritten
-    the block.
+    Deleted profiles cannot be subtracted from a sum, so the whole hour is omitted until compaction has rewritten the
+    block.
     """
     found = []
     for sums in stored:
@@ -373,8 +373,9 @@ def _with_weights(found: Sequence[HourSums]) -> list[HourSums]:
 
 
 def _points(steps: dict[int, _Step], covered_ns: Mapping[int, int]) -> list[HistoryPoint]:
-    """Return the points of one time series. For a gauge, ``covered_ns`` is the time that profiles cover in
-    each step.
+    """Return the points of one time series.
+
+    For a gauge, ``covered_ns`` gives the length of time that profiles cover in each step.
     """
 
     def point(start_ms: int, step: _Step) -> HistoryPoint:

@@ -27,24 +27,30 @@ PROCESS_LABELS: Final = (*INSTANCE_LABELS, "process")
 
 
 class Activity(NamedTuple):
-    """How much of its range a selection has profiles for."""
+    """Describes how much of a selection's time range is covered by profiles."""
 
     step_ms: int  #: the step for observations
     process_ms: int  #: the time for which each process has profiles, summed over the processes
 
 
 def first_step_ms(start_ms: int, end_ms: int) -> int:
-    """Return the step that divides a range, with both ends inclusive, into ``STEPS`` steps."""
+    """Return the step length that divides a time range into ``STEPS`` steps. Both ends of the range are inclusive."""
     return -(-(end_ms + 1 - start_ms) // STEPS)
 
 
 def refined_step_ms(step_ms: int, filled: int) -> int:
-    """Return a shorter step if only ``filled`` steps have data, as for a young release or an hourly job."""
+    """Return a shorter step length if too few steps have data. ``filled`` is the number of steps with data.
+
+    This happens, for example, with a recent release or a job that runs once an hour.
+    """
     return min(step_ms, max(_LEAST_REFINED_MS, step_ms * filled // STEPS)) if filled else step_ms
 
 
 def activity_of(points: Sequence[PointsReply], step_ms: int) -> Activity:
-    """Return the activity of a selection, given its profiles by ``PROCESS_LABELS`` in steps of ``step_ms``."""
+    """Return the :class:`Activity` of a selection.
+
+    The input is a timeline of the selection's profiles, grouped by ``PROCESS_LABELS``, with steps of ``step_ms``.
+    """
     steps: dict[tuple[tuple[str, str], ...], set[int]] = defaultdict(set)
     for one in points:
         steps[tuple(one.labels)].update(i64_column(one.step).tolist())
@@ -53,7 +59,7 @@ def activity_of(points: Sequence[PointsReply], step_ms: int) -> Activity:
 
 
 def observing(merge: ReadRequest, step_ms: int) -> ReadRequest:
-    """Extend a merge-by-name request so that it also returns observations."""
+    """Extend a request for a merged profile, so that it also returns the observations for the significance test."""
     return msgspec.structs.replace(
         merge, step_ns=step_ms * NS_PER_MS, origin_ns=merge.start_ns, labels=list(INSTANCE_LABELS), functions=True
     )

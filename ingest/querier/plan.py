@@ -59,7 +59,7 @@ class PartDigest:
 
 @dataclass(frozen=True, slots=True)
 class PartIdentities:
-    """The ids of one part's rows in the disputed series, which are the series whose replicas may differ."""
+    """The row ids that one head or block has in the *disputed* series: those whose replicas may differ."""
 
     source: str
     part_id: str
@@ -103,10 +103,10 @@ def collapse_parts(digests: Sequence[PartDigest]) -> list[PartDigest]:
 
 
 def make_plan(digests: Sequence[PartDigest], rotation: int = 0, ahead: Collection[str] = ()) -> ReadPlan:
-    """Decide which part to read each series from, and which series are disputed and must be compared row by row.
+    """Decide which part to read each series from. Series whose replicas differ are marked as disputed instead.
 
-    If several owners (ingesters) have equal digests, the plan prefers the owners in ``ahead``, which have already
-    computed their result. Otherwise ``rotation`` selects the owner, which spreads repeated queries over the replicas.
+    If several ingesters have equal digests, the plan prefers those in ``ahead``, because they have already computed
+    their result. Among the others, ``rotation`` selects the ingester, which spreads repeated queries over the replicas.
     """
     parts = collapse_parts(digests)
     alone = _compacted_alone(parts)
@@ -123,9 +123,9 @@ def _key(part: PartDigest) -> tuple[str, str]:
 
 
 def _compacted_alone(parts: Sequence[PartDigest]) -> list[NDArray[np.bool_]]:
-    """Mark the series of each compacted part that does not overlap any other part in time.
+    """Mark the series of every compacted block that does not overlap another part in time.
 
-    The rows of such a series cannot be in another part too, because a row's identity includes its timestamp.
+    The rows of such a series cannot also be in another part, because a row's identity includes its timestamp.
     """
     if not any(part.owner == COMPACTED for part in parts):
         return [np.zeros(len(part.fingerprint), np.bool_) for part in parts]
@@ -172,7 +172,9 @@ def _first_holder(held: NDArray[np.bool_], order: Sequence[int]) -> I64:
 
 
 def _cells_with_overlap(parts: Sequence[PartDigest], cell: I64, cells: int) -> NDArray[np.bool_]:
-    """Mark each (series, owner) pair in which two of the owner's parts overlap in time, and so may share rows."""
+    """Mark the (series, ingester) pairs for which the ingester has two parts that overlap in time and so may share
+    rows.
+    """
     low = np.concatenate([part.min_time_ns for part in parts])
     high = np.concatenate([part.max_time_ns for part in parts])
     order = np.lexsort((low, cell))
@@ -210,7 +212,7 @@ def _assemble(
 
 
 def is_all_of(digests: Sequence[PartDigest], plan: ReadPlan) -> bool:
-    """Return whether the plan reads every row that ``digests`` describe, with no series disputed."""
+    """Return whether the plan reads every row that ``digests`` describe, and has no disputed series."""
     empty = np.zeros(0, np.uint64)
     return all(
         np.array_equal(np.sort(plan.whole.get(_key(one), empty)), one.fingerprint) and _key(one) not in plan.disputed
@@ -219,10 +221,10 @@ def is_all_of(digests: Sequence[PartDigest], plan: ReadPlan) -> bool:
 
 
 def settle(plan: ReadPlan, identities: Sequence[PartIdentities]) -> list[PartRead]:
-    """Assign each row of the disputed series to exactly one part, and add the plan's undisputed series.
+    """Return the final reads: the plan's undisputed series, plus each row of the disputed series assigned to one part.
 
-    Parts with the most rows are preferred, so that few sources have to select individual rows. No rows are assigned to
-    a part that did not respond; the caller reports that part as missing.
+    Rows are assigned to the parts with the most rows first, so that few sources have to select individual rows. No rows
+    are assigned to a part that did not respond; the caller reports that part as missing.
     """
     ordered = sorted(identities, key=lambda part: (-len(part.fingerprint), part.source, part.part_id))
     claims = _first_claims(ordered)
@@ -274,10 +276,11 @@ def _first_claims(ordered: Sequence[PartIdentities]) -> list[NDArray[np.bool_]]:
 
 
 def _series_of_several_owners(ordered: Sequence[PartIdentities], claims: Sequence[NDArray[np.bool_]]) -> U64:
-    """Return the series whose rows are read from more than one owner.
+    """Return the series whose rows are read from more than one ingester.
 
-    A row that arrives between planning and reading is stored on all replicas. If two owners each returned the whole
-    series, that row would be counted twice. So the rows of these series are requested individually, by identity.
+    The rows of these series must be requested individually, by identity. If each ingester returned the whole series
+    instead, a row that arrives between planning and reading would be counted twice, because it is stored on all
+    replicas.
     """
     owners = sorted({part.owner for part in ordered})
     seen: list[U64] = []

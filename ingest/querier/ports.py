@@ -25,7 +25,10 @@ BUCKET = "bucket"
 
 @dataclass(frozen=True, slots=True)
 class ReadSet:
-    """The available and the unavailable ingesters of a read, with their zones and the reasons for unavailability."""
+    """The ingesters that a query should read, split into available and unavailable ones.
+
+    Also records each ingester's zone, and why the unavailable ingesters cannot be read.
+    """
 
     instances: tuple[str, ...]
     missing: tuple[MissingSource, ...]
@@ -48,7 +51,7 @@ class ReadSet:
 
     @property
     def apart(self) -> int:
-        """The number of ingester groups that can be read at the same time without any data being read twice."""
+        """The number of ingester groups that can be read together without reading two replicas of the same data."""
         return self.needed if self.replication_factor == 1 else 1
 
     def groups(self, lost: Collection[str], own_zone: str, rotation: int) -> list[QuorumGroup]:
@@ -85,8 +88,8 @@ class Sources(Protocol):
     ) -> Mapping[str, ReadReply | str]:
         """Query several sources concurrently. Return a reply or a failure reason for each source.
 
-        ``can_do_without`` is called with the sources that have not responded yet. Once it returns True, those sources
-        get only a short grace period. This method must not raise if a source is unavailable.
+        The callback ``can_do_without`` gets the sources that have not responded yet. Once it returns True, this method
+        waits for those sources only for a short grace period. This method must not raise if a source is unavailable.
         """
 
 

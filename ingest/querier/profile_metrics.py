@@ -214,7 +214,7 @@ def _public(labels: Iterable[tuple[str, str]], type_id: str) -> Labels:
 
 
 def _units(one: ProfileType, step_ms: int) -> float:
-    """Return the number by which a step's total is divided to give the metric's value.
+    """Return the divisor that converts a step's total into the metric's value.
 
     For CPU time, the division gives CPU seconds per second, that is, cores. For a gauge, the divisor is 1.
     """
@@ -222,9 +222,10 @@ def _units(one: ProfileType, step_ms: int) -> float:
 
 
 def _samples(ends_ms: I64, values: F64, step_ms: int) -> tuple[I64, F64]:
-    """Return samples in which each value is repeated at the lookback interval.
+    """Return the values as samples, repeating each value once per PromQL lookback interval.
 
-    A step may be longer than PromQL's lookback, and the value must be visible during the whole step.
+    A step can be longer than the lookback interval, and without repetition its value would disappear before the step
+    ends.
     """
     if step_ms <= _LOOKBACK_MS:
         return ends_ms, values

@@ -92,10 +92,9 @@ class QuorumReadTracker:
         return NextStep(to_query, wake_at_seconds, done=self._queried <= self._good | self._failed)
 
     def _begin(self, wanted: int) -> tuple[str, ...]:
-        """Return the members of the next groups to query.
+        """Return the members of the next ``wanted`` groups whose members are all available.
 
-        These are the next ``wanted`` groups whose members are all available. If there are not enough such groups, all
-        remaining groups are used.
+        If there are not enough such groups, return the members of all remaining groups.
         """
         to_query: list[str] = []
         while wanted > 0 and self._begun < len(self._groups):

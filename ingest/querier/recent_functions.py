@@ -77,7 +77,7 @@ def _sums(querier: Querier, query: HistoryQuery, labels: Labels, after_ms: int, 
 
 
 def _scaled(point: HistoryPoint, whole_value: float) -> HistoryPoint:
-    """Rescale the point to a different total, preserving the function's shares."""
+    """Rescale a point to a different profile total. The function's share of the total stays the same."""
     factor = whole_value / max(1, point.whole)
     self_value, total_value = round(point.self_value * factor), round(point.total_value * factor)
     return replace(point, self_value=self_value, total_value=total_value, whole=round(whole_value))

@@ -20,21 +20,28 @@ _SILENT_MS: Final = 5 * MS_PER_MINUTE
 
 
 class ReleaseStatus(NamedTuple):
-    """The relation of a release to the other releases of its service."""
+    """Whether a release was withdrawn, and whether it is a rollback to an earlier release."""
 
     is_withdrawn: bool  #: it no longer runs, but another release does
     is_rollback: bool  #: it had already run before its predecessor
 
 
 def release_status(querier: Querier, every: Selection, label: str, release: Release) -> ReleaseStatus:
-    """Return a release's status in the range of ``every``. Raises QueryRejectedError and UnavailableError."""
+    """Return the status of a release, judged from the releases of its service in the time range of the selection
+    ``every``.
+
+    Raises QueryRejectedError and UnavailableError.
+    """
     sel = replace(every, matchers=(Matcher(LABEL_SERVICE_NAME, "=", release.service_name),))
     lines = whole(querier.select_series(sel, MS_PER_MINUTE, (label,), None, False))
     return status_in({label_value(line.labels, label): line.timestamps_ms for line in lines}, release)
 
 
 def status_in(seen: Mapping[str, Sequence[int]], release: Release) -> ReleaseStatus:
-    """Return a release's status, given the ascending times at which each value of the release label has profiles."""
+    """Return the status of a release.
+
+    The input maps each value of the release label to the ascending times at which it has profiles.
+    """
     own, before = seen.get(release.value, ()), seen.get(release.before, ())
     others_ms = max((times[-1] for value, times in seen.items() if value and value != release.value), default=0)
     if not own:

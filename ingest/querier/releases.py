@@ -54,9 +54,9 @@ Seen = Mapping[tuple[str, str], Collection[int]]
 def releases_in(seen: Seen, quiet_ms: int) -> tuple[Release, ...]:
     """Return the releases in time order.
 
-    A label value counts as a release when it appears after being absent for more than ``quiet_ms``, provided that
-    another value was present during that absence. The following therefore do not count as releases: a value that is
-    present from the start of the range, a service that resumes after a pause, and versions that run side by side.
+    A label value counts as a release if it appears after being absent for more than ``quiet_ms``, and another value was
+    present in the meantime. Three cases therefore do not count: a value that is present from the start of the range, a
+    service that resumes after a pause, and versions that run side by side.
     """
     runs: dict[str, list[_Run]] = defaultdict(list)
     for (service, value), times in seen.items():

@@ -36,7 +36,9 @@ Stored = tuple[Hashable, int, int]
 
 
 class DataVersion(NamedTuple):
-    """A snapshot of a tenant's metric data in a range, with just enough detail to detect changes."""
+    """The version of a tenant's metric data in a time range. Comparing two versions shows whether the data
+    has changed.
+    """
 
     ring: Hashable  #: changes when an ingester joins, leaves or restarts
     stored: frozenset[Stored]
@@ -63,7 +65,11 @@ class _CacheEntry:
     since_seconds: float  #: when its oldest step was evaluated
 
     def valid(self, when: Range, state: DataVersion) -> Vector | None:
-        """Return the cached values for the leading steps of ``when`` that are still valid, or None if none are."""
+        """Return the cached values for the first steps of the range ``when``, up to the first step that is no longer
+        valid.
+
+        Returns None if the first step is already invalid.
+        """
         if state.ring != self.state.ring or when.start_ms < self.when.start_ms:
             return None
         first_read_ms = when.start_ms - self.reach_ms

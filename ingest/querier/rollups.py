@@ -109,7 +109,7 @@ class _RollupQuery:
 
 @dataclass(frozen=True, slots=True)
 class _Sums:
-    """The result from one file. ``weight`` and ``coverage`` apply only to gauges."""
+    """The sums that were read from one roll-up file. ``weight`` and ``coverage`` apply only to gauges."""
 
     rows: int
     tree: StackProfile
@@ -135,11 +135,12 @@ class RollupQuerier:
         layout: ProcessLayout | None,
         digests: Sequence[PartDigest],
     ) -> RollupResult:
-        """Run a merge-by-name request on the roll-ups. Raises UnavailableError.
+        """Run a request for a merged profile on the roll-ups. Raises UnavailableError.
 
-        The roll-ups of deleted blocks are always used. For a block in ``blocks``, the roll-up is used only if it covers
-        exactly the number of rows given in ``rows``. ``layout`` shows which parts have each process's profiles, and is
-        needed for gauges. ``digests`` describe all parts that contribute to the query.
+        The roll-up of a deleted block is always used. The roll-up of a block in ``blocks`` is used only if its row
+        count equals the number in ``rows``, which is what the query would read from that block. ``layout`` shows which
+        parts have each process's profiles, and is needed for gauges. ``digests`` describe all parts that contribute to
+        the query.
         """
         found = RollupResult()
         matchers = matchers_from_json(request.matchers)
@@ -247,10 +248,11 @@ class RollupQuerier:
         found: RollupResult,
         covered: list[Coverage],
     ) -> Iterator[tuple[StackProfile, float]]:
-        """Yield the call tree from each usable roll-up file, together with the tree's time weight (for gauges only).
+        """Yield the call tree from each usable roll-up file, together with its time weight, which applies only to
+        gauges.
 
-        The files that were used are recorded in ``found``. The time that their profiles cover is appended to
-        ``covered``.
+        As side effects, the files that were used are recorded in ``found``, and the time ranges that their profiles
+        cover are appended to ``covered``.
         """
         request = query.request
 

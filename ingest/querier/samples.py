@@ -210,7 +210,7 @@ def _read_ahead(fetch: Callable[[Page], list[ReadReply]], pages: Sequence[Page])
 def _are_too_many(replies: Sequence[ReadReply]) -> bool:
     """Return whether any source omitted samples because there were too many.
 
-    A reply from the bucket may have the samples of some blocks and omit the samples of other blocks.
+    This is also true if a worker returned the samples of some blocks but omitted those of others.
     """
     return any(reply.rows > sum(int(i64_column(one.count).sum()) for one in reply.samples) for reply in replies)
 
@@ -233,7 +233,10 @@ def _series_ranges(replies: Sequence[ReadReply]) -> list[SeriesRange]:
 
 
 def _within(samples: Samples[Any], stretch: SeriesRange) -> Samples[Any]:
-    """Filter the samples to a series range, because sources of older versions return all series."""
+    """Return only the samples of the series in the given range.
+
+    This is needed because sources of older versions ignore the range and return all series.
+    """
     rows = stretch.rows(samples.series)
     return samples if len(rows) == len(samples.series) else samples.of(rows)
 

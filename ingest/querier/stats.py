@@ -23,7 +23,9 @@ def extent_of(found: FanoutResult, stored: BlockTotals) -> Extent | None:
 
 
 def held_by_ingesters(found: FanoutResult) -> DataStats:
-    """Return the rows and bytes that ingesters hold for a query; parts without a matching row are not counted."""
+    """Return the number of rows and bytes that ingesters have for a query. Heads and blocks without a matching row are
+    skipped.
+    """
     replies = [[part for part in reply.held if part.rows] for reply in found.replies]
     held = [part for parts in replies for part in parts]
     return DataStats(

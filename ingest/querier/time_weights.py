@@ -62,7 +62,7 @@ def time_weighted(request: ReadRequest, is_gauge: bool, now_ns: int) -> ReadRequ
 
 
 def covered_ns(replies: Sequence[ReadReply]) -> int:
-    """Return the nanoseconds that the merged profiles cover, at least 1."""
+    """Return the length of time that the merged profiles cover, in nanoseconds. The result is at least 1."""
     return max(1, Coverage.union(Coverage.from_bytes(reply.coverage) for reply in replies).length_ns)
 
 
@@ -92,11 +92,11 @@ class ProcessLayout:
         self._is_interleaved = overlapping(self._process, self._first_ns, self._last_ns)
 
     def self_contained(self, start_ns: int, end_ns: int) -> set[str]:
-        """Return the parts inside the range whose roll-ups have valid time weights.
+        """Return the blocks in the range whose roll-ups have valid time weights.
 
-        A roll-up's weights are computed from one part alone, so they must not depend much on other parts. A part is
-        therefore excluded if one of its processes is interleaved in time with another part. It is also excluded if it
-        has just one profile from a process that sends rarely.
+        A roll-up's weights are computed from its own block alone, so they are wrong if profiles in other parts matter.
+        A block is therefore excluded if one of its processes also has profiles in another part during the same time. It
+        is also excluded if it has just one profile from a process that sends rarely.
         """
         gap_ns = self._first_ns[1:] - self._last_ns[:-1]
         is_slow = (self._process[1:] == self._process[:-1]) & (gap_ns > MIN_OUTAGE_NS) & (gap_ns <= MAX_GAP_NS)
@@ -108,9 +108,10 @@ class ProcessLayout:
         return {part_id for part_id, number in self._numbers.items() if number not in excluded}
 
     def wanted_timestamps(self, read: Collection[str]) -> dict[str, U64]:
-        """Return the parts whose timestamps are needed to compute the time weights for the parts in ``read``.
+        """Return the parts whose timestamps must be fetched to compute the time weights for the parts in ``read``.
 
-        The result maps each part id to the processes in that part that are interleaved in time with other parts.
+        The result maps each part id to those of its processes whose profiles alternate in time with profiles in other
+        parts.
         """
         is_read = np.isin(self._part, [self._numbers[part_id] for part_id in read])
         is_wanted = self._is_interleaved.copy()

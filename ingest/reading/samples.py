@@ -70,9 +70,10 @@ class SamplePart(Protocol):
         """Yield the samples of the series that satisfy all matchers, with ``start_ms <= time <= end_ms``."""
 
     def weights(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[tuple[bytes, float]]:
-        """Estimate the memory size (weight) of the samples that :meth:`read` would yield.
+        """Estimate the memory size of the samples that :meth:`read` would yield.
 
-        For each run of consecutive series, yields the identity of the last series and the weight of the run.
+        Yields one pair for each run of consecutive series: the identity of the run's last series, and the run's memory
+        size (its *weight*).
         """
 
 

@@ -98,7 +98,7 @@ def timestamps_of(selection: PartSelection, part: Part, rows: Rows) -> Timestamp
 
 
 class IntegralTimeline:
-    """Integrals by label group and step, summed part by part. Not thread-safe."""
+    """Accumulates the time integrals of a timeline, by label group and step, one part at a time. Not thread-safe."""
 
     def __init__(self, request: ReadRequest) -> None:
         self._request = request
@@ -108,8 +108,9 @@ class IntegralTimeline:
         self._covered: tuple[I64, I64, I64] = (nothing, nothing, nothing)  # group, start, end
 
     def add(self, part: Part, timed: TimedRows, total: I64) -> None:
-        """Add rows of a part, given the total of each row. A row whose total is 0 still counts towards the covered
-        time.
+        """Add rows of a part, given the total of each row.
+
+        A row whose total is 0 adds no value, but its interval still counts as covered by a profile.
         """
         request = self._request
         series, of_row = np.unique(timed.rows.series, return_inverse=True)

@@ -40,7 +40,7 @@ class Line(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Explanation:
-    """Two selections and what changed between them."""
+    """A comparison of two selections, with the source lines and flame graphs that explain the difference."""
 
     left: Selection
     right: Selection
@@ -54,10 +54,11 @@ class Explanation:
         return ([one for one in self.found.findings if one.is_cause] or list(self.found.findings))[:_MOST_FUNCTIONS]
 
     def added_share(self, one: FunctionChange) -> float:
-        """Return the cost that a function added at equal load, as a share of the total on the right side.
+        """Return the cost that a function added at equal load, as a share of the new total.
 
-        The plain difference in shares would be too low: a function that grows from 10 to 55 % has added 50 % of the new
-        total, not 45 %. The load is estimated from the code that did not change.
+        This is more than the plain difference in shares. A function that grows from 10 % to 55 % has added 50 % of the
+        new total, not 45 %, because its old cost is only 5 % of the new total. The load is estimated from the code that
+        did not change.
         """
         if one.within is not None:
             return one.right_share * (1 - _odds(one.within.left_share) / _odds(one.within.right_share))
@@ -70,9 +71,9 @@ class Explanation:
 
     @property
     def added_by_change(self) -> float | None:
-        """The cost that the largest change added at equal load, as a share of the total on the right side.
+        """The cost that the largest change added at equal load, as a share of the new total.
 
-        None if no cause was identified, and no CPU time per call changed.
+        None if there is neither a function that caused a change nor a change in CPU time per call.
         """
         if handler := next((one for one in self.found.handlers or () if one.cpu_sign), None):
             return (handler.right.cpu_ns - handler.left.cpu_ns) * handler.right.calls / self.found.right.total
@@ -80,7 +81,7 @@ class Explanation:
 
 
 def _odds(share: float) -> float:
-    """Return the ratio of a share to the rest of its whole."""
+    """Return the odds of a share, which is ``share / (1 - share)``."""
     return max(share, ABSENT) / max(1 - share, ABSENT)
 
 

@@ -49,8 +49,9 @@ class Period:
 
     @classmethod
     def of(cls, from_ms: int, until_ms: int) -> Period:
-        """Return the period that covers a time range. The period may start up to one step earlier, so that its steps
-        are whole.
+        """Return the period that covers a time range.
+
+        The period may start up to one step before the range, so that it consists of a whole number of steps.
         """
         step_ms = MS_PER_MINUTE * -(-(until_ms - from_ms) // (_STEPS * MS_PER_MINUTE))
         steps = -(-(until_ms - from_ms) // step_ms)
@@ -111,7 +112,9 @@ class Usage:
 
     @property
     def release(self) -> str:
-        """The most recently seen release. If several were seen in the same step, the release that started last."""
+        """The most recently seen release. If several were last seen in the same step, this is the one that started
+        last.
+        """
         seen = {value: np.flatnonzero(np.isfinite(line)) for value, line in self.by_release.items() if value}
         return max(seen, key=lambda value: (seen[value][-1], seen[value][0], value), default="")
 

@@ -139,9 +139,9 @@ def step(state: BlockState, action: RetentionAction) -> BlockState | None:
 
 
 def cutoff_ns(period_ns: int, now_ns: int) -> int | None:
-    """Return the cutoff time, or None for unlimited retention.
+    """Return the time before which data has expired, or None for unlimited retention.
 
-    A block expires if its newest profile is older than the cutoff.
+    A block expires when its newest profile is older than this time.
     """
     return now_ns - period_ns if period_ns > 0 else None
 

@@ -61,10 +61,10 @@ class RetentionCatalogue(Protocol):
         now_ns: int,
         waited_since_ns: Mapping[BlockState, int],
     ) -> Sequence[str]:
-        """Return, in a stable order, the tenants that may have blocks due for a state transition.
+        """Return, in a stable order, the tenants that may have blocks that are due for a state transition.
 
-        The result includes every tenant that has blocks and whose retention settings are invalid, so that the error can
-        be reported. The cost of this call must not grow with the number of tenants that have unlimited retention.
+        Tenants with blocks and invalid retention settings are included too, so that their error can be reported. The
+        cost of this call must not grow with the number of tenants that have unlimited retention.
         """
 
     def limits(self, tenant: str) -> Limits:
@@ -73,10 +73,10 @@ class RetentionCatalogue(Protocol):
     def candidates(
         self, tenant: str, periods: Periods, now_ns: int, waited_since_ns: Mapping[BlockState, int], most: int
     ) -> Sequence[CatalogueBlock]:
-        """Return the blocks that may be due for a state transition, the most overdue first, and at most ``most`` per
-        state.
+        """Return the blocks that may be due for a state transition, with the most overdue first.
 
-        A block has waited long enough if it entered its state at or before ``waited_since_ns[state]``.
+        At most ``most`` blocks are returned for each state. A block's delay has passed if the block entered its state
+        at or before ``waited_since_ns[state]``.
         """
 
     def move(self, blocks: Sequence[CatalogueBlock], to: BlockState, since_ns: int) -> int:
@@ -204,7 +204,9 @@ class Retention:
     def _remove(
         self, one: RetentionStep, periods: Periods, now_ns: int, deleted: list[CatalogueBlock], done: RetentionResult
     ) -> bool:
-        """Delete one block or remove its row. Return whether to continue with this tenant."""
+        """Delete one block's objects or remove its catalogue row. Return whether to continue with this tenant's other
+        blocks.
+        """
         block = one.block
         try:
             if one.action is RetentionAction.FORGET:
@@ -234,8 +236,8 @@ class Retention:
     def _check(self, block: CatalogueBlock, cutoff: int) -> None:
         """Verify against ``meta.json`` that the block matches its catalogue row and has expired.
 
-        Raises CatalogueMismatchError otherwise. A block without ``meta.json`` passes, so that its leftovers are
-        deleted.
+        Raises CatalogueMismatchError otherwise. If ``meta.json`` is missing, the check passes, so that the block's
+        remaining files are deleted.
         """
         try:
             meta = BlockMeta.from_json(self._bucket.get(self._folder_of(block) + META_FILE), block.ulid)

@@ -45,9 +45,9 @@ class Alert(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def step(rule: Rule, known: Mapping[Texts, Alert], found: Mapping[Texts, float], time_ms: int) -> dict[Texts, Alert]:
-    """Apply one evaluation to the ``known`` alerts of a rule, and return the new alerts by labels.
+    """Apply one evaluation to a rule's existing alerts (``known``), and return the updated alerts, keyed by labels.
 
-    ``found`` are the values that the expression returned at ``time_ms``.
+    ``found`` has the values that the rule's expression returned at ``time_ms``.
     """
     alerts = {labels: _present(rule, known.get(labels), labels, one, time_ms) for labels, one in found.items()}
     for labels, alert in known.items():

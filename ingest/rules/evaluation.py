@@ -77,11 +77,11 @@ def evaluate(
     seconds: Callable[[], float],
     site: str = "",
 ) -> States:
-    """Evaluate all due timestamps and return the new rule states. A rule that fails retains its alerts.
+    """Evaluate all due timestamps and return the new rule states. If a rule fails, its alerts are unchanged.
 
-    The samples that rules produce are buffered. The buffer is written before evaluating a rule that may read those
-    samples, and again after the last rule. If a rule fails because a service is unavailable, the remaining rules are
-    postponed too, because they may depend on the failed rule's output. ``site`` is the external URL, for templates.
+    The samples that rules produce are buffered. The buffer is written before a rule that may read those samples is
+    evaluated, and again after the last rule. If a rule fails because a service is unavailable, the remaining rules are
+    postponed too, because they may depend on its output. ``site`` is the external URL, which templates can use.
     """
     last_ms = last_evaluation_ms(group, now_ms)
     after: dict[str, RuleState] = {}
@@ -175,8 +175,8 @@ def due(until_ms: int, last_ms: int, every_ms: int) -> Range | None:
 def _evaluated(
     group: Group, rule: Rule, state: RuleState, when: Range, run_query: RunQuery, site: str
 ) -> tuple[RuleState, Series]:
-    """Evaluate a rule, and return its new state and its samples. The state is valid only once the samples
-    are written.
+    """Evaluate a rule, and return its new state and its samples. Save the state only after the samples have been
+    written.
     """
     value = _vector(run_query(rule.expr, when))
     if not (value.present.any() or state.alerts or state.series):  # the common case
@@ -202,8 +202,9 @@ def _vector(value: Value) -> Vector:
 
 
 def _subjects(vector: Vector, step: int, around: Subject) -> list[Subject]:
-    """Return the template data for each series at one step. Fields other than labels and value are copied from
-    ``around``.
+    """Return the template data for each series at one step.
+
+    The labels and the value come from the series. All other fields are copied from ``around``.
     """
     rows = np.flatnonzero(vector.present[:, step]).tolist()
     return [

@@ -83,7 +83,7 @@ class Group(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def behind_ms(self) -> int:
-        """The query offset: the delay between a timestamp and the evaluation for that timestamp."""
+        """The query offset: how far in the past the group's rules are evaluated."""
         if self.offset_ms is not None:
             return self.offset_ms
         return PROFILES_OFFSET_MS if any(_reads_profiles(rule.expr) for rule in self.rules) else METRICS_OFFSET_MS
@@ -93,7 +93,9 @@ class Group(msgspec.Struct, frozen=True, omit_defaults=True):
         return tuple(sorted({**dict(self.labels), **dict(rule.labels)}.items()))
 
     def rule_keys(self) -> list[str]:
-        """Return a key for each rule. The key does not depend on the rule's expression or its position in the group."""
+        """Return a stable key for each rule. The key stays the same if the rule's expression or position in the group
+        changes.
+        """
         seen: Counter[str] = Counter()
         found = []
         for rule in self.rules:

@@ -29,7 +29,7 @@ class AlertOrigin:
 
 
 class ReceiverUnavailableError(Exception):
-    """A receiver is temporarily accepting no notifications at all."""
+    """A receiver is temporarily unavailable, as opposed to rejecting one particular notification."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +47,9 @@ class StateStore(Protocol):
     """Persists the notification state of one group."""
 
     def is_latest(self) -> bool:
-        """Return False if the group has been evaluated again, which supersedes these notifications."""
+        """Return False if the group has been evaluated again in the meantime, which makes these
+        notifications obsolete.
+        """
 
     def keep(self, states: States) -> None:
         """Save the states, including which notifications the receivers accepted."""

@@ -49,7 +49,7 @@ class _Key(NamedTuple):
 
 @dataclass(slots=True)
 class Family:
-    """The selectors that a tenant's rules use for one metric and one range length."""
+    """A family of selectors: all those in a tenant's rules that read the same metric with the same range length."""
 
     common: frozenset[Matcher]
     selectors: set[frozenset[Matcher]] = field(default_factory=set)
@@ -102,9 +102,9 @@ class SharedReads:
         return _TenantSource(self, tenant)
 
     def wrote(self, tenant: str, samples: Series, is_stored: bool) -> None:
-        """Add samples that rules have written to the cached reads of the same metrics.
+        """Update the cached reads of a metric with samples that a recording rule has just written.
 
-        If ``is_stored`` is false, invalidate those cached reads instead.
+        If ``is_stored`` is false, the write may have failed, and those cached reads are invalidated instead.
         """
         by_metric = _rows_by(METRIC_NAME_LABEL, samples)
         with self._lock:
@@ -149,7 +149,7 @@ class SharedReads:
         return pages_of(self._source(tenant), alternatives, start_ms, end_ms, step_ms, length_ms)
 
     def _read_for(self, key: _Key, wanted: frozenset[Matcher]) -> _Read:
-        """Return a read that covers the ``wanted`` series. The returned read is not necessarily executed yet."""
+        """Return a shared read that covers the ``wanted`` series. The read may not have been executed yet."""
         with self._lock:
             family = self._beside(key).setdefault(key.metric, Family(wanted, is_large=key.metric in self._computed))
             family.selectors.add(wanted)
@@ -200,10 +200,10 @@ class SharedReads:
                 self._store(one, own, found.selected(np.array(by_metric.get(one.metric, []), np.int64)))
 
     def _companions(self, key: _Key) -> Iterator[tuple[_Key, Family]]:
-        """Yield the other metrics to fetch in the same read as ``key``.
+        """Yield the other metrics to fetch in the same read as the metric of ``key``.
 
-        A metric qualifies if it is small, if it has not been read yet, and if rules read all of its series over the
-        same range. Yields nothing unless the metric of ``key`` is also small and rules read all of its series.
+        Metrics are fetched together only if each of them is small, and rules read all of its series over the same
+        range. Metrics that have already been read are skipped.
         """
 
         def is_small(metric: str, family: Family) -> bool:

@@ -221,9 +221,8 @@ class RuleWorker:
 def _backlog_ms(group: Group, states: States, now_ms: int) -> int:
     """Return how long a group waits after a server start, so that clients can send the samples that they have buffered.
 
-    Groups that query metrics have a short query offset by default. Such a group always waits, because any of its
-    evaluations could miss the buffered samples. A group with any other offset waits only if it has firing alerts and
-    has missed an evaluation.
+    A group with the short default query offset for metrics always waits, because any of its evaluations could miss the
+    buffered samples. Any other group waits only if it has firing alerts and has missed an evaluation.
     """
     late_ms = lag_ms(group, states, now_ms)
     if late_ms is None:
@@ -236,7 +235,7 @@ def _backlog_ms(group: Group, states: States, now_ms: int) -> int:
 
 @dataclass(frozen=True, slots=True)
 class _GroupStateStore:
-    """Saves a group's notification state. While the store is unavailable, receivers may get duplicates."""
+    """Saves a group's notification state. If saving fails, receivers may get the same notification twice."""
 
     worker: RuleWorker
     kept: StoredRuleGroup

@@ -60,8 +60,10 @@ def _read(text: str, convention: re.Pattern[str]) -> str | None:
 
 
 def _plain(whole: str, fraction: str) -> str:
-    """Format a number unambiguously. A fourth decimal is added if three decimals could be mistaken for a group of
-    thousands.
+    """Format a number unambiguously.
+
+    A number with exactly three decimals, such as 1.250, could be read as a thousands group, so it gets a fourth
+    decimal.
     """
     digits, fraction = re.sub("[^0-9]", "", whole), fraction.rstrip("0")
     if len(fraction) == 3 and len(digits) <= 3 and digits[0] != "0":

@@ -111,9 +111,10 @@ def parse_bytes(text: str) -> int | None:
 
 
 def parse_duration(text: str, *, needs_unit: bool = False) -> float | None:
-    """Parse a duration in seconds. Return None if ``text`` is invalid or ambiguous.
+    """Parse a duration into seconds. Return None if ``text`` is invalid or ambiguous.
 
-    A bare number means seconds. With ``needs_unit``, which is used for limits, the only valid bare number is 0.
+    A number without a unit means seconds. If ``needs_unit`` is set, as it is for limits, every number except 0 must
+    have a unit.
     """
     plain = _only_reading(text)
     if plain is None or _MONTHS.search(plain):
@@ -123,9 +124,9 @@ def parse_duration(text: str, *, needs_unit: bool = False) -> float | None:
 
 
 def parse_period(text: str) -> float | None:
-    """Like :func:`parse_duration`, for periods that are usually hours or days long.
+    """Like :func:`parse_duration`, but for periods that are usually hours or days long.
 
-    A number without a unit means seconds. Such a number is rejected if it is below 60, because the user probably forgot
+    A number without a unit means seconds. If that number is below 60, it is rejected, because the user probably forgot
     the unit.
     """
     seconds = parse_duration(text)
@@ -207,8 +208,8 @@ def _rejection(
 ) -> str:
     """Return an error message that says why ``text`` was rejected and what to write instead.
 
-    Each function in ``ways`` proposes corrections. The message suggests the corrections that ``parse`` accepts. If
-    ``parse`` accepts no correction, the message lists the valid ``forms``.
+    Each function in ``ways`` proposes corrections of the text, and the message suggests those that ``parse`` accepts.
+    If there are none, the message lists the valid ``forms``.
     """
     text = trimmed(text)
     shown = repr(text[:_SHOWN_CHARS])

@@ -71,7 +71,7 @@ def _filled(page: FleetPage) -> dict[str, Any]:
 
 
 def _from_whole_blocks(sel: Selection) -> Selection:
-    """Round the start of a long selection up to a whole day or hour."""
+    """Round the start of a long time range up to a whole day or hour, so that the range can be read from roll-ups."""
     unit_ms = next((unit for least, unit in _WHOLE if sel.end_ms - sel.start_ms >= least), 1)
     return replace(sel, start_ms=-(-sel.start_ms // unit_ms) * unit_ms)
 

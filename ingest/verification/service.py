@@ -78,8 +78,10 @@ class Verifier:
         described: Callable[[BlockMeta], Mapping[str, object]],
         is_thorough: bool,
     ) -> None:
-        """``described`` returns the expected catalogue columns for a block. With ``is_thorough``, block contents are
-        read too.
+        """Create the verifier.
+
+        ``described`` is a function that returns the expected catalogue columns for a block. If ``is_thorough`` is set,
+        the content of each block is read too.
         """
         self._catalogue = catalogue
         self._bucket = bucket

@@ -120,9 +120,9 @@ def ingester_process() -> IngesterProcess:
 def push_queues() -> list[PushQueue]:
     """Return the consumers of this ingester's push queues.
 
-    There is always a queue on the main Redis. If the ingester has its own Redis, there is a second queue on that
-    server. The ingester is not ready while its own queue is unreadable, so a wrong password stops a rolling restart
-    early.
+    There is always a queue on the main Redis. If the ingester has its own Redis server, there is a second queue on that
+    server. The ingester is not ready while that second queue is unreadable, so a wrong password stops a rolling restart
+    at the first ingester.
     """
     ingester, queue, name = get_ingester(), write_queue(settings.INGEST.instance_id), settings.QUEUE_REDIS
     main = PushQueue(PinnedConnection(get_redis()), queue, ingester.write)

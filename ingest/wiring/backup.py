@@ -65,10 +65,10 @@ def backup_source(actor: Actor, folder: Path) -> BackupSource:
 
 
 def mark_copy_as_older() -> None:
-    """Advance the sequence number, so that the database backup is recognized as outdated.
+    """Advance the database's sequence number, so that the copy in the backup is recognized as outdated.
 
-    A database restored from the backup, by any method, is then brought up to date from the bucket. Raises BucketError
-    and django.db.DatabaseError.
+    If that copy is restored, by any method, it is then brought up to date from the bucket. Raises BucketError and
+    django.db.DatabaseError.
     """
     bucket = blocks_bucket()
     if identity_records.is_migrated() and identity_records.read_pairing(bucket).is_consistent:
@@ -146,8 +146,8 @@ def _checked_identity() -> DatabaseIdentity:
 def _server_settings(folder: Path) -> bytes:
     """Return the server's environment variables, as recorded by the ``up`` command.
 
-    If there is no record, use this shell's environment, provided that it sets every variable that the server is known
-    to use.
+    If they were not recorded, return this shell's environment instead. The shell must then set every variable that the
+    server is known to use.
     """
     try:
         return Path(settings.DATA_DIR, "run", SETTINGS_FILE).read_bytes()

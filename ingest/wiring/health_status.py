@@ -124,9 +124,10 @@ def _look() -> HealthFacts:
 
 
 def _storage_period_seconds(last: StorageFacts) -> float:
-    """Return the delay before the next storage poll.
+    """Return the delay before the next poll of the storage.
 
-    The delay is short while the storage has a problem, and long for a healthy S3 bucket, where requests cost money.
+    The delay is short while the storage has a problem. For a healthy S3 bucket it is long, because S3 requests cost
+    money.
     """
     if last != StorageFacts():
         return PERIOD_SECONDS / 2
@@ -178,7 +179,9 @@ def _service_checks() -> HealthChecks:
 
 
 def _shards(known: TenantSettings) -> Shards:
-    """Return the shard whose write availability is checked. With multi-tenancy, that is the whole ring."""
+    """Return the shuffle shard for which to check that pushes are accepted. With multi-tenancy, the whole ring is
+    checked.
+    """
     if not settings.INGEST.multitenancy_enabled:
         return Shards(DEFAULT_TENANT, known.write_size(DEFAULT_TENANT) or 0)
     sizes = [known.write_size(""), *(own.get(SHARD_SIZE) for own in known.overrides().values())]

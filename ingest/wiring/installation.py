@@ -41,7 +41,7 @@ _PER_PROCESS = tuple(
 
 
 def shared_variables() -> list[str]:
-    """Return the names of the variables that are set for this process and describe the whole installation."""
+    """Return the names of this process's environment variables that configure the whole installation."""
     return shared_names(one.name for one in settings.PHLARE_ENVIRONMENT.in_force() if one.is_set)
 
 
@@ -70,9 +70,10 @@ def require_consistency() -> Pairing:
 
 
 def synchronize_if_writable() -> Pairing:
-    """Like :func:`synchronize`, but tolerate failed writes if the database and the bucket are consistent.
+    """Like :func:`synchronize`, but ignore failed writes as long as the database and the bucket are consistent.
 
-    Retention must be able to free space in a full bucket, and a backup needs only read access.
+    Retention must still run if the bucket is full, in order to free space. A backup must still run with read-only
+    access.
     """
     try:
         return synchronize()
@@ -85,10 +86,10 @@ def synchronize_if_writable() -> Pairing:
 
 
 def synchronize() -> Pairing:
-    """Make all repairs that need no operator, and return the resulting pairing.
+    """Make all repairs that need no operator, and return the resulting identities of the database and the bucket.
 
-    This recovers an outdated database, ends an incident whose cause is gone, pairs a new installation, and writes new
-    deletions and retention settings to the bucket.
+    The repairs are: updating an outdated database, ending an incident whose cause is gone, pairing a new database with
+    its bucket, and copying new deletions and retention settings to the bucket.
     """
     bucket = blocks_bucket()
     pairing = recover_if_behind()
@@ -119,7 +120,9 @@ def recover_if_behind() -> Pairing:
 
 
 def recover_database() -> RebuildResult:
-    """Rebuild the catalogue of a new or restored database, in which no compaction job can be running."""
+    """Rebuild the catalogue of a new or restored database. Its compaction jobs are discarded, since none can be
+    running.
+    """
     discard_interrupted_compactions(blocks_bucket())
     return rebuild_from_bucket(blocks_bucket())
 

@@ -155,8 +155,9 @@ def get_placement() -> RingPlacement:
 
 
 def get_write_times() -> WriteTimes:
-    """Return the tracker of recent metric writes. An ingester's commit waits for the tracker, but proceeds
-    if it fails.
+    """Return the tracker of recent metric writes.
+
+    An ingester's commit waits until the tracker has recorded the write, but succeeds even if recording fails.
     """
     timeout_seconds = LIMITS_TIMEOUT_SECONDS if settings.ROLE == "ingester" else REDIS_TIMEOUT_SECONDS
     return _once("write_times", lambda: WriteTimes(_redis(timeout_seconds), time.monotonic))

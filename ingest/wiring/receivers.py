@@ -54,7 +54,10 @@ def endpoints(*kinds: ReceiverKind) -> Sequence[ReceiverEndpoint]:
 
 
 def endpoint_for(endpoint: ReceiverEndpoint, tenant: str) -> ReceiverEndpoint | None:
-    """Resolve a receiver for a tenant. Return None if the tenant has no Alertmanager. Raises UnavailableError."""
+    """Return a receiver's endpoint for a tenant. Raises UnavailableError.
+
+    Returns None if the receiver is the tenant's own Alertmanager and the tenant has none.
+    """
     if endpoint is not OF_TENANT:
         return endpoint
     address = alertmanager.address_of(tenant or DEFAULT_TENANT)
@@ -100,8 +103,8 @@ def listed() -> Sequence[tuple[ReceiverInfo, ReceiverState]] | None:
 def listed_for(tenants: Sequence[str]) -> Sequence[tuple[ReceiverInfo, ReceiverState]] | None:
     """Like :func:`listed`, but return only the receivers that get the alerts of `tenants`. Raises UnavailableError.
 
-    If several tenants have their own Alertmanager, only one of these Alertmanagers is included. A failing Alertmanager
-    is preferred.
+    If several of the tenants have their own Alertmanager, only one Alertmanager is listed: a failing one if there is
+    any.
     """
     known = listed()
     if known is None:

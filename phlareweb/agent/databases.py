@@ -56,7 +56,10 @@ def _hook_django(profiler: ProcessProfiler, signals: Any) -> None:
 
 
 def _hook_asgiref(profiler: ProcessProfiler, module: Any) -> None:
-    """Django's asynchronous ORM runs queries in another thread, whose stack has no frame of the application."""
+    """Hook asgiref, so that queries of Django's asynchronous ORM are attributed to the code that awaits them.
+
+    Such a query runs in another thread, whose own stack has no frame of the application.
+    """
     original = module.SyncToAsync.__call__
 
     @wraps(original)

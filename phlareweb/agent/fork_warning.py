@@ -12,7 +12,9 @@ from contextlib import suppress
 
 
 class _ForkWarningMatcher:
-    """Stands in for the regular expression of a warning filter, and removes the filter once it has matched."""
+    """Takes the place of a warning filter's regular expression, and removes that filter as soon as it matches a
+    warning.
+    """
 
     pattern = "is multi-threaded, use of fork"
 

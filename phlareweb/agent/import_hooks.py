@@ -1,4 +1,4 @@
-"""Calls a function when the program has imported a module. The profiler never imports such a module itself."""
+"""Calls a hook when the profiled program imports a given module. The profiler never imports such a module itself."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class ImportHooks:
 
 
 class _NotifyingLoader:
-    """Stands in for a loader until the module is executed."""
+    """Wraps a module's real loader, and calls the hook after the module has been executed."""
 
     def __init__(self, loader: Any, hook: Hook) -> None:
         self._loader, self._hook = loader, hook

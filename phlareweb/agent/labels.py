@@ -43,7 +43,10 @@ class ActiveLabels:
         self._by_address[id(self)] = self
 
     def extended(self, pairs: LabelPairs, limit: int = MAX_LABEL_SETS) -> ActiveLabels:
-        """Return these labels with ``pairs`` added or replaced, or unchanged if ``limit`` sets exist already."""
+        """Return these labels with ``pairs`` added or replaced.
+
+        If ``limit`` label sets already exist, no new set is created and these labels are returned unchanged.
+        """
         if (known := self._children.get(pairs)) is not None:
             return known
         merged = tuple(dict(pairs if self.is_task_name else self.pairs + pairs).items())

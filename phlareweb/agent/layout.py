@@ -10,7 +10,9 @@ from typing import NamedTuple
 
 
 class Layout(NamedTuple):
-    """Byte offsets; -1 for a field that the version does not have."""
+    """The byte offsets of fields in one CPython version's structures. The offset is -1 if that version
+    lacks the field.
+    """
 
     thread_frame: int  #: PyThreadState.current_frame, or .cframe before 3.13
     cframe_frame: int  #: _PyCFrame.current_frame

@@ -12,7 +12,7 @@ from phlareweb.agent.sampler import StackSampler
 
 
 class RunningLoops:
-    """The event loop of each thread that runs one. The sampler watches these threads for stalls."""
+    """Tracks which event loop runs in which thread. The sampler watches these threads for stalls."""
 
     def __init__(self) -> None:
         self._asyncio: Any = None
@@ -25,7 +25,7 @@ class RunningLoops:
         return bool(self._by_thread)
 
     def hook_asyncio(self, asyncio: Any) -> None:
-        """Wrap the function that every implementation of a loop calls when it starts and stops running."""
+        """Wrap the asyncio function that every event loop implementation calls when a loop starts or stops running."""
         set_running_loop = asyncio.events._set_running_loop
 
         @wraps(set_running_loop)
@@ -41,18 +41,21 @@ class RunningLoops:
         asyncio._set_running_loop = asyncio.events._set_running_loop = _set_running_loop
 
     def restart(self, sampler: StackSampler) -> None:
-        """Forget all loops, because a parent's loops do not run in its fork. ``sampler`` has just been started."""
+        """Reset the tracker for the newly started ``sampler``.
+
+        All known loops are forgotten, because a parent's loops do not run in a forked child.
+        """
         self._sampler, self._by_thread = sampler, {}
         self.discover()
 
     def discover(self) -> None:
-        """Add the loop whose callback is running in the calling thread, if its start went unnoticed."""
+        """Add the calling thread's running loop, in case the loop started before the hook was installed."""
         loop = self._asyncio._get_running_loop() if self._asyncio else None
         if loop is not None and self._by_thread.get(get_native_id()) is not loop:
             self._add(loop, is_in_callback=True)
 
     def running(self) -> list[Any]:
-        """Return the loops that are running, and remove those whose end went unnoticed."""
+        """Return the running loops. Loops that have stopped without calling the hook are removed from the tracker."""
         loops = self._by_thread.copy()
         for thread, loop in loops.items():
             if self.need_discovery and not loop.is_running() and self._by_thread.get(thread) is loop:

@@ -18,7 +18,9 @@ MAX_CACHED_STACKS = 4096
 
 
 class CallSite:
-    """A stack that is compared by identity, which is much faster than by its frames."""
+    """A stack that issues queries. Instances are compared by identity, which is much faster than comparing their
+    frames.
+    """
 
     __slots__ = ("stack",)
 
@@ -47,25 +49,35 @@ class _CallSites(dict[Hashable, CallSite]):
 
 
 class QueryCounter:
-    """The completed queries of one process. Each stack is read once, and then recognized by its fingerprint."""
+    """Counts the completed queries of one process, by stack.
+
+    The frames of a stack are read only the first time. After that, the stack is recognized by its fingerprint.
+    """
 
     def __init__(self, fingerprint: Callable[[], Hashable | None]) -> None:
-        """``fingerprint`` identifies the stack of its caller. It returns None unless the process is being profiled."""
+        """Create the counter.
+
+        ``fingerprint`` is a function that returns a hash of the current stack, or None if the process is not being
+        profiled.
+        """
         self._fingerprint = fingerprint
         self._sites = _CallSites()
         self._queries: dict[Hashable, tuple[SampleKey, Durations]] = {}
         self._evicted: dict[Hashable, tuple[SampleKey, Durations]] = {}
 
     def call_site(self) -> CallSite | None:
-        """Return the stack that called the calling hook, or None if the process is not being profiled."""
+        """Return the stack that issued the current query, or None if the process is not being profiled.
+
+        This method must be called directly from a database hook.
+        """
         if (fingerprint := self._fingerprint()) is None:
             return None
         return self._sites.get(fingerprint) or self._sites.add(fingerprint, sys._getframe(1).f_back)
 
     def count(self, duration_ns: int, suspended: FrameType | None = None) -> None:
-        """Count a query for the stack that called the calling hook.
+        """Count a query for the stack that issued it. This method must be called directly from a database hook.
 
-        ``suspended`` is the innermost frame of the greenlet that waits for the current one.
+        If the query runs in a greenlet, ``suspended`` is the innermost frame of the greenlet that is waiting for it.
         """
         if (fingerprint := self._fingerprint()) is None:
             return

@@ -35,7 +35,7 @@ WAITING_FOR_GIL: Frame = ("[waiting for the GIL]", "", 0)
 
 
 def add_sample(samples: Samples, key: SampleKey, first: int, second: int) -> None:
-    """Add two values to the sample that has the given stack and labels."""
+    """Add a pair of values to the sample with the given stack and labels, creating the sample if necessary."""
     values = samples.setdefault(key, [0, 0])
     values[0] += first
     values[1] += second

@@ -1,7 +1,8 @@
-"""The ids of the current OpenTelemetry span.
+"""Tracks the ids of the current OpenTelemetry span.
 
-Ids are unbounded, so they are not part of ``ActiveLabels``. They have their own context variable, whose value the C
-extension copies into each sample. The server stores them with the sample and creates no series for them.
+The ids are not part of ``ActiveLabels``, because the number of distinct ids is unbounded. They have their own context
+variable, whose value the C extension copies into each sample. The server stores the ids with the sample and creates no
+series for them.
 """
 
 from __future__ import annotations
@@ -28,7 +29,8 @@ def span_labels(span: bytes) -> LabelPairs:
 def follow_spans(module: Any) -> None:
     """Update :data:`current_span` whenever OpenTelemetry's current context changes.
 
-    A span processor could not do this: it sees spans start and end, but not where they are current.
+    A span processor would not work for this. It sees when spans start and end, but not in which thread or task they are
+    current.
     """
     runtime = module.ContextVarsRuntimeContext
     original_attach, original_detach = runtime.attach, runtime.detach
@@ -48,7 +50,10 @@ def follow_spans(module: Any) -> None:
 
 
 def _span_of(context: Any) -> bytes:
-    """Return the ids of a context's span. A trace that is not sampled has none, because no backend stores it."""
+    """Return the ids of a context's span.
+
+    No ids are returned if the trace is not sampled, because no tracing backend will store that trace.
+    """
     try:
         span = sys.modules["opentelemetry.trace"].get_current_span(context).get_span_context()
         return int.to_bytes(span.trace_id << 64 | span.span_id, 24) if span.trace_flags.sampled else NO_SPAN

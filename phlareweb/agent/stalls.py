@@ -1,4 +1,4 @@
-"""Decides which of the long event-loop callbacks that the watchdog sampled are stalls."""
+"""Detects event-loop stalls in the watchdog's samples of long-running callbacks."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _CALL_LABELS = ("route", "queue")
 
 
 class StallCause(IntEnum):
-    """What kept a callback from returning, at the time of a sample."""
+    """The reason why an event-loop callback had not returned yet when it was sampled."""
 
     CODE = 0  #: its own code, running or waiting
     GARBAGE_COLLECTION = 1  #: in any thread
@@ -43,7 +43,10 @@ class StallDetector:
         self._samples: Samples = {}
 
     def add_sample(self, thread: int, number: int, key: SampleKey, cause: int, blocked_ns: int) -> None:
-        """Add the time for which a callback has blocked since its last sample. ``number`` identifies the callback."""
+        """Record a sample of a blocking callback, with the time that it has blocked since its previous sample.
+
+        ``number`` identifies the callback.
+        """
         if (callback := self._running.get(thread)) is None or callback.number != number:
             self.end_thread(thread)
             callback = self._running[thread] = _Callback(number)
@@ -52,7 +55,7 @@ class StallDetector:
         add_sample(callback.unreported, (_CAUSE_FRAMES.get(StallCause(cause), ()) + key[0], key[1]), blocked_ns, 0)
 
     def end_thread(self, thread: int) -> None:
-        """Finish the thread's last callback."""
+        """Record that the callback that was running in a thread has ended, and report it if it was a stall."""
         if (callback := self._running.pop(thread, None)) is not None:
             self._report(callback)
 
@@ -79,6 +82,10 @@ class StallDetector:
 
 
 def _imports_outside_call(key: SampleKey) -> bool:
-    """Return whether a sample looks like start-up. Servers such as uvicorn import the application inside the loop."""
+    """Return whether a sample shows an import outside any request or task, which indicates start-up rather than a
+    stall.
+
+    Servers such as uvicorn import the application inside the event loop.
+    """
     stack, labels = key
     return not any(name in _CALL_LABELS for name, _ in labels) and any(file == _IMPORT_FILE for _, file, _ in stack)

@@ -100,7 +100,7 @@ def _block(meta: Any, folder: str) -> StoredBlock:
 def overlapping(blocks: Iterable[StoredBlock]) -> set[str]:
     """Return the ULIDs of the blocks that overlap in time with another block of the same tenant.
 
-    Such blocks may contain duplicates: replicas overlap, and so do a compacted block and its source blocks. The source
+    Such blocks may contain duplicates: they may be replicas, or a compacted block and its source blocks. The source
     blocks cannot simply be skipped, because a running compaction may have uploaded only part of its output.
     """
     found: set[str] = set()

@@ -91,8 +91,8 @@ def dataset(place: BucketLocation, table: str, parts: Sequence[BlockSlice]) -> A
 def stack_range(place: BucketLocation, part: BlockSlice) -> tuple[int, int] | None:
     """Return the range of stack ids that the rows of ``part`` may need, or None if the file has no statistics.
 
-    The range includes the ancestors of those stacks. Stacks are numbered depth first, so the range starts at the last
-    root node at or before the lowest stack id.
+    The range must include the ancestors of those stacks. Stacks are numbered depth first, so the range starts at the
+    root of the tree that contains the lowest stack id.
     """
     (rows,) = dataset(place, "profiles", [part]).get_fragments()
     bounds: list[tuple[int, int]] = []

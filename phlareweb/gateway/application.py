@@ -55,7 +55,9 @@ class _BodyRequested(BaseException):
 
 
 class _PendingInput:
-    """``wsgi.input`` for a body that has not been received."""
+    """A placeholder ``wsgi.input`` for a body that has not been received yet. Reading from it aborts the application
+    call.
+    """
 
     def read(self, size: int = -1) -> NoReturn:
         raise _BodyRequested

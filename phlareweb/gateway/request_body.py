@@ -1,4 +1,4 @@
-"""Receives request bodies without holding a thread, within a deadline and a bound on the memory and disk they use."""
+"""Receives request bodies without occupying a thread, subject to a deadline and to limits on memory and disk use."""
 
 from __future__ import annotations
 
@@ -34,7 +34,8 @@ class BodyBuffer:
     """Tracks the total size of the request bodies in memory or on disk. Thread-safe.
 
     When the buffer is full, it evicts the incomplete bodies that have been stalled longest, so stalled clients cannot
-    block other clients. A single body may exceed the capacity, because its endpoint has already allowed that size.
+    block other clients. A body that is alone in the buffer may exceed the capacity, because its endpoint has already
+    allowed that size.
     """
 
     def __init__(self, capacity_bytes: int) -> None:
@@ -57,7 +58,7 @@ class BodyBuffer:
             self.release(stalled)
 
     def release(self, body: RequestBody) -> None:
-        """Stop counting ``body``, if it is counted."""
+        """Release the space that ``body`` has reserved, if any."""
         with self._lock:
             self.used_bytes -= self._sizes.pop(body, 0)
 
@@ -89,7 +90,7 @@ class BodyReceiver:
 
 
 class RequestBody:
-    """The body of one request. Only :meth:`abort` may be called from outside its coroutine."""
+    """The body of one request. All methods except :meth:`abort` must be called from that request's coroutine."""
 
     __slots__ = (
         "_buffer", "_chunks", "_empty_chunk_is_error", "_error", "_future", "_length", "_protocol", "_receiver",
@@ -117,8 +118,9 @@ class RequestBody:
         return self._future is not None and self._error is None
 
     async def receive_if_small(self) -> None:
-        """Receive the body if it is small. If its length is unknown, stop once it proves to be large.
-        Raises BodyError.
+        """Receive the body if it is small. Raises BodyError.
+
+        If the length is unknown, receiving stops as soon as the body turns out to be large.
         """
         if self._length is None:
             await self.receive(SMALL_BODY_BYTES)
@@ -157,8 +159,9 @@ class RequestBody:
             future.cancel()
 
     def release(self) -> None:
-        """Release the body's space in its buffer. Bodies that are being processed are limited by the thread count
-        instead.
+        """Release the body's space in its buffer, once the application starts processing it.
+
+        From then on, the number of request threads limits how many bodies are in memory.
         """
         self._buffer.release(self)
 

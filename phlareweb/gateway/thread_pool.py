@@ -30,8 +30,9 @@ class ThreadPool:
         yield self
 
     def add_done_callback(self, task: Task, context: object = None) -> None:
-        """Run ``task`` on a thread of the pool. The method is named as in ``Future``, so that the pool can
-        be awaited.
+        """Run ``task`` on a thread of the pool.
+
+        This method has the same name as in ``Future``, which allows a coroutine to await the pool.
         """
         with self._lock:
             if self._idle:

@@ -176,9 +176,10 @@ class Forks:
     def start(
         self, command: Sequence[str], environment: Mapping[str, str]
     ) -> ForkedProcess | subprocess.Popen[bytes] | None:
-        """Fork a process for a ``python -m MODULE ...`` command. Return None if the caller must execute it instead.
+        """Fork a process that runs a ``python -m MODULE ...`` command.
 
-        For the fork server's own command, the prestarted server is returned if it is usable.
+        Returns None if the command cannot be forked, in which case the caller must execute it. If the command starts
+        the fork server itself, the prestarted fork server is returned if it is usable.
         """
         if tuple(command) == FORK_SERVER:
             return self._take_ahead(environment)
@@ -199,7 +200,7 @@ class Forks:
         return ForkedProcess(pid, open(reader, "rb", buffering=0))
 
     def _take_ahead(self, environment: Mapping[str, str]) -> subprocess.Popen[bytes] | None:
-        """Return the prestarted server, unless there is none or it uses a different kernel cache."""
+        """Return the prestarted fork server, or None if there is none or it uses a different kernel cache."""
         if not _ahead or _ahead[0].environment.get(_KERNELS) != environment.get(_KERNELS):
             end_ahead()
             return None

@@ -65,17 +65,19 @@ def health_of(url: str) -> dict[str, Any] | None:
 def web_has_started(url: str, processes: int = 1) -> bool:
     """Return whether the web server at ``url`` has finished starting.
 
-    Several requests are sent, in order to reach each of its ``processes``. An unhealthy server counts as started,
-    because processes that start later may fix the problem, for example by deleting expired data.
+    The probe sends several requests, in order to reach each of the server's ``processes`` worker processes. An
+    unhealthy server counts as started, because processes that start later may fix its problem, for example by deleting
+    expired data.
     """
     requests = _REQUESTS_PER_PROCESS * processes if processes > 1 else 1
     return all((found := health_of(url)) is not None and found["state"] != "starting" for _ in range(requests))
 
 
 class Background:
-    """Runs a slow probe on a background thread, one run at a time.
+    """Runs a slow readiness probe on a background thread, one run at a time.
 
-    Each result is returned only once. The next call starts a new run, because the server may have been restarted.
+    A result is returned only once and is not cached, because the server may be restarted. The next call starts a new
+    run.
     """
 
     def __init__(self, probe: Callable[[], bool]) -> None:

@@ -24,7 +24,7 @@ class Coverage(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class WriteShares:
-    """Fractions of the token space, and therefore of the series, from 0 to 1."""
+    """The fractions of the token space that are writable, from 0 to 1. These are also the fractions of all series."""
 
     writable: float  #: a push reaches its quorum
     whole: float  #: a push reaches the full replication factor
@@ -61,11 +61,10 @@ def _storing(found: ReplicaSet | RingRejection, refusing: Collection[str]) -> in
 
 
 def may_lose_a_shard(snapshot: Snapshot, now_ms: int, refusing: Collection[str] = ()) -> bool:
-    """Return whether some tenant's shuffle shard may have too few instances left for a quorum.
+    """Return whether any tenant's shuffle shard may have too few working instances for a quorum.
 
-    The members of a shard depend on the tenant's name, so this assumes the worst case. With zone awareness, failed
-    instances in different zones may be in the same shard. Without zone awareness, any failed instances may be in the
-    same shard.
+    The members of a shard depend on the tenant's name, so this function assumes the worst case: that the failed
+    instances are all in the same shard. With zone awareness, only failures in different zones add up.
     """
     rules, healthy = snapshot.rules, snapshot.healthy(WRITE, now_ms).tolist()
     storing: dict[str, list[bool]] = {}  # per zone, or per instance without zones: which members accept writes

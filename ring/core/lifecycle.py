@@ -205,8 +205,9 @@ def must_wait(membership: Membership, ring: RingDesc, clock_ms: int) -> bool:
 def beat(membership: Membership, found: Instance | None, ring_ms: int, clock_ms: int) -> Step:
     """Process the result of a heartbeat. ``found`` is the instance's entry, or None if the ring has lost the entry.
 
-    A lost entry is rewritten with the same tokens and a new registration time. Other instances may have received writes
-    for this instance's keys in the meantime, and the new time makes reads with a lookback include those instances.
+    A lost entry is rewritten with the same tokens and a new registration time. While the entry was missing, other
+    instances may have received writes for this instance's keys. Because of the new registration time, reads with a
+    lookback also include those instances.
     """
     if found is None:
         return _register_again(membership, ring_ms)

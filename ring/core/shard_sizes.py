@@ -1,7 +1,7 @@
 """The history of a tenant's shard size. Writers and readers use the history to decide which size applies.
 
-A tenant's larger shard always contains the tenant's smaller shards. To find every instance that received writes since
-time T, a reader therefore uses the largest size in effect since T, with a lookback to T.
+Growing a tenant's shard only adds instances. To find every instance that received writes since time T, a reader
+therefore uses the largest size that was in effect since T, with a lookback to T.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ def in_order(changes: Iterable[SizeChange]) -> tuple[SizeChange, ...]:
     """Adjust the timestamps of the changes so that they never decrease. The changes must be in the order they were
     made.
 
-    This prevents an older change from overriding a newer change after the clock was set back.
+    Without this adjustment, an older change could override a newer change after the clock was set back.
     """
     ordered: list[SizeChange] = []
     latest_ms = 0

@@ -68,9 +68,9 @@ def shard_indexes(
 
     ``instances`` must be in the order of ``topology``. A ``size`` of 0 or less selects the whole ring.
 
-    If ``lookback_from_ms`` is given, the result is a read shard, which also contains every instance that owned the
-    tenant's data since that time. A read shard may exceed ``size`` and be uneven across zones. If ``lookback_from_ms``
-    is not given, read-only instances are excluded.
+    Without ``lookback_from_ms``, the result is the write shard, which excludes read-only instances. With it, the result
+    is the read shard, which also contains every instance that has owned the tenant's data since that time. A read shard
+    may be larger than ``size``, and uneven across zones.
     """
 
     def is_usable(index: int) -> bool:
@@ -137,8 +137,8 @@ def _take_one(
 ) -> bool:
     """Walk the ring from ``start``, and add the first usable instance to ``chosen``.
 
-    If that instance may lack older data, continue to add instances until reaching an instance that has all the data.
-    Returns whether an instance with all the data was found.
+    If that instance may lack some of the older data, keep adding the following instances, up to the first that has all
+    the data. Returns whether such an instance was found.
     """
     visited: set[int] = set()
     for step in range(len(owners)):

@@ -60,8 +60,8 @@ def step(current: InstanceState, target: InstanceState) -> InstanceState:
 class Operation:
     """Defines how a ring operation (read or write) treats each instance state.
 
-    It lists the states in which an instance can serve the operation, and the states that cause an additional instance
-    to be added to the replica set.
+    It has two sets of states: those in which an instance can serve the operation, and those in which the replica set
+    gets an additional instance as a substitute.
     """
 
     name: str

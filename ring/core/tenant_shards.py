@@ -1,4 +1,8 @@
-"""A tenant's write shard, and the read shard that covers past changes of size, members and zones."""
+"""Computes a tenant's write shard and read shard.
+
+The read shard also includes the instances that received writes before the shard size, the ring's members or its zones
+changed.
+"""
 
 from __future__ import annotations
 

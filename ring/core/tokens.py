@@ -61,9 +61,10 @@ def random_tokens(count: int, taken: Collection[int], rng: random.Random) -> tup
 
 
 def keeps_token(claimant: Instance, other: Instance) -> bool:
-    """Return whether ``claimant`` wins a token conflict with ``other``.
+    """Return whether ``claimant`` wins when it claims the same token as ``other``.
 
-    A leaving instance loses to one that stays; otherwise the lower id wins. Every reader gets the same result.
+    An instance that is leaving loses to an instance that is not. Otherwise the lower id wins. Every reader of the ring
+    gets the same result.
     """
     leaving = claimant.state is InstanceState.LEAVING, other.state is InstanceState.LEAVING
     if leaving[0] != leaving[1]:
@@ -72,7 +73,7 @@ def keeps_token(claimant: Instance, other: Instance) -> bool:
 
 
 def attributed_tokens(ring: RingDesc, instance_id: str) -> tuple[int, ...]:
-    """Return the tokens of ``instance_id``, excluding tokens that another instance also claims and wins."""
+    """Return the tokens of ``instance_id``, except those that it loses to another instance in a conflict."""
     own = ring.get(instance_id)
     if own is None:
         return ()

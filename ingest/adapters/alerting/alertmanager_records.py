@@ -68,8 +68,9 @@ def delete_config(tenant: str, actor: Actor) -> None:
 
 
 def note_running(tenant: str, digest: str, address: str) -> None:
-    """Record the configuration digest and address of a tenant's Alertmanager. Both values are empty if the Alertmanager
-    has exited.
+    """Record that a tenant's Alertmanager is running, with its configuration digest and address.
+
+    Pass empty strings for both values to record that the Alertmanager has exited.
     """
     with database(UnavailableError):
         AlertmanagerRecord.objects.filter(tenant=tenant).update(running=digest, address=address)

@@ -45,8 +45,8 @@ def write_state(tenant: str, state: AttentionState) -> None:
 
 
 def aside(tenant: str, person: str) -> list[Dismissal]:
-    """Return the dismissed findings that are hidden from `person`, both personal dismissals and tenant-wide
-    dismissals.
+    """Return the findings that are hidden from `person`, who dismissed them or for whose whole tenant they were
+    dismissed.
     """
     with database(UnavailableError):
         rows = PutAsideRecord.objects.filter(tenant=tenant, person__in=["", person])

@@ -132,9 +132,9 @@ class ReceiverRecords:
             return [(one, _record(*found[2 * at : 2 * at + 2])) for at, one in enumerate(receivers)]
 
     def note(self, receiver: ReceiverInfo, result: DeliveryResult, now_ms: int) -> str:
-        """Record a delivery result and return the previous problem, or "" if there was none.
+        """Record a delivery result. Return the receiver's previous error message, or "" if there was none.
 
-        The update is atomic. If several processes hit the same problem, only one of them sees the problem as new.
+        The update is atomic, so if several processes get the same error, only one of them sees the error as new.
         """
         key = RECEIVER_PREFIX + receiver.digest
         pipeline = self._client.pipeline(transaction=True)

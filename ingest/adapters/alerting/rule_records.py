@@ -116,7 +116,7 @@ def _changes(sql: str, *values: int | bytes) -> bool:
 
 
 def _now_ms() -> int:
-    """Return the database's time. Its offset from the local clock is measured once per second."""
+    """Estimate the database's current time from the local clock. The clocks' offset is measured once per second."""
     return (_ahead_ns(database_now_ns, int(time.monotonic())) + time.monotonic_ns()) // NS_PER_MS
 
 
@@ -148,7 +148,7 @@ def is_latest(kept: StoredRuleGroup) -> bool:
 
 
 def firing() -> Sequence[StoredRuleGroup]:
-    """Return the groups that have firing alerts, stamped with the current time. Raises RetryLaterError."""
+    """Return the groups that have firing alerts, each with the current time. Raises RetryLaterError."""
     with database(RetryLaterError):
         now_ms = database_now_ns() // NS_PER_MS
         return [

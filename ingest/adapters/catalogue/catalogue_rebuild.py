@@ -62,7 +62,8 @@ def rebuild_catalogue(
 
 
 def discard_interrupted_compactions(bucket: Bucket) -> None:
-    """Remove the compaction jobs of a restored database. Also remove the rows of their fully uploaded output blocks.
+    """After a restore, remove the database's compaction jobs, and the rows of output blocks that these jobs fully
+    uploaded.
 
     A job may have finished after the database was backed up. Its output blocks are then the only copy of their
     profiles, but retention would delete them as abandoned uploads. A catalogue rebuild adds the rows again in the
@@ -103,7 +104,7 @@ def _metas(bucket: Bucket) -> list[str]:
 def _put(bucket: Bucket, catalogue: OrmCatalogue, keys: Iterable[str]) -> _BucketScan:
     """Read the ``meta.json`` files at `keys` and add their blocks to the catalogue.
 
-    Compacted profile blocks are not added yet. They are returned in the result, for :func:`_put_compacted`.
+    Compacted profile blocks are only returned, not added. Pass them to :func:`_put_compacted` afterwards.
     """
     found = _BucketScan()
     waiting: list[tuple[BlockMeta, str]] = []
@@ -127,8 +128,8 @@ def _put(bucket: Bucket, catalogue: OrmCatalogue, keys: Iterable[str]) -> _Bucke
 def _put_compacted(catalogue: OrmCatalogue, blocks: Sequence[tuple[BlockMeta, str]], whole: set[str]) -> None:
     """Add compacted blocks to the catalogue.
 
-    `whole` holds the ULIDs of the visible blocks. A compacted block is marked as superseded if all its source blocks
-    are in `whole`.
+    `whole` contains the ULIDs of the visible blocks. If all source blocks of a compacted block are still visible, the
+    compacted block is marked as superseded.
     """
     for is_superseded in (False, True):
         rows = [row for row in blocks if whole.issuperset(row[0].sources) == is_superseded]

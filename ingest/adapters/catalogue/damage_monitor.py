@@ -70,8 +70,8 @@ class DamageMonitor:
         return bool(damaged)
 
     def scan(self) -> None:
-        """Report blocks that have missing files, or that are not in the catalogue because their ``meta.json`` is
-        damaged.
+        """Report damaged blocks: those with missing files, and those left out of the catalogue by a damaged
+        ``meta.json``.
 
         Lists the bucket once, and downloads only suspect blocks.
         """

@@ -83,7 +83,7 @@ class DatabaseCopy:
             postgresql_programs.restore(source, tables)
 
     def blocks(self) -> Mapping[str, bool]:
-        """Return the folder of every block in the catalogue, and whether queries may read it."""
+        """Return each catalogued block's folder, together with a flag that says whether queries may read the block."""
         with database(BackupError):
             return {
                 f"{prefix}/{ulid}": state in _READABLE

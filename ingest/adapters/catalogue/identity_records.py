@@ -94,7 +94,7 @@ def update_database_identity(**changes: object) -> None:
 
 
 def write_bucket_identity(bucket: Bucket, identity: BucketIdentity) -> None:
-    """Replace the identity object."""
+    """Overwrite the object in the bucket that stores the bucket's identity."""
     bucket.put(IDENTITY_KEY, msgspec.json.encode(identity))
 
 
@@ -102,8 +102,8 @@ def advance_sequence(bucket: Bucket, bucket_id: str = "") -> None:
     """Increment the sequence number, so that existing copies of the database can be recognized as outdated.
 
     This also pairs the bucket with this database, so the caller must have checked that the two belong together. Pass
-    ``bucket_id`` to give the bucket a new id. A bucket without an id takes the id of the database, so that concurrent
-    processes choose the same id.
+    ``bucket_id`` to give the bucket a new id. If the bucket has no id yet, it gets the database's id, so that
+    concurrent processes all choose the same value.
     """
     update_database_identity(sequence=F("sequence") + 1)
     own = database_identity()

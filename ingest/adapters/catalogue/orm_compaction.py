@@ -58,9 +58,9 @@ class OrmCompaction:
             return database_now_ns()
 
     def recover(self) -> int:
-        """Requeue jobs whose worker or message was lost, and return their number.
+        """Requeue the jobs whose worker died or whose Celery message was lost, and return their number.
 
-        Also removes expired quarantined jobs, so that their blocks are planned again.
+        Also deletes the jobs whose quarantine has expired, so that their blocks are planned again.
         """
         now_ms = self.now_ns() // NS_PER_MS
         with database(CompactionDatabaseError):
@@ -138,9 +138,9 @@ class OrmCompaction:
         return found
 
     def let_go(self, claim: Claim, untouched: Sequence[str]) -> Claim:
-        """Record that the `untouched` source blocks contain no deleted profiles.
+        """Record that the source blocks in `untouched` contain no deleted profiles, and so need no rewriting.
 
-        Returns a copy of the job's claim from which those blocks are removed.
+        Returns a copy of the job's claim without those blocks.
         """
         with database(CompactionDatabaseError):
             for records in (self._records, RollupRecord):
@@ -169,7 +169,9 @@ class OrmCompaction:
             CompactionJob.objects.bulk_create(rows, ignore_conflicts=True)
 
     def next(self, most_at_once: int) -> Sequence[int]:
-        """Mark the next waiting jobs as SENT and return their ids, so that at most `most_at_once` jobs are active."""
+        """Mark the next waiting jobs as SENT and return their ids. At most `most_at_once` jobs are active
+        afterwards.
+        """
         now_ms = self.now_ns() // NS_PER_MS
         with database(CompactionDatabaseError):
             active = CompactionJob.objects.filter(state__in=[JobState.SENT, JobState.RUNNING]).count()
@@ -219,7 +221,9 @@ class OrmCompaction:
                 connection.close()
 
     def prefix(self, claim: Claim) -> str:
-        """Return the tenant's folder in the bucket. Raises StaleJobError unless all sources are still visible."""
+        """Return the tenant's folder in the bucket. Raises StaleJobError if a source block of the job is no longer
+        visible.
+        """
         with database(CompactionDatabaseError):
             prefixes = list(self._sources(claim).values_list("prefix", flat=True))
         if len(prefixes) != len(claim.sources) or len(set(prefixes)) != 1:
@@ -227,7 +231,7 @@ class OrmCompaction:
         return str(prefixes[0])
 
     def register(self, claim: Claim, outputs: Sequence[BlockMeta], prefix: str) -> None:
-        """Add the outputs as PENDING, before they are uploaded."""
+        """Add the job's output blocks to the catalogue as PENDING. Call this method before uploading them."""
         state = {
             "state": BlockState.PENDING,
             "state_since_ms": self.now_ns() // NS_PER_MS,
@@ -240,7 +244,9 @@ class OrmCompaction:
             )
 
     def commit(self, claim: Claim, outputs: Sequence[BlockMeta]) -> None:
-        """Atomically replace the sources with the outputs and finish the job. If this raises, nothing has changed."""
+        """Atomically replace the job's source blocks with its output blocks, and finish the job. On error, nothing
+        changes.
+        """
         since_ms = self.now_ns() // NS_PER_MS
         with database(CompactionDatabaseError), transaction.atomic():
             if not _held(claim).delete()[0]:
@@ -410,7 +416,7 @@ def _count_failure(
 ) -> JobState:
     """Schedule a retry, or quarantine the job after too many failures.
 
-    `held` selects the job's row only if the row has not changed since it was read.
+    `held` is a queryset for the job's row. It matches nothing if the row has changed since it was read.
     """
     failures = row.failures + 1
     state = JobState.ASIDE if failures >= MAX_FAILURES else JobState.WAITING

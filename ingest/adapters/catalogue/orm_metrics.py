@@ -43,7 +43,10 @@ class OrmMetrics:
         return [BlockRef(ulid, tenant, prefix, size_bytes) for ulid, prefix, size_bytes in rows]
 
     def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Collection[str]:
-        """Return an empty collection: samples that are both in an ingester and in a block are deduplicated anyway."""
+        """Return an empty collection.
+
+        Queries do not need to know which metric blocks were replaced, because duplicate samples are merged anyway.
+        """
         return ()
 
     def deletions(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[Deletion]:
@@ -63,7 +66,7 @@ class OrmMetrics:
 
 
 def metric_columns(block: BlockMeta, prefix: str) -> dict[str, Any]:
-    """Return the catalogue's columns for a block."""
+    """Return the column values of a metric block's catalogue row."""
     return {
         "tenant": block.tenant,
         "prefix": prefix,

@@ -103,11 +103,15 @@ class OrmRetention:
             record_access(RETENTION, AccessAction.DELETE_BLOCKS, tenant, detail)
 
     def _for_these(self, limits: Limits) -> Limits:
-        """Adapt a tenant's limits to this type of record. Subclasses override it."""
+        """Return the limits that apply to this kind of record. Subclasses override this method to adjust a tenant's
+        limits.
+        """
         return limits
 
     def _by_setting(self) -> Iterator[tuple[Limits, QuerySet]]:
-        """Yield each distinct retention setting in use, with the records of the tenants that use it."""
+        """Yield each distinct retention setting in use, together with the catalogue rows of the tenants that have that
+        setting.
+        """
         defaults = dict.fromkeys(_COLUMNS.values())
         others = Tenant.objects.exclude(**defaults)
         yield self._for_these(settings.LIMITS), self._records.objects.exclude(tenant__in=others.values("name"))
@@ -132,7 +136,9 @@ class OrmRetention:
 def _kinds(
     rows: QuerySet, periods: Periods, now_ns: int, waited_since_ns: Mapping[BlockState, int]
 ) -> tuple[QuerySet, ...]:
-    """Return one queryset for each kind of state change, with the records that may be due, the most overdue first."""
+    """Return one queryset per kind of state change. Each selects the rows that may be due, with the most
+    overdue first.
+    """
     is_old = too_old(periods, now_ns)
     is_marked, has_waited = Q(state=BlockState.MARKED), Q(state=BlockState.DELETING)
     for state in (BlockState.MARKED, BlockState.GONE, BlockState.SUPERSEDED, BlockState.PENDING):

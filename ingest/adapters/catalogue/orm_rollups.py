@@ -148,14 +148,13 @@ def stale_rollups() -> QuerySet:
 
 
 def swap_rollups(tenant: str, outputs: Sequence[str], since_ms: int) -> None:
-    """Make the roll-ups of the ``outputs`` blocks visible, and supersede the roll-ups of replaced blocks.
+    """Make the roll-ups of the ``outputs`` blocks visible, and mark the roll-ups of replaced blocks as superseded.
 
-    Call this function after replacing the blocks, in the same transaction. The roll-ups of ``outputs`` cannot have
-    expired by then. Each roll-up was registered after its block, so the block would expire first, and an expired block
-    makes the replacement fail.
+    Call this function after replacing the blocks, in the same transaction. A pending roll-up cannot have expired at
+    that point: it was registered after its block, so the block would have expired first and made the replacement fail.
 
-    The function handles all replaced blocks of the tenant, not only the sources of this job. Workers of earlier
-    versions replace blocks without superseding their roll-ups.
+    The function handles all replaced blocks of the tenant, not only the source blocks of this job. That is necessary
+    because workers of earlier versions replace blocks without superseding their roll-ups.
     """
     replaced = BlockRecord.objects.filter(tenant=tenant, is_superseded=True).exclude(state=BlockState.KEPT)
     # Include MARKED roll-ups, because a longer retention period would restore them.

@@ -136,7 +136,9 @@ def is_amazon(endpoint_url: str) -> bool:
 
 
 def token_of(access_key: str | None, environment: Mapping[str, str]) -> str | None:
-    """Return the session token from the environment, unless it belongs to a different access key."""
+    """Return the AWS session token from the environment, unless the environment's access key differs from the one in
+    use.
+    """
     if environment.get("AWS_ACCESS_KEY_ID", access_key) != access_key:
         return None
     return environment.get("AWS_SESSION_TOKEN") or environment.get("AWS_SECURITY_TOKEN")

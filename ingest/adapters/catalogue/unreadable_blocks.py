@@ -45,7 +45,9 @@ def clear_unreadable(client: redis.Redis, ulid: str) -> None:
 
 
 def unreadable(client: redis.Redis, now: Callable[[], float] = time.time) -> list[DamagedBlock]:
-    """Return the damaged blocks that queries need. Raises redis.RedisError and django.db.DatabaseError."""
+    """Return the damaged blocks that are still visible to queries. Raises redis.RedisError and
+    django.db.DatabaseError.
+    """
     noted: Any = client.zrangebyscore(UNREADABLE_KEY, now() - NOTE_TTL_SECONDS, "+inf")
     reasons = {name: reason for name, _, reason in (note.decode().partition(" ") for note in noted)}
     found = [DamagedBlock(name, name, reason) for name, reason in reasons.items() if "/" in name]

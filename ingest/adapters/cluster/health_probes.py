@@ -34,7 +34,9 @@ class HealthProbe:
         self._redis_down_since_ms: int | None = None
 
     def facts(self, now_ms: int) -> HealthFacts:
-        """Return the current health facts. Facts about tenants and about this process are not included."""
+        """Return the current state of the ring and the services. The state of tenants and of this process is not
+        included.
+        """
         ring = self._ring
         outages: dict[Service, int | None] = {**self._services.away()}
         statuses = None

@@ -72,9 +72,10 @@ class PeriodicWork:
     def __init__(self, ttl_seconds: float, patience_seconds: float, listens_anew: bool = True) -> None:
         """Configure the timeouts.
 
-        Each periodic run writes a heartbeat, which expires after ``ttl_seconds``. The next run is overdue after
-        ``patience_seconds``. If ``listens_anew`` is true, ``patience_seconds`` is counted from this object's first
-        check, because the scheduler may have started at the same time as this process.
+        Each periodic run writes a heartbeat, which expires after ``ttl_seconds``. The next run is overdue
+        ``patience_seconds`` after the last one. If ``listens_anew`` is true, no run is overdue until
+        ``patience_seconds`` after this object's first check. That gives a scheduler that started together with this
+        process time for its first run.
         """
         self._ttl_ms = round(1000 * ttl_seconds)
         self._patience_ms = round(1000 * patience_seconds)

@@ -63,7 +63,9 @@ class RingPlacement:
         self._placed: _PlacementCache | None = None
 
     def replica_sets(self, tenant: str, placements: Sequence[str]) -> list[ReplicaSet | NoReplicaSet]:
-        """Return one replica set for each placement string, all from one snapshot of the ring."""
+        """Return the replica set of each series in ``placements``, using the same snapshot of the ring for
+        all of them.
+        """
         size = self._shard_size(tenant)
         if size is None:
             return [_SETTINGS_UNKNOWN] * len(placements)
@@ -123,7 +125,7 @@ class RingReaders:
     def __init__(
         self, ring: RingClient, sizes: TenantSettings, unuploaded: PendingUploads, lookback_seconds: float
     ) -> None:
-        """Create the lookup. ``lookback_seconds`` must cover the period in which written data is only in ingesters."""
+        """Create the lookup. ``lookback_seconds`` must be at least the time from a write until its data is uploaded."""
         self._ring = ring
         self._sizes = sizes
         self._unuploaded = unuploaded

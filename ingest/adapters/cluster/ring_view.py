@@ -25,7 +25,7 @@ STATUS_TTL_SECONDS = 60
 
 @dataclass(frozen=True, slots=True)
 class InstanceCard:
-    """One ingester on the page."""
+    """The data that the ring page shows for one ingester."""
 
     member: InstanceStatus
     queue_depth: int | None  #: queued push messages; None if Redis is unavailable
@@ -80,7 +80,7 @@ class RingView:
         return {member.id: member.tokens for member in self._ring.snapshot.instances}
 
     def instances(self) -> list[InstanceCard]:
-        """Return a card for each member, sorted by id."""
+        """Return the ring page's data for each member, sorted by id."""
         members = self.status().instances
         if self._ring.stale_since is not None:  # a read would block until it times out
             return [_card_without_status(member) for member in members]
@@ -136,7 +136,7 @@ class RingView:
         return dict(zip(instances, map(_Backlog, replies[0::2], self._ages(client, replies[1::2])), strict=True))
 
     def _ages(self, client: redis.Redis, messages: Sequence[bytes | None]) -> list[float | None]:
-        """Return the age of each message, derived from the remaining TTL of its first payload."""
+        """Return the age of each message. The age is computed from the remaining TTL of the message's first payload."""
         firsts = [(payload_names(raw) or ("",))[0] if raw else "" for raw in messages]
         pipeline = client.pipeline(transaction=False)
         for name in firsts:

@@ -97,7 +97,7 @@ def check_compaction() -> str:
 
 
 def read_from(client: redis.Redis, address: Callable[[str], str], source: str) -> str:
-    """Send a probe query to a source, and return an error message, or an empty string on success.
+    """Send a probe query to an ingester or worker. Return an error message, or an empty string on success.
 
     ``address`` maps an ingester to its queue.
     """

@@ -92,7 +92,7 @@ def _sanitized(text: str, most: int) -> str:
 
 
 def _bound_of(action: AccessAction) -> tuple[int, frozenset[AccessAction]]:
-    """Return the entry limit and the category for an action."""
+    """Return the category that an action belongs to, and the maximum number of audit log entries for that category."""
     if action in UNAUTHENTICATED_ACTIONS:
         return MAX_UNAUTHENTICATED_ENTRIES, UNAUTHENTICATED_ACTIONS
     if action in AUTOMATIC_ACTIONS:

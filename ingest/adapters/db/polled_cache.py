@@ -50,7 +50,7 @@ class PolledCache(ABC, Generic[T]):
 
     @abstractmethod
     def _take(self, copy: RecordsSnapshot[T]) -> None:
-        """Use the records from Redis until the database is available again."""
+        """Serve the given records, which come from the copy in Redis, until the database is available again."""
 
     @property
     def is_known(self) -> bool:
@@ -81,7 +81,9 @@ class PolledCache(ABC, Generic[T]):
         return True
 
     def _exchange(self, is_fresh: bool) -> None:
-        """Synchronize the cache with its copy in Redis. The side with the newer records overwrites the other side."""
+        """Synchronize the cache with its copy in Redis. Whichever of the two is older is overwritten with the newer
+        records.
+        """
         if self._copy is None:
             return
         own = self._dated()

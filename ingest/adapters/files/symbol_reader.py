@@ -88,7 +88,8 @@ def find_frames(symbols: bytes, places: list[tuple[int, bool]]) -> list[list[Nat
 def _address(segments: list[Segment], offset: int, base: int) -> int:
     """Convert a file offset to a link-time address.
 
-    The segments of a separate debug file are empty. In that case the address is the offset plus the base.
+    In a separate debug file, the segments are empty and cannot be used for this. The address is then the offset plus
+    the base address.
     """
     for segment in segments:
         if segment.offset <= offset < segment.offset + segment.size:

@@ -23,10 +23,10 @@ class InflightUploadLimiter:
 
     @contextmanager
     def take(self, size: int) -> Iterator[bool]:
-        """Reserve ``size`` bytes for the duration of the block. Yields False if the bytes do not become available in
+        """Reserve ``size`` bytes until the ``with`` block ends. Yields False if the bytes do not become available in
         time.
 
-        An upload that is larger than the whole budget reserves the whole budget.
+        If ``size`` exceeds the total limit, the upload reserves the whole limit instead.
         """
         size = min(size, self._most_bytes)
         with self._changed:

@@ -51,10 +51,10 @@ _decoder = msgspec.msgpack.Decoder(WireReply)
 
 @dataclass(slots=True)
 class _Round:
-    """The state of one fan-out of requests.
+    """The state of one set of requests that are sent in parallel.
 
-    Each request has a label, and the reply carries the same label. The label is the name of the source. For a slice of
-    a bucket query, a number is appended.
+    Each request has a label, and its reply carries the same label. The label is the name of the source. If a bucket
+    query is split into slices, each slice's label also has a number.
     """
 
     line: PinnedConnection
@@ -231,7 +231,10 @@ class RedisSources:
 
 
 def slice_message(one: Slice) -> bytes:
-    """Return the Celery message for a slice. Older workers without fair scheduling execute exactly this slice."""
+    """Return the Celery message for a slice.
+
+    A current worker takes whichever slice is next in the fair queue. An older worker executes the slice in the message.
+    """
     return task_message(READ_BLOCKS_TASK, [one.source, one.request_name, one.reply_to], BLOCKS_QUEUE)
 
 

@@ -91,10 +91,11 @@ class WriteTimes:
                 owed.clear()
 
     def since(self, tenant: str, mark: int, meanwhile: Callable[[], object] | None = None) -> tuple[int, int | None]:
-        """Return the current write sequence number, and a lower bound on the sample timestamps written since ``mark``.
+        """Return the current write sequence number, and a lower bound on the timestamps of samples written since
+        ``mark``.
 
-        ``mark`` is a sequence number from an earlier call. The lower bound is None if nothing was written.
-        ``meanwhile`` is called while the Redis request is in flight. Raises UnavailableError.
+        ``mark`` is a sequence number from an earlier call. The lower bound is None if nothing was written. The callback
+        ``meanwhile`` runs while this method waits for the response from Redis. Raises UnavailableError.
         """
         # Each query uses its own connection, so that a stalled connection does not block other queries.
         try:

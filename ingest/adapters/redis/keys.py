@@ -80,7 +80,7 @@ def read_queue(instance: str) -> str:
 
 
 def read_queue_beside(queue: str) -> str:
-    """Return the name of the read queue that belongs to a push queue."""
+    """Return the name of the read queue of the ingester that owns the given push queue."""
     return f"{queue}{_READ_SUFFIX}"
 
 
@@ -142,7 +142,7 @@ def inbox_hours_key(tenant: str) -> str:
 
 
 def copy_key(records: str) -> str:
-    """Key of the Redis copy of one kind of database records."""
+    """Key under which Redis stores a copy of one kind of database records, such as tokens or tenant settings."""
     return f"{_PREFIX}phlare:copy:{records}"
 
 
@@ -172,7 +172,9 @@ def rate_key(tenant: str) -> str:
 
 
 def series_key(tenant: str) -> str:
-    """Key of a tenant's series count, and prefix of its sets of series."""
+    """Key of a tenant's series count. It is also the prefix of the keys that store the tenant's sets of
+    active series.
+    """
     return f"{_PREFIX}phlare:series:{tenant}"
 
 

@@ -48,8 +48,8 @@ class OutdatedServerError(UnusableServerError):
 class _Demotions:
     """Counts how often this process has seen a Redis primary become a replica.
 
-    A connection that only reads gets no error from a replica, and would continue to read stale data. Such a connection
-    reconnects when this counter changes.
+    A replica does not reject reads, so a connection that only reads would never notice the change and would return
+    stale data. Connections therefore reconnect whenever this counter changes.
     """
 
     count = 0

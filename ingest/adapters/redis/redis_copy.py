@@ -45,14 +45,14 @@ return redis.call('EXPIRE', KEYS[1], ARGV[5])
 
 @dataclass(frozen=True, slots=True)
 class RecordsSnapshot(Generic[T]):
-    """Records that include every change up to `at_ms`."""
+    """A set of database records that reflects every change made up to `at_ms`."""
 
     records: T
     at_ms: int  #: by the database's clock
 
 
 class RedisCopy(Generic[T]):
-    """The Redis copy of one kind of records. Both methods raise redis.RedisError."""
+    """Stores a copy of one kind of database records in Redis. All methods raise redis.RedisError."""
 
     def __init__(self, client: redis.Redis, name: str, shape: type[T]) -> None:
         self._client = client

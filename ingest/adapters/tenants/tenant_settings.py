@@ -62,7 +62,7 @@ class _Snapshot:
     until_ms: int | None  #: database time at which the next shard size takes effect
 
     def now_ms(self, now_seconds: float) -> int:
-        """Estimate the database's current time."""
+        """Estimate the current time on the database's clock."""
         return self.revision.now_ms + round((now_seconds - self.at_seconds) * 1000)
 
 

@@ -15,7 +15,7 @@ NEVER_ZERO = frozenset(
 
 
 class SetGaugesCollector(Collector):
-    """Wraps a registry and omits the gauges in NEVER_ZERO that this process has not set."""
+    """Wraps a Prometheus registry, and omits each gauge listed in NEVER_ZERO until this process has set it."""
 
     def __init__(self, registry: Collector) -> None:
         self._registry = registry

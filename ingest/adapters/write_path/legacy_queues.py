@@ -90,9 +90,9 @@ class LegacyQueues:
         return sum(self._take(queue) for queue in queues)
 
     def take_marks(self, instances: Iterable[str]) -> None:
-        """Move the pending-upload timestamps of these ingesters to this ring's key.
+        """Move these ingesters' timestamps of their oldest pending upload from the unprefixed key to this ring's key.
 
-        This is needed because an ingester that is down cannot publish its timestamp again.
+        A running ingester would publish its timestamp again, but an ingester that is down cannot.
         """
         earlier, ids = UNUPLOADED_KEY.removeprefix(self._prefix), list(instances)
         marked: Any = self._client.zrange(earlier, 0, -1)
@@ -110,8 +110,9 @@ class LegacyQueues:
         return taken
 
     def _oldest(self, queue: str, passed: int) -> list[bytes]:
-        """Return the oldest messages, skipping the first `passed`. The result is empty if the default ring
-        is in use.
+        """Return the oldest messages of an unprefixed queue, after skipping the first `passed` messages.
+
+        Returns nothing if the ring with the default name is in use, because the queue then belongs to that ring.
         """
         found: Any = self._client.lrange(queue, -_BATCH - passed, -1 - passed)
         # Check the default ring after reading. If it is still unused, the messages that were read cannot belong to it.

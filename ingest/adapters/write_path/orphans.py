@@ -85,7 +85,8 @@ class Orphans:
     ) -> QueueOutcome:
         """Call ``see_to`` to handle an instance's queue, unless the queue is still in use.
 
-        The ring is reloaded first. The queue is in use if the instance still reads from the Redis ``redis_name``.
+        This method first reloads the ring. The queue is in use if the ring says that the instance reads its pushes from
+        the Redis server ``redis_name``.
         """
         try:
             self._ring.refresh()

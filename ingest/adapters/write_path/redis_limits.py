@@ -170,9 +170,10 @@ class RedisLimits:
         return Registration(tuple(rejected), int(active), int(window), int(left_ms) / 1000)
 
     def elect(self, tenant: str, replicas: Sequence[Replica]) -> Collection[Replica]:
-        """Return the replicas whose samples are accepted.
+        """Return the elected replica of each Prometheus HA cluster; only that replica's samples are accepted.
 
-        The first replica of each cluster stays elected until it sends nothing for the failover timeout.
+        The first replica that sends samples is elected, and stays elected until it has sent nothing for the failover
+        timeout.
         """
         elected: set[Replica] = set()
         try:

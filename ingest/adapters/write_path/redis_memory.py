@@ -49,9 +49,10 @@ class RedisMemory:
         instances: Callable[[], Collection[str]],
         show: Callable[[float, Mapping[str, int]], None] = show_redis,
     ) -> None:
-        """Create the monitor. ``bound_bytes`` is the memory limit to assume if Redis has no ``maxmemory``.
+        """Create the monitor.
 
-        ``instances`` lists the ingesters whose queue lengths are passed to ``show``.
+        ``bound_bytes`` is the memory limit to assume if Redis has no ``maxmemory``. Each poll reads the queue lengths
+        of the ingesters in ``instances``, and passes them to the callback ``show``.
         """
         self._show = show
         self.depths: Mapping[str, int] = {}  #: queued pushes by ingester; empty if Redis is down
@@ -121,7 +122,7 @@ class RedisMemory:
         self._show(self._share, self.depths)
 
     def _warn_of(self, policy: str) -> None:
-        """Warn about a policy that evicts keys, once per change of policy."""
+        """Log a warning if the ``maxmemory-policy`` evicts keys. The warning is repeated only if the policy changes."""
         if policy not in (NO_EVICTION, self._policy):
             log.warning("redis_drops_keys_when_full", policy=policy, hint=f"Set maxmemory-policy {NO_EVICTION}.")
         self._policy = policy

@@ -47,9 +47,10 @@ class RedisShardMonitor:
             memory.close()
 
     def name_for(self, instance: str) -> str:
-        """Return the name of the Redis through which this process reaches an ingester.
+        """Return the name of the Redis server to which this process sends an ingester's pushes.
 
-        If this process has no URL for the ingester's own Redis, return the main Redis, which every ingester also reads.
+        If this process has no URL for the ingester's own server, return the main Redis, from which every ingester also
+        reads.
         """
         found = self._ring().get(instance)
         return found.queue_redis if found is not None and found.queue_redis in self.clients else MAIN_REDIS
@@ -84,7 +85,7 @@ class RedisShardMonitor:
 
 
 def with_queue_redises(facts: HealthFacts, several: RedisShardMonitor | None, max_queue_messages: int) -> HealthFacts:
-    """Add to the health facts the faults and backlogs of the Redis servers that hold push queues.
+    """Return the health facts, extended by the faults and backlogs of the Redis servers that host push queues.
 
     ``several`` is None if this process is configured with only the main Redis.
     """

@@ -83,7 +83,7 @@ class RedisShard:
         return _missed(batch, "unreachable", AckCode.UNREACHABLE)
 
     def deliver(self, ack: Ack) -> None:
-        """Forward an ack that arrived through this Redis."""
+        """Pass an ack that arrived through this Redis server on to the batcher."""
         self._settle(ack.batch_id, (ack.instance,))
         self._batcher.deliver(ack)
 
@@ -95,7 +95,9 @@ class RedisShard:
                 log.exception("push_lane_failed")
 
     def _gathered(self) -> list[Batch]:
-        """Wait for batches and return all that are queued. Empty once the shard is closed and drained."""
+        """Wait for a batch, then return all queued batches. Returns an empty list once the shard is closed
+        and drained.
+        """
         with self._changed:
             while not self._waiting and not self._is_closed:
                 self._changed.wait()
@@ -135,9 +137,9 @@ class ShardedPublisher:
         self._lane_of = lane_of
 
     def publish(self, batch: Batch) -> Mapping[str, AckCode]:
-        """Pass each shard the messages and payloads for its ingesters.
+        """Give each shard the messages and payloads for its ingesters.
 
-        Returns the ingesters from which no ack should be expected.
+        Returns the ingesters whose messages could not be queued, and which therefore will not send an ack.
         """
         parts: dict[str, tuple[dict[str, bytes], dict[str, tuple[str, ...]], dict[str, tuple[str, ...]]]] = {}
         for instance, names in (*batch.messages.items(), *batch.hints.items()):

@@ -80,7 +80,10 @@ def principal_of(request: Request) -> Principal | Rejection:
 
 
 def caller_of(request: Request) -> Principal:
-    """Return the principal of an admitted request. With access control off, this is an anonymous operator."""
+    """Return the principal of a request that has passed authentication.
+
+    If access control is off, the principal is an anonymous operator.
+    """
     found = principal_of(request) if settings.ACCESS_ENABLED else None
     return found if isinstance(found, Principal) else Principal("", is_operator=not settings.ACCESS_ENABLED)
 

@@ -42,7 +42,7 @@ def tenants_of(request: Request, scope: Scope) -> tuple[str, ...] | Rejection:
 
 
 def no_tenant(request: Request) -> tuple[str, ...] | Rejection:
-    """Authenticate a call that has no tenant. Return an empty tuple, or a rejection."""
+    """Authenticate a call that does not apply to any tenant. Return an empty tuple of tenants, or a rejection."""
     principal = principal_of(request) if settings.ACCESS_ENABLED else None
     if isinstance(principal, Rejection):
         audit_denial(request, principal)

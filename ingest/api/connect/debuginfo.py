@@ -54,7 +54,7 @@ def upload_finished(call: RpcCall, request: messages.UploadFinishedRequest) -> R
 
 
 def list_debuginfo(call: RpcCall, _request: messages.ListDebuginfoRequest) -> RpcResponse:
-    """List the binaries that have uploaded debug information."""
+    """List the binaries for which debug information has been uploaded."""
     response = messages.ListDebuginfoResponse()
     for file in debuginfo.get_uploads().all(call.tenant):
         if file.state not in (DebugState.WANTED, DebugState.MISSING):

@@ -37,7 +37,8 @@ def unary(
 ) -> Callable[[HttpRequest], HttpResponse]:
     """Return the view that serves ``rpc``.
 
-    ``respond`` builds successful responses. Callers that bypass Django's middleware can pass their own function.
+    ``respond`` is the function that builds successful responses. Callers that bypass Django's middleware can pass a
+    cheaper function than the default.
     """
     route = "/" + rpc.path
 

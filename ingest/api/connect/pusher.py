@@ -85,7 +85,10 @@ def read(codec: Codec, body: bytes) -> list[RawSeries]:
 
 
 def _count_fields(body: bytes) -> None:
-    """Reject a request with too many fields before parsing it, since a two-byte field expands to a 50-byte object."""
+    """Reject a request that has too many protobuf fields, before it is parsed.
+
+    Parsing would turn each field, which can be as small as two bytes, into a 50-byte object.
+    """
     what = "series"
     try:
         series = Fields.of_message(body, MAX_ITEMS).of(_SERIES_FIELD)

@@ -93,6 +93,9 @@ def _dot(sel: Selection, nodes: int | None) -> RpcResponse:
 
 
 def _reject_async(request: querier_pb2.SelectMergeStacktracesRequest) -> None:
-    """Reject asynchronous queries, which are not implemented. A request that explicitly disables them is accepted."""
+    """Reject a query that requests asynchronous execution, which is not implemented.
+
+    A query that explicitly disables asynchronous execution is accepted.
+    """
     if request.async_query.type or request.async_query.request_id:
         raise ConnectError(ConnectCode.UNIMPLEMENTED, "async is not implemented.")

@@ -63,10 +63,10 @@ def status_of_body(rejection: Rejection) -> int:
 
 
 def status_of_conversion(rejection: Rejection, body_format: BodyFormat) -> int:
-    """Return the status for a body that could not be converted to profiles.
+    """Return the HTTP status for a body that could not be converted to profiles.
 
-    Some formats need a known suffix on the application name. For those formats, a name without such a suffix is a bad
-    request.
+    Some formats take the profile type from a suffix of the application name. If that suffix is unknown, the status is
+    400.
     """
     if rejection.reason is Reason.DEADLINE:  # no reader process was free, so the agent should retry
         return http_status(rejection.reason)

@@ -156,9 +156,9 @@ def untyped(caller: Caller, args: ProfileArguments) -> Selection:
 
 
 def typed(selection: Selection, wanted: str) -> Selection:
-    """Add a profile type to a selection.
+    """Return the selection with a profile type added.
 
-    The candidates are the stored profile types whose id contains ``wanted``. If there are several candidates,
+    The type is chosen among the stored profile types whose id contains ``wanted``. If there are several,
     :func:`_type_priority` decides.
     """
     ids = complete(processes.get_querier().label_values(selection, LABEL_PROFILE_TYPE))
@@ -252,7 +252,10 @@ def _nothing_there(selection: Selection) -> str:
 
 
 def _type_priority(one: ProfileType) -> tuple[bool | str, ...]:
-    """Sort key for profile types: CPU time, other time, memory in use, the rest, and counts of calls last."""
+    """Return the sort key of a profile type.
+
+    The order is CPU time, other kinds of time, memory in use, all other types, and finally call counts.
+    """
     is_time = one.sample_unit == "nanoseconds" and one.name not in COUNT_NAMES
     is_cpu, is_in_use = is_time and one.sample_type == "cpu", one.sample_type == "inuse_space"
     return not is_cpu, not is_time, not is_in_use, one.name in COUNT_NAMES, one not in MAIN_COUNTS, one.id

@@ -56,7 +56,7 @@ class Compare(ProfileArguments):
 
 
 def compare(caller: Caller, args: Compare) -> TextBuilder:
-    """Return the changes per call, and the functions that changed with the reason or significance of each."""
+    """Report the changes in cost per call, and the functions that changed, each with its cause or significance."""
     after = selection_of(caller, args)
     assert after.profile_type is not None
     before = typed(_base_of(caller, args, after), after.profile_type.id)
@@ -76,7 +76,9 @@ def compare(caller: Caller, args: Compare) -> TextBuilder:
 
 
 def _base_of(caller: Caller, args: Compare, after: Selection) -> Selection:
-    """Return the baseline selection. Values that the arguments omit are derived from the selection ``after``."""
+    """Return the selection for the baseline. Whatever the arguments do not specify is derived from the selection
+    ``after``.
+    """
     matchers = matchers_of(args.base) or after.matchers
     if not any(one.name == LABEL_SERVICE_NAME for one in matchers):
         matchers = (*(one for one in after.matchers if one.name == LABEL_SERVICE_NAME), *matchers)

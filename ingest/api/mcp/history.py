@@ -91,10 +91,10 @@ def function_history(caller: Caller, args: FunctionHistory) -> TextBuilder:
 
 
 def _outlived(selection: Selection, wanted: str) -> Selection:
-    """Add a profile type to a selection, even if only roll-ups remain for the selected range.
+    """Return the selection with a profile type added, even if the selected range has only roll-ups.
 
-    Profiles may have been deleted or be outside the queryable range while their roll-ups remain. In that case
-    ``wanted`` must be a complete profile type id.
+    Roll-ups remain after their profiles have been deleted or have left the queryable range. The stored types cannot be
+    looked up then, so ``wanted`` must be a complete profile type id.
     """
     try:
         return typed(selection, wanted)

@@ -63,9 +63,10 @@ def list_services(caller: Caller, args: ListServices) -> TextBuilder:
 
 
 def _last_data(everything: Selection, services: list[str]) -> dict[str, int]:
-    """Return the time of the last profile of each service that stopped sending before the end of the range.
+    """For each service that stopped sending before the end of the range, return the time of its last profile.
 
-    Services that are still active are excluded first with a label lookup, which is cheaper than reading their profiles.
+    A label lookup first excludes the services that are still active, because that is cheaper than reading their
+    profiles.
     """
     querier = processes.get_querier()
     newest = replace(everything, start_ms=max(everything.start_ms, everything.end_ms - _CURRENT_MS))

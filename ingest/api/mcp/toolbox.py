@@ -35,7 +35,7 @@ INSTRUCTIONS: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Tool:
-    """One tool."""
+    """The definition of one MCP tool."""
 
     name: str
     title: str

@@ -95,9 +95,10 @@ def _objects(document: dict[str, Any], outer: str, *names: str) -> list[dict[str
 
 
 def _list_of(document: dict[str, Any], *names: str) -> list[dict[str, Any]]:
-    """Return the objects in a list field. The field is the first of ``names`` that the document has.
+    """Return the objects in a list field of ``document``.
 
-    Values of any other type are skipped here; the decoder rejects them later.
+    ``names`` lists the field's alternative names, and the first name that is present is used. Items that are not
+    objects are skipped here; the decoder rejects them later.
     """
     found = next((document[name] for name in names if name in document), None)
     return [one for one in found if isinstance(one, dict)] if isinstance(found, list) else []

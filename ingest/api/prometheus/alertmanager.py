@@ -76,8 +76,7 @@ class _AlertmanagerView(PrometheusView):
     def passed_on(self, request: Request, path: str, blank: object = None) -> HttpResponse:
         """Proxy the request to the tenant's Alertmanager.
 
-        If the tenant has no Alertmanager, return ``blank`` as JSON. If ``blank`` is not given either, the status is
-        412.
+        If the tenant has no Alertmanager, respond with ``blank`` as JSON, or with status 412 if ``blank`` is not given.
         """
         query = urlencode({name: request.query_params.getlist(name) for name in _FILTERS}, doseq=True)
         method = "GET" if request.method == "HEAD" else request.method

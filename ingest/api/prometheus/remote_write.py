@@ -40,7 +40,10 @@ _STATUS = {Reason.BODY_TOO_LARGE: 413, Reason.UNSUPPORTED_ENCODING: 415}
 
 
 class _WriteCounts(NamedTuple):
-    """The counts for the ``Written`` response headers, which report the items that the client need not send again."""
+    """The counts for the ``X-Prometheus-Remote-Write-*-Written`` response headers.
+
+    They include all items that the client does not have to send again.
+    """
 
     samples: int = 0
     histograms: int = 0

@@ -180,7 +180,10 @@ def exemplars(series: Labels, found: Sequence[tuple[int, float, Mapping[str, str
 
 
 def _pairs(times: Iterable[bytes], numbers: Iterable[bytes]) -> msgspec.Raw:
-    """Join timestamps and values into raw JSON. This avoids an object per point: a response may have a million."""
+    """Join timestamps and values into raw JSON text.
+
+    This avoids creating a Python object for each point, of which a response may have a million.
+    """
     return msgspec.Raw(b"[[" + b'"],['.join(map(b',"'.join, zip(times, numbers, strict=True))) + b'"]]')
 
 

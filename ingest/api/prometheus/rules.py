@@ -200,8 +200,9 @@ class GroupView(_ConfigView):
 
     @extend_schema(exclude=True)
     def post(self, request: Request, namespace: str, name: str) -> HttpResponse:
-        """Add a group to a namespace that contains slashes, such as ``alloy/default/rules``. A POST never names a
-        group.
+        """Add a group to a namespace whose name contains slashes, such as ``alloy/default/rules``.
+
+        For a POST, the whole path is the namespace, because the group's name is in the body.
         """
         return self.set_groups(request, f"{namespace}/{name}")
 

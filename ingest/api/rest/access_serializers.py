@@ -111,7 +111,9 @@ class TokenResponse(serializers.Serializer):
 
 
 class NoveltyResponse(serializers.Serializer):
-    """Whether the tenant is new. The first token or role creates a tenant, even if its name is misspelt."""
+    """Whether the request created a new tenant. The first token or role creates a tenant, even if its name
+    is misspelt.
+    """
 
     tenant_is_new = serializers.BooleanField(
         help_text="Whether the tenant is new: it has no profiles, settings, roles or other active tokens."

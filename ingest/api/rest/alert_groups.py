@@ -108,7 +108,7 @@ def _group(group: AlertGroup) -> dict[str, Any]:
 
 
 def _alert(one: ActiveAlert, labels: dict[str, str], annotations: dict[str, str], tenant: str) -> dict[str, Any]:
-    """Encode an alert without the ``labels`` and ``annotations`` of its group."""
+    """Encode an alert, omitting the ``labels`` and ``annotations`` that all alerts of its group share."""
     alert = one.alert
     return {
         "status": one.status.name.lower(),

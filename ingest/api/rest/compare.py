@@ -42,7 +42,7 @@ class SizeResponse(serializers.Serializer):
 
 
 class CallerSharesResponse(serializers.Serializer):
-    """The shares of a function in the total of one of its callers."""
+    """A function's share of one caller's total value, on each side of the comparison."""
 
     caller = serializers.CharField()
     left_share = serializers.FloatField()
@@ -50,7 +50,9 @@ class CallerSharesResponse(serializers.Serializer):
 
 
 class FindingResponse(serializers.Serializer):
-    """A function whose share changed. A share is the function's total value divided by the total of its side."""
+    """A function whose share changed. On each side, the share is the function's total value divided by that side's
+    total.
+    """
 
     function = serializers.CharField()
     change = serializers.ChoiceField(choices=[one.value for one in ChangeKind])

@@ -110,8 +110,8 @@ class CostResponse(serializers.Serializer):
 
 
 class CallerResponse(serializers.Serializer):
-    """A caller of the selected library or function. The values of all callers add up to the total of the
-    selected item.
+    """A caller of the selected library or function. The values of all callers add up to that library's or function's
+    total.
     """
 
     function = serializers.CharField(

@@ -81,6 +81,6 @@ class DurationField(serializers.CharField):
 
 
 class PeriodField(DurationField):
-    """A duration that is counted in hours or days."""
+    """A duration that is usually hours or days long, so that a small number without a unit is rejected."""
 
     _seconds = staticmethod(parse_period)

@@ -50,7 +50,10 @@ class InboxQuery(serializers.Serializer):
 
 
 class InboxRow(serializers.Serializer):
-    """Profiles with the same source and outcome. Except for `count`, sizes and counts describe the latest profile."""
+    """A group of profiles with the same source and outcome.
+
+    `count` is the number of profiles in the group. All other sizes and counts describe only the latest profile.
+    """
 
     sequence = serializers.IntegerField(help_text="Sequence number that increases whenever any row changes.")
     count = serializers.IntegerField(

@@ -76,8 +76,9 @@ class ApiRequest(Request):
 def values_of(parameters: Parameters, fields: Mapping[str, serializers.Field]) -> dict[str, Any]:
     """Return parameter values by field name.
 
-    The values of a repeated parameter become a list for a ListField, and are joined with commas for a WordsField. For
-    any other field, conflicting values raise ValidationError, even if they were given under different aliases.
+    If a parameter is repeated, a ListField gets the values as a list, and a WordsField gets them joined with commas.
+    For any other field, different values raise ValidationError. This also applies to values that were given under
+    different aliases of the field.
     """
     given: dict[str, list[tuple[str, str]]] = {}
     for written in parameters:

@@ -1,9 +1,8 @@
-"""Chooses the current time for an upload.
+"""Chooses the timestamp that an upload uses as "now".
 
-A repeated upload gets the timestamp of the first attempt, so that its profiles are deduplicated.
-
-The file's modification time is not used, because it is often outside the ingestion window and curl does not send it. A
-repeat is stored rather than only acknowledged, because the first attempt may have failed.
+A repeated upload gets the timestamp of the first attempt, so that its profiles are deduplicated. The file's
+modification time is not used, because it is often outside the ingestion window and curl does not send it. A repeated
+upload is stored again instead of just being acknowledged, because the first attempt may have failed.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ _MAX_WINDOW_NS = 30 * NS_PER_MINUTE
 
 
 class UploadClock(NamedTuple):
-    """The time to use in place of the current time, with notes for the client."""
+    """The timestamp that an upload uses as "now", together with notes for the client."""
 
     now_ns: int
     notes: tuple[str, ...] = ()
@@ -32,10 +31,11 @@ class UploadClock(NamedTuple):
 def upload_clock(
     tenant: str, data: bytes, parameters: Mapping[str, str], idempotency_key: str, limits: Limits, now_ns: int
 ) -> UploadClock:
-    """Return the time at which an upload with the same content, parameters and idempotency key first arrived.
+    """Return the timestamp that an upload uses as "now".
 
-    If the upload has a `time` parameter and no idempotency key, return the current time instead. The client has then
-    stated the time of its measurement, so an upload with `time=now` is always a new profile.
+    This is normally the time at which an upload with the same content, parameters and idempotency key first arrived. If
+    the upload has a `time` parameter and no idempotency key, it is the real current time, so an upload with `time=now`
+    always becomes a new profile.
     """
     if parameters.get("time") and not idempotency_key:
         return UploadClock(now_ns)

@@ -91,8 +91,8 @@ class ApiView(APIView):
     def read_query(self, serializer: type[Serializer], *, reject_others: bool = False) -> dict[str, Any]:
         """Return the validated query parameters.
 
-        With ``reject_others``, an unknown parameter is an error. Set this option where a misspelt parameter could cause
-        lasting damage.
+        With ``reject_others``, an unknown parameter is an error. Use that option in views where ignoring a misspelt
+        parameter could cause lasting damage.
         """
         query = serializer(data=values_of(self.request.query_params, serializer().fields))
         if not query.is_valid() or (reject_others and self.request.unread):

@@ -122,11 +122,10 @@ def _check_lists(message: Message, max_items: int) -> None:
 
 
 def _misfit(document: object, descriptor: Descriptor, max_items: int) -> str | None:
-    """Return how a JSON value violates the message's structure, or None. Raises ``invalid_argument`` for an overlong
-    list.
+    """Check a JSON value against the message's structure. Return a description of the mismatch, or None if it fits.
 
-    The protobuf runtime accepts a string or list in place of an object and ignores it, which would silently change the
-    request. Unknown fields are not checked.
+    This check is needed because the protobuf runtime ignores a string or list in place of an object, which would
+    silently change the request. Unknown fields are not checked. Raises ``invalid_argument`` if a list is too long.
     """
     if not isinstance(document, dict):
         return f"{descriptor.name} must be an object"

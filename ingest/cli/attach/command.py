@@ -1,4 +1,4 @@
-"""``phlare attach``: a running Python program, profiled from outside."""
+"""``phlare attach``: profiles a running Python program from a separate process."""
 
 from __future__ import annotations
 
@@ -63,10 +63,10 @@ def attach(
     rate: int,
     every: int,
 ) -> None:
-    """Profile the running Python process PID, unchanged, until it ends or you press Ctrl-C.
+    """Profile the running Python process PID until it ends or you press Ctrl-C. The program needs no changes.
 
-    Give the PID of the master of gunicorn or Celery with --children. Needs permission to trace the process: root,
-    unless it is yours.
+    For gunicorn or Celery, give the PID of the master process and pass --children. You need permission to trace the
+    process: run the command as root if the process belongs to another user.
     """
     server = context.server()
     _check(pid, server.url)

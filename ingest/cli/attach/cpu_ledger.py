@@ -18,11 +18,11 @@ class _Account:
 
 
 class CpuLedger:
-    """Divides the CPU time of each thread among the thread's samples.
+    """Divides the CPU time of each thread among the thread's stack samples.
 
-    Samples of a running thread are proportional to CPU time. Samples of a thread that is waiting for a core are biased,
-    because long bursts of work are preempted more often than short bursts. Samples of a waiting thread are therefore
-    used only if there are too few samples of the running thread.
+    Samples that are taken while a thread runs are proportional to CPU time. Samples that are taken while it waits for a
+    core are biased, because long bursts of work are preempted more often than short bursts. These biased samples are
+    used only if there are too few samples of the thread running.
     """
 
     def __init__(self, period_ns: int) -> None:
@@ -43,16 +43,17 @@ class CpuLedger:
         self._last[thread] = stack
 
     def end(self, thread: Hashable) -> None:
-        """Record that a thread has ended, and that its last CPU time can no longer be read."""
+        """Record that a thread has ended. The CPU time that it used since the last reading can no longer be read."""
         if (stack := self._last.pop(thread, None)) is not None:
             self._ended[stack] += 1
 
     def take(self, total_ns: int) -> Counter[Stack]:
-        """Return the CPU time per stack since the previous call. ``total_ns`` is the kernel's total for all threads.
+        """Return the CPU time per stack since the previous call.
 
-        Any time that is missing from the per-thread counters was used by threads that have exited. The last stack of
-        each such thread gets up to two sampling periods, which also accounts for short threads that were never sampled.
-        The remaining time is reported as unsampled.
+        ``total_ns`` is the kernel's total for all threads. If it exceeds the sum of the per-thread counters, the
+        difference was used by threads that have exited. Up to two sampling periods of that difference are attributed to
+        the last stack of each exited thread; this also covers short threads that were never sampled. The rest is
+        reported as unsampled.
         """
         times: Counter[Stack] = Counter()
         for account in self._accounts.values():

@@ -62,7 +62,7 @@ class ProcessSampler:
             self._reader.close()
 
     def skip_past_time(self) -> None:
-        """Do not count the CPU time that was used before now. Raises OSError if the process has ended."""
+        """Discard the CPU time that the process has used so far. Raises OSError if the process has ended."""
         self._update_threads()
         for thread in self._threads.values():
             with suppress(OSError):
@@ -71,8 +71,8 @@ class ProcessSampler:
     def children(self) -> list[int]:
         """Return the child processes of the threads that have just run.
 
-        On the first tick, and periodically afterwards, the children of all threads are returned. An idle thread may
-        have forked before the sampler started, or may have adopted an orphan.
+        On the first tick, and periodically afterwards, the children of idle threads are included too. That is necessary
+        because an idle thread may have forked before the sampler started, or may have adopted an orphaned process.
         """
         found = []
         for thread in self._threads.values():

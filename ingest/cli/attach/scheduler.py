@@ -93,8 +93,8 @@ class ThreadProbe:
     def left_core_at(self, switch_ms: float | None) -> bool:
         """Return whether this thread left its core at ``switch_ms``.
 
-        ``switch_ms`` is the result of :func:`last_switch_ms` for the sampler's thread, so a match means that the
-        sampler displaced this thread.
+        Pass the result of :func:`last_switch_ms` for the sampler's own thread. If the times match, this thread was
+        running until the sampler took over its core.
         """
         own_ms = None if switch_ms is None else last_switch_ms(self._folder)
         return switch_ms is not None and own_ms is not None and abs(switch_ms - own_ms) < _SWITCH_MS
@@ -121,10 +121,11 @@ def last_switch_ms(folder: str = "/proc/thread-self") -> float | None:
 
 @contextmanager
 def prompt_wakeups() -> Iterator[None]:
-    """Give the calling thread the lowest real-time priority or, if that is not permitted, the shortest timeslice.
+    """Give the calling thread real-time scheduling at the lowest priority. If that is not permitted, shorten its
+    timeslice.
 
-    Both settings let the sampler wake on time. Without them, on a busy machine, the sampler tends to get a core only
-    when the profiled program pauses.
+    Either setting lets the sampler wake up on time. Without them, on a busy machine, the sampler tends to get a core
+    only when the profiled program pauses.
     """
     policy, parameters = os.sched_getscheduler(0), os.sched_getparam(0)
     try:

@@ -18,9 +18,9 @@ UNSEEN: Stack = (Frame("(threads without samples)"),)
 
 
 def processor_time(samples: Samples, spent: Mapping[int, CpuTimes], period_ns: int) -> Counter[Stack]:
-    """Return the CPU time of each stack. The sum is the CPU time of the processes in ``spent``.
+    """Return the CPU time of each stack. The values add up to the CPU time of the processes in ``spent``.
 
-    Threads and processes that ended before their counters were read get one period per sample.
+    If a thread or process ended before its counters were read, each of its samples counts as one sampling period.
     """
     times: Counter[Stack] = Counter()
     left = {pid: one.total_ns for pid, one in spent.items()}
@@ -49,7 +49,7 @@ def wall_time(samples: Samples, lasting: Container[tuple[int, int]], elapsed_ns:
 
 
 def divided(amount: int, shares: Counter[Stack]) -> Counter[Stack]:
-    """Return ``amount`` divided in proportion to ``shares``; the parts add up exactly."""
+    """Split ``amount`` into integer parts in proportion to ``shares``. The parts add up to exactly ``amount``."""
     parts: Counter[Stack] = Counter()
     before = seen = 0
     whole = shares.total()

@@ -21,7 +21,7 @@ _LOOK_SECONDS = 0.5
 
 @dataclass(frozen=True, slots=True)
 class Window:
-    """The time that each stack took, in nanoseconds."""
+    """The profile of one sampling interval: the time spent in each stack, in nanoseconds."""
 
     began_ns: int  #: Unix time
     elapsed_ns: int

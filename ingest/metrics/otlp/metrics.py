@@ -290,9 +290,10 @@ class _Conversion:
         return counts
 
     def _add_exemplars(self, found: Fields, series_of: Callable[[int, float], int]) -> None:
-        """Add a subset of the exemplars, skipping exemplars without a trace id.
+        """Add a limited selection of the exemplars. Exemplars without a trace id are skipped.
 
-        ``series_of`` returns the series index for a data point and an exemplar value.
+        ``series_of`` takes a data point and an exemplar's value, and returns the index of the series that gets the
+        exemplar.
         """
         some = found.some(MOST_EXEMPLARS)
         for row, data in zip(some.message.tolist(), some.texts(), strict=True):
@@ -350,7 +351,7 @@ def _lists(fields: Fields, messages: int) -> tuple[I64, I64]:
 
 
 def _with_numbers(start: bytes, numbers: F64) -> list[bytes]:
-    """Return one byte string per number: the prefix ``start`` plus the formatted number.
+    """Return one byte string per number, consisting of the prefix ``start`` and the formatted number.
 
     Each distinct number is formatted only once.
     """

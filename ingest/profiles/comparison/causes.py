@@ -1,8 +1,10 @@
 """Separates the functions that caused a change from the functions that changed only as a side effect.
 
-When one function grows, its callers grow too. A function that has grown at equal load is a cause in three cases. It is
-new under an existing caller; or its callees do not explain its growth; or it is called more often, so that its own code
-and its callees grew evenly.
+When one function grows, its callers grow too. A function that has grown at equal load counts as a cause in three cases:
+
+  - It is new, but its caller is not.
+  - Its callees do not explain its growth.
+  - It is called more often, so that its own code and its callees grew by the same factor.
 """
 
 from __future__ import annotations
@@ -29,7 +31,9 @@ _EVENLY: Final = 0.25
 def causes(
     tree: SharedTree, load: EqualLoad, grown: Collection[str], shrunk: Collection[str], smallest_change: float
 ) -> tuple[set[str], set[str]]:
-    """Return the causes among the functions that have significantly ``grown``, and among those that have ``shrunk``."""
+    """Return the functions in ``grown`` and in ``shrunk`` that caused their change, as opposed to being
+    side effects.
+    """
     before, after = load.totals
     is_candidate = np.array([name in grown or name in shrunk for name in tree.names], np.bool_)
     least = _MINOR * float(np.abs(tree.of_functions(after - before))[is_candidate].max(initial=0.0))
@@ -40,11 +44,10 @@ def causes(
 
 
 def _new(tree: SharedTree, side: int) -> NDArray[np.bool_]:
-    """Return a bool[F] mask of the functions that are absent, or nearly absent, on ``side``.
+    """Return a bool[F] mask of the functions that are absent or nearly absent on ``side``.
 
-    There is one exception: a nearly absent function is not marked if, on the other side, almost all of its value comes
-    from a completely new callee. Such a function is not new. It was cheap and rarely sampled, and now calls something
-    expensive.
+    A nearly absent function is not marked if, on the other side, almost all of its value comes from a completely new
+    callee. Such a function is not new: it used to be cheap and rarely sampled, and now it calls something expensive.
     """
     was, now = (tree.of_functions(tree.totals[at]) for at in (side, 1 - side))
     is_new = was < ABSENT

@@ -82,7 +82,7 @@ class SideSize:
 
 @dataclass(frozen=True, slots=True)
 class CallerShares:
-    """The shares of a function in the total of one of its callers."""
+    """A function's share of one caller's total value, on each side of the comparison."""
 
     caller: str
     left_share: float
@@ -111,7 +111,7 @@ class FunctionChange:
 
     @property
     def code_points(self) -> float:
-        """The difference in percentage points that remains at equal load."""
+        """The difference in percentage points, after removing the part that is due to a change of load."""
         return self.points - self.load_points
 
 
@@ -190,7 +190,10 @@ def _why_unsure(sides: Sequence[Side], totals: Sequence[FunctionTotals]) -> str:
 
 
 def _findings(tree: SharedTree, load: EqualLoad, signs: FunctionSigns, smallest_change: float) -> list[FunctionChange]:
-    """Return the functions that changed by at least ``smallest_change``, in share or at equal load, largest first."""
+    """Return the functions whose share changed by at least ``smallest_change``, largest change first.
+
+    A function is included if either its raw share or its share at equal load reaches the threshold.
+    """
     before, after = (tree.of_functions(totals) for totals in tree.totals)
     equal_before, equal_after = (tree.of_functions(totals) / (totals[0] or 1.0) for totals in load.totals)
     changes, remainders = after - before, equal_after - equal_before
@@ -220,7 +223,10 @@ def _findings(tree: SharedTree, load: EqualLoad, signs: FunctionSigns, smallest_
 
 
 def _as_cause(tree: SharedTree, one: FunctionChange) -> FunctionChange:
-    """Mark a function as a cause. If load distorts its overall shares, add its shares in its main caller."""
+    """Mark a function as a cause of the change.
+
+    If a change of load distorts the function's shares of the whole profile, also add its shares of its main caller.
+    """
     is_distorted = abs(one.load_points) > _DISTORTED * abs(one.code_points)
     if not is_distorted or one.change in (ChangeKind.NEW, ChangeKind.GONE):
         return replace(one, is_cause=True)

@@ -1,4 +1,7 @@
-"""Combines a comparison of functions with that of calls. Counted calls overrule the load estimated from stacks."""
+"""Combines the comparison of functions with the comparison of costs per call.
+
+Where the two disagree, the counted calls take precedence over the load that was estimated from stacks.
+"""
 
 from __future__ import annotations
 
@@ -15,13 +18,18 @@ from ingest.profiles.stacks.columns import I64
 
 
 class HandlerShares(NamedTuple):
-    """The share of each handler in the CPU time of the two sides."""
+    """Each request handler's share of the CPU time, on the left and on the right side of a comparison."""
 
     left: F64
     right: F64
 
     def possible(self, left_share: float) -> tuple[float, float]:
-        """Return the lowest and highest share on the right side of an unchanged function of these handlers."""
+        """Return the range of shares that an unchanged function can have on the right side, given its share on the
+        left.
+
+        The result is a range because it is unknown which handlers call the function, and their shares have changed by
+        different factors.
+        """
         order = np.argsort(np.arctan2(self.right, self.left))
 
         def filled(handlers: I64) -> float:
@@ -34,7 +42,10 @@ class HandlerShares(NamedTuple):
 def with_handlers(
     found: Comparison, handlers: Sequence[HandlerChange], shares: HandlerShares | None, smallest_change: float
 ) -> Comparison:
-    """Add the changes per call to a comparison. ``shares`` is None if only the whole service has a count."""
+    """Add the changes per call to a comparison.
+
+    ``shares`` is None if calls are counted only for the whole service, not per handler.
+    """
     if shares is None and found.verdict is ComparisonVerdict.LOAD:
         return replace(found, why_not_per_call="Calls are not counted per route, and the mix of routes has changed.")
     signs = {sign for one in handlers for sign in (one.cpu_sign, one.query_sign) if sign}

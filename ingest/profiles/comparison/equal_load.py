@@ -54,15 +54,19 @@ class EqualLoad:
 
 
 def plain_shares(tree: SharedTree) -> EqualLoad:
-    """Normalize to the unchanged code only. This suits gauges, whose values do not follow the requests."""
+    """Scale one side so that unchanged code has the same share on both sides, without estimating load per handler.
+
+    This is used for gauges, whose values do not depend on the number of requests.
+    """
     scale = _unchanged_scale(tree)
     return EqualLoad(tree.totals * [[scale], [1.0]], scale, np.arange(len(tree.parents)) == 0)
 
 
 def equal_load(tree: SharedTree, process_ratio: float | None) -> EqualLoad:
-    """Estimate the load of each handler and remove its effect.
+    """Estimate how the load of each handler has changed, and remove that effect from the shares.
 
-    ``process_ratio`` is the total per process and second on the right side divided by that on the left, if known.
+    ``process_ratio`` is the right side's total per process and second, divided by the same figure for the left side. It
+    is None if unknown.
     """
     scale = _unchanged_scale(tree)
     is_dispatcher = _dispatchers(tree)
@@ -81,13 +85,14 @@ def equal_load(tree: SharedTree, process_ratio: float | None) -> EqualLoad:
 def _common_factor(ratios: F64, sizes: F64, default: float) -> float:
     """Return the factor by which most parts of a whole have changed. In a tie, ``default`` decides.
 
-    ``ratios`` has each part's value after divided by its value before, and ``sizes`` its fraction of the whole.
+    For each part, ``ratios`` has its new value divided by its old value, and ``sizes`` has its fraction of the handler.
+    ``default`` is included with a small weight, so that it breaks ties.
     """
     return _weighted_median(np.append(ratios, default), np.append(np.minimum(sizes, _MAX_VOTE), _DEFAULT_VOTE))
 
 
 class _LoadFactors:
-    """Estimates by which factor load has changed the share of each node."""
+    """Estimates, for each node of the call tree, the factor by which a change of load has scaled the node's share."""
 
     def __init__(
         self,
@@ -111,7 +116,9 @@ class _LoadFactors:
                 self._branching[parents[node]] = self._branching[node]
 
     def of_nodes(self, scale: float) -> F64:
-        """Return the factors, given the factor ``scale`` of the root. Code inside a handler has the handler's."""
+        """Return each node's load factor, given the root's factor ``scale``. A node inside a handler gets the handler's
+        factor.
+        """
         parents = self._tree.parents
         factors = np.full(len(parents), scale)
         lowest, highest = factors.copy(), factors.copy()  # of a trunk node and the handlers below it
@@ -142,7 +149,10 @@ class _LoadFactors:
         return factors
 
     def _parts(self, node: int) -> F64:
-        """Return the values before and after of a node's callees and own code, for those that are on both sides."""
+        """Return the old and new values of a node's parts, which are its callees and its own code.
+
+        Parts that exist on only one side are omitted.
+        """
         at = self._branching[node]
         parts = np.column_stack((self._tree.totals[:, self._children[at]], self._own[:, at]))
         # Self values are differences of totals, so rounding errors remain where there is no own code.
@@ -150,7 +160,10 @@ class _LoadFactors:
         return both
 
     def _is_fixed(self, ratio: float, default: float) -> bool:
-        """Return whether a share changed only because it is fixed work of each process, such as exporting metrics."""
+        """Return whether a node does a fixed amount of work per process, such as exporting metrics.
+
+        The share of such a node changes with the load although its cost does not.
+        """
         if self._process_ratio is None:
             return False
         return abs(math.log(ratio * self._process_ratio)) < _FIXED * abs(math.log(ratio / default))

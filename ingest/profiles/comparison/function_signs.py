@@ -1,6 +1,7 @@
-"""Tests which functions changed significantly: in their share of the total, and relative to their callers.
+"""Tests which functions changed significantly, both in their share of the total and relative to their callers.
 
-A function's share of the total depends on the mix of requests. Its share of a caller inside a request handler does not.
+A function's share of the total depends on the mix of requests. Its share of a caller does not, provided that the caller
+is inside a request handler.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ _CALLER_INTERVALS: Final = 12
 
 
 class FunctionTotals(NamedTuple):
-    """The matrices of one side, see :mod:`ingest.profiles.comparison.observations`."""
+    """One side's function totals per time step and per instance. See :mod:`ingest.profiles.comparison.observations`."""
 
     steps: F64
     instances: F64
@@ -75,10 +76,10 @@ def _shares(totals: F64) -> Ratios:
 
 @dataclass(frozen=True, slots=True)
 class _Callers:
-    """Measures each function against the other work of its callers.
+    """Measures each function's cost relative to the rest of the work that its callers do.
 
-    The callers of a shared function are weighted by the part of them that it takes. The ratio then stays the same when
-    load moves from one caller to another.
+    If a function has several callers, each caller is weighted by the fraction of its time that it spends in the
+    function. The ratio then stays the same when load moves from one caller to another.
     """
 
     functions: I64  #: int64[E], the column of each call edge's function

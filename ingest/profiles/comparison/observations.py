@@ -13,10 +13,10 @@ from ingest.profiles.stacks.columns import I64
 
 @dataclass(frozen=True, slots=True)
 class FunctionSums:
-    """Function values for some of the profiles of one comparison side, as columns of equal length.
+    """Function values for a subset of the profiles on one side of a comparison, stored as columns of equal length.
 
     Values are summed by function and cell. A cell is either a time step (numbered from 0) or an instance (negative
-    numbers). Every value is counted twice: once in its time step and once in its instance.
+    numbers). Every value therefore appears twice: once in its time step and once in its instance.
     """
 
     names: list[str]
@@ -26,9 +26,10 @@ class FunctionSums:
 
 
 def by_step(sums: Sequence[FunctionSums], columns: Mapping[str, int]) -> F64:
-    """Return one row per non-empty step, in time order.
+    """Return a matrix with one row per non-empty time step, in time order.
 
-    ``columns`` maps function names to column indexes. One more column, the last, has the profile total.
+    ``columns`` maps function names to column indexes. An additional last column has the total of all profiles in the
+    step.
     """
     return _observed(sums, columns, of_instances=False)
 

@@ -39,13 +39,15 @@ class Ratios:
 
     @property
     def overall(self) -> F64:
-        """Each ratio over all observations, as float64[m]; 0 without a denominator."""
+        """The value of each ratio over all observations together, as float64[m]. A ratio whose denominator
+        is 0 is 0.
+        """
         ratios: F64 = np.nan_to_num(self.merged(1).each[0])
         return ratios
 
     @property
     def each(self) -> F64:
-        """Each ratio in each observation; NaN without a denominator."""
+        """The value of each ratio in each observation. A ratio whose denominator is 0 is NaN."""
         ratios: F64 = self.numerators / np.where(self.denominators > 0, self.denominators, np.nan)
         return ratios
 
@@ -58,15 +60,17 @@ class Ratios:
 
 
 def min_p_value(left: int, right: int) -> float:
-    """Return the smallest p-value that :func:`p_values` can return for ``left`` and ``right`` observations."""
+    """Return the smallest p-value that :func:`p_values` can return if the sides have ``left`` and ``right``
+    observations.
+    """
     return (2 if left == right else 1) / comb(left + right, left)
 
 
 def p_values(left: Ratios, right: Ratios, least: F64, least_errors: F64 | float, rng: np.random.Generator) -> F64:
     """Return the p-value of each ratio's difference between the sides, adjusted for multiple comparisons.
 
-    A difference below ``least``, or of fewer than ``least_errors`` standard errors, gets a p-value of 1 and does not
-    affect the other p-values.
+    A difference is ignored if it is smaller than ``least``, or smaller than ``least_errors`` standard errors. It then
+    gets a p-value of 1 and does not affect the other p-values.
     """
     numerators = np.concatenate((left.numerators, right.numerators))
     denominators = np.concatenate((left.denominators, right.denominators))

@@ -59,7 +59,9 @@ class SharedTree:
         return found
 
     def contexts(self) -> I64:
-        """Return the context of each node: its nearest ancestor that also does other work, or else the root."""
+        """Return each node's context: its nearest ancestor that does more than just call this node, or else
+        the root.
+        """
         cost = self.totals.sum(axis=0)
         above = self.parents.copy()
         while (passes_on := (above != 0) & (cost > ONE_PART * cost[above])).any():

@@ -28,7 +28,7 @@ _RESOURCES: Final = {
 def sentence(comparison: Comparison, profile_type: ProfileType, smallest_change: float, release: str = "") -> str:
     """Describe the largest change per call and the largest cause, or say that nothing changed.
 
-    ``release`` names the right side, if that is a release.
+    If the right side of the comparison is a release, ``release`` is its name.
     """
     resource = _RESOURCES.get(profile_type.sample_type, profile_type.sample_type)
     if comparison.memory is not None:
@@ -55,7 +55,7 @@ def sentence(comparison: Comparison, profile_type: ProfileType, smallest_change:
 
 
 def caveat(comparison: Comparison) -> str:
-    """Return what the comparison cannot show for lack of call counts, or "" if that does not affect its verdict."""
+    """Return a note on what the comparison cannot detect without call counts, or "" if the verdict is not affected."""
     if comparison.verdict is not ComparisonVerdict.LOAD:
         return ""
     return "Without call counts per route, a handler that got slower as a whole looks the same."
@@ -95,7 +95,11 @@ def describe_handler(one: HandlerChange, release: str = "") -> str:
 
 
 def _most_shifted(comparison: Comparison) -> FunctionChange:
-    """Return the function whose share load has raised most, or else lowered most. In a tie, a caller comes first."""
+    """Return the function whose share rose most because of a change of load. If no share rose, return the one that fell
+    most.
+
+    In a tie, a caller is preferred to its callee.
+    """
     certain = (one for one in comparison.findings if one.is_certain)
     return max(certain, key=lambda one: (one.points > 0, abs(one.points)))
 

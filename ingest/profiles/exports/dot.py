@@ -108,10 +108,10 @@ def dot_graph(profile: StackProfile, unit: str, max_functions: int = 0, title: s
 
 
 def _calls(parents: I64, ranks: I64) -> tuple[I64, I64, NDArray[np.bool_]]:
-    """Return each node's caller and callee (int64[N], -1 for no call), and whether the call skips nodes (bool[N]).
+    """Return each node's caller and callee as int64[N] arrays, and a bool[N] mask of the calls that skip hidden nodes.
 
-    ``ranks`` is int64[N], the index of each node's function among the visible functions, or -1 if the function is
-    hidden. A visible node's caller is its nearest visible ancestor.
+    The value -1 means that the node has no call. ``ranks`` is int64[N], the index of each node's function among the
+    visible functions, or -1 if the function is hidden. A visible node's caller is its nearest visible ancestor.
     """
     shown = ranks >= 0
     shown[0] = True

@@ -36,7 +36,7 @@ class ExportFormat(StrEnum):
 
 
 class ExportInput(StrEnum):
-    """The kind of input that an export format is built from. The meaning of ``max_nodes`` depends on this kind."""
+    """The kind of input that an export format is built from. This also determines what ``max_nodes`` limits."""
 
     WHOLE = "whole"  #: all stacks by function name, limited by ``max_nodes``
     DRAWN = "drawn"  #: the stacks of a flame graph, limited by ``max_nodes`` or the tenant's default

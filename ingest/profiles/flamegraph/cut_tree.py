@@ -59,10 +59,11 @@ def cut_tree(symbols: Symbols, values: I64, max_nodes: int, *, keep_other: bool)
     """Truncate a tree to about ``max_nodes`` nodes. A limit below 1 disables truncation.
 
     ``symbols`` must already be merged by function name, and ``values`` is a non-negative int64[K, N]. A node's weight
-    is its largest total on any side. Nodes that weigh less than the ``max_nodes``-th heaviest node are removed. The
-    removed children of a node are merged into one child named ``other``. This child is normally separate from a real
-    function named ``other``. ``keep_other`` merges the child with that function, for clients that identify nodes by
-    name alone.
+    is its largest total on any side. Only the ``max_nodes`` heaviest nodes, and any that tie with them, are retained.
+
+    The removed children of a node are merged into one child named ``other``. If the node also calls a real function
+    named ``other``, the two are normally separate nodes. Set ``keep_other`` to merge them, for clients that identify
+    nodes by name alone.
     """
     weights = side_totals(symbols.node_parent, values).max(axis=0)
     # An index past all function names, so that no real function is mistaken for a truncated node.

@@ -136,10 +136,10 @@ def _open(open_nodes: list[Open], entry: Open) -> None:
 
 
 def _join(tree: StackTree, parent: int, prefix: bytes, node: _Node, factor: int) -> tuple[int, bytes, int]:
-    """Add a trie node to ``tree``. A trie node may end in the middle of a frame name.
+    """Add a trie node to ``tree``.
 
-    Returns the tree node of the last complete frame, the incomplete frame name after it, and the trie node's number of
-    children.
+    A trie node's text may end in the middle of a frame name. The result therefore has three parts: the tree node of the
+    last complete frame, the incomplete frame name that follows it, and the trie node's number of children.
     """
     *whole, rest = (prefix + node.name).split(b";")
     for name in whole:

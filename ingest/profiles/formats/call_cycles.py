@@ -49,10 +49,10 @@ class CycleRoute:
 
 @dataclass(frozen=True, slots=True)
 class CycleBudgets:
-    """The times of one strongly connected component, in nanoseconds.
+    """The recorded times of one strongly connected component of the call graph, in nanoseconds.
 
-    The time that enters the component equals the time that leaves it. A function's total is at least the time that
-    leaves through that function, and at most the time that enters the whole component.
+    The time that enters the component equals the time that leaves it. Each function's total lies between the time that
+    leaves the component through that function and the time that enters the whole component.
     """
 
     totals: dict[int, int]
@@ -79,9 +79,9 @@ class StepLimit:
 
 
 def cycle_routes(budgets: CycleBudgets, limit: StepLimit) -> list[CycleRoute]:
-    """Return paths through a cycle, each with a time.
+    """Return paths through a call graph cycle, each with an amount of time.
 
-    The times add up exactly to the budget of every entry, every exit and every function.
+    The amounts add up exactly to the recorded time of every entry point, every exit and every function.
     """
     reentrant = _reentrant(budgets)
     gaps = _CallPlacer(budgets, reentrant, limit).place()
@@ -91,9 +91,9 @@ def cycle_routes(budgets: CycleBudgets, limit: StepLimit) -> list[CycleRoute]:
 
 
 def _reentrant(budgets: CycleBudgets) -> set[int]:
-    """Return the functions that occur more than once in a stack.
+    """Return the re-entrant functions: those that occur more than once in some stack.
 
-    Such a function is recognized by the overlapping times of its callees.
+    A function must be re-entrant if its callees' times overlap, that is, add up to more than its own total.
     """
     outgoing = {function: sum(callees.values()) for function, callees in budgets.edges.items()}
     for (function, _), time_ns in budgets.exits.items():
@@ -137,7 +137,9 @@ class _CallPlacer:
         return gaps
 
     def _callees(self, gap: _Gap) -> Iterator[_Gap]:
-        """Assign the unassigned time of a stack to the calls that can extend the stack, largest call first."""
+        """Distribute a stack's unassigned time among the calls that can extend the stack, starting with the largest
+        call.
+        """
         on_stack = set(gap.path)
         gap.returns = self._returns(gap.path[-1], on_stack & self._reentrant)
         self._limit.charge(len(gap.path))
@@ -165,9 +167,9 @@ class _CallPlacer:
             heapq.heappush(self._calls[caller], call)
 
     def _returns(self, leaf: int, candidates: set[int]) -> dict[int, tuple[int, ...]]:
-        """Return the shortest call path from `leaf` to each reachable function in `candidates`.
+        """Return the shortest call path from `leaf` to each function in `candidates` that can be reached.
 
-        `candidates` are re-entrant functions, and a path may contain only these functions.
+        `candidates` contains the re-entrant functions. A path may pass only through functions in `candidates`.
         """
         returns: dict[int, tuple[int, ...]] = {leaf: ()}
         queue = deque([leaf] if leaf in candidates else [])
@@ -231,7 +233,7 @@ def _steps_towards(end: int, callers: dict[int, set[int]]) -> dict[int, tuple[in
 
 
 def _correct_totals(routes: list[CycleRoute], budgets: CycleBudgets, limit: StepLimit) -> None:
-    """Edit and split routes until, for each function, the time of the routes that contain it equals its total time.
+    """Adjust and split routes until each function's total time equals the time of the routes that contain the function.
 
     Correcting one function does not change the total of any other function.
     """
@@ -263,8 +265,9 @@ def _correct_totals(routes: list[CycleRoute], budgets: CycleBudgets, limit: Step
 
 
 def _with_function(path: tuple[int, ...], function: int, edges: dict[int, dict[int, int]]) -> tuple[int, ...]:
-    """Return `path` with `function` inserted at the position that creates the fewest calls missing from the
-    call graph.
+    """Return `path` with `function` inserted.
+
+    The position is chosen so that the path has as few calls as possible that do not exist in the call graph.
     """
     for at, (caller, callee) in enumerate(pairwise(path), 1):
         if function in edges[caller] and callee in edges[function]:

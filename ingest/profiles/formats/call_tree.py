@@ -87,7 +87,10 @@ class _TreeBuilder:
         return self._nodes
 
     def _collect_edges(self, component: list[int]) -> None:
-        """Index the edges into a component by caller. Edges from outside are capped at the callee's total."""
+        """Index, by caller, the edges that end in a strongly connected component.
+
+        The time on edges from outside the component is capped at the callee's total time.
+        """
         members = set(component)
         for function in component:
             stats = self._functions[function]
@@ -158,10 +161,10 @@ class _TreeBuilder:
         return CycleBudgets(totals, entries, exits, edges, callers)
 
     def _match(self, arrivals: Counter[int], routes: list[CycleRoute]) -> Iterator[tuple[int, CycleRoute, int]]:
-        """Distribute the time from each calling node among the routes. The arriving time equals the routes' total time.
+        """Distribute the time that arrives from each calling node among the routes through a component.
 
-        Large amounts are divided proportionally. The remainders are matched to routes in order of size, which creates
-        few additional stacks.
+        The arriving time must equal the total time of the routes. Large amounts are divided proportionally. The
+        remainders are matched to routes in order of size, which creates few additional stacks.
         """
         whole_ns = arrivals.total()
         routes = sorted(routes, key=lambda route: -route.time_ns)

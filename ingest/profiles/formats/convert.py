@@ -117,7 +117,7 @@ def read_text(body: bytes, limits: Limits) -> bytes:
 def _series_labels(converted: ConvertedProfile, parameters: IngestParameters) -> tuple[tuple[str, str], ...]:
     """Merge the series labels.
 
-    On a conflict, the user's labels take precedence over the server's labels, and those over the file's labels.
+    On a conflict, the user's labels override the server's labels, which override the labels in the file.
     """
     own = dict(converted.labels)
     service = own.pop(LABEL_SERVICE_NAME, parameters.app.app)

@@ -17,11 +17,11 @@ class ImportHints:
     now_ns: int = 0  #: fallback for profiles without a timestamp
 
     def counted(self, kind: str = "cpu") -> Meaning:
-        """Return the profile kind under which sample counts are stored. ``kind`` is the default."""
+        """Return the profile kind under which to store sample counts: the kind in the hints, or else ``kind``."""
         return meaning_of(f".{self.kind or kind}", self.sample_rate)
 
     def timed(self, kind: str, period_ns: int = 0) -> Meaning:
-        """Return the profile kind under which nanosecond values are stored. ``kind`` is the default."""
+        """Return the profile kind under which to store nanosecond values: the kind in the hints, or else ``kind``."""
         return time_meaning_of(f".{self.kind or kind}", period_ns)
 
     def timestamp_ns(self, file_ns: int = 0) -> int:

@@ -139,7 +139,7 @@ class Fields:
         return found
 
     def runs(self, messages: int, data: bytes) -> list[bytes]:
-        """Return one slice of ``data`` per message, spanning all of the message's selected fields and their tags."""
+        """Return one slice of ``data`` per message, from the tag of its first selected field to the end of its last."""
         bounds = self.offsets(messages)
         begins, ends = np.append(self.begin, 0), np.append(self.end, 0)
         spans = np.where(np.diff(bounds) > 0, (begins[bounds[:-1]], ends[bounds[1:] - 1]), 0)

@@ -135,7 +135,7 @@ def _frame_filters(plain: bytes, decoded: DecodedProfile) -> tuple[str, str]:
 def _message_of(decoded: DecodedProfile, types: list[SampleType], limits: Limits) -> PprofMessage:
     """Convert a decoded profile to columns.
 
-    A reference to an undefined id becomes an index just past the end of the table, so the reference remains invalid.
+    A reference to an undefined id is converted to an out-of-range index, so that validation still detects it.
     """
     checked = check_profile(decoded, replace(limits, reject_older_than_ns=0, reject_newer_than_ns=0), 0)
     if isinstance(checked, Rejection):
@@ -221,11 +221,11 @@ def _dropped_functions(names: list[str], drop: str, keep: str) -> NDArray[np.boo
 
 
 def _pruned(message: PprofMessage, is_dropped: NDArray[np.bool_]) -> tuple[PprofMessage, int]:
-    """Return the profile without dropped functions and their callees, and the number of stacks that changed.
+    """Apply ``drop_frames``: return the profile without the matching functions and their callees.
 
-    As in pprof, matching functions at the root of a stack are not dropped. In a location with inlined calls, only the
-    outermost dropped function and the functions inlined into it are removed. Both lines and stacks are stored leaf
-    first.
+    Also returns the number of stacks that changed. As in pprof, matching functions at the root of a stack are not
+    dropped. If a location has inlined calls, the outermost matching function is removed together with the functions
+    inlined into it, and its callers remain. Both lines and stacks are stored leaf first.
     """
     locations, samples = message.locations, message.samples
     line_offsets = locations.line_offsets
@@ -255,9 +255,9 @@ def _pruned(message: PprofMessage, is_dropped: NDArray[np.bool_]) -> tuple[Pprof
 
 
 def _last_where(mask: NDArray[np.bool_], offsets: I64) -> I64:
-    """Return the last position in each row at which `mask` is set.
+    """For each row, return the position of the last true entry of `mask`.
 
-    For a row in which `mask` is never set, the result is the position just before the row's start.
+    If a row has no true entry, the result is the position just before the row's start.
     """
     last = np.maximum.accumulate(np.append(-1, np.where(mask, np.arange(len(mask)), -1)))
     found: I64 = np.maximum(last[offsets[1:]], offsets[:-1] - 1)

@@ -81,7 +81,7 @@ class _File(msgspec.Struct):
 
 @dataclass(frozen=True, slots=True)
 class _Part:
-    """The merged profiles of one name and unit."""
+    """All profiles in a speedscope file that have the same name and unit, merged into one."""
 
     meaning: Meaning
     tree: StackTree
@@ -135,8 +135,8 @@ def _convert(
 ) -> list[ConvertedProfile]:
     """Return the profiles of a file.
 
-    If the profile names indicate different measurements, such as CPU time and wall time, the names determine the
-    profile types and the type that the client gave is ignored.
+    If the profile names indicate different measurements, such as CPU time and wall time, each profile's type is taken
+    from its name. Any type that the client specified is then ignored.
     """
     follows_names = not is_type_given or len({_measure(profile) for profile in file.profiles}) > 1
     parts: dict[tuple[str, str], _Part] = {}

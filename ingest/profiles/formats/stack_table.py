@@ -1,4 +1,4 @@
-"""Collects stacks of named frames, the common representation of all text formats."""
+"""A table of stacks whose frames are given by name. The converters of all text formats produce such a table."""
 
 from __future__ import annotations
 

@@ -70,12 +70,14 @@ def sort_labels(pairs: Iterable[tuple[str, str]]) -> Labels:
 
 
 def prepare_series_labels(pairs: Iterable[tuple[str, str]], limits: Limits) -> Labels | Rejection:
-    """Return the series labels for the pairs that a client sent, before relabelling.
+    """Return the series labels for the name-value pairs that a client sent, before relabelling.
 
-    A missing ``service_name`` becomes ``unknown_service``. ``__session_id__`` is reduced to a bounded set of values if
-    the tenant sets ``max_sessions_per_series``; otherwise it is left for :func:`split_session`. The labels are fully
-    validated unless the tenant has relabelling rules, which may repair invalid labels. In that case the labels only
-    need to be valid UTF-8, unique and within looser size limits.
+    A missing ``service_name`` becomes ``unknown_service``. If the tenant sets ``max_sessions_per_series``,
+    ``__session_id__`` is reduced to that many values. Otherwise it is unchanged, and :func:`split_session` handles it
+    later.
+
+    The labels are fully validated unless the tenant has relabelling rules, which may repair invalid labels. With rules,
+    the labels only need to be valid UTF-8, unique and within looser size limits.
     """
     prepared: list[tuple[str, str]] = []
     session: Labels = ()
@@ -105,9 +107,9 @@ def prepare_series_labels(pairs: Iterable[tuple[str, str]], limits: Limits) -> L
 def split_session(labels: Labels, limits: Limits) -> tuple[Labels, Labels]:
     """Split off the ``__session_id__`` label. Return the remaining labels and the session label.
 
-    A session id that was already reduced by ``max_sessions_per_series`` is not split off. Only gauge profiles store the
-    full session id, because the values of different processes must be added even if their other labels are equal.
-    Relabelling rules and limits do not apply to the full session id.
+    Only gauge profiles store the full session id. They need it to distinguish processes whose other labels are equal,
+    because the values of different processes are added up. Relabelling rules and limits do not apply to the full
+    session id. A session id that ``max_sessions_per_series`` has already reduced is not split off.
     """
     session = label_value(labels, LABEL_SESSION_ID) if limits.max_sessions_per_series <= 0 else ""
     if not session:

@@ -43,7 +43,10 @@ def _decode(data: bytes, bound: int) -> tuple[int, bytes | Rejection]:
 
 
 def _inflate(data: bytes, bound: int, buffer_bytes: int) -> tuple[int, bytes | Rejection]:
-    """Return the size of the content (at most ``bound + 1``), and the content itself if it fits in ``buffer_bytes``."""
+    """Decompress a stream, and return its size and its content.
+
+    Decompression stops after ``bound + 1`` bytes. The content is returned only if it fits in ``buffer_bytes``.
+    """
     parts: list[bytes] = []
     size = members = 0
     rest = data
@@ -74,10 +77,10 @@ def _inflate(data: bytes, bound: int, buffer_bytes: int) -> tuple[int, bytes | R
 
 
 def claimed_bytes(data: bytes) -> int:
-    """Return the decompressed size according to the gzip trailer, or the size of ``data`` if it is not gzip.
+    """Return the decompressed size that the gzip trailer states, or the size of ``data`` if it is not gzip.
 
-    A single-member stream with a wrong trailer is rejected later. The trailer of a multi-member stream covers only the
-    last member.
+    The result can be wrong. If a stream has one member, a wrong trailer causes a rejection later. If it has several
+    members, the trailer covers only the last one.
     """
     if data[:2] != _MAGIC or len(data) < _MIN_MEMBER_BYTES:
         return len(data)

@@ -92,7 +92,7 @@ class Rows:
     type_count: int
 
     def values_of(self, group: int) -> I64:
-        """Return the values of a group, int64[K, n], C-contiguous."""
+        """Return the values of one sample group, as a C-contiguous int64 array of shape [sample types, rows]."""
         first, last = self.offsets[group], self.offsets[group + 1]
         return self.values[first * self.type_count : last * self.type_count].reshape(self.type_count, last - first)
 
@@ -290,7 +290,10 @@ def with_head(
     period: int,
     duration_ns: int,
 ) -> list[list[int]]:
-    """Mix a profile's types, period and duration into its sample digests. Each digest consists of two 64-bit halves."""
+    """Hash a profile's sample types, period and duration into the digests of its samples.
+
+    Each digest consists of two 64-bit halves.
+    """
     head = f"{_types_prefix(tuple(sample_types), period_type)}{period}, {duration_ns}))"
     hi, lo = divmod(xxhash.xxh3_128_intdigest(head.encode()), 1 << 64)
     return [[(a + hi) % (1 << 64), (b + lo) % (1 << 64)] for a, b in digests]
@@ -298,9 +301,10 @@ def with_head(
 
 @lru_cache(maxsize=256)
 def _types_prefix(sample_types: tuple[SampleType, ...], period_type: SampleType) -> str:
-    """Return the part of the hash input of :func:`with_head` that describes the profile's types.
+    """Return the description of the profile's types that :func:`with_head` includes in its hash.
 
-    The text must remain formatted like a Python tuple, because the ids of stored profiles depend on it.
+    The text is formatted like a Python tuple. That format must not change, because the ids of stored profiles depend on
+    it.
     """
     types = [(kind.name, kind.unit) for kind in sample_types]
     return f"({types!r}, ({period_type.name!r}, {period_type.unit!r}, "

@@ -1,4 +1,4 @@
-"""Attributes each stack to its innermost line of application code, which is the line that a developer can change."""
+"""Attributes each stack to its innermost line of application code, because developers can change that line."""
 
 from __future__ import annotations
 

@@ -20,11 +20,11 @@ class SymbolStoreFullError(Exception):
 
 
 class InternTable:
-    """Fixed-width columns, a hash table that indexes them, and an optional variable-length payload per row.
+    """A table of fixed-width columns, indexed by a hash table. Each row can also have a variable-length payload.
 
-    All columns in ``rows`` have the same capacity. With a payload, ``offsets`` is one entry longer and delimits each
-    row's part of the ``payload`` columns; without a payload, ``offsets`` is empty. ``memory_bytes`` is the total size
-    of all arrays.
+    All columns in ``rows`` have the same capacity. If there is a payload, ``offsets`` has one more entry than that, and
+    delimits each row's part of the ``payload`` columns. Without a payload, ``offsets`` is empty. ``memory_bytes`` is
+    the total size of all arrays.
     """
 
     __slots__ = ("max_rows", "memory_bytes", "offsets", "payload", "rows", "slots")

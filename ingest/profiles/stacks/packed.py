@@ -1,4 +1,7 @@
-"""Symbols in the packed layout of a record body, which an ingester can merge without an array per column."""
+"""Symbols in the packed layout that a record's body uses.
+
+An ingester can merge symbols in this layout directly, without first creating an array for each column.
+"""
 
 from __future__ import annotations
 

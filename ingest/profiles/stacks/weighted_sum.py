@@ -47,14 +47,18 @@ def merge_weighted(profiles: Iterable[tuple[StackProfile, float]]) -> tuple[Stac
 
 
 def whole_numbers(sums: NDArray[np.float64], least: float) -> tuple[I64, float]:
-    """Convert weighted sums to fixed point. Return the integers and their unit. ``least`` is the smallest weight."""
+    """Convert weighted sums to fixed-point integers.
+
+    Returns the integers, and the factor that converts them back. ``least`` is the smallest of the weights.
+    """
     unit = max(least * _FINE, float(sums.sum()) / _LARGEST)
     return np.rint(sums / unit).astype(np.int64), unit
 
 
 def scaled(profile: StackProfile, scale: float) -> StackProfile:
-    """Return the profile with all values multiplied by ``scale``, rounded so that subtree totals are off by less than
-    1.
+    """Return the profile with all values multiplied by ``scale``.
+
+    Values are rounded to integers in such a way that the error in each subtree's total is less than 1.
     """
     parents = np.require(profile.symbols.node_parent, requirements="W")
     return StackProfile(profile.symbols, rounded(parents, np.require(profile.node_self, requirements="W"), scale))

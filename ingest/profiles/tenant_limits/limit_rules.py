@@ -48,12 +48,11 @@ def contradictions(limits: Limits) -> list[str]:
 
 
 def retention_contradiction(limits: Limits, held_ns: int) -> str | None:
-    """Return an error message if any retention period of the tenant is too short, otherwise None.
+    """Return an error message if one of the tenant's retention periods, including those of its rules, is too short.
 
-    The periods of retention rules are checked too. A profile is accepted up to the age ``reject_older_than`` and may
-    then stay on ingesters for ``held_ns``. Retention must not delete the profile from the bucket before then. If
-    profiles of any age are accepted, profiles older than the retention period are simply deleted soon after they are
-    stored.
+    Returns None otherwise. A profile is accepted up to the age ``reject_older_than``, and may then stay on ingesters
+    for ``held_ns``. A retention period must be at least the sum of these two times. If profiles of any age are
+    accepted, a profile that is older than the retention period is simply deleted soon after it is stored.
     """
     rules = parse_retention_rules(limits.compactor_retention_rules)
     if isinstance(rules, Rejection):

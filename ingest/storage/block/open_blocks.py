@@ -29,7 +29,7 @@ class _Share:
         self.sizes[block.part_id] = size
 
     def shrink(self) -> None:
-        """Evict the symbols of one block. If no block has its symbols loaded, evict a whole block."""
+        """Free memory by evicting the symbols of one block. If no block has its symbols loaded, evict a whole block."""
         if self.with_symbols:
             _, block = self.with_symbols.popitem(last=False)
             block.forget_symbols()

@@ -35,7 +35,9 @@ class TotalsWriter:
     """Accumulates the per-stack totals while a block's samples are written in series order."""
 
     def __init__(self, kinds: I64, node_count: int) -> None:
-        """``kinds`` has the index of the first series of each (service, profile type), in ascending order."""
+        """Create the writer. ``kinds`` has, for each service and profile type, the index of its first series, in
+        ascending order.
+        """
         self._kinds = kinds
         self._sums = np.zeros(node_count, np.int64)
         self._kind = 0
@@ -89,9 +91,10 @@ class TotalsWriter:
 
 
 def add_totals(file: Any, kinds: I64, node_self: I64) -> I64:
-    """Add the stored totals of ``kinds`` to ``node_self``, and return the kinds that have totals.
+    """Add the precomputed stack totals of ``kinds`` to ``node_self``, and return the kinds for which totals are stored.
 
-    A kind is a service and profile type, identified by its first series. ``file`` is the open ``stacks.parquet``.
+    A *kind* is a combination of service and profile type, and is identified by the index of its first series. ``file``
+    is the open ``stacks.parquet``.
     """
     paths = [file.schema.column(number).path for number in range(len(file.schema))]
     found = [np.zeros(0, np.int64)]

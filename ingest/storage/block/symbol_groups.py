@@ -68,7 +68,9 @@ class PartialSymbols:
         return self.before < first_stack and last_stack < self.before + self.symbols.node_count
 
     def pick(self, stack_self: I64) -> I64:
-        """Slice a column that has entries for all stacks: return the root's entry and the entries for this range."""
+        """Given a column with one entry for each stack of the block, return the root's entry and the entries of this
+        range.
+        """
         return np.concatenate((stack_self[:1], stack_self[self.before + 1 : self.before + self.symbols.node_count]))
 
 

@@ -182,8 +182,8 @@ def _offsets(lists: Any) -> I64:
 def _strings(columns: list[Any]) -> tuple[I64, U8, list[U32]]:
     """Build one string table for these columns.
 
-    Returns the table's offsets, the table's bytes, and each column as indexes into the table. The empty string has
-    index 0. Only the columns' dictionaries are read, so a string that thousands of rows share is processed once.
+    Returns the table's offsets, the table's bytes, and each column converted to indexes into the table. The empty
+    string has index 0. The columns are dictionary-encoded, so each distinct string is processed only once.
     """
     dictionaries = [pa.array([""], pa.large_string())]
     references = []

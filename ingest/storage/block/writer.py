@@ -55,7 +55,9 @@ _FOOTER_TAIL_BYTES: Final = 8  # length of the footer (4) and the magic "PAR1" (
 
 @dataclass(frozen=True, slots=True)
 class BlockIdentity:
-    """The properties of a block that cannot be derived from its content."""
+    """The metadata of a new block that the caller must supply, because it cannot be derived from the
+    block's content.
+    """
 
     ulid: str
     tenant: str

@@ -1,7 +1,7 @@
 """The object store interface, and its implementation on a local directory.
 
-Objects are immutable: a caller that puts a key again must put the same bytes, so puts are idempotent and readers never
-see two versions. A put is atomic.
+A put is atomic. Objects are immutable: if a caller puts the same key again, it must put the same bytes. Puts are
+therefore idempotent, and readers never see two versions of an object.
 """
 
 from __future__ import annotations

@@ -43,37 +43,37 @@ class HeadContent:
 
     @property
     def time_ns(self) -> I64:
-        """int64[R]."""
+        """The timestamp of each row in Unix nanoseconds, as an int64 array."""
         return self._column(TIME)
 
     @property
     def id_hi(self) -> U64:
-        """uint64[R]."""
+        """The high 64 bits of each row's profile id, as a uint64 array."""
         return self._column(ID_HI).view(np.uint64)
 
     @property
     def id_lo(self) -> U64:
-        """uint64[R]."""
+        """The low 64 bits of each row's profile id, as a uint64 array."""
         return self._column(ID_LO).view(np.uint64)
 
     @property
     def duration_ns(self) -> I64:
-        """int64[R]."""
+        """The duration of each row's profile in nanoseconds, as an int64 array."""
         return self._column(DURATION)
 
     @property
     def period(self) -> I64:
-        """int64[R]."""
+        """The sampling period of each row's profile, as an int64 array."""
         return self._column(PERIOD)
 
     @property
     def total(self) -> I64:
-        """int64[R]."""
+        """The sum of each row's sample values, as an int64 array."""
         return self._column(TOTAL)
 
     @property
     def sample_counts(self) -> I64:
-        """int64[R], the number of samples in each row."""
+        """The number of samples in each row, as an int64 array."""
         return self._column(COUNT)
 
     def has_spans(self) -> bool:

@@ -59,10 +59,10 @@ class HeadView:
         return len(self.table[SERIES])
 
     def select_series(self, matchers: Sequence[Matcher]) -> I64:
-        """Return the ascending indexes of the series that match all matchers and have rows.
+        """Return the ascending indexes of the series that match all matchers and have at least one row.
 
-        A head has a series without rows if a profile declares a sample type but has no values for it. Blocks do not
-        store such series, so they are omitted here too.
+        A head can contain a series without rows, if a profile declares a sample type but has no values for it. Such
+        series are omitted, so that a head gives the same result as its block, which does not store them.
         """
         with_rows = np.zeros(len(self.series), np.bool_)
         with_rows[self.table[SERIES]] = True
@@ -126,11 +126,16 @@ class HeadView:
         return self.symbol_columns
 
     def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
-        """Return all symbols, together with the unchanged ``node_self``. A head's symbols are always in memory."""
+        """Return all of the head's symbols, and ``node_self`` unchanged.
+
+        Unlike a block, a head has all its symbols in memory, so there is no need to select a subset.
+        """
         return self.symbol_columns, node_self
 
     def known_sums(self, row_index: I64, node_self: I64) -> I64:
-        """Return ``row_index`` unchanged, because a head has no precomputed sums."""
+        """Return ``row_index`` unchanged: a head has no precomputed sums, so the samples of all these rows must be
+        read.
+        """
         return row_index
 
     def runs(self, row_index: I64, with_spans: bool, with_traces: bool) -> Iterator[SampleRun]:

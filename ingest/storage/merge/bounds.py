@@ -37,9 +37,9 @@ _ROW_BYTES: Final = 300
 
 
 def bounds_within(memory_bytes: int) -> Bounds:
-    """Return the limits for a process with ``memory_bytes``, which must be at least MEMORY_BYTES.
+    """Return the compaction limits for a process with ``memory_bytes`` of memory, which must be at least MEMORY_BYTES.
 
-    The extra memory is spent on more rows per output.
+    Any memory beyond that minimum is used to allow more rows per output block.
     """
     rows = BOUNDS.rows + (memory_bytes - MEMORY_BYTES) // _ROW_BYTES
     return replace(BOUNDS, output_bytes=memory_bytes, rows=rows, rows_read=rows * 3 // 2)

@@ -93,9 +93,9 @@ class _Job:
         self.written: list[BlockMeta] = []
 
     def write(self, piece: Piece) -> tuple[Piece, ...]:
-        """Write the rows of a piece (a range of services and time) as one block.
+        """Write the rows of a *piece* (a range of services and time) as one block.
 
-        If the piece is too large, return its two halves, which the caller must write instead.
+        If the piece is too large, write nothing and return its two halves. The caller must then write each half.
         """
         try:
             rows, read = rows_of(self._sources, self._series, piece, self._bounds)
@@ -148,9 +148,9 @@ class _Job:
 
 
 class SeriesChecksums:
-    """Per-series checksums of rows: the count, and the sums of ids and totals modulo 2^64.
+    """Checksums of the rows of each series: their count, and the sums of their ids and of their totals modulo 2^64.
 
-    Ids are cryptographic hashes, so equal sums and counts imply equal sets.
+    Profile ids are cryptographic hashes, so two sets of rows with the same count and sums are equal.
     """
 
     def __init__(self, series: Sequence[Labels]) -> None:

@@ -57,7 +57,9 @@ class MergedContent:
         return self._stacks.has_traces
 
     def used_nodes(self) -> NDArray[np.bool_]:
-        """Return bool[nodes], all true, because the symbols were built for exactly these rows."""
+        """Return a mask with one true entry per node. Every node is used, because the symbols were built for exactly
+        these rows.
+        """
         return np.ones(self.symbols.node_count, np.bool_)
 
     def picked(self, rows: I64) -> PickedSamples:
@@ -93,7 +95,10 @@ class _RecentSamples:
         self._cached_bytes = 0
 
     def of(self, source: int, group: int) -> RowGroupSamples:
-        """Return the samples of a row group. Node numbers are valid only for the rows that go into the output block."""
+        """Return the samples of a row group.
+
+        Node numbers are converted only for the rows that go into the output block, and are invalid in other rows.
+        """
         known = self._cache.get((source, group))
         if known is not None:
             self._cache.move_to_end((source, group))

@@ -135,7 +135,7 @@ def _without_duplicates(rows: Rows, source: Source, series: AllSeries) -> Rows:
 def _distinct(held: list[Rows]) -> Rows:
     """Deduplicate rows by series and profile id; the first occurrence wins.
 
-    The arrays in ``held`` are released one by one, so that only a few rows are in memory twice at any time.
+    To save memory, each array in ``held`` is released as soon as it has been copied.
     """
     columns = [np.concatenate([rows[name] for rows in held]) for name in ("id_lo", "id_hi", "series")]
     order = np.lexsort(columns)  # stable, so the first occurrence stays first

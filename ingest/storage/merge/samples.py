@@ -66,7 +66,9 @@ def compact_metrics(
 
 
 def _put(meta: BlockMeta, written: Path, folder: Path, files: Files) -> BlockMeta:
-    """Turn the written files into a block, and read the block back to verify it. Raises CompactionMismatchError."""
+    """Turn the written files into a block, and read the block back to verify it. Raises CompactionMismatchError on a
+    mismatch.
+    """
 
     def move(directory: Path) -> BlockMeta:
         for file in meta.files:
@@ -129,9 +131,10 @@ class _Reader:
         return True
 
     def reach(self, samples: int) -> Place:
-        """Return the sort key of the last buffered series that fits within a budget of ``samples`` samples.
+        """Return the sort key of the last buffered series that can be taken without exceeding ``samples`` samples in
+        total.
 
-        If even the first buffered series exceeds the budget, return the sort key of that series.
+        If the first buffered series alone has more samples, return the sort key of that series.
         """
         whole = int(np.searchsorted(self._next.weights, samples, side="right")) - 1
         return self._places[max(0, whole - 1)]

@@ -22,12 +22,18 @@ class ServiceSymbols:
     old_nodes: int
 
     def place(self, service: I64, offsets: I64, node: U32) -> None:
-        """Replace the shared nodes in ``node`` with per-service nodes, in place. Row i starts at ``offsets[i]``."""
+        """Convert the node numbers in ``node`` from the shared symbols to the per-service symbols, in place.
+
+        The samples of row i start at ``offsets[i]``.
+        """
         place_samples(service, offsets, node, self.starts, self.members, np.zeros(self.old_nodes, np.uint32))
 
 
 def by_service(shared: Symbols, keys: U64, services: int) -> ServiceSymbols:
-    """Split ``shared`` by service. ``keys`` has the sorted ``service << 32 | node`` of every node in use."""
+    """Split the symbols ``shared`` into a separate range for each service.
+
+    ``keys`` is a sorted array with the value ``service << 32 | node`` for every node that a service uses.
+    """
     shared = writable(shared)
     node_starts = np.searchsorted(keys, np.arange(services + 1, dtype=np.uint64) << np.uint64(32)).astype(np.int64)
     members, starts = with_ancestors(shared.node_parent, node_starts, keys.astype(np.uint32))

@@ -1,4 +1,6 @@
-"""Finds the stacks that an output's rows use, and merges their symbols from all sources."""
+"""Finds the stacks that the rows of a compaction's output block use, and merges their symbols from all
+source blocks.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +28,9 @@ _LOW32 = np.uint64(0xFFFFFFFF)
 
 @dataclass(frozen=True, slots=True)
 class NodeMap:
-    """Maps a source's used nodes (``old``, ascending) to their numbers in the shared symbols (``new``)."""
+    """Maps the node numbers that one source block uses (``old``, ascending) to node numbers in the merged symbols
+    (``new``).
+    """
 
     old: U32
     new: U32
@@ -34,7 +38,7 @@ class NodeMap:
 
 @dataclass(frozen=True, slots=True)
 class Stacks:
-    """Stacks and symbols of the samples in an output."""
+    """The merged stacks and symbols for one output block of a compaction."""
 
     symbols: ServiceSymbols
     node_maps: dict[int, NodeMap]  #: keyed by source number
@@ -45,7 +49,7 @@ class Stacks:
 
 @dataclass(frozen=True, slots=True)
 class _Seen:
-    """Stacks of the samples in some rows of one source."""
+    """The stacks that occur in the selected rows of one source block."""
 
     keys: U64  #: ``service << 32 | node``, sorted and unique
     sample_counts: I64
@@ -127,9 +131,9 @@ def _scan(source: Source, service: I64, rows: Rows, bounds: Bounds) -> _Seen:
 
 
 def _any_marked(marked: NDArray[np.bool_], offsets: I64, place: I64) -> bool:
-    """Return whether ``marked`` is true for any sample of the rows whose indexes are in ``place``.
+    """Return whether any sample of the selected rows has a true entry in the mask ``marked``.
 
-    Returns False if ``marked`` is empty.
+    ``place`` has the indexes of the selected rows. Returns False if ``marked`` is empty.
     """
     rows = np.zeros(len(offsets) - 1, np.bool_)
     rows[np.searchsorted(offsets, np.flatnonzero(marked), side="right") - 1] = True

@@ -192,10 +192,11 @@ class SampleBlock:
             yield from self._read(name, matchers, (start_ms, end_ms), stretch)
 
     def weights(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[tuple[bytes, float]]:
-        """Estimate the memory size (weight) of the samples that :meth:`read` would yield, without reading any samples.
+        """Estimate the memory size of the samples that :meth:`read` would yield, without reading them.
 
-        For each run of consecutive series, yields the identity of the last series and the weight of the run. The
-        estimate assumes that a row group's samples are spread evenly over its series and over the block's time range.
+        Yields one pair for each run of consecutive series: the identity of the run's last series, and the run's memory
+        size (its *weight*). The estimate assumes that a row group's samples are spread evenly over its series and over
+        the block's time range.
         """
         first_ms, last_ms = self.min_time_ns // NS_PER_MS, self.max_time_ns // NS_PER_MS
         share = (min(end_ms, last_ms) - max(start_ms, first_ms) + 1) / (last_ms - first_ms + 1)
@@ -252,7 +253,8 @@ class SampleBlock:
     ) -> Iterator[tuple[Any, int, I64, list[bytes]]]:
         """Yield (file, row group, matching rows, identities of their series) for each row group with a match.
 
-        With ``is_scan`` the series are not cached, because a full scan would evict the series that other queries use.
+        Set ``is_scan`` when reading the whole block. The series are then not cached, so they do not evict the series
+        that other queries use.
         """
         is_ordered = self.block.meta.is_by_job
         with reading(self.part_id, name):

@@ -119,7 +119,7 @@ class MetricBlockSeries:
 
 
 class CachedBlockSeries:
-    """The series cache attached to a block, with one entry per file that was read."""
+    """The cached series of one metrics block, with one entry for each of its files that has been read."""
 
     def __init__(self) -> None:
         self.files: dict[str, MetricBlockSeries] = {}

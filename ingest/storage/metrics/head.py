@@ -42,7 +42,7 @@ _Columns = tuple[I64, I64, F64]
 
 @dataclass(frozen=True, slots=True)
 class _Chunk:
-    """Samples sorted by series and time, at 12 bytes each."""
+    """A batch of samples, sorted by series and time. Each sample takes 12 bytes."""
 
     offsets: U32  #: uint32[series + 1], for the series that existed when the chunk was built
     first_ms: int
@@ -178,10 +178,10 @@ class SampleHead:
             yield histograms_in_order(identities, *found)
 
     def _joined_once(self, recent: Sequence[_Columns]) -> Sequence[_Columns]:
-        """Concatenate the recent batches into one or two arrays, and store the result for the next reader.
+        """Concatenate the recently appended batches into one or two arrays, and store the result for the next reader.
 
-        If the first batch is much larger than the others, only the others are concatenated. Otherwise every read after
-        a small write would copy all samples.
+        If the first batch is much larger than the rest, it stays a separate array. Otherwise every read after a small
+        write would copy all samples.
         """
         stays = int(len(recent[0][0]) > 8 * sum([len(part[0]) for part in recent[1:]]))
         if len(recent) <= stays + 1:

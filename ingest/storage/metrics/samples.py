@@ -60,7 +60,7 @@ class Samples(Generic[V]):
 
     @property
     def counts(self) -> I64:
-        """int64[series], the number of samples in each series."""
+        """The number of samples in each series, as an int64 array."""
         return np.diff(self.offsets)
 
     @property
@@ -70,14 +70,17 @@ class Samples(Generic[V]):
 
     @property
     def weights(self) -> I64:
-        """int64[series + 1], the cumulative :attr:`weight`. Entry i is the weight of all series before series i."""
+        """The cumulative memory size of the series, as an int64 array with one more entry than there are series.
+
+        Entry i is the total :attr:`weight` of all series before series i.
+        """
         if isinstance(self.values, Histograms):
             return HEAD_WEIGHT * self.offsets + self.values.offsets[self.offsets]
         return self.offsets
 
     @property
     def weight(self) -> int:
-        """The memory size of all samples, in units of one float sample."""
+        """The memory size of all samples, expressed as the number of float samples that would take the same space."""
         return int(self.weights[-1])
 
     def of(self, rows: I64) -> Samples[V]:
@@ -131,7 +134,7 @@ def in_order(series: int, rows: I64, times_ms: I64, values: F64) -> tuple[I64, I
     """Sort samples by series and time, and deduplicate them. Return offsets, timestamps and values.
 
     ``rows`` has the series number of each sample, and ``series`` is the number of series. If two samples of a series
-    have the same timestamp, the choice between their values does not depend on their order.
+    have the same timestamp, the same value is chosen regardless of their order.
     """
     if not len(rows):
         return np.zeros(series + 1, np.int64), times_ms, values

@@ -48,8 +48,8 @@ class Run:
     ) -> Run:
         """Build a run from the samples of ``series`` that are within ``range_ms`` (both ends inclusive).
 
-        ``offsets`` gives the start of each series in the sample columns. The run's ``targets`` number the selected
-        series from 0.
+        ``offsets`` gives the start of each series in the sample columns. In the run, the selected series are renumbered
+        from 0, and ``targets`` contains these numbers.
         """
         starts, stops = np.empty_like(series), np.empty_like(series)
         find_between(offsets, _read_only(times), series, range_ms[0] - first_ms, range_ms[1] - first_ms, starts, stops)
@@ -69,8 +69,7 @@ def in_windows(offsets: I64, times_ms: I64, end_ms: int, step_ms: int, length_ms
 def union(series: int, runs: Sequence[Run]) -> tuple[I64, I64, F64]:
     """Merge ``runs``, and return offsets, timestamps and values. ``series`` is the number of series in the result.
 
-    If two samples of a series have the same timestamp, the choice between their values does not depend on the order of
-    the runs.
+    If two samples of a series have the same timestamp, the same value is chosen regardless of the order of the runs.
     """
     most = np.zeros(series + 1, np.int64)
     for run in runs:

@@ -38,7 +38,7 @@ class Content(Protocol):
 
     @property
     def fingerprints(self) -> U64:
-        """uint64[series]."""
+        """The fingerprint of each series, as a uint64 array."""
 
     @property
     def symbols(self) -> Symbols:
@@ -46,35 +46,35 @@ class Content(Protocol):
 
     @property
     def row_series(self) -> I64:
-        """int64[R], index into ``series``."""
+        """The index in ``series`` of each row's series, as an int64 array."""
 
     @property
     def time_ns(self) -> I64:
-        """int64[R]."""
+        """The timestamp of each row in Unix nanoseconds, as an int64 array."""
 
     @property
     def id_hi(self) -> U64:
-        """uint64[R]."""
+        """The high 64 bits of each row's profile id, as a uint64 array."""
 
     @property
     def id_lo(self) -> U64:
-        """uint64[R]."""
+        """The low 64 bits of each row's profile id, as a uint64 array."""
 
     @property
     def duration_ns(self) -> I64:
-        """int64[R]."""
+        """The duration of each row's profile in nanoseconds, as an int64 array."""
 
     @property
     def period(self) -> I64:
-        """int64[R]."""
+        """The sampling period of each row's profile, as an int64 array."""
 
     @property
     def total(self) -> I64:
-        """int64[R], sum of the row's values."""
+        """The sum of each row's sample values, as an int64 array."""
 
     @property
     def sample_counts(self) -> I64:
-        """int64[R], the number of samples in each row."""
+        """The number of samples in each row, as an int64 array."""
 
     def has_spans(self) -> bool:
         """Return whether any sample has a span."""
@@ -111,7 +111,7 @@ class PartContent:
 
     @property
     def sample_counts(self) -> I64:
-        """int64[R], the number of samples in each row."""
+        """The number of samples in each row, as an int64 array."""
         return np.diff(self.sample_offsets)
 
     def has_spans(self) -> bool:

@@ -45,9 +45,10 @@ class SampleSource(Protocol):
         """Return the symbols that the samples' node numbers refer to."""
 
     def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
-        """Return the symbols of the nodes that have a non-zero value in ``node_self`` (int64[node_count]).
+        """Return the symbols that are needed for the nodes with a non-zero value, and the values of these nodes.
 
-        The second result is ``node_self``, reindexed by the node numbers of the returned symbols.
+        ``node_self`` has one int64 value per node. The returned values are indexed by the node numbers of the returned
+        symbols.
         """
 
     def known_sums(self, row_index: I64, node_self: I64) -> I64:
@@ -118,12 +119,16 @@ def totals_of_spans(part: SampleSource, row_index: I64, choice: SampleFilter) ->
 
 
 def _nodes(part: SampleSource, choice: SampleFilter) -> NDArray[np.bool_]:
-    """Return the bool[N] mask of the nodes that ``choice`` selects, or an empty array if it selects all."""
+    """Return a boolean mask of the nodes that the filter ``choice`` selects, or an empty array if it
+    selects all nodes.
+    """
     return selected_nodes(part.symbols(), choice) if choice.picks_stacks else np.zeros(0, np.bool_)
 
 
 def _sample_mask(run: SampleRun, choice: SampleFilter) -> NDArray[np.bool_]:
-    """Return the bool[n] mask of the samples that ``choice`` selects, or an empty array if it selects all."""
+    """Return a boolean mask of the samples that the filter ``choice`` selects, or an empty array if it selects all
+    samples.
+    """
     if not (choice.picks_spans or choice.traces):
         return np.zeros(0, np.bool_)
     mask = np.ones(len(run.node), np.bool_)

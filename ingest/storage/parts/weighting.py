@@ -36,7 +36,7 @@ def processes(part: Part) -> U64:
 
 
 def unit_of(weights: NDArray[np.float64], total: I64) -> float:
-    """Return the fixed-point unit for a weighted sum of rows that have these weights and totals.
+    """Return the fixed-point unit for a weighted sum of rows with the given weights and totals.
 
     Weighted values are summed as integer multiples of this unit. The unit is large enough that the sum cannot overflow.
     """
@@ -44,7 +44,9 @@ def unit_of(weights: NDArray[np.float64], total: I64) -> float:
 
 
 def scaled_values(value: I64, factor: NDArray[np.float64] | float) -> I64:
-    """Return ``value * factor``, rounded. Values with a factor of 1 stay exact, even beyond float precision."""
+    """Return ``value * factor``, rounded to integers. If the factor is 1, the value stays exact even if a float cannot
+    represent it.
+    """
     return np.where(factor == 1, value, np.rint(value * factor).astype(np.int64))
 
 

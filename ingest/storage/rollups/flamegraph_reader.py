@@ -20,7 +20,10 @@ from ingest.storage.rollups.reader import lies_in
 
 @dataclass(frozen=True, slots=True)
 class RollupCell:
-    """The key and location of one stored tree. Several cells may have the same key; their values must be summed."""
+    """The key of one call tree in a roll-up file, and its location in that file.
+
+    Several trees may have the same key. Their values must then be summed.
+    """
 
     service: str
     profile_type: str
@@ -67,9 +70,10 @@ class FlameGraphFile:
                     )
 
     def trees(self, cells: Sequence[RollupCell]) -> Iterator[StackProfile]:
-        """Yield the function-name trees of these :meth:`cells`, combined into one tree per row group.
+        """Yield the call trees of the given :meth:`cells`. The trees from one row group are combined into a single
+        tree.
 
-        A combined tree may have siblings with the same name.
+        A combined tree may have sibling nodes with the same name.
         """
         for group in sorted({cell.group for cell in cells}):
             yield self._tree(group, [cell.row for cell in cells if cell.group == group], None)[0]

@@ -60,7 +60,7 @@ def write_flamegraphs(block: Block, retained: Collection[str], path: Path) -> No
 
 @dataclass(frozen=True, slots=True)
 class _Tree:
-    """One row of the file. The arrays have one entry per node, starting with the root."""
+    """One call tree, which is stored as one row of the roll-up file. The arrays have one entry per node, root first."""
 
     group: int
     time_ns: int
@@ -81,7 +81,7 @@ class _RowGroup:
 
 
 class _Sums:
-    """Running sums for each node of the function-name tree, per cell. A cell is one hour of one group of series."""
+    """Accumulates the value of each node of the call tree, separately for each hour and group of series."""
 
     def __init__(self, block: Block, retained: Collection[str]) -> None:
         groups, self._series_group = groups_of(block.series.all_labels(), retained)
@@ -210,8 +210,8 @@ def _runs(column: I64) -> Iterator[tuple[int, int]]:
 def _least_weight(weights: I64, most: int) -> int:
     """Return the minimum weight that a node needs to be among the ``most`` largest nodes.
 
-    Values are often multiples of the sampling period, so ties are common. If too many nodes tie at the threshold, all
-    of the tied nodes are dropped.
+    Ties are common, because values are often multiples of the sampling period. If too many nodes tie at the threshold,
+    the result is raised so that all of them are dropped.
     """
     if len(weights) <= most:
         return 0

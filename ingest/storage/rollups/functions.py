@@ -56,7 +56,7 @@ def write_functions(block: Block, retained: Collection[str], path: Path) -> None
 
 
 class _Sums:
-    """Running sums for each function, per cell. A cell is one hour of one group of series."""
+    """Accumulates the values of each function, separately for each hour and group of series."""
 
     def __init__(self, groups: list[RollupGroup], series_group: I64, block: Block) -> None:
         symbols, self._node_map = tree_by_name(block.symbols())
@@ -129,8 +129,10 @@ class _Sums:
 
 
 def _row_groups(entries: I64) -> Iterator[I64]:
-    """Split the entries into row groups. The profile totals go into separate row groups, because most readers need
-    them.
+    """Split the entries into row groups.
+
+    The entries with the totals of whole profiles get their own row groups, because most queries read them regardless of
+    the function.
     """
     wholes = int(np.count_nonzero(entries[:, 1] == 0))
     for part in (entries[:wholes], entries[wholes:]):

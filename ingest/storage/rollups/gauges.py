@@ -32,10 +32,16 @@ from ingest.time_units import NS_PER_HOUR
 
 
 class GaugeCells:
-    """Gauge weights and coverage per cell. A cell is one hour of one group; only gauge cells have entries."""
+    """The time weight and coverage of the gauge profiles in each *cell*, which is one hour of one group of series.
+
+    Cells of other profile types have no entries.
+    """
 
     def __init__(self, block: Block, groups: Sequence[RollupGroup], series_group: I64, hours: int) -> None:
-        """``series_group`` is int64[series]. ``hours`` is the number of clock hours that the block's profiles span."""
+        """Compute the weights. ``series_group`` has the group number of each series.
+
+        ``hours`` is the number of clock hours that the block's profiles span.
+        """
         self._hours = hours
         self._unit_ns = np.zeros(len(groups))  # unit of the weighted samples, per group
         self._totals, self._integrals = np.zeros((2, len(groups) * hours))
@@ -83,16 +89,17 @@ class GaugeCells:
         return replace(samples, value=scaled_values(samples.value, factor))
 
     def factor(self, first: int, end: int) -> float:
-        """Return the factor that converts weighted sums to stored values. It applies to consecutive hourly cells of one
-        group.
+        """Return the factor that converts time-weighted sums to the stored values, for a range of hours of one group of
+        series.
         """
         mean_ns = self._mean_hold_ns(first, end)
         return float(self._unit_ns[first // self._hours] / mean_ns) if mean_ns else 1.0
 
     def columns(self, cell_ranges: Sequence[tuple[int, int]]) -> tuple[Any, Any]:
-        """Return the columns ``stands_ns`` (mean hold time) and ``present`` (the time that profiles cover).
+        """Return the columns ``stands_ns`` (the mean time for which a profile is valid) and ``present`` (the covered
+        time).
 
-        Each column has one entry per item of ``cell_ranges``. An item is a range of hourly cells of one group.
+        Each column has one entry per item of ``cell_ranges``, and each item is a range of hours of one group of series.
         """
         holds = [self._mean_hold_ns(*cells) for cells in cell_ranges]
         covered = [self._coverage(*cells) if hold else None for cells, hold in zip(cell_ranges, holds, strict=True)]
@@ -109,10 +116,10 @@ class GaugeCells:
 
 
 def _holds_by_hour(process: U64, time_ns: I64, duration_ns: I64, first_hour_ns: int) -> tuple[I64, I64]:
-    """Return the start and end of each row's hold, clipped to the row's hour.
+    """Return the start and end of the interval in which each row is valid (its *hold*), clipped to the row's hour.
 
-    The previous block is not available here. A process is therefore assumed to have been running before the block began
-    if its first profile is at most one hold after ``first_hour_ns``.
+    The previous block is not available here. If a process's first profile comes at most one hold after
+    ``first_hour_ns``, the process is therefore assumed to have been running since before the block began.
     """
     end_ns = hold_ends(process, time_ns, duration_ns)
     distinct_process, distinct_ns, index = distinct_timestamps(process, time_ns)

@@ -24,7 +24,7 @@ class RollupGroup:
 
 
 def groups_of(series: Sequence[Labels], retained: Collection[str]) -> tuple[list[RollupGroup], I64]:
-    """Return the sorted groups, and int64[series] with the group of each series."""
+    """Return the sorted groups of series, and an int64 array with the group number of each series."""
     found = [
         RollupGroup(
             label_value(labels, LABEL_PRIVATE_SERVICE_NAME),
@@ -39,9 +39,9 @@ def groups_of(series: Sequence[Labels], retained: Collection[str]) -> tuple[list
 
 
 def sections_of(groups: Sequence[RollupGroup]) -> I64:
-    """Return int64[groups], the section number of each of the sorted ``groups``.
+    """Return an int64 array with the section number of each of the sorted ``groups``.
 
-    Groups with the same service and profile type form one section. Sections are numbered in ascending order.
+    A *section* consists of the groups with the same service and profile type. Sections are numbered in ascending order.
     """
     sections = [(group.service, group.profile_type) for group in groups]
     return np.cumsum([at > 0 and one != sections[at - 1] for at, one in enumerate(sections)], dtype=np.int64)

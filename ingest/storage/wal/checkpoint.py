@@ -58,10 +58,11 @@ def last_replaced(finished: list[int]) -> int | None:
 def write_checkpoint(
     directory: Path, number: int, records: Iterable[tuple[int, Buffer]], segment_bytes: int, files: Files
 ) -> None:
-    """Write a checkpoint that replaces the segments up to ``number``, from (kind, payload) records in WAL order.
+    """Write a checkpoint that replaces the segments up to ``number``. The input is (kind, payload) records in WAL
+    order.
 
-    No segment is deleted. If WalError or OSError is raised, the checkpoint normally does not exist. The exception is a
-    failure of the fsync after the rename, which leaves a complete and harmless checkpoint.
+    No segment is deleted. If WalError or OSError is raised, the checkpoint normally does not exist. Only if the final
+    fsync fails does a checkpoint remain, and it is then complete and harmless.
     """
     final = directory / checkpoint_name(number)
     temporary = final.with_name(final.name + TMP_SUFFIX)
@@ -84,7 +85,8 @@ def write_checkpoint(
 def discard_checkpoint(directory: Path, number: int, files: Files) -> None:
     """Delete a checkpoint. Raises OSError.
 
-    After a crash, the checkpoint is either intact or has a temporary name, in which case the next startup removes it.
+    If the process crashes meanwhile, the checkpoint is either intact or has a temporary name. The next startup removes
+    files with such names.
     """
     final = directory / checkpoint_name(number)
     temporary = final.with_name(final.name + TMP_SUFFIX)
@@ -124,9 +126,10 @@ class LogReplay:
     """
 
     def __init__(self, directory: Path, checkpoint: int, repair: bool, files: Files, up_to: int | None = None) -> None:
-        """Read the checkpoint numbered ``checkpoint`` (0 for none), then the segments through ``up_to``.
+        """Prepare to read the checkpoint with the number ``checkpoint`` (0 for none), followed by the later segments.
 
-        For ``repair``, see :func:`ingest.storage.wal.reader.replay`.
+        ``up_to`` is the last segment to read. ``repair`` has the same meaning as in
+        :func:`ingest.storage.wal.reader.replay`.
         """
         self._parts: list[Replay] = []
         if checkpoint:

@@ -144,9 +144,9 @@ class WalWriter:
     def sync(self) -> None:
         """Make all appended records durable.
 
-        Raises WalFullError or WalWriteError if any record appended since the last ``sync`` may not be durable. This
-        includes a failed fsync of the previous segment during a switch to a new segment. Such a failure is raised once,
-        even if the new segment was synced successfully.
+        Raises WalFullError or WalWriteError if any record appended since the last ``sync`` may not be durable. That
+        includes records in the previous segment, if its fsync failed when the writer switched to a new segment. Such a
+        failure is raised once, even if the new segment was synced successfully.
         """
         self._flush()
         lost, self._lost = self._lost, None
@@ -154,9 +154,10 @@ class WalWriter:
             raise self._error("flush of the log failed", lost) from lost
 
     def cut(self) -> int:
-        """Finish the current segment and return the number of the next one.
+        """Finish the current segment, and return the number of the next segment. Later records go there or to a newer
+        segment.
 
-        Later records go to that segment or a newer one. If the fsync fails, ``sync`` reports it.
+        If the fsync of the finished segment fails, the next call of ``sync`` raises the error.
         """
         self._retire()
         return self._next

@@ -78,7 +78,7 @@ def _celery_application(words: Sequence[str]) -> str:
 def _served_package(words: Iterable[str]) -> str:
     """Return the package name from the argument that looks most like an application, such as ``shop.wsgi:app``.
 
-    The values of options are candidates too.
+    Both positional arguments and the values of options are considered.
     """
     likely = [match for word in words if not word.endswith(".py") and (match := re.fullmatch(_APPLICATION, word))]
     return max(likely, key=lambda match: (":" in match[0], "." in match[0]))[1] if likely else ""

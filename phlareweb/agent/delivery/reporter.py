@@ -155,7 +155,8 @@ class RunReporter(Reporter):
     def _run_link(self, profile: ProcessProfile) -> str:
         """Return a link to this run's profile.
 
-        The host, the process numbers and the time range identify the run, because concurrent runs never share a number.
+        The link selects the run by its host, process numbers and time range. That is unambiguous because concurrent
+        runs never share a process number.
         """
         parameters = {
             "query": _selector(self._series),

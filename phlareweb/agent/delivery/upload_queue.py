@@ -46,10 +46,10 @@ class UploadQueue:
             return not self._requests and not self._dropped
 
     def flush(self, seconds: float) -> PushError | None:
-        """Retry immediately and wait until the queue is empty. If requests remain, return the reason.
+        """Retry immediately, and wait up to ``seconds`` for the queue to empty. If requests remain, return the reason.
 
-        The wait ends early if the server is unreachable. The time already spent on the current attempt counts towards
-        ``seconds``, so a server that has not responded for that long causes no further delay.
+        The wait ends early if the server is unreachable. Time that the current attempt has already taken counts towards
+        ``seconds``, so this method does not wait at all for a server that has been unresponsive for that long.
         """
         with self._changed:
             if not self._requests:

@@ -1,6 +1,7 @@
-"""The script of the uploader process. Its standard input is the listening socket.
+"""The entry script of the uploader process, which inherits its listening socket as standard input.
 
-It runs in isolated mode without site-packages. ``phlare run`` passes its options in one argument.
+The script runs in Python's isolated mode, without site-packages. ``phlare run`` passes its options in a single
+argument.
 """
 
 from __future__ import annotations

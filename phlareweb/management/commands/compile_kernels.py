@@ -87,11 +87,11 @@ class Command(BaseCommand):
 
 
 def urgencies(needs: Mapping[str, set[str]]) -> dict[str, tuple[bool, bool, int, int]]:
-    """Return a sort key for each module. The module with the highest key is compiled first.
+    """Return a priority for each kernel module. The module with the highest priority is compiled first.
 
-    ``needs`` maps each module to the modules that it calls. Modules needed for the first profile come first, then the
-    other core kernels, then the kernels for file formats. Ties are broken by the number of dependent modules, and then
-    by size, because large modules take longest to compile.
+    ``needs`` maps each module to the modules that it calls. Modules that are needed to push and show a profile come
+    first, then the other core kernels, then the kernels for file formats. Ties are broken by the number of dependent
+    modules, and then by size, because large modules take longest to compile.
     """
     first, core = compilation.first_kernel_modules(), kernel_cache.core_kernel_modules()
     return {

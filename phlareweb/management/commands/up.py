@@ -147,8 +147,9 @@ class Command(BaseCommand):
 
 
 def _restart_on(data_dir: Path) -> None:
-    """Re-execute this command if ``data_dir`` is not the configured directory, because settings are only read at
-    startup.
+    """Re-execute this command with ``data_dir`` as its data directory, unless that is already the configured directory.
+
+    Re-executing is necessary because settings are read only at startup.
     """
     if data_dir != settings.DATA_DIR:
         os.environ["PHLARE_DATA_DIR"] = str(data_dir)
@@ -242,9 +243,9 @@ def _why_database_is_damaged() -> str | None:
 def _must_migrate() -> bool:
     """Return whether ``migrate`` must run.
 
-    It must run if the database is older than the code or the bucket. It also runs if the database is unavailable, in
-    order to report that error. An S3 bucket is checked later by a worker, so that startup neither waits for S3 nor
-    imports the S3 client.
+    This is the case if the database's schema is older than the code, or its content is older than the bucket. It is
+    also the case if the database is unavailable, so that ``migrate`` reports the error. An S3 bucket is not checked
+    here but later by a worker, so that startup neither waits for S3 nor imports the S3 client.
     """
     try:
         executor = MigrationExecutor(connection)
@@ -340,9 +341,10 @@ def _supervisor(processes: list[Process], options: Options, reloads: bool, forks
 
 
 def _has_first_kernels() -> bool:
-    """Return whether ingesters can start: their first kernels are compiled, and the compiler is still running.
+    """Return whether ingesters can start: the kernels that they need first are compiled, and the compiler is still
+    running.
 
-    Without a running compiler, the ingesters would compile the remaining kernels themselves.
+    If the compiler process had died, each ingester would compile the remaining kernels itself.
     """
     return not kernel_cache.missing(compilation.first_kernel_modules()) and compilation.is_under_way()
 

@@ -54,10 +54,11 @@ def _convert(name: str, plain: bytes, upload: DatadogUpload, limits: Limits) -> 
 
 
 def _calls(profiles: Sequence[ConvertedProfile], upload: DatadogUpload) -> list[ConvertedProfile]:
-    """Return the upload's endpoint counts as a profile with the time of its CPU profile, so that every range has both
-    or neither.
+    """Convert the upload's endpoint counts to a ``calls`` profile.
 
-    The endpoints of the ddtrace-based versions of ``phlareweb.agent`` are names of label sets, and are not counted.
+    The profile gets the same timestamp as the upload's CPU profile, so that any query range contains both or neither.
+    Uploads from the ddtrace-based versions of ``phlareweb.agent`` get no ``calls`` profile, because their endpoint
+    names identify label sets instead of endpoints.
     """
     cpu = next((one for one in profiles if (LABEL_NAME, CPU.name) in one.labels), None)
     if cpu is None or not upload.endpoint_counts or upload.label_sets is not None:

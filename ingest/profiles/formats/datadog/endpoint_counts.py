@@ -19,7 +19,9 @@ from ingest.profiles.stacks.columns import SampleType
 
 
 def calls_profile(counts: Mapping[str, int], time_ns: int, duration_ns: int) -> bytes:
-    """Return a pprof message with one sample per endpoint, whose only frame and whose label name that endpoint."""
+    """Return a pprof message with one sample per endpoint. The endpoint's name is both the sample's only frame and its
+    label.
+    """
     strings = ["", LABEL_ENDPOINT, *counts]
     rows, offsets = np.arange(len(counts), dtype=np.uint32), np.arange(len(counts) + 1, dtype=np.int64)
     names, zeros = rows + np.uint32(2), np.zeros(len(counts), np.uint32)

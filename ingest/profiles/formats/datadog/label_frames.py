@@ -26,9 +26,9 @@ _NO_SET: Final = 0  #: the index of the empty string
 def with_frames_as_labels(decoded: DecodedProfile, sets: Collection[str]) -> DecodedProfile:
     """Replace marker frames with sample labels. A marker frame is a frame whose function name is in ``sets``.
 
-    The name of a sample's innermost marker frame becomes both name and value of a new label. No label is added if the
-    sample already has a label that refers to a label set. That set belongs to a code region inside the request, and
-    already includes the request's labels.
+    Each sample gets a label whose name and value are both the name of its innermost marker frame. No label is added if
+    the sample already has a label that refers to a label set. Such a set was applied inside the request, so it already
+    includes the request's labels.
     """
     is_frame, names = _frames(decoded, sets)
     if not len(names):
@@ -45,7 +45,7 @@ def with_frames_as_labels(decoded: DecodedProfile, sets: Collection[str]) -> Dec
 
 
 def _frames(decoded: DecodedProfile, sets: Collection[str]) -> tuple[np.ndarray, I64]:
-    """Return a mask of the location references that are marker frames, and the string index of each marker's name."""
+    """Return a mask of the stack entries that are marker frames, and the string index of each marker frame's name."""
     names = _set_names(decoded, decoded.functions[:, 1], sets)
     name_of_function = dict(zip(decoded.functions[names > 0, 0].tolist(), names[names > 0].tolist(), strict=True))
     first_lines = decoded.locations[:, _FIRST_LINE]

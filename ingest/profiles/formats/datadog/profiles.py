@@ -131,7 +131,10 @@ def _message(
 
 
 def _period(decoded: DecodedProfile, family: Family) -> int:
-    """Return the file's period if it applies to this family, else 0. A time period of 1 ns means that it is unset."""
+    """Return the file's sampling period if it applies to this family of sample types, otherwise 0.
+
+    Datadog writes a time period of 1 ns to mean that the period is unset.
+    """
     kind, unit = (decoded.string(int(decoded.header[part])) for part in (wire.PERIOD_TYPE, wire.PERIOD_UNIT))
     period = int(decoded.header[wire.PERIOD])
     is_about = meaning_of(SampleType(kind, unit), "")[0].period_type == family.period_type
@@ -234,8 +237,9 @@ def _summed(decoded: DecodedProfile, upload: DatadogUpload, labels: I64, counts:
 
 
 def _numbered(rows: I64, offsets: I64) -> tuple[I64, list[bytes]]:
-    """Deduplicate the slices of ``rows`` between consecutive offsets. Return each slice's id, and the bytes
-    of each id.
+    """Deduplicate the slices of ``rows`` that consecutive offsets delimit.
+
+    Returns an id for each slice, and for each id the bytes of its slice.
     """
     data, width = np.ascontiguousarray(rows).tobytes(), _ID_BYTES * (rows.shape[1] if rows.ndim > 1 else 1)
     numbers: dict[bytes, int] = {}

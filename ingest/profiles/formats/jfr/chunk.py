@@ -102,10 +102,9 @@ class ChunkColumns:
 
 
 def read_chunk(data: bytes, chunk: ChunkExtent, *, timed: bool = False) -> ChunkColumns:
-    """Read one chunk of ``data``. If ``timed`` is set, each event's timestamp and thread are read instead of its
-    values.
+    """Read one chunk of the recording ``data``. Raises ConversionError.
 
-    Raises ConversionError.
+    By default, the events' values are read. If ``timed`` is set, their timestamps and threads are read instead.
     """
     raw = np.frombuffer(data, np.uint8)
     classes = read_metadata(data, raw, chunk.metadata, chunk.end, chunk.is_plain)
@@ -142,8 +141,8 @@ class _Layouts:
         self._steps: list[Step] = []
 
     def add(self, type_id: int, slots: Mapping[str, Slot], kind: int) -> None:
-        """Add a class. An invalid layout is only flagged here, and causes an error when a value of the
-        class is read.
+        """Add the layout of a JFR class. An invalid layout raises no error until a value of that class is actually
+        read.
         """
         first = len(self._steps)
         try:
@@ -162,7 +161,10 @@ class _Layouts:
 def _read_events(
     raw: U8, chunk: ChunkExtent, classes: Mapping[int, JfrClass], timed: bool
 ) -> tuple[I64, I64, I64, dict[str, int]]:
-    """Return the tables of events, correlations and checkpoints, and the counts of skipped events that have a stack."""
+    """Return the tables of events, span contexts and checkpoints, and the numbers of skipped events.
+
+    Only skipped events that have a stack are counted.
+    """
     layouts = _Layouts(classes)
     wanted = {one.name: (index, TIMED_SLOTS if timed else one.slots) for index, one in enumerate(EVENT_TYPES)}
     wanted[SETTING_NAME] = (SETTING, SETTING_SLOTS)

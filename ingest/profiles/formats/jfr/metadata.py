@@ -69,8 +69,9 @@ def read_metadata(data: bytes, raw: U8, position: int, end: int, plain: bool) ->
 
 
 def _classes(rows: list[list[int]], texts: list[str]) -> dict[int, JfrClass]:
-    """Build the classes from ``rows``, where each class is followed by its fields. ``texts[-1]`` is for missing
-    attributes.
+    """Build the classes from ``rows``, in which each class is followed by its fields.
+
+    A missing attribute has the string index -1, so the last entry of ``texts`` must be its placeholder.
     """
     classes: dict[int, JfrClass] = {}
     fields: list[Field] = []

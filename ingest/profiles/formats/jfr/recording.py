@@ -222,9 +222,9 @@ class _Tables:
     def _follow_settings(self, chunk: ChunkColumns, settings: I64) -> I64:
         """Return the index of the profiler run that each event belongs to.
 
-        ``settings`` holds the row indexes of the setting events. An ``event`` setting starts a new run, which covers
-        the events that follow it. Interval settings apply to their whole run, because the JDK writes these settings
-        after the samples. Settings carry over to the next chunk until that chunk overrides them.
+        ``settings`` contains the row indexes of the setting events. Each ``event`` setting starts a new run, to which
+        the following events belong. An interval setting applies to its whole run, including earlier events, because the
+        JDK writes it after the samples. Settings carry over to the next chunk until that chunk overrides them.
         """
         names, class_ids = chunk.events[settings, 1], chunk.events[settings, 3]
         of_samples = np.isin(class_ids, chunk.sample_types)

@@ -37,8 +37,8 @@ class ProfilerRun:
 
     @property
     def is_described(self) -> bool:
-        """Whether the recording has any setting for this profiler run. If not, the sampling interval must
-        be guessed.
+        """Whether the recording contains any setting for this profiler run. If not, the sampling interval must be
+        guessed.
         """
         return bool(self.event or self.interval_ns) or self.wall_ns is not None
 

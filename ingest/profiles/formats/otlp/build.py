@@ -168,7 +168,7 @@ def _build_id(dictionary: Dictionary, mapping: int, label_of: LabelOf) -> str:
 def _flags(mappings: int, bare: U32) -> U32:
     """Return the flags of each mapping.
 
-    A mapping is flagged as symbolized unless it is in ``bare``, the mappings that have a location without lines.
+    ``bare`` lists the mappings that have a location without source lines. All other mappings are flagged as symbolized.
     """
     flags = np.full(mappings + 1, _SYMBOLIZED, np.uint32)
     flags[bare] = 0

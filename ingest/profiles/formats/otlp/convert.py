@@ -64,7 +64,8 @@ class ConvertedRequest:
 def convert_otlp(data: bytes, max_profile_bytes: int) -> ConvertedRequest | Rejection:
     """Convert an uncompressed ``ExportProfilesServiceRequest``.
 
-    ``max_profile_bytes`` is checked before a profile is encoded, assuming one byte per location reference.
+    Before a profile is encoded, its minimum size is estimated as one byte per stack entry, and checked against
+    ``max_profile_bytes``.
     """
     decoded = decode_request(data)
     if isinstance(decoded, Rejection):
@@ -103,10 +104,10 @@ class _Converter:
         self._services, self._service_of = self._find_services()
 
     def _find_services(self) -> tuple[list[str], I64]:
-        """Return the service names found in the dictionary's attributes, and an index into these names for each
-        attribute.
+        """Find the service names among the dictionary's attributes.
 
-        The index is 0 for an attribute that is not a service name.
+        Returns the names, and for each attribute the index of its name. The index is 0 if the attribute is not a
+        service name.
         """
         keys = self._dictionary.attribute_keys
         is_service = np.isin(

@@ -75,7 +75,7 @@ class Dictionary:
 
     @property
     def has_first_location(self) -> bool:
-        """Whether location 0 is a real location. If location 0 is empty, the index 0 means "no location"."""
+        """Whether location 0 is a real location, and not the empty placeholder that means "no location"."""
         return bool(self.locations[:1].any() or self.line_offsets[1:2].any())
 
     @property

@@ -47,7 +47,7 @@ def _all_below(columns: I64, bound: int) -> Bools:
 
 
 def _leads_to(references: I64, targets: Bools, none_is_sound: bool = False) -> Bools:
-    """Return whether each reference points to a valid target.
+    """Return whether each reference points to a valid entry of ``targets``.
 
     If ``none_is_sound`` is set, the reference 0 is valid even when ``targets`` is empty.
     """

@@ -174,9 +174,10 @@ def _roots(
 
 
 def _missing_nodes(thread: _Thread) -> list[Node]:
-    """Return a placeholder child of the root for each node that is referenced but not defined in any chunk.
+    """Return a placeholder for each node that is referenced but not defined in any chunk, as a child of the root.
 
-    If none of the sampled nodes is defined, the damage is more than a lost chunk, and no placeholders are returned.
+    If none of the sampled nodes is defined, the trace is corrupt rather than missing a chunk, and no placeholders are
+    returned.
     """
     known = {node.id for node in thread.nodes}
     if known.isdisjoint(thread.samples):
