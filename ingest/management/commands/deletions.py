@@ -26,8 +26,8 @@ from ingest.wiring.processes import get_querier, get_ring
 from ring.errors import NotReadyError
 
 _EXAMPLES = """
-Queries ignore deleted profiles at once, also copies that arrive later. General workers remove them from the bucket.
-This cannot be undone.
+Deleted profiles disappear from queries at once, including replicas that arrive later. General workers then remove them
+from the bucket. A deletion cannot be undone.
 
 examples:
   manage.py deletions create team-a '{service_name="checkout"}' --from now-1d --dry-run

@@ -25,7 +25,7 @@ from ingest.text.units import counted, format_duration, shown_ns
 from ingest.wiring.importing import importer
 
 _EXAMPLES = """
-The server may run meanwhile. If the command was cut off, run it again: no sample counts twice.
+The server can stay up during the import. If the command is interrupted, run it again: samples are deduplicated.
 
 examples:
   manage.py import_metrics /var/lib/prometheus/metrics2 --label cluster=eu   # data folder or snapshot

@@ -16,13 +16,13 @@ from ring.core.desc import MAIN_REDIS, Instance
 from ring.errors import RingError
 
 _HELP = """\
-list      every queue with its pushes, reads and the age of the oldest push.
-          A queue whose ingester is not in the ring is marked "gone", one that it left on another Redis "moved".
-reroute   store the pushes of an ingester that will not come back on the ingesters that own its series now.
-          Workers do so by themselves once it has been out of the ring for longer than a heartbeat timeout.
-purge     delete its messages. Nothing acknowledged is lost: other ingesters have stored a majority of the copies.
+list      show each queue with its number of pushes and reads, and the age of its oldest push.
+          A queue is marked "gone" if its ingester has left the ring, and "moved" if it now uses another Redis.
+reroute   send the queued pushes of an ingester that will not return to the current owners of their series.
+          Workers do this automatically once the ingester has been out of the ring for a heartbeat timeout.
+purge     delete the queued messages. No acknowledged push is lost, because a quorum of ingesters has stored it.
 
-reroute and purge do not accept an ingester that is in the ring; "manage.py ring forget" removes it.
+reroute and purge reject an ingester that is still in the ring. Remove it first with "manage.py ring forget".
 """
 
 

@@ -21,8 +21,8 @@ from ingest.retention.preview import PERIOD, RULES, sentences
 from ingest.storage.files.errors import StorageError
 
 _EXAMPLES = """
-Nothing is deleted or saved by this command: general workers do that, by the settings of `manage.py tenant` and by
-their PHLARE_LIMIT_COMPACTOR_BLOCKS_RETENTION_PERIOD. Run it with the same variables as they have.
+This command changes nothing. General workers apply retention, using each tenant's settings (`manage.py tenant`) and
+the default in PHLARE_LIMIT_COMPACTOR_BLOCKS_RETENTION_PERIOD. Run the command with the workers' environment variables.
 
 examples:
   manage.py retention preview

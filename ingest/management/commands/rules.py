@@ -27,15 +27,15 @@ from ingest.wiring.receivers import listed, listed_for, send_test
 from ingest.wiring.rules import delete_groups, groups_of, save_groups, shown_tenant
 
 _EXAMPLES = """
-A file replaces all groups of its namespace, which is its name without the ending unless --namespace says another.
-If it has no rules, the command asks before it deletes those of the namespace.
+Loading a file replaces all groups in its namespace. The default namespace is the file name without its extension.
+If the file has no rules, the command prompts for confirmation before it deletes the namespace's rules.
 
 examples:
   manage.py rules load alerts.yaml
   manage.py rules load alerts.yaml --tenant team-a --namespace shop
   manage.py rules show
   manage.py rules delete alerts
-  manage.py rules receivers                  # who is told, and whether messages arrive
+  manage.py rules receivers                  # lists the receivers and their delivery status
   manage.py rules receivers --test webhook   # sends a test alert
 """
 

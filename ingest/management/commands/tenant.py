@@ -37,8 +37,8 @@ _DEFAULT = "default"
 _TIMEOUT_SECONDS = 5.0
 
 _EXAMPLES = """
-Every process follows a change within seconds; writes follow a changed shard size half a minute later, and
-queries go on asking the ingesters of the former size as long as data can be there.
+A change takes effect in all processes within seconds. A new shard size applies to writes after 30 seconds.
+Queries also read the ingesters of the previous shard for as long as those may have the tenant's data.
 
 examples:
   manage.py tenant list

@@ -30,8 +30,8 @@ from ingest.wiring.access import (
 )
 
 _EXAMPLES = """
-A token is printed when it is made and never again. Every process follows within seconds. Tokens count while
-PHLARE_ACCESS_ENABLED is on.
+A token is printed only once, when it is created. Changes take effect in all processes within seconds. Tokens are only
+required if PHLARE_ACCESS_ENABLED is on.
 
 examples:
   manage.py tokens create team-a --name "alloy in eu-west" --scope push

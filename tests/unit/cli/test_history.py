@@ -48,7 +48,8 @@ def test_each_day_has_its_share_by_version(monkeypatch: pytest.MonkeyPatch) -> N
     assert " ".join(result.stdout.splitlines()[1].split()) == "2024-10-04 1.5 75.0 % 3.00 s 25.0 % 1.00 s 7"
     assert result.stderr.splitlines() == [
         "Totals per 1d, 2024-10-04 00:00 to 2024-10-05 00:00 UTC.",
-        "Incomplete: 2024-10-04 22:00 to 2024-10-05 00:00. These hours are not compacted yet, or older than the oldest roll-up.",
+        "Incomplete: 2024-10-04 22:00 to 2024-10-05 00:00. "
+        "These hours are not compacted yet, or older than the oldest roll-up.",
     ]
     assert served.path == "/api/v1/history"
     assert (served.parameters["query"], served.parameters["group_by"]) == (r'{service_name="a\"b"}', "version")
