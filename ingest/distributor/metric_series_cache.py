@@ -124,7 +124,7 @@ class TenantMetricCache:
         tokens: I64 = self._columns[_TOKEN][numbers]
         return tokens
 
-    def heard(self, samples: NumberedSamples[V], elections: HATracker) -> NumberedSamples[V]:
+    def from_elected(self, samples: NumberedSamples[V], elections: HATracker) -> NumberedSamples[V]:
         """Return the samples that come from an elected HA replica, or from a sender without a replica label."""
         whose = self._columns[_REPLICA][samples.numbers]
         present = np.unique(whose[whose != _NO_REPLICA]).tolist()

@@ -187,7 +187,7 @@ class SampleDistributor:
     ) -> tuple[list[NumberedSamples[V]], int]:
         """Return the samples to store, and the number of duplicates that are skipped. Raises TotalsUnavailableError."""
         valid = self._valid(sent, known, limits, rejected)
-        elected = valid if elections is None else known.heard(valid, elections)
+        elected = valid if elections is None else known.from_elected(valid, elections)
         parts, repeated = self._whole(tenant, self._admitted(tenant, elected, known, limits, rejected), known, rejected)
         return parts, len(valid) - len(elected) + repeated
 
@@ -251,7 +251,7 @@ class SampleDistributor:
         known, samples = _own(tenant, [name for name, _ in chosen], times_ms, values, self._elections is not None)
         samples = samples.where(~self._is_outside(times_ms, limits))
         if self._elections is not None:
-            samples = known.heard(samples, self._elections)
+            samples = known.from_elected(samples, self._elections)
         counts = self._writer.write(tenant, [samples], known)
         stored = 0 if isinstance(counts, Rejection) else counts[0]
         self._exemplar_counts[tenant] += stored

@@ -79,7 +79,7 @@ class InstantQueryView(_ExpressionView):
     )
     def get(self, request: Request) -> HttpResponse:
         """Evaluate an expression at a single timestamp, by default now."""
-        time_ms = self.moment(request, "time", time.time_ns() // NS_PER_MS)
+        time_ms = self.time_parameter(request, "time", time.time_ns() // NS_PER_MS)
         expression = parse(self.given(request).get("query", ""))
         evaluator = Evaluator(self.source(), Range(time_ms, time_ms))
         if is_range(expression):

@@ -75,7 +75,7 @@ class PrometheusView(ApiView):
         found: Parameters = request.form if request.method == "POST" else request.query_params
         return found
 
-    def moment(self, request: Request, name: str, default_ms: int) -> int:
+    def time_parameter(self, request: Request, name: str, default_ms: int) -> int:
         """Return the time parameter ``name`` in Unix milliseconds."""
         text = self.given(request).get(name)
         if not text:
@@ -107,7 +107,7 @@ class PrometheusView(ApiView):
     def bounds(self, request: Request, length_ms: int = MS_PER_DAY) -> tuple[int, int]:
         """Return the range of the request in Unix milliseconds, by default the last day."""
         now_ms = time.time_ns() // NS_PER_MS
-        return self.moment(request, "start", now_ms - length_ms), self.moment(request, "end", now_ms)
+        return self.time_parameter(request, "start", now_ms - length_ms), self.time_parameter(request, "end", now_ms)
 
 
 def selected(text: str) -> Sequence[Sequence[Matcher]]:
