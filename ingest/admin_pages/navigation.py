@@ -44,6 +44,7 @@ _SYMBOLS = {
     "explore": "local_fire_department",
     "graph": "show_chart",
     "overview": "lists",
+    "calls": "route",
     "libraries": "library_books",
     "report": "summarize",
     "alerts": "notifications_active",

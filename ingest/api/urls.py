@@ -27,6 +27,7 @@ from ingest.api.rest import (
 from ingest.api.rest.alert_groups import AlertGroupsView
 from ingest.api.rest.attention import AttentionView
 from ingest.api.rest.binaries import BinariesView
+from ingest.api.rest.calls import CallsView, DenominatorView
 from ingest.api.rest.compare import CompareView
 from ingest.api.rest.costs import CostsView
 from ingest.api.rest.function import FunctionsView, FunctionView
@@ -145,6 +146,8 @@ urlpatterns = [
     path("api/v1/overview", OverviewView.as_view(), name="services-overview"),
     path("api/v1/function", FunctionView.as_view(), name="function"),
     path("api/v1/functions", FunctionsView.as_view(), name="functions"),
+    path("api/v1/calls", CallsView.as_view(), name="calls"),
+    path("api/v1/calls/denominator", DenominatorView.as_view(), name="call-denominator"),
     path("api/v1/releases", ReleasesView.as_view(), name="releases"),
     path("api/v1/heatmap", queries.HeatmapView.as_view(), name="heatmap"),
     path("api/v1/top", exports.TopView.as_view(), name="top"),

@@ -102,6 +102,16 @@ def explore(sel: Selection, from_ms: int = 0, until_ms: int = 0, function: str =
     return f"/explore?{urlencode({name: value for name, value in parameters.items() if value})}"
 
 
+def per_call(sel: Selection) -> str:
+    """Return the path of the Explore page that shows a selection per call."""
+    return f"{explore(sel)}&per=call"
+
+
+def call_table(sel: Selection) -> str:
+    """Return the path of the table of routes and tasks for a selection of one service."""
+    return f"/calls?{urlencode({'query': selector_text(sel.matchers), 'from': sel.start_ms, 'until': sel.end_ms})}"
+
+
 def difference(left: Selection, right: Selection) -> str:
     """Return the path of the diff page for two selections with the same profile type."""
     parameters: dict[str, object] = {"type": _type(right)}

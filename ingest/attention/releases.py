@@ -11,8 +11,9 @@ from typing import Final
 
 import msgspec
 
-from ingest.attention.findings import Finding, FindingKind, Link, Sparkline, difference, explore
+from ingest.attention.findings import Finding, FindingKind, Link, Sparkline, call_table, difference, explore, per_call
 from ingest.attention.thresholds import LAST_RELEASE_MINUTES, LEAST_POINTS, RELEASE_MINUTES
+from ingest.profiles.calls import QUERIES
 from ingest.profiles.comparison.comparison import Comparison, ComparisonVerdict
 from ingest.profiles.comparison.summary import sentence
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
@@ -129,16 +130,24 @@ def _finding(
     if function:
         about = (*after.matchers, Matcher("function", "=", function), Matcher("profile_type", "=", one.id))
         chart = draw(f"max(profile_function_share{selector_text(about)})", f"share of {function}")
-    # The function may belong to another handler, so its page is not restricted to this one.
-    of_handler = found.handlers[0].handler.matchers if found.handlers else ()
+    changed = found.handlers[0] if found.handlers else None
+    of_handler = changed.handler.matchers if changed else ()
     left, right = (replace(sel, matchers=(*sel.matchers, *of_handler)) for sel in (before, after))
+    more = [Link(f"Compare with {release.before}", difference(left, right))]
+    path = explore(after, release.first_seen_ms, function=function)
+    if changed is not None:
+        # The function may belong to another handler, so its page is not restricted to this one.
+        more += [Link(f"Callers of {function}", path)] if function else []
+        more.append(Link("All routes and tasks", call_table(replace(after, matchers=after.matchers[:1]))))
+        # Additional queries are the more specific cause, and their stacks show which code issues them.
+        path = per_call(replace(right, profile_type=QUERIES if changed.query_sign > 0 else one))
     return Finding(
         kind=FindingKind.RELEASE,
         subject=f"{service}\0{release.value}",
         text=f"{title}: {sentence(found, one, LEAST_POINTS / 100, release.value)}",
-        path=explore(after if function else right, release.first_seen_ms, function=function),
+        path=path,
         since_ms=release.first_seen_ms,
         size=max([*(one.code_points for one in found.findings), *(one.points for one in found.handlers or ())]),
         chart=chart,
-        more=(Link(f"Compare with {release.before}", difference(left, right)),),
+        more=tuple(more),
     )

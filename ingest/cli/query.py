@@ -15,6 +15,7 @@ import click
 
 from ingest.cli.context import Context, server_options
 from ingest.cli.output import amount, print_json, printable, share, table
+from ingest.cli.per_call import top_per_call
 from ingest.cli.server import Server
 from ingest.cli.typed_options import COUNT, PERCENTAGE
 from ingest.profiles.notices import APPROXIMATE_NOTICE
@@ -102,11 +103,15 @@ def query(context: Context, chosen: QueryOptions, depth: int, least: float) -> N
 
 @click.command()
 @click.option("--limit", type=COUNT, default=20, show_default=True, help="Number of functions to list.")
+@click.option("--per-call", is_flag=True, help="List routes and tasks, and divide values by the number of calls.")
 @selection_options
 @server_options
-def top(context: Context, chosen: QueryOptions, limit: int) -> None:
+def top(context: Context, chosen: QueryOptions, limit: int, per_call: bool) -> None:
     """List the functions with the highest self value."""
     server = context.server()
+    if per_call:
+        top_per_call(server, dict(chosen.parameters(server)), limit, context.as_json)
+        return
     parameters = [*chosen.parameters(server), ("limit", str(limit))]
     result = server.get("/api/v1/top", parameters)
     if context.as_json:

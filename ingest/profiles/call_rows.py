@@ -1,9 +1,11 @@
-"""The rows of a table of costs per call, and their text."""
+"""The rows of a table of costs per call, and their text on pages, in reports, in MCP results and on the terminal."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Final
+from enum import StrEnum
+from typing import Any, Final
 
 from ingest.text.units import quantity
 from ingest.time_units import NS_PER_SECOND
@@ -36,12 +38,21 @@ class PerCall:
         return f"{'~' * self.is_rough}{_duration(self.cpu_ns)}" if self.cpu_ns else "no samples"
 
 
+class CostVerdict(StrEnum):
+    """The result of testing a handler's CPU time and queries per call for a significant change."""
+
+    SLOWER = "slower"
+    FASTER = "faster"
+    NOT_SIGNIFICANT = "not_significant"
+
+
 @dataclass(frozen=True, slots=True)
 class ReleaseCosts:
     """A handler's costs in the previous and in the latest release."""
 
     before: PerCall
     after: PerCall
+    verdict: CostVerdict
 
     @property
     def text(self) -> str:
@@ -62,6 +73,17 @@ class HandlerCost:
     cpu_ns: float  #: all CPU time of the handler, with or without counts
     change: ReleaseCosts | None  #: None unless both releases have counted calls
 
+    @classmethod
+    def from_json(cls, row: Mapping[str, Any]) -> HandlerCost:
+        """Build a row from an entry of ``handlers`` in the REST response."""
+
+        def means(sent: Mapping[str, Any]) -> PerCall:
+            return PerCall(sent["calls"], sent["cpu_ns"], sent["wait_ns"], sent["queries"])
+
+        sides = row["change"]
+        change = sides and ReleaseCosts(means(sides["before"]), means(sides["after"]), CostVerdict(sides["verdict"]))
+        return cls(row["label"], row["name"], row["per_second"], means(row["per_call"]), row["cpu_ns"], change)
+
     @property
     def title(self) -> str:
         """The handler's name, which comes from profiles and is not escaped."""
@@ -72,6 +94,11 @@ class HandlerCost:
         """Calls per second, then CPU time, waiting and queries per call."""
         mean = self.per_call
         return _number(self.per_second), mean.cpu_text, _duration(mean.wait_ns), _number(mean.queries)
+
+    @property
+    def change_text(self) -> str:
+        """The change since the previous release with its verdict; empty if it is unknown."""
+        return "" if self.change is None else f"{self.change.text} ({self.change.verdict.replace('_', ' ')})"
 
     @property
     def is_rough(self) -> bool:

@@ -1,27 +1,28 @@
-"""Cost per call: a table of a service's routes and tasks."""
+"""Cost per call: a table of a service's routes and tasks, and the denominator for a flame graph per call."""
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, TypeVar
 
 import numpy as np
 
-from ingest.profiles.call_rows import HandlerCost, PerCall, ReleaseCosts
+from ingest.profiles.call_rows import CostVerdict, HandlerCost, PerCall, ReleaseCosts
 from ingest.profiles.calls import CALL_DURATION, QUERIES, WHOLE_SERVICE, Handler
+from ingest.profiles.comparison.per_call import HandlerChange
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.stacks.columns import Labels
-from ingest.promql.series import F64
 from ingest.querier.call_counts import CallCounts, CallSeries, CallSource, CountedCalls
-from ingest.querier.call_coverage import Mask
+from ingest.querier.call_denominator import Denominator, denominator_of
+from ingest.querier.call_notes import coverage_notes, source_notes, total_of, uncovered_steps
+from ingest.querier.comparer import changes_per_call
+from ingest.querier.release_watch import SMALLEST_CHANGE
 from ingest.querier.releases import Release, Releases
 from ingest.querier.service import Querier
 from ingest.querier.tenants import together
-from ingest.querier.types import QueryResult, Selection
-from ingest.text.units import share
+from ingest.querier.types import QueryResult, Selection, SourceReport
+from ingest.text.units import quantity
 from ingest.time_units import MS_PER_MINUTE, MS_PER_SECOND
 
 T = TypeVar("T")
@@ -30,8 +31,6 @@ T = TypeVar("T")
 _STEPS, _MIN_STEP_MS = 60, 15 * MS_PER_SECOND
 #: Steps of the timeline that finds the first and last profile.
 _SEARCH_STEPS: Final = 1000
-#: Maximum number of processes that a note names.
-_MAX_NAMED: Final = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +48,7 @@ class CallTable:
 
 
 class CallCosts:
-    """Computes costs per call. Thread-safe."""
+    """Computes costs per call. Thread-safe. All methods raise QueryRejectedError and UnavailableError."""
 
     def __init__(self, querier: Querier, counts: CallCounts, releases: Releases) -> None:
         self._querier = querier
@@ -57,7 +56,7 @@ class CallCosts:
         self._releases = releases
 
     def table(self, sel: Selection, release_label: str) -> QueryResult[CallTable]:
-        """Return the table for one service's CPU time. Raises QueryRejectedError and UnavailableError."""
+        """Return the table for a selection of one service's CPU time."""
         assert sel.profile_type is not None
         results: list[QueryResult[Any]] = []
         counted = self._counted(sel, (release_label,) if release_label else (), (QUERIES,), results)
@@ -69,14 +68,25 @@ class CallCosts:
             release = results[-1].value[-1] if results[-1].value else None
         return _combined(call_table(counted, sel.profile_type, release_label, release), results)
 
+    def denominator(self, sel: Selection) -> QueryResult[Denominator]:
+        """Return the calls by which the values of a selection can be divided."""
+        if sel.is_gauge:
+            note = "This profile type is an amount in use, which does not add up over calls."
+            return QueryResult(Denominator(None, sel, (note,)), SourceReport(), 0)
+        results: list[QueryResult[Any]] = []
+        return _combined(denominator_of(self._counted(sel, (), (), results), sel), results)
+
     def _counted(
         self, sel: Selection, by: Sequence[str], also: Sequence[ProfileType], results: list[QueryResult[Any]]
     ) -> CountedCalls:
-        """Read the counts of the part of the range that has profiles, so that steps are as short as possible."""
+        """Read the counts of the part of the range that has CPU profiles, so that steps are as short as possible.
+
+        Other profile types may be absent while calls go on, so they are read over the whole range.
+        """
         start_ms, end_ms = self._querier.bounds(sel)
         sel = replace(sel, start_ms=start_ms, end_ms=end_ms)
         of_service = tuple(one for one in sel.matchers if one.name == LABEL_SERVICE_NAME)
-        while True:
+        while sel.profile_type is not None and sel.profile_type.is_cpu_time:
             length_ms = sel.end_ms - sel.start_ms
             start_ms, end_ms = self._extent(replace(sel, matchers=of_service), results)
             sel = replace(sel, start_ms=start_ms, end_ms=end_ms)
@@ -106,11 +116,13 @@ def call_table(counted: CountedCalls, cpu: ProfileType, release_label: str, rele
     table = CallTable(counted.source, counted.start_ms, counted.end_ms, release=release)
     if counted.source is CallSource.NONE:
         return replace(table, notes=(counted.problem,))
+    counted = _with_zero_queries(counted)
     by_handler = _by_handler(counted.series)
     lengths_ms = np.diff(
         np.minimum(np.arange(counted.steps + 1) * counted.step_ms, counted.end_ms + 1 - counted.start_ms)
     )
-    is_whole = ~_uncovered(counted.series, cpu, counted.steps)
+    is_whole = ~uncovered_steps(counted.series, cpu, counted.steps)
+    changes, change_notes = ({}, ()) if release is None else _changes(counted, cpu, release_label, release)
     rows = []
     for handler, series in by_handler.items():
         if handler is None:
@@ -118,15 +130,30 @@ def call_table(counted: CountedCalls, cpu: ProfileType, release_label: str, rele
         # A process that counts no calls may have run any handler, even in a step in which that one was not sampled.
         calls, seconds = sum(one.calls[is_whole].sum() for one in series), lengths_ms[is_whole].sum() / MS_PER_SECOND
         per_second = float(calls / seconds) if seconds else None
-        change = None if release is None else _change(series, cpu, release_label, release)
-        rows.append(HandlerCost(*handler, per_second, _per_call(series, cpu), _total(series, cpu), change))
+        rows.append(
+            HandlerCost(*handler, per_second, _per_call(series, cpu), total_of(series, cpu), changes.get(handler))
+        )
     return replace(
         table,
         rows=tuple(sorted(rows, key=lambda row: (-row.cpu_ns, -row.per_call.calls, row.label, row.name))),
-        cpu_ns=_total(counted.series, cpu),
-        outside_ns=_total(by_handler.get(None, ()), cpu),
-        notes=(*_source_notes(counted), *_coverage_notes(counted, cpu)),
+        cpu_ns=total_of(counted.series, cpu),
+        outside_ns=total_of(by_handler.get(None, ()), cpu),
+        notes=(*source_notes(counted), *coverage_notes(counted, cpu), *change_notes),
     )
+
+
+def _with_zero_queries(counted: CountedCalls) -> CountedCalls:
+    """Add zeros for the processes that ran no query, if others of the service did.
+
+    A profiler that reports the duration of calls also counts queries, but sends no empty profile of them.
+    """
+    if not any(QUERIES in one.values for one in counted.series):
+        return counted
+    none = {QUERIES: np.zeros(counted.steps)}
+    series = (
+        replace(one, values={**none, **one.values}) if CALL_DURATION in one.values else one for one in counted.series
+    )
+    return replace(counted, series=tuple(series))
 
 
 def _per_call(series: Sequence[CallSeries], cpu: ProfileType) -> PerCall:
@@ -141,12 +168,32 @@ def _per_call(series: Sequence[CallSeries], cpu: ProfileType) -> PerCall:
     return PerCall(float(sum(one.calls[one.covered].sum() for one in series)), mean(cpu), wait_ns, mean(QUERIES))
 
 
-def _change(series: Sequence[CallSeries], cpu: ProfileType, label: str, release: Release) -> ReleaseCosts | None:
-    before, after = (
-        _per_call([one for one in series if label_value(one.process, label) == value], cpu)
+def _changes(
+    counted: CountedCalls, cpu: ProfileType, label: str, release: Release
+) -> tuple[dict[Handler, ReleaseCosts], tuple[str, ...]]:
+    """Return the costs of the handlers that both releases have called, and a note if all of them changed together."""
+    left, right = (
+        replace(counted, series=tuple(one for one in counted.series if label_value(one.process, label) == value))
         for value in (release.before, release.value)
     )
-    return ReleaseCosts(before, after) if before.calls and after.calls else None
+    significant = {one.handler: one for one in changes_per_call(left, right, cpu, SMALLEST_CHANGE) or ()}
+    earlier, found = _by_handler(left.series), {}
+    for handler, series in _by_handler(right.series).items():
+        before, after = _per_call(earlier.get(handler, ()), cpu), _per_call(series, cpu)
+        if handler is not None and before.calls and after.calls:
+            found[handler] = ReleaseCosts(before, after, _verdict(significant.pop(handler, None)))
+    common = significant.get(WHOLE_SERVICE)
+    if common is None:
+        return found, ()
+    means = (quantity(round(one.cpu_ns), cpu.sample_unit) for one in (common.left, common.right))
+    note = "The routes and tasks without a significant change of their own are {} together: from {} to {} per call."
+    return found, (note.format(_verdict(common), *means),)
+
+
+def _verdict(change: HandlerChange | None) -> CostVerdict:
+    if change is None:
+        return CostVerdict.NOT_SIGNIFICANT
+    return CostVerdict.SLOWER if max(change.cpu_sign, change.query_sign) > 0 else CostVerdict.FASTER
 
 
 def _by_handler(series: Iterable[CallSeries]) -> dict[Handler | None, list[CallSeries]]:
@@ -154,55 +201,6 @@ def _by_handler(series: Iterable[CallSeries]) -> dict[Handler | None, list[CallS
     for one in series:
         found.setdefault(one.handler, []).append(one)
     return found
-
-
-def _total(series: Iterable[CallSeries], profile_type: ProfileType) -> float:
-    return float(sum(one.values[profile_type].sum() for one in series if profile_type in one.values))
-
-
-def _without_counts(series: Iterable[CallSeries], profile_type: ProfileType) -> Iterator[tuple[CallSeries, F64]]:
-    """Yield each series of a handler with its values in the steps that lack counts, and zeros elsewhere."""
-    for one in series:
-        if one.handler is not None and profile_type in one.values:
-            yield one, one.values[profile_type] * ~one.covered
-
-
-def _uncovered(series: Iterable[CallSeries], profile_type: ProfileType, steps: int) -> Mask:
-    """Return the steps in which a handler has values without counts."""
-    found = np.zeros(steps, np.bool_)
-    for _, values in _without_counts(series, profile_type):
-        found |= values > 0
-    return found
-
-
-def _source_notes(counted: CountedCalls) -> tuple[str, ...]:
-    if counted.source is not CallSource.METRIC:
-        return ()
-    notes = [f"Calls are estimated from a counter metric, matched to profiles by {', '.join(counted.process_labels)}."]
-    if counted.process_labels == (LABEL_SERVICE_NAME,):
-        notes.append("The figures are true only if the counter and the profiles come from the same processes.")
-    if any(one.handler == WHOLE_SERVICE for one in counted.series):
-        notes.append("The counter and the profiles share no route label, so background work counts towards calls.")
-    return (" ".join(notes),)
-
-
-def _coverage_notes(counted: CountedCalls, profile_type: ProfileType) -> tuple[str, ...]:
-    """Describe the values that have no counts, and name the processes with most of them."""
-    by_process: dict[Labels, float] = defaultdict(float)
-    for one, values in _without_counts(counted.series, profile_type):
-        by_process[one.process] += float(values.sum())
-    named = sorted((one for one in by_process if by_process[one]), key=lambda one: (-by_process[one], one))
-    if not named:
-        return ()
-    common = set.intersection(*(set(one.process) for one in counted.series))
-    names = [" ".join(f"{name}={value}" for name, value in one if (name, value) not in common) for one in named]
-    listed = "; ".join(filter(None, names[:_MAX_NAMED])) + (
-        f" and {len(names) - _MAX_NAMED} more" if names[_MAX_NAMED:] else ""
-    )
-    whole = _total((one for one in counted.series if one.handler is not None), profile_type)
-    part = share(round(sum(by_process.values())), round(whole))
-    source = f"processes or times without call counts{f' ({listed})' if listed else ''}"
-    return (f"{part} of the profiled work in calls is from {source}. Figures per call leave this out.",)
 
 
 def _combined(value: T, results: Sequence[QueryResult[Any]]) -> QueryResult[T]:

@@ -15,10 +15,11 @@ from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.repositories import RepositoryRule
+from ingest.querier.call_costs import CallCosts, CallTable
 from ingest.querier.comparer import Comparer
 from ingest.querier.releases import Release
 from ingest.querier.service import Querier
-from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
+from ingest.querier.types import QueryRejectedError, Selection, UnavailableError, whole
 from ingest.reports.explanation import Explainer, Explanation
 from ingest.reports.usage import Period, Steps, Usage, UsageReader, average
 from ingest.time_units import MS_PER_HOUR
@@ -74,6 +75,7 @@ class Report:
     not_compared: int = 0  #: candidates skipped because of the count limit, the time limit or an error
     failures: tuple[str, ...] = ()  #: errors that left parts of the report out
     graph: FlameGraph | None = None  #: only in a report on one service
+    calls: CallTable | None = None  #: only in a report on one service
 
     @property
     def cores(self) -> float:
@@ -102,6 +104,7 @@ class Reporter:
     release_label: str
     repositories: Sequence[RepositoryRule]
     has_time: Callable[[], bool]  #: whether there is time for another comparison
+    call_costs: CallCosts | None = None
 
     def report(self, service: str, requested: Period) -> Report:
         """Build a report. Raises QueryRejectedError or UnavailableError if the usage cannot be read.
@@ -133,9 +136,12 @@ class Reporter:
                     found = explainer.with_lines(event.explanation)
                     events[at] = replace(event, explanation=explainer.with_graphs(found) if at < MOST_DRAWN else found)
         if service and services:
+            whole_period = self._selection(services[0], period.from_ms, period.until_ms)
             with _noting(failures):
-                whole_period = self._selection(services[0], period.from_ms, period.until_ms)
                 report = replace(report, graph=explainer.graph(whole_period))
+            if self.call_costs is not None:
+                with _noting(failures):
+                    report = replace(report, calls=whole(self.call_costs.table(whole_period, self.release_label)))
         return replace(report, events=events, not_compared=left_out, failures=tuple(dict.fromkeys(failures)))
 
     def _candidates(self, usage: Usage, period: Period, least_cores: float) -> Iterator[Candidate]:

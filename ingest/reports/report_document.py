@@ -9,12 +9,15 @@ from dataclasses import replace
 from datetime import UTC, datetime, tzinfo
 from typing import Final
 
-from ingest.attention.findings import difference, explore
+from ingest.attention.findings import call_table, difference, explore, per_call
+from ingest.profiles.call_rows import ROUGH_NOTE
+from ingest.profiles.calls import Handler
 from ingest.profiles.comparison.comparison import ChangeKind, ComparisonVerdict
 from ingest.profiles.exports.frames import frames
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
+from ingest.querier.call_costs import CallTable
 from ingest.querier.types import Selection
 from ingest.reports.comparison_document import SHARES, comparison_section, comparison_summary, source_location
 from ingest.reports.document import Column, Content, Document, Figure, Section, Text, table
@@ -27,6 +30,7 @@ from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_WEEK
 
 _MOST_SERVICES: Final = 50
 _MOST_FUNCTIONS: Final = 10
+_MOST_HANDLERS: Final = 20
 #: Maximum number of changes or names in a summary.
 _MAX_LISTED: Final = 5
 #: The report warns if its figures cover less than this fraction of the requested period.
@@ -58,6 +62,7 @@ def report_document(report: Report, style: Style) -> Document:
         return replace(document, summary=["There are no profiles of CPU time in this period."])
     caused = [one for one in report.events if one.added_cores is not None]
     sections = [*(_change(one, report, style) for one in caused), _others(report, style)]
+    sections.append(_handlers(report, report.calls, style) if report.calls and report.calls.rows else None)
     sections.append(_functions(report, report.graph, style) if report.graph is not None else None)
     sections.append(None if report.service else _services(report, style))
     price = f"Costs are calculated from CPU time at {style.price:g} per core hour." if style.price else ""
@@ -220,6 +225,32 @@ def _services(report: Report, style: Style) -> Section:
         if names
         else [],
         table=table((Column("Service", "name"), Column("Over time", "chart"), *_COST, *more), rows),
+    )
+
+
+def _handlers(report: Report, calls: CallTable, style: Style) -> Section:
+    selection, listed = _selection(report, report.services[0]), calls.rows[:_MOST_HANDLERS]
+
+    def link(handler: Handler) -> str:
+        return style.url(per_call(replace(selection, matchers=(*selection.matchers, *handler.matchers))))
+
+    rows: list[list[Content]] = [
+        [Text(style.escape(one.title), link(Handler(one.label, one.name))), *one.figures, one.change_text]
+        for one in listed
+    ]
+    release = calls.release
+    changed = "" if release is None else f"From {style.escape(release.before)} to {style.escape(release.value)}"
+    figures = (Column(one, "number") for one in ("Calls per second", "CPU", "Waiting", "Queries"))
+    sentences = ["CPU time, waiting and queries are means per call.", *map(style.escape, calls.notes)]
+    if any(one.is_rough for one in listed):
+        sentences.append(ROUGH_NOTE)
+    if rest := len(calls.rows) - len(listed):
+        sentences.append(f"Not listed: {rest} more with less CPU time.")
+    return Section(
+        "What routes and tasks take",
+        sentences=sentences,
+        table=table((Column("Route or task", "name"), *figures, Column(changed)), rows),
+        link=Text("Open the table", url) if (url := style.url(call_table(selection))) else None,
     )
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from datetime import UTC, datetime
 from typing import Any, Final
 
@@ -10,15 +10,17 @@ from django.http import HttpRequest, HttpResponse
 from django.views.decorators.http import require_safe
 
 from ingest.api.rest.serializers import RangeQuery
+from ingest.profiles.calls import CALLS
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.querier.overview import Amount, ServiceUsage, overview
+from ingest.querier.types import Selection
 from ingest.text.units import quantity
 from ingest.ui import sparklines
 from ingest.ui.fleet import FleetPage, fleet_page, shown_cores, shown_share
 from ingest.wiring import processes
 
-_RANGES: Final = {
+RANGES: Final = {
     "now-30m": "Last 30 minutes", "now-1h": "Last hour", "now-6h": "Last 6 hours", "now-24h": "Last 24 hours",
     "now-7d": "Last 7 days",
 }  # fmt: skip
@@ -37,7 +39,7 @@ _FIRST: Final = 3
 @require_safe
 def services(request: HttpRequest) -> HttpResponse:
     """Show the resource usage of each service."""
-    return fleet_page(request, "overview", _RANGES, {"from": "now-1h"}, _filled)
+    return fleet_page(request, "overview", RANGES, {"from": "now-1h"}, _filled)
 
 
 def _filled(page: FleetPage) -> dict[str, Any]:
@@ -45,6 +47,7 @@ def _filled(page: FleetPage) -> dict[str, Any]:
     label = processes.get_limits(page.tenants[0]).release_label
     usage = page.value(overview(processes.get_querier(), page.tenants, query["from"], query["until"], label))
     found, cores = usage.services, usage.cores
+    counting = _counting(page, query["from"], query["until"])
     _, key = _ORDERS.get(page.given.get("sort", ""), _ORDERS["cores"])
     risen = sorted((one for one in found if one.reasons(cores)), key=lambda one: -one.cores.rise)
     return {
@@ -58,15 +61,24 @@ def _filled(page: FleetPage) -> dict[str, Any]:
             (one.name, _comparison(page, one, query["from"], query["until"], label), "; it ".join(one.reasons(cores)))
             for one in risen[:_FIRST]
         ],
-        "rows": [_row(page, one, cores) for one in sorted(found, key=key)],
+        "rows": [_row(page, one, cores, counting) for one in sorted(found, key=key)],
         "libraries": page.link("/libraries", {}),
         "size": f"0 0 {sparklines.WIDTH} {sparklines.HEIGHT}",
     }
 
 
-def _row(page: FleetPage, one: ServiceUsage, cores_of_all: float) -> dict[str, Any]:
+def _counting(page: FleetPage, from_ms: int, until_ms: int) -> Container[str] | None:
+    """Return the services that count calls, or None if the tenant's counters may count those of any service."""
+    if processes.get_limits(page.tenants[0]).call_metrics:
+        return None
+    counts = Selection(page.tenants, (), CALLS, from_ms, until_ms)
+    return processes.get_querier().label_values(counts, LABEL_SERVICE_NAME).value
+
+
+def _row(page: FleetPage, one: ServiceUsage, cores_of_all: float, counting: Container[str] | None) -> dict[str, Any]:
+    times = {name: page.given.get(name) for name in ("from", "until")}
+
     def explore(type_id: str) -> str:
-        times = {name: page.given.get(name) for name in ("from", "until")}
         return page.link("/explore", {"query": _selector(one), "type": type_id, **times})
 
     text = f"{one.name} {one.release}"
@@ -84,6 +96,8 @@ def _row(page: FleetPage, one: ServiceUsage, cores_of_all: float) -> dict[str, A
     if one.cores.now is not None:
         row["cores"] = _amount(one.cores, one.cores_by_step, shown_cores(one.cores.now))
         row["share"] = shown_share(one.cores.now, cores_of_all)
+        if counting is None or one.name in counting:
+            row["calls_address"] = page.link("/calls", {"query": _selector(one), **times})
     if one.memory.now is not None:
         row["memory"] = _amount(one.memory, one.memory_by_step, quantity(round(one.memory.now), "bytes"))
         row["memory_address"] = explore(one.memory_type)

@@ -15,6 +15,7 @@ NAVIGATION = (
     ("explore", "Explore", "explore"),
     ("graph", "Metrics", "graph"),
     ("overview", "Services", "overview"),
+    ("calls", "Cost per call", "calls-page"),
     ("libraries", "Libraries", "libraries"),
     ("alerts", "Alerts", "alerts"),
     ("report", "Report", "report-page"),
@@ -31,7 +32,7 @@ NAVIGATION = (
 #: Pages shown directly in the navigation bar. The others are in the menu, in the groups below.
 MAIN_PAGES = ("home", "explore", "graph", "diff", "upload")
 MENU_GROUPS = (
-    ("Fleet", ("overview", "libraries", "alerts", "report")),
+    ("Fleet", ("overview", "calls", "libraries", "alerts", "report")),
     ("Sending profiles", ("start", "inbox", "limits", "docs")),
     ("Server", ("status", "ring", "admin")),
 )

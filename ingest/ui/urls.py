@@ -6,7 +6,7 @@ from django.conf import settings
 from django.contrib.auth.views import LogoutView
 from django.urls import path
 
-from ingest.ui import attention, libraries, reports, services, sign_in, views
+from ingest.ui import attention, calls, libraries, reports, services, sign_in, views
 
 urlpatterns = [
     path("", attention.home, name="home"),
@@ -14,6 +14,7 @@ urlpatterns = [
     path("explore", views.explore, name="explore"),
     path("graph", views.graph, name="graph"),
     path("overview", services.services, name="overview"),
+    path("calls", calls.calls, name="calls-page"),
     path("libraries", libraries.libraries, name="libraries"),
     path("report", reports.report, name="report-page"),
     path("report/diff", reports.comparison, name="comparison-page"),

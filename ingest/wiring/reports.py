@@ -24,6 +24,7 @@ from ingest.reports.wording import Style
 from ingest.text.chat_text import Escape
 from ingest.time_units import MS_PER_WEEK
 from ingest.wiring import processes, receivers
+from ingest.wiring.calls import get_call_costs
 from ingest.wiring.metrics import get_comparer
 
 log = structlog.get_logger(__name__)
@@ -41,7 +42,13 @@ def get_report(tenant: str, service: str, period: Period, seconds: float = _WAIT
     until = time.monotonic() + seconds
     label = processes.get_limits(tenant).release_label
     reporter = Reporter(
-        processes.get_querier(), get_comparer(), tenant, label, _repositories(tenant), lambda: time.monotonic() < until
+        processes.get_querier(),
+        get_comparer(),
+        tenant,
+        label,
+        _repositories(tenant),
+        lambda: time.monotonic() < until,
+        get_call_costs(),
     )
     return reporter.report(service, period)
 

@@ -3,7 +3,7 @@ import { CachedLoader } from './cached_loader.js';
 import { copyText } from './clipboard.js';
 import { Completion } from './completion.js';
 import { bandText, byPreference, initialState, failureTexts, hiddenText, missingNotice, pointsAfter, queryOf, resolutionText, serviceOf, servicesOf, slotsAfter, staleText, typeOf, typesOf } from './explore_data.js';
-import { DEFAULTS, aroundSelection, bandOf, chartQuestion, comparison, comparisonWithBefore, countedRange, fixedTimes, graphParameters, groupQuery, linesParameters, movedRange, placesParameters, rangeOf, refreshSeconds, selectionOf, servicesParameters, topParameters } from './explore_query.js';
+import { DEFAULTS, aroundSelection, bandOf, chartQuestion, comparison, comparisonWithBefore, countedRange, fixedTimes, graphParameters, groupQuery, linesParameters, movedRange, placesParameters, rangeOf, refreshSeconds, selectionOf, servicesParameters, topParameters, traceOf } from './explore_query.js';
 import { exportMenu } from './export_menu.js';
 import { decode, follow } from './flame_data.js';
 import { keepPlaces } from './function_places.js';
@@ -16,6 +16,7 @@ import { MetricStrip, metricParameters } from './metric_strip.js';
 import { onDemand } from './on_demand.js';
 import { offerOrigins, originsNotices, sourceNote } from './origins.js';
 import { $, address, element, failure, getJson, getPartial, setText, showNotices, showStatus, tenant, withParameters } from './page.js';
+import { denominatorParameters, perCall, perCallNotice, withinCalls } from './per_call.js';
 import { poll } from './poller.js';
 import { listTypes } from './profile_types.js';
 import { RangePicker } from './range_picker.js';
@@ -45,6 +46,7 @@ const PARTS = {
   timeline: ['chart', 'the timeline'],
   metric: ['metric-chart', 'the metric'],
   graph: ['graph-views', 'the flame graph', 'Merging profiles'],
+  calls: ['graph-views', 'call counts'],
   top: ['functions', 'the function table'],
   deep: ['flame', 'small frames'],
   labels: ['labels', 'labels'],
@@ -52,13 +54,15 @@ const PARTS = {
   releases: ['releases', 'releases'],
 };
 const MAIN = ['services', 'timeline', 'graph']; // if one of these fails, the page is stale
+const DIVIDED = ['graph', 'top', 'deep']; // parts whose values can be per call
 const loaders = Object.fromEntries(Object.entries(PARTS).map(([part, [id, of, what = `Loading ${of}`]]) => [part, new CachedLoader($(id), { what })]));
 let nowMs = serverNow();
 state.set(aroundSelection(state.values, nowMs), { replace: true });
+if (state.values.trace && !state.values.query) state.set({ query: '{}' }, { replace: true }); // a trace crosses services
 const isComplete = () => Boolean(state.values.query && state.values.type);
 // Requested early, because building the page takes as long as the response. load() uses the results and reports errors.
 if (!refreshSeconds(state.values) && !rangeError(state.values, nowMs)) {
-  if (isComplete()) loaders.graph.load('/api/v1/flamegraph', graphParameters(state.values, nowMs)).catch(() => {});
+  if (isComplete() && !state.values.per) loaders.graph.load('/api/v1/flamegraph', graphParameters(state.values, nowMs)).catch(() => {});
   loaders.services.load('/api/v1/series', servicesParameters(state.values, nowMs)).catch(() => {});
 }
 let shownAt = 0;
@@ -92,7 +96,7 @@ const sideBySide = onDemand('sideBySide', ({ SideBySide }) => new SideBySide($('
 }));
 const panel = new GraphPanel(state, {
   onsteps: deepen, onaction: act, wantsTop: () => answers.get('top')?.functions,
-  side: () => ({ parameters: graphParameters(state.values, nowMs), note: sourceNote(state.values) }),
+  side: () => ({ parameters: withinCalls(graphParameters(state.values, nowMs), panel.answer.basis), note: sourceNote(state.values) }),
   onacross: () => sideBySide().then((view) => view.show(graphParameters(state.values, nowMs)), (error) => setNotices('across', [failure('Could not open the view', error)])),
 });
 offerOrigins($('origins'), { state, change, question: () => ['/api/v1/top', topParameters(state.values, nowMs)] });
@@ -143,9 +147,13 @@ async function loadPart(part, path, parameters, show, script) {
   const turn = turns.set(part, (turns.get(part) ?? 0) + 1).get(part);
   try {
     const view = script && await script();
-    if (turns.get(part) !== turn) return undefined;
-    const response = await fetchPart(loaders[part], path, parameters);
-    if (response === undefined) return undefined;
+    const counting = DIVIDED.includes(part) ? denominatorParameters(state.values, nowMs) : null;
+    const basis = counting && await loaders.calls.load('/api/v1/calls/denominator', counting);
+    if (turns.get(part) !== turn || basis === undefined) return undefined;
+    const totals = await fetchPart(loaders[part], path, withinCalls(parameters, basis));
+    if (totals === undefined) return undefined;
+    const response = perCall(totals, basis);
+    if (part === 'graph') notices.set('calls', [perCallNotice(state.values, basis)].filter(Boolean));
     answers.set(part, response);
     await show(response, view);
     failures.delete(part);
@@ -204,7 +212,7 @@ async function load() {
   if (done.every(Boolean)) {
     loaded();
     $('page').dataset.state = 'loaded';
-  } else if ($('status').dataset.state === 'loading' && !loaders.graph.controller) showStatus('cancelled');
+  } else if ($('status').dataset.state === 'loading' && !loaders.graph.controller && !loaders.calls.controller) showStatus('cancelled');
   if (!done[1]) return;
   loadPart('labels', '/api/v1/series', { ...range(), ...selectionOf(state.values) }, showLabels);
   loadPart('lines', '/api/v1/timeline', linesParameters(state.values, nowMs), showLines);
@@ -296,8 +304,8 @@ function showGraph(response) {
   } else panel.restore();
   $('facts').textContent = panel.facts();
   tellChoice();
-  const isNarrowed = bandOf(state.values) || state.values.focus; // then an empty graph does not mean that the query has no data
-  setNotices('facts', [hiddenNotice(response), pickedNotice(), response.total || !response.sources.complete || isNarrowed ? null : ['info', 'No profiles match this query in the selected time range. Remove a label or select a longer range.']]);
+  const isNarrowed = bandOf(state.values) || state.values.focus || state.values.trace; // then an empty graph does not mean that the query has no data
+  setNotices('facts', [hiddenNotice(response), pickedNotice(), traceNotice(response), response.total || !response.sources.complete || isNarrowed ? null : ['info', 'No profiles match this query in the selected time range. Remove a label or select a longer range.']]);
 }
 
 function hiddenNotice(response) {
@@ -310,6 +318,19 @@ function pickedNotice() {
   const { profile, span } = state.values;
   return (profile || span) && ['info', profile ? `Showing a single profile: ${profile}` : `Showing a single span: ${span}`,
     element('button', { onclick: () => change({ profile: '', span: '' }) }, 'Show all profiles')];
+}
+
+function traceNotice({ total }) {
+  const { trace } = state.values;
+  const none = `Trace ${trace} has no samples of this query and profile type in this time range. A short request may not have been sampled.`;
+  return trace && ['info', total ? `Showing a single trace: ${trace}` : none, element('button', { onclick: () => change({ trace: '' }) }, 'Show all traces')];
+}
+
+/** Run the text of the selector field. A trace id is looked up in all services, in a profile type that can have traces. */
+function run(text) {
+  const trace = traceOf(text), { type } = state.values;
+  if (!trace) return lookAt(text || '{}');
+  change({ query: '{}', type: typeOf(services.types, '{}', /^(process_cpu|wall|stalls):/.test(type) ? type : ''), trace, sel: '', profile: '', span: '', band: '' });
 }
 
 /** Describe the selected heatmap area and library filter at the graph. A notice above the heatmap would shift it. */
@@ -396,6 +417,8 @@ function controls() {
   $('query-text').value = values.query;
   choose($('group'), values.group);
   $('chart-kind').value = values.chart;
+  $('per-call').ariaPressed = values.per === 'call';
+  $('per-call').hidden = !values.per && !typesOf(services.types, values.query).some((id) => id.startsWith('calls:'));
   $('refresh-every').value = values.refresh;
   $('refresh-every').disabled = !isRelative(values);
   picker.show(values);
@@ -436,11 +459,12 @@ const CLICKS = {
   refresh, earlier: () => move(-1), later: () => move(1), wider: () => move(0),
   'inner-zoom': () => timeline.onzoom(selectedRange(state.values.sel)), 'inner-clear': () => change({ sel: '', band: '' }),
   'metric-remove': () => change({ metric: '' }),
+  'per-call': () => change({ per: state.values.per ? '' : 'call' }),
 };
 for (const [id, changes] of Object.entries(CHANGES)) $(id).addEventListener('change', () => change(changes()));
 for (const [id, act] of Object.entries(CLICKS)) $(id).addEventListener('click', act);
 for (const button of document.querySelectorAll('.expander')) button.addEventListener('click', () => { button.ariaExpanded = button.ariaExpanded !== 'true'; });
-$('query-form').addEventListener('submit', (event) => { event.preventDefault(); lookAt($('query-text').value.trim() || '{}'); });
+$('query-form').addEventListener('submit', (event) => { event.preventDefault(); run($('query-text').value.trim()); });
 $('graph-views').addEventListener('pointermove', showPlaces);
 $('refresh-every').addEventListener('change', () => { state.set({ refresh: $('refresh-every').value }); repeatRefresh(); });
 addEventListener('popstate', repeatRefresh);

@@ -14,7 +14,7 @@ const REFRESHES = ['10', '30', '60', '300']; // the intervals that the page offe
 
 export const DEFAULTS = {
   query: '', type: '', from: 'now-1h', until: 'now', sel: '', group: '', chart: 'bars', view: 'both', q: '', fn: '', steps: '',
-  direction: 'icicle', colour: 'package', profile: '', span: '', nodes: '', refresh: '', metric: '', band: '', ...ALL_ORIGINS,
+  direction: 'icicle', colour: 'package', profile: '', span: '', trace: '', per: '', nodes: '', refresh: '', metric: '', band: '', ...ALL_ORIGINS,
   across: '', columns: [], measure: 'total',
 };
 
@@ -58,15 +58,18 @@ export function bandOf(values) {
   return least && countedBy(values) ? { least: Number(least), most: most ? Number(most) : null } : null;
 }
 
-/** Parameters of the graph, restricted to the selected profile, span or heatmap area, if any. */
+/** Parameters of the graph, restricted to the selected profile, span, trace or heatmap area, if any. */
 export function graphParameters(values, nowMs) {
   const band = bandOf(values);
   return {
     ...countedRange(values, nowMs), ...selectionOf(values), max_nodes: values.nodes === 'all' ? ALL_NODES : FIRST_NODES,
-    profile_id: values.profile, span: values.span, ...originsOf(values),
+    profile_id: values.profile, span: values.span, trace: values.trace, ...originsOf(values),
     ...(band && { min_value: band.least, max_value: band.most, counted: countedBy(values) }),
   };
 }
+
+/** The trace id in a text that is one, or is a W3C traceparent header; otherwise empty. */
+export const traceOf = (text) => /^(?:00-)?((?:[0-9a-f]{16}){1,2})(?:-[0-9a-f]{16}-[0-9a-f]{2})?$/i.exec(text)?.[1].toLowerCase() ?? '';
 
 /** Parameters of the function table, for the same profiles as the graph. */
 export const topParameters = (values, nowMs) => ({ ...graphParameters(values, nowMs), max_nodes: '', limit: MOST_FUNCTIONS });

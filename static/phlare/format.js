@@ -5,8 +5,12 @@ const BYTES = [[2 ** 40, 'TiB'], [2 ** 30, 'GiB'], [2 ** 20, 'MiB'], [2 ** 10, '
 const COUNTS = [[1e12, 'T'], [1e9, 'G'], [1e6, 'M'], [1e3, 'k'], [1, '']];
 const SCALES = { nanoseconds: DURATIONS, bytes: BYTES, '%': [[1, '%']] };
 
-/** Format a value with three significant digits, in the unit that suits `magnitude`. */
+/**
+ * Format a value with three significant digits, in the unit that suits `magnitude`.
+ * @param {string | {name: string, calls: number}} [unit] with `calls`, the value is divided by that number
+ */
 export function quantity(value, unit, magnitude = value) {
+  if (unit?.calls) return quantity(value / unit.calls, unit.name, magnitude / unit.calls);
   const scale = SCALES[unit] || COUNTS;
   const [size, name] = scale.find(([limit]) => Math.abs(magnitude) >= limit) || scale[scale.length - 1];
   const number = value / size; // four integer digits are all shown, as on the server: 1023 KiB

@@ -72,7 +72,9 @@ export class FunctionSource {
         : getPartial('/api/v1/function', parameters, signal));
       if (signal.aborted || turn !== this.turn) return;
       if (!only) this.offerReleases(response, parameters.query, (query) => this.show(name, side, unit, signal, query && { query }));
-      refill(this.body, ...listingsOf(response, unit, Boolean(file)), ...(note ? [hint(note)] : []));
+      const isTotal = only && unit.calls; // the calls are those of all releases
+      const notes = [note, isTotal && 'These are totals. For values per call, add the release to the selector.'].filter(Boolean);
+      refill(this.body, ...listingsOf(response, isTotal ? unit.name : unit, Boolean(file)), ...notes.map((text) => hint(text)));
     } catch (error) {
       if (!signal.aborted && turn === this.turn) refill(this.body, noticeElement(failure('Could not load the source', error, () => this.show(name, side, unit, signal, only))));
     }

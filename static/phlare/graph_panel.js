@@ -222,7 +222,10 @@ export class GraphPanel {
   facts() {
     const { answer } = this;
     const nodes = answer.levels.reduce((sum, level) => sum + level.length, 0) / 4 - 1;
-    return `${quantity(answer.total, answer.unit)} ${answer.in_use ? 'in use on average, from' : 'in'} ${counted(answer.profiles, 'profile')} · ${counted(nodes, 'frame')}`;
+    let scope = `${answer.in_use ? 'in use on average, from' : 'in'} ${counted(answer.profiles, 'profile')}`;
+    if (answer.basis) scope = `per call in ${counted(Math.round(answer.basis.calls), 'call')}`;
+    else if (this.state.values.trace) scope = 'in this trace'; // `profiles` counts all that were searched
+    return `${quantity(answer.total, answer.unit)} ${scope} · ${counted(nodes, 'frame')}`;
   }
 }
 

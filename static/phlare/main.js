@@ -9,6 +9,7 @@ const PAGES = {
   diff: () => import('./diff.js'),
   upload: () => import('./upload.js'),
   overview: () => import('./overview.js'),
+  calls: () => import('./overview.js'),
   libraries: () => import('./overview.js'),
   inbox: () => import('./inbox.js'),
   start: () => import('./start.js'),

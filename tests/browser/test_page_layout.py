@@ -18,6 +18,7 @@ PAGES = [
     "explore",
     "graph",
     "overview",
+    "calls",
     "libraries",
     "alerts",
     "report",

@@ -90,5 +90,5 @@ def test_the_mcp_table_equals_the_ledger_and_leaves_out_a_pod_without_counts(tmp
     name, rate, cpu, waiting, _, change = lines[-1].split(" | ")
     assert (name, cpu, waiting) == ("route=/cart", f"{both:.3g} ms", "30 ms")
     assert float(rate) == pytest.approx((2 * 595 + 900) / 1495, rel=0.07)
-    assert change == f"{before:.3g} ms → {after:.3g} ms, 3 → 41 queries"
+    assert change == f"{before:.3g} ms → {after:.3g} ms, 3 → 41 queries (slower)"
     assert "without call counts (pod=old version=1.4)" in lines[1]

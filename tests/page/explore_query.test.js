@@ -9,7 +9,7 @@ const values = (more = {}) => ({ ...DEFAULTS, query: '{a="1"}', type: 't', ...mo
 
 test('the graph is of the inner selection, the chart of the whole range', () => {
   const chosen = values({ sel: `${NOW - 1000}-${NOW - 500}` });
-  assert.deepEqual(graphParameters(chosen, NOW), { from: NOW - 1000, until: NOW - 500, query: '{a="1"}', profile_type: 't', max_nodes: FIRST_NODES, profile_id: '', span: '', ...ALL_ORIGINS });
+  assert.deepEqual(graphParameters(chosen, NOW), { from: NOW - 1000, until: NOW - 500, query: '{a="1"}', profile_type: 't', max_nodes: FIRST_NODES, profile_id: '', span: '', trace: '', ...ALL_ORIGINS });
   const [path, parameters] = chartQuestion(chosen, NOW);
   assert.equal(path, '/api/v1/timeline');
   assert.deepEqual([parameters.from, parameters.until, parameters.group_by, parameters.limit], [NOW - HOUR, NOW, '', '']);

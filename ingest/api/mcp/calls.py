@@ -6,20 +6,10 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from ingest.api.mcp.arguments import (
-    Caller,
-    RangeArguments,
-    ToolError,
-    complete,
-    explore_link,
-    matchers_of,
-    range_ms,
-    span,
-    typed,
-)
+from ingest.api.mcp.arguments import Caller, RangeArguments, ToolError, complete, matchers_of, range_ms, span, typed
 from ingest.api.mcp.text import TextBuilder, shown
 from ingest.profiles.call_rows import ROUGH_NOTE
-from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.calls import names_one_service
 from ingest.profiles.labels.selector import selector_text
 from ingest.querier.types import Selection
 from ingest.text.units import share
@@ -41,13 +31,13 @@ class CostPerCall(RangeArguments, kw_only=True):
 def cost_per_call(caller: Caller, args: CostPerCall) -> TextBuilder:
     """Return a line for each route and task."""
     matchers = matchers_of(args.service)
-    if not any((one.name, one.op) == (LABEL_SERVICE_NAME, "=") for one in matchers):
+    if not names_one_service(matchers):
         raise ToolError("Name one service, as list_services gives it.")
     sel = Selection(caller.tenants, matchers, None, *range_ms(args.start, args.until, caller.now_ns))
     sel = typed(sel, ":cpu:nanoseconds:")
     table = complete(get_call_costs().table(sel, processes.get_limits(caller.tenants[0]).release_label))
     selector = selector_text(matchers)
-    report = TextBuilder(explore_link(caller, sel))
+    report = TextBuilder(caller.link("calls", query=selector, from_=sel.start_ms, until=sel.end_ms))
     report.add(f"{shown(selector)}, {span(table.start_ms, table.end_ms)}")
     report.add(*(shown(one, _NOTE_CHARS) for one in table.notes))
     if not table.rows:
@@ -56,13 +46,9 @@ def cost_per_call(caller: Caller, args: CostPerCall) -> TextBuilder:
     report.add(f"{share(round(table.outside_ns), round(table.cpu_ns))} of the CPU time is outside any call.")
     report.add(*([ROUGH_NOTE] if any(one.is_rough for one in table.rows) else []))
     release = table.release
-    change = (
-        ""
-        if release is None
-        else f" | from release {shown(release.before)} to {shown(release.value)}, not tested for significance"
-    )
+    change = "" if release is None else f" | from release {shown(release.before)} to {shown(release.value)}"
     report.add(f"label=name | calls per second | CPU per call | waiting per call | queries per call{change}")
     for one in table.rows:
         name = f"{one.label}={shown(one.name)}" if one.label else one.title
-        report.add(" | ".join(filter(None, (name, *one.figures, one.change.text if one.change else ""))))
+        report.add(" | ".join(filter(None, (name, *one.figures, one.change_text))))
     return report

@@ -21,6 +21,7 @@ PAGES = [
     "/explore",
     "/graph",
     "/overview",
+    "/calls",
     "/libraries",
     "/alerts",
     "/diff",

@@ -11,7 +11,7 @@ from phlareweb.bundling import Form, bundled
 from phlareweb.static_files import BUNDLES, ON_DEMAND
 
 SCRIPTS = Path(__file__).resolve().parents[3] / "static" / "phlare"
-MOST_BYTES = 72_000
+MOST_BYTES = 73_000
 #: Of each view that is loaded when it is first opened.
 MOST_BYTES_ON_DEMAND = {
     "phlare/alerts.js": 9_500,

@@ -35,6 +35,18 @@ def test_the_slower_release_is_reported_with_the_responsible_function(phlare: Ru
     assert (equal.returncode, "No function certainly changed" in equal.stdout) == (0, True)
 
 
+def test_top_per_call_lists_routes_and_divides_functions(phlare: Run) -> None:
+    parcels = '{service_name="tracking", route="/parcels/{number}"}'
+    ended = phlare("top", "--per-call", parcels)
+    _, row, _, headline, *_ = ended.stdout.splitlines()
+    _, cpu, unit, _, _, queries, route, *_ = row.split()
+    assert (route, float(queries)) == ("/parcels/{number}", pytest.approx(1, abs=0.02)), ended.stdout + ended.stderr
+    assert headline.split()[1:4] == [unit, "per", "call"]
+    assert float(headline.split()[0]) == pytest.approx(float(cpu), rel=0.01)
+    uncounted = phlare("top", "--per-call", CHECKOUT)
+    assert (uncounted.returncode, "No calls were counted" in uncounted.stderr) == (1, True)
+
+
 def test_types_are_listed(phlare: Run) -> None:
     listed = phlare("types").stdout.splitlines()
 

@@ -1,0 +1,153 @@
+"""Cost per call over REST."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from django.http import HttpResponse
+from drf_spectacular.utils import extend_schema
+from rest_framework import serializers
+from rest_framework.request import Request
+
+from ingest.api.rest import serializers as shapes
+from ingest.api.rest.releases import ReleaseResponse
+from ingest.api.rest.view import ApiView
+from ingest.profiles.call_rows import CostVerdict
+from ingest.profiles.calls import CPU_TIME, names_one_service
+from ingest.profiles.labels.selector import selector_text
+from ingest.querier.call_counts import CallSource
+from ingest.querier.types import Selection
+from ingest.wiring import processes
+from ingest.wiring.calls import get_call_costs
+
+_ERRORS = {400: shapes.ErrorResponse, 503: shapes.ErrorResponse}
+
+
+class CallsQuery(shapes.SelectorQuery):
+    """A selector of one service's CPU time."""
+
+    def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
+        attrs = super().validate(attrs)
+        attrs["profile_type"] = attrs["profile_type"] or CPU_TIME
+        if not attrs["profile_type"].is_cpu_time:
+            raise serializers.ValidationError({"profile_type": "must measure CPU time."})
+        if not names_one_service(attrs["matchers"]):
+            raise serializers.ValidationError({"query": 'must name one service, as in {service_name="web"}.'})
+        return attrs
+
+
+def call_selection(tenants: tuple[str, ...], query: dict[str, Any]) -> Selection:
+    """Return the selection of validated parameters."""
+    return Selection(tenants, query["matchers"], query["profile_type"], query["from"], query["until"])
+
+
+class PerCallResponse(serializers.Serializer):
+    """Means per call, over the processes and times that have both profiles and counts. Null if there are none."""
+
+    calls = serializers.FloatField(help_text="Number of calls that the means are based on.")
+    cpu_ns = serializers.FloatField(allow_null=True)
+    wait_ns = serializers.FloatField(allow_null=True, help_text="Wall time minus CPU time.")
+    queries = serializers.FloatField(allow_null=True, help_text="SQL queries.")
+
+
+class ReleaseCostsResponse(serializers.Serializer):
+    """A handler in the previous and in the latest release."""
+
+    before = PerCallResponse()
+    after = PerCallResponse()
+    verdict = serializers.ChoiceField(
+        choices=[one.value for one in CostVerdict], help_text="Whether CPU time or queries changed significantly."
+    )
+
+
+class HandlerResponse(serializers.Serializer):
+    """A route or a task."""
+
+    label = serializers.CharField(help_text="`route`, `endpoint` or `task`; empty for all calls of the service.")
+    name = serializers.CharField()
+    per_second = serializers.FloatField(
+        allow_null=True, help_text="Calls per second, over the time in which all processes counted calls."
+    )
+    per_call = PerCallResponse()
+    cpu_ns = serializers.FloatField(help_text="All CPU time of the handler, with or without counts.")
+    change = ReleaseCostsResponse(allow_null=True, help_text="Null unless both releases have counted calls.")
+
+
+class CallsResponse(shapes.QueryResponse):
+    """The routes and tasks of a service, most CPU time first."""
+
+    source = serializers.ChoiceField(
+        choices=[one.value for one in CallSource], help_text="Where counts come from. With `none`, see `notes`."
+    )
+    from_ms = serializers.IntegerField(help_text="Start of the part of the range that has profiles.")
+    until_ms = serializers.IntegerField()
+    cpu_ns = serializers.FloatField(help_text="All CPU time of the selection.")
+    outside_ns = serializers.FloatField(help_text="CPU time outside any call.")
+    release = ReleaseResponse(allow_null=True, help_text="The latest release that began in the range.")
+    handlers = HandlerResponse(many=True)
+    notes = serializers.ListField(child=serializers.CharField(), help_text=shapes.NOTES_HELP)
+
+
+class DenominatorResponse(shapes.QueryResponse):
+    """A number of calls, and the selector and range of the samples that these calls caused."""
+
+    calls = serializers.FloatField(allow_null=True, help_text="Null if no true figure exists; `notes` says why.")
+    query = serializers.CharField()
+    profile_type = serializers.CharField()
+    from_ms = serializers.IntegerField()
+    until_ms = serializers.IntegerField()
+    has_table = serializers.BooleanField(help_text="Whether `/api/v1/calls` accepts the same parameters.")
+    notes = serializers.ListField(child=serializers.CharField(), help_text=shapes.NOTES_HELP)
+
+
+class CallsView(ApiView):
+    """Cost per call."""
+
+    takes_partial = False  # a ratio of partial sums may be too high or too low
+
+    @extend_schema(operation_id="calls", parameters=[CallsQuery], responses={200: CallsResponse, **_ERRORS})
+    def get(self, request: Request) -> HttpResponse:
+        """List a service's routes and tasks with their rate, and their CPU time, waiting and queries per call."""
+        selection = call_selection(self.tenants(), self.read_query(CallsQuery))
+        found = get_call_costs().table(selection, processes.get_limits(self.tenants()[0]).release_label)
+        table = found.value
+        return self.answer(
+            found,
+            source=table.source.value,
+            from_ms=table.start_ms,
+            until_ms=table.end_ms,
+            cpu_ns=table.cpu_ns,
+            outside_ns=table.outside_ns,
+            release=table.release,
+            handlers=table.rows,
+            notes=table.notes,
+        )
+
+
+class DenominatorView(ApiView):
+    """The denominator of values per call."""
+
+    takes_partial = False
+
+    @extend_schema(
+        operation_id="callDenominator",
+        parameters=[shapes.ProfileQuery],
+        responses={200: DenominatorResponse, **_ERRORS},
+    )
+    def get(self, request: Request) -> HttpResponse:
+        """Count the calls of a selection. For a flame graph, top list or export per call, query it with the returned
+        selector and range, and divide its values by `calls`.
+        """
+        query = self.read_query(shapes.ProfileQuery)
+        found = get_call_costs().denominator(call_selection(self.tenants(), query))
+        selection = found.value.selection
+        return self.answer(
+            found,
+            calls=found.value.calls,
+            query=selector_text(selection.matchers),
+            profile_type=query["profile_type"].id,
+            from_ms=selection.start_ms,
+            until_ms=selection.end_ms,
+            has_table=query["profile_type"].is_cpu_time and names_one_service(query["matchers"]),
+            notes=found.value.notes,
+        )

@@ -1,0 +1,65 @@
+"""``phlare top --per-call``: the routes of a service and its functions, each divided by the number of calls."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+
+from ingest.cli.output import amount, counted, print_json, printable, share, table
+from ingest.cli.server import Server
+from ingest.profiles.call_rows import ROUGH_NOTE, HandlerCost
+
+
+def top_per_call(server: Server, parameters: dict[str, str], limit: int, as_json: bool) -> None:
+    """Print the table of routes, if the selection is one service's CPU time, and then the functions per call.
+
+    Raises ``click.ClickException`` if there is neither.
+    """
+    basis = server.get("/api/v1/calls/denominator", list(parameters.items()))
+    calls = server.get("/api/v1/calls", list(parameters.items())) if basis["has_table"] else None
+    handlers = [HandlerCost.from_json(one) for one in calls["handlers"][:limit]] if calls else []
+    if basis["calls"] is None and not handlers:
+        raise click.ClickException(printable(" ".join(basis["notes"])))
+    top = None
+    if basis["calls"] is not None:
+        times = [("from", str(basis["from_ms"])), ("until", str(basis["until_ms"]))]
+        selection = [("query", basis["query"]), ("profile_type", basis["profile_type"]), *times]
+        top = server.get("/api/v1/top", [*selection, ("limit", str(limit))])
+    if as_json:
+        print_json({"calls": calls, "denominator": basis, "top": top})
+        return
+    tables = [
+        _handlers(handlers, calls["release"]) if calls and handlers else "",
+        _functions(top, basis) if top else "",
+    ]
+    click.echo("\n\n".join(filter(None, tables)))
+    rough = [ROUGH_NOTE] if any(one.is_rough for one in handlers) else []
+    for note in dict.fromkeys([*(calls["notes"] if calls else ()), *rough, *basis["notes"]]):
+        click.echo(printable(note), err=True)
+
+
+def _handlers(handlers: list[HandlerCost], release: dict[str, Any] | None) -> str:
+    change = printable(f"from {release['before']} to {release['value']}") if release else ""
+    rows = [[*one.figures, one.title, one.change_text] for one in handlers]
+    return table(["calls/s", "CPU", "waiting", "queries", "route or task", change], rows, right=range(4))
+
+
+def _functions(top: dict[str, Any], basis: dict[str, Any]) -> str:
+    def per_call(value: int) -> str:
+        mean = value / basis["calls"]
+        return f"{mean:.3g}" if top["unit"] == "count" and mean < 100 else amount(mean, top["unit"])
+
+    whole = top["total"]
+    rows = [
+        [
+            per_call(one["self"]),
+            share(one["self"], whole),
+            per_call(one["total"]),
+            share(one["total"], whole),
+            one["name"],
+        ]
+        for one in top["functions"]
+    ]
+    headline = f"{per_call(whole)} per call in {counted(round(basis['calls']), 'call')}"
+    return f"{headline}\n{table(['self', '', 'total', '', 'function'], rows, right=range(4))}"

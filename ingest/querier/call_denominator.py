@@ -1,0 +1,93 @@
+"""Finds the number of calls by which the values of a flame graph can be divided.
+
+A merged profile cannot leave out single steps of single processes, as the table of routes does. The selection is
+therefore narrowed until a selector and one range describe exactly the samples of the counted calls.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import dataclass, replace
+
+from ingest.profiles.calls import COUNT_NAMES, LABEL_TASK, Handler
+from ingest.profiles.labels.selector import Matcher, make_matcher
+from ingest.profiles.reasons import Rejection
+from ingest.querier.call_counts import CallSource, CountedCalls
+from ingest.querier.call_coverage import longest_run
+from ingest.querier.call_notes import coverage_notes, source_notes, uncovered_steps
+from ingest.querier.types import Selection
+from ingest.text.units import shown_ns
+from ingest.time_units import NS_PER_MS
+
+
+@dataclass(frozen=True, slots=True)
+class Denominator:
+    """A number of calls, and the selection of exactly the samples that these calls caused."""
+
+    calls: float | None  #: None if no true figure exists; ``notes`` gives the reason
+    selection: Selection
+    notes: tuple[str, ...] = ()
+
+
+def denominator_of(counted: CountedCalls, sel: Selection) -> Denominator:
+    """Narrow a selection to samples within counted calls, and to the longest range in which no counts are missing.
+
+    If the selection has both requests and tasks, the tasks are left out.
+    """
+    kind = sel.profile_type
+    assert kind is not None
+    if counted.source is CallSource.NONE:
+        return Denominator(None, sel, (counted.problem,))
+    handlers = {one.handler for one in counted.series if one.handler is not None}
+    label = min((one.label for one in handlers), key=lambda name: (name == LABEL_TASK, name), default="")
+    series = [one for one in counted.series if one.handler is not None and one.handler.label == label]
+    # The profiler that counts calls also counts queries and stalls, and sends no profile of them if there are none.
+    is_complete = counted.source is CallSource.PROFILE and kind.name in COUNT_NAMES
+    first, end = (0, counted.steps) if is_complete else longest_run(~uncovered_steps(series, kind, counted.steps))
+    calls: dict[Handler, float] = defaultdict(float)
+    for one in series:
+        if one.handler is not None and (count := float((one.calls * (one.covered | is_complete))[first:end].sum())):
+            calls[one.handler] += count
+    if not calls:
+        notes = coverage_notes(counted, kind, "Exclude them in the selector or the range.")
+        return Denominator(None, sel, notes or ("No calls were counted in processes with this profile type.",))
+    found = list(_handler_matchers(label, calls, handlers))
+    matchers = [one for one in found if isinstance(one, Matcher)]
+    if len(matchers) < len(found):
+        return Denominator(None, sel, ("The selection has too many routes or tasks. Select one.",))
+    start_ms = counted.start_ms + first * counted.step_ms
+    end_ms = min(counted.end_ms, counted.start_ms + end * counted.step_ms - 1)
+    left_out = []
+    if end - first < counted.steps:
+        when = " to ".join(shown_ns(one * NS_PER_MS) for one in (start_ms, end_ms))
+        left_out.append(f"Only {when} UTC is shown: the longest time in which all selected processes counted calls.")
+    if not is_complete and any(one.calls.any() and kind not in one.values for one in series):
+        left_out.append("The calls of processes without this profile type are left out.")
+    if len(calls) > 1 or len(series) < len(counted.series):
+        noun = "tasks" if label == LABEL_TASK else "requests"
+        left_out.append(f"Values are means over all selected {noun}; other work is left out.")
+    narrowed = replace(sel, matchers=tuple(dict.fromkeys((*sel.matchers, *matchers))), start_ms=start_ms, end_ms=end_ms)
+    return Denominator(sum(calls.values()), narrowed, (*source_notes(counted), *left_out))
+
+
+def _handler_matchers(
+    label: str, called: Collection[Handler], every: Collection[Handler]
+) -> Iterator[Matcher | Rejection]:
+    """Yield matchers for the samples of the ``called`` handlers, which all have ``label``."""
+    if len(called) == 1:
+        yield from next(iter(called)).matchers
+    elif label == LABEL_TASK:
+        yield _listing(label, "=~", (one.name for one in called))  # asyncio tasks have this label too
+    elif uncalled := [one.name for one in every if one.label == label and one not in called]:
+        yield _listing(label, "!~", ("", *uncalled))
+    else:
+        yield Matcher(label, "!=", "")
+    # A task that runs inside a request has both labels, and counts as a task.
+    if label != LABEL_TASK and (tasks := [one.name for one in every if one.label == LABEL_TASK]):
+        yield _listing(LABEL_TASK, "!~", tasks)
+
+
+def _listing(label: str, op: str, names: Iterable[str]) -> Matcher | Rejection:
+    return make_matcher(label, op, "|".join(sorted(map(re.escape, names))))

@@ -1,0 +1,58 @@
+"""The table of routes leads to flame graphs per call, and Explore opens a trace by its id."""
+
+from __future__ import annotations
+
+import re
+import time
+
+from playwright.sync_api import Page, expect
+
+from tests.browser.conftest import fits_its_width, picture, screens
+from tests.support.browser.axe import violations
+from tests.support.browser.explore_page import CHECKOUT, explore, has_state, loaded
+from tests.support.cluster.cluster import Cluster
+from tests.support.cluster.marked_profiles import push
+from tests.support.profiles.pprof_model import Profile, Sample
+
+TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
+
+
+def test_a_route_leads_to_its_queries_per_call(page: Page) -> None:
+    page.goto("/overview")
+    page.get_by_role("link", name="Cost per call of tracking").click()
+    for name in screens(page):
+        assert fits_its_width(page)
+        assert violations(page) == []
+        picture(page, f"calls-{name}")
+    queries = page.locator("#handlers tr", has_text="/parcels/{number}").locator("[data-title=Queries] a")
+    expect(queries).to_have_text(re.compile(r"^(1|1\.0\d|0\.99\d)$"))
+    queries.click()
+    loaded(page)
+    expect(page.locator("#facts")).to_have_text(re.compile(r"^(1|1\.0\d|0\.99\d) per call in [\d,]+ calls"))
+    page.get_by_role("button", name="Per call", exact=True).click()
+    expect(page.locator("#facts")).to_contain_text("profiles")
+
+
+def test_a_service_without_counts_shows_totals_and_the_reason(page: Page) -> None:
+    explore(page, query=CHECKOUT, per="call")
+    expect(page.locator("#notices")).to_contain_text("Showing totals. No calls were counted")
+    expect(page.locator("#facts")).to_contain_text("profiles")
+
+
+def test_a_trace_id_selects_its_samples(page: Page, cluster: Cluster) -> None:
+    samples = [
+        Sample(((name, "app.py", 1),), (value,), (("trace_id", trace),))
+        for name, value, trace in (("traced", 3000, TRACE), ("other", 5000, "ab" * 16))
+    ]
+    # Other tests share this cluster and list its services, so the samples go to one that exists.
+    labels = {"__name__": "process_cpu", "service_name": "tracking"}
+    assert push(cluster, Profile(samples, time_ns=time.time_ns() - 60 * 10**9).encode(), labels) == 200
+    explore(page, query=CHECKOUT)
+    page.get_by_label("Label selector").fill(f"00-{TRACE}-00f067aa0ba902b7-01")
+    page.get_by_label("Label selector").press("Enter")
+    has_state(page, trace=TRACE)
+    expect(page.locator("#facts")).to_contain_text("3 µs in this trace")
+    explore(page, trace=TRACE)
+    expect(page.locator("#facts")).to_contain_text("3 µs in this trace")
+    explore(page, trace="cd" * 16)
+    expect(page.locator("#notices")).to_contain_text("has no samples")

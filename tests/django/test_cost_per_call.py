@@ -1,0 +1,111 @@
+"""Costs per call over REST, on the page and in the report, against a ledger of every call."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from statistics import fmean
+from typing import Any
+
+import pytest
+from django.test import Client
+
+from ingest.profiles.calls import QUERIES
+from tests.django.test_call_storage import START_MS, get, push
+from tests.support.comparing.traffic import CPU, Route, Traffic
+from tests.support.model.deployment import INGESTERS
+from tests.support.model.in_process import InProcessDeployment, in_process
+from tests.support.model.workload import HOUR_MS
+
+pytestmark = pytest.mark.django_db
+
+SHOP, RANGE = '{service_name="shop"}', {"from": START_MS, "until": START_MS + HOUR_MS}
+SEARCH, EXPORT = Route("/<b>search", 0.5, 90), Route("export", 0.1, 400, 900, 7)
+
+
+@contextmanager
+def stored(traffic: Traffic, folder: Path) -> Iterator[InProcessDeployment]:
+    """Store the profiles, with one replica in a block and two in heads."""
+    with in_process(folder, START_MS + HOUR_MS) as deployment:
+        push(deployment, traffic.profiles)
+        deployment.flush(INGESTERS[0], evict=True)
+        yield deployment
+
+
+def per_call(deployment: InProcessDeployment, query: str, kind: str = CPU.id) -> tuple[float | None, Any]:
+    """Return the total of the flame graph per call, and the response with its denominator."""
+    basis = get(deployment, "calls/denominator", query=query, profile_type=kind)
+    times = {"from": basis["from_ms"], "until": basis["until_ms"]}
+    graph = get(deployment, "flamegraph", query=basis["query"], profile_type=kind, **times)
+    return basis["calls"] and graph["total"] / basis["calls"], basis
+
+
+def test_figures_equal_the_ledger_with_uneven_pods_a_gap_and_a_release(tmp_path: Path) -> None:
+    before, after = Route("/cart", 2, 21, 30), Route("/cart", 1, 38, 50, 41)
+    traffic = Traffic(START_MS).run((0, 1200), [before, SEARCH], pod="a", version="1.4")
+    traffic.run((100, 400), [before], pod="b", version="1.4").run((700, 1100), [before], pod="b", version="1.4")
+    traffic.run((1200, 2400), [after, SEARCH, EXPORT], pod="c", version="1.5")
+    carts = traffic.calls("/cart")
+    requests = [*carts, *traffic.calls(SEARCH.name)]
+    with stored(traffic, tmp_path) as deployment:
+        table = get(deployment, "calls", query=SHOP)
+        rows = {one["name"]: one for one in table["handlers"]}
+        assert (table["notes"], len(rows), table["release"]["value"]) == ([], 3, "1.5")
+        for name, row in rows.items():
+            calls = traffic.calls(name)
+            assert row["per_second"] == pytest.approx(len(calls) / 2400, rel=0.01)
+            assert row["per_call"] == pytest.approx(
+                {
+                    "calls": len(calls),
+                    "cpu_ns": 1e6 * fmean(one.cpu_ms for one in calls),
+                    "wait_ns": 1e6 * fmean(one.route.wait_ms for one in calls),
+                    "queries": fmean(one.route.queries for one in calls),
+                },
+                abs=1,
+                rel=1e-6,
+            )
+            assert row["per_call"]["queries"] == pytest.approx(fmean(one.route.queries for one in calls))
+        change = rows["/cart"]["change"]
+        assert (change["before"]["queries"], change["after"]["queries"], change["verdict"]) == (0, 41, "slower")
+        assert (rows[SEARCH.name]["change"]["verdict"], rows["export"]["change"]) == ("not_significant", None)
+
+        for query, calls in (
+            (SHOP, requests),
+            ('{service_name="shop", route="/cart"}', carts),
+            ('{service_name="shop", task="export"}', traffic.calls("export")),
+        ):
+            assert per_call(deployment, query)[0] == pytest.approx(1e6 * fmean(one.cpu_ms for one in calls))
+            assert per_call(deployment, query, QUERIES.id)[0] == pytest.approx(
+                fmean(one.route.queries for one in calls)
+            )
+
+        for path, parameters in (("/calls", {}), ("/report", {"service": "shop"})):
+            page = Client().get(path, {**RANGE, **parameters}).content.decode()
+            assert "0 → 41 queries (slower)" in page
+            assert "/&lt;b&gt;search" in page
+            assert SEARCH.name not in page
+
+
+def test_work_without_counts_is_never_divided(tmp_path: Path) -> None:
+    traffic = Traffic(START_MS).run((0, 1800), [Route("/cart", 1, 20)], pod="a")
+    traffic.run((0, 300), [Route("/cart", 1, 500)], (0, 0), pod="old")
+    traffic.run((0, 600), [Route("/cart", 1, 5)], (0, 0), service_name="uncounted")
+    with stored(traffic, tmp_path) as deployment:
+        table = get(deployment, "calls", query=SHOP)
+        [row] = table["handlers"]
+        assert row["per_call"]["cpu_ns"] == pytest.approx(
+            1e6 * fmean(one.cpu_ms for one in traffic.calls("/cart", '{pod="a"}'))
+        )
+        assert (row["per_second"], row["per_call"]["queries"]) == (pytest.approx(1, rel=0.1), None)
+        assert "without call counts (pod=old)" in table["notes"][0]
+
+        cpu_ns, basis = per_call(deployment, SHOP)
+        assert cpu_ns == pytest.approx(20e6, rel=0.03)
+        assert START_MS + 285_000 < basis["from_ms"] < START_MS + 400_000
+        assert basis["notes"][0].startswith("Only ")
+        for query in ('{service_name="shop", pod="old"}', '{service_name="uncounted"}'):
+            assert per_call(deployment, query)[0] is None
+            assert get(deployment, "calls", query=query)["handlers"] == []
+            assert "No calls were counted" in Client().get("/calls", {**RANGE, "query": query}).content.decode()
+        assert Client().get("/api/v1/calls", RANGE).status_code == 400
