@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from operator import add
 
-from phlareweb.agent.delivery.profiles import Frame, ProcessProfile, ProfileSchema, Samples
+from phlareweb.agent.delivery.profiles import Frame, LabelPairs, ProcessProfile, ProfileSchema, Samples
 
 #: Replaces the callers in the smallest samples of a profile that has too many.
 TRUNCATED: Frame = ("(truncated)", "", 0)
@@ -28,6 +29,24 @@ class ProfileAccumulator:
         if len(samples) > self._max_samples:
             samples = truncate(samples, self._max_samples // 2)
         self.profile = ProcessProfile(schema, min(start_ns, profile.start_ns), max(end_ns, profile.end_ns), samples)
+
+
+def aligned(series: Sequence[tuple[LabelPairs, ProcessProfile]]) -> list[tuple[LabelPairs, ProcessProfile]]:
+    """Give all additive profiles with the same labels one time range, which covers them all.
+
+    A process sends no profile of a type for a second without samples. The server divides CPU time and queries by calls
+    step by step, which is right only if their profiles fall into the same step.
+    """
+    starts: dict[LabelPairs, int] = {}
+    ends: dict[LabelPairs, int] = {}
+    for labels, one in series:
+        if not one.schema.is_gauge:
+            starts[labels] = min(starts.get(labels, one.start_ns), one.start_ns)
+            ends[labels] = max(ends.get(labels, one.end_ns), one.end_ns)
+    return [
+        (labels, one if one.schema.is_gauge else one._replace(start_ns=starts[labels], end_ns=ends[labels]))
+        for labels, one in series
+    ]
 
 
 def add_samples(total: Samples, samples: Samples) -> None:

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
-from phlareweb.agent.delivery.accumulator import ProfileAccumulator
+from phlareweb.agent.delivery.accumulator import ProfileAccumulator, aligned
 from phlareweb.agent.delivery.listener import MessageListener
 from phlareweb.agent.delivery.pprof import encode_push_request
 from phlareweb.agent.delivery.process_slots import ProcessSlots, host_label
@@ -171,7 +171,7 @@ class Uploader:
                 stream.window, stream.due = {}, (stream.due if on_schedule else now) + destination.upload_seconds
 
     def _push_request(self, stream: _Stream) -> bytes:
-        series = [(labels, merged.profile) for (labels, _), merged in stream.window.items()]
+        series = aligned([(labels, merged.profile) for (labels, _), merged in stream.window.items()])
         names = self._sources.system_names([(profile, stream.source_requests[labels]) for labels, profile in series])
         return encode_push_request(
             (dict(labels), profile, found) for (labels, profile), found in zip(series, names, strict=True)

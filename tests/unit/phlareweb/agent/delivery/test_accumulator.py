@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from collections import Counter
 
-from phlareweb.agent.delivery.accumulator import ProfileAccumulator
+from phlareweb.agent.delivery.accumulator import ProfileAccumulator, aligned
 from phlareweb.agent.delivery.profiles import ProcessProfile, ProfileSchema, Samples
 
 CPU = ProfileSchema("process_cpu", (("cpu", "nanoseconds"), ("samples", "count")))
@@ -35,6 +35,15 @@ def test_the_latest_snapshot_of_a_gauge_wins_in_any_order() -> None:
         merged.add(ProcessProfile(IN_USE, end_ns - 10, end_ns, {WORK: [size]}))
 
     assert merged.profile == ProcessProfile(IN_USE, 20, 30, {WORK: [60]})
+
+
+def test_the_additive_profiles_of_a_process_get_one_time_range() -> None:
+    calls, one, other = ProfileSchema("calls", (("calls", "count"),)), (("process", "0"),), (("process", "1"),)
+    sent = [(one, CPU, 10, 18), (one, calls, 13, 20), (one, IN_USE, 5, 25), (other, calls, 14, 15)]
+
+    series = aligned([(labels, ProcessProfile(*fields, {})) for labels, *fields in sent])
+
+    assert [(profile.start_ns, profile.end_ns) for _, profile in series] == [(10, 20), (10, 20), (5, 25), (14, 15)]
 
 
 def merge_random_stacks(functions: int) -> tuple[Samples, Counter[str]]:
