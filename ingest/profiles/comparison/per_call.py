@@ -16,7 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
-from ingest.profiles.comparison.permutation_test import F64, Ratios
+from ingest.profiles.comparison.permutation_test import F64, Ratios, merged_rows
 from ingest.profiles.comparison.significance import LEAST_STEPS, Observed, lasts, significant_signs
 from ingest.profiles.stacks.columns import I64
 
@@ -52,6 +52,10 @@ class CallTotals(NamedTuple):
         """Return the columns of some handlers, and the observations in which these have calls or CPU time."""
         rows = (self.calls[:, handlers] + self.cpu_ns[:, handlers]).any(axis=1)
         return CallTotals(*(one[rows][:, handlers] for one in self))
+
+    def merged(self, most: int) -> CallTotals:
+        """Merge adjacent observations into at most ``most`` groups of nearly equal size."""
+        return CallTotals(*(merged_rows(one, most) for one in self))
 
 
 class CallSide(NamedTuple):
@@ -149,7 +153,8 @@ def _cpu_signs(sides: Sequence[CallSide], cpu_ns: F64, calls: F64) -> I64:
         speed = np.divide(others, others_expected, out=np.zeros_like(others), where=has_reference)
         return Ratios(totals.cpu_ns * has_reference, expected * speed)
 
-    left, right = (Observed(relative(side.steps), relative(side.instances)) for side in sides)
+    # A single step may have too few calls of the other handlers to show the machine's speed.
+    left, right = (Observed(relative(side.steps.merged(_INTERVALS)), relative(side.instances)) for side in sides)
     signs = significant_signs(left, right, _INTERVALS, np.full(len(usual), LEAST_CHANGE / 2), 0.0)
     # When one handler changes, the others change relative to it. The factor that most of them share tells these apart.
     before, after = np.maximum(cpu_ns / calls, 1.0)

@@ -53,10 +53,15 @@ class Ratios:
 
     def merged(self, most: int) -> Ratios:
         """Merge adjacent observations into at most ``most`` groups of nearly equal size."""
-        if len(self) <= most:
-            return self
-        starts = np.linspace(0, len(self), most, endpoint=False).astype(np.int64)
-        return Ratios(np.add.reduceat(self.numerators, starts), np.add.reduceat(self.denominators, starts))
+        return Ratios(merged_rows(self.numerators, most), merged_rows(self.denominators, most))
+
+
+def merged_rows(rows: F64, most: int) -> F64:
+    """Sum adjacent rows into at most ``most`` groups of nearly equal size."""
+    if len(rows) <= most:
+        return rows
+    sums: F64 = np.add.reduceat(rows, np.linspace(0, len(rows), most, endpoint=False).astype(np.int64))
+    return sums
 
 
 def min_p_value(left: int, right: int) -> float:
