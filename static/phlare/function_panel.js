@@ -51,12 +51,13 @@ export class FunctionPanel {
 
   /** Open a function and move the focus to the panel. */
   open(name) {
-    const opener = document.activeElement;
+    const opener = document.activeElement, wasHidden = this.host.hidden;
     this.state.set({ fn: written(name) });
     if (this.host.dataset.size === 'small') this.resize('');
     this.update();
     if (this.host.contains(opener)) return;
     this.opener = opener;
+    if (wasHidden && opener !== document.body) opener.scrollIntoView({ block: 'nearest' }); // the panel may cover it
     this.host.focus();
   }
 

@@ -62,28 +62,30 @@ export class FunctionSource {
     this.host = element('div', { class: style }, element('div', { class: 'controls' }, element('h3', {}, title), this.choice), this.body);
   }
 
-  /** Load and show the source. @param {import('./function_panel.js').Side} side @param {object} [only] parameters that select a release */
-  async show(name, side, unit, signal, only) {
-    const { file, note } = side, turn = this.turn = {};
-    const parameters = { ...side.parameters, hide: '', focus: '', frames: '', max_nodes: '', function: name, ...only };
+  /** Load and show the source. A selected release stays selected. @param {import('./function_panel.js').Side} side */
+  async show(name, side, unit, signal) {
+    const { file, note } = side, { releaseQuery } = this, turn = this.turn = {};
+    const parameters = { ...side.parameters, hide: '', focus: '', frames: '', max_nodes: '', function: name, ...(releaseQuery && { query: releaseQuery }) };
+    this.reload = () => this.show(name, side, unit, signal);
     try {
       const response = await (file
         ? sendJson('POST', '/api/v1/inspect/function', { parameters, body: file, headers: { 'Content-Type': 'application/octet-stream' }, signal })
         : getPartial('/api/v1/function', parameters, signal));
       if (signal.aborted || turn !== this.turn) return;
-      if (!only) this.offerReleases(response, parameters.query, (query) => this.show(name, side, unit, signal, query && { query }));
-      const isTotal = only && unit.calls; // the calls are those of all releases
+      if (!releaseQuery) this.offerReleases(response, parameters.query);
+      const isTotal = releaseQuery && unit.calls; // the calls are those of all releases
       const notes = [note, isTotal && 'These are totals. For values per call, add the release to the selector.'].filter(Boolean);
       refill(this.body, ...listingsOf(response, isTotal ? unit.name : unit, Boolean(file)), ...notes.map((text) => hint(text)));
     } catch (error) {
-      if (!signal.aborted && turn === this.turn) refill(this.body, noticeElement(failure('Could not load the source', error, () => this.show(name, side, unit, signal, only))));
+      if (!signal.aborted && turn === this.turn) refill(this.body, noticeElement(failure('Could not load the source', error, this.reload)));
     }
   }
 
-  offerReleases({ release_label: label, releases = [] }, query, onquery) {
+  offerReleases({ release_label: label, releases = [] }, query) {
     const matchers = releases.length > 1 && parseSelector(query);
     if (!matchers) { this.choice.replaceChildren(releases[0] ? `Release ${visible(releases[0])}` : ''); return; }
     const option = (value) => new Option(value ? visible(value) : `No ${label}`, formatSelector(including(matchers, label, value)));
-    refill(this.choice, element('select', { 'aria-label': 'Release', onchange: ({ target }) => onquery(target.value || undefined) }, new Option('All releases', ''), releases.map(option)));
+    const onchange = ({ target }) => { this.releaseQuery = target.value; this.reload(); };
+    refill(this.choice, element('select', { 'aria-label': 'Release', onchange }, new Option('All releases', ''), releases.map(option)));
   }
 }

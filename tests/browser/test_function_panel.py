@@ -163,6 +163,8 @@ def test_each_version_of_the_source_has_its_own_costs_and_markup_stays_text(page
     expect(source.get_by_role("link", name="Line 12")).to_have_attribute(
         "href", re.compile(r"^https://github\.com/acme/shop/blob/77b0e4d/[^<>]*\.py#L12$")
     )
+    with page.expect_request(re.compile(r"/api/v1/function\?.*version")):  # the release stays selected
+        page.get_by_role("button", name=controls.REFRESH).click()
     page.get_by_role("button", name=controls.WHERE_ELSE).click()
     expect(page.locator("#where").get_by_role("link", name=f"{service['service_name']} {MARKUP}")).to_be_visible()
     expect(page.locator("#function-panel :is(img, b)")).to_have_count(0)
