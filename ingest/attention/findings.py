@@ -92,13 +92,12 @@ def worst_first(findings: Iterable[Finding]) -> list[Finding]:
 
 
 def explore(sel: Selection, from_ms: int = 0, until_ms: int = 0, function: str = "") -> str:
-    """Return the path of the Explore page for a selection. If ``function`` is given, link to its callers and callees.
+    """Return the path of the Explore page for a selection. If ``function`` is given, open it in the function panel.
 
     The time range defaults to that of the selection. If ``from_ms`` is given without ``until_ms``, the range ends now.
     """
     ends = {"from": from_ms, "until": until_ms} if from_ms else {"from": sel.start_ms, "until": sel.end_ms}
-    place = {"view": "sandwich", "fn": function} if function else {}
-    parameters = {"query": selector_text(sel.matchers), "type": _type(sel), **ends, **place}
+    parameters = {"query": selector_text(sel.matchers), "type": _type(sel), **ends, "fn": function}
     return f"/explore?{urlencode({name: value for name, value in parameters.items() if value})}"
 
 

@@ -134,5 +134,5 @@ class _RowFormatter:
         """Return the Explore URL for a row's function, in the service where that function uses the most CPU."""
         selector = selector_text((Matcher(LABEL_SERVICE_NAME, "=", one.service),))
         times = {"from": self.report.from_ms, "until": self.query.selection.end_ms}
-        place = {"view": "sandwich", "fn": one.function} if one.function else {}
+        place = {"fn": one.function} if one.function else {}
         return self.page.link("/explore", {"query": selector, "type": one.profile_type, **times, **place})

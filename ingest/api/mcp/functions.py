@@ -64,7 +64,7 @@ def function_neighbors(caller: Caller, args: FunctionArguments) -> TextBuilder:
     function = function_named([name for name, _, _ in table_of(profile)], args.function)
     found, whole = callers_and_callees(profile, function), int(profile.node_self.sum())
     assert found is not None
-    report = TextBuilder(explore_link(caller, selection, view="sandwich", fn=function))
+    report = TextBuilder(explore_link(caller, selection, fn=function))
     report.add(
         _headline(selection, whole, merged.profiles),
         f"{shown(function)}: self {part(found.own, whole).strip()}, total {part(found.total, whole).strip()} of all",
@@ -87,7 +87,7 @@ def function_lines(caller: Caller, args: FunctionArguments) -> TextBuilder:
     if not any(row.line for row in found.lines):
         raise ToolError(f"The profiler of this service recorded no line numbers for {shown(function)}.")
     total, rows = found.total_value, sorted(found.lines, key=lambda row: (-row.total_value, row.file, row.line))
-    report = TextBuilder(explore_link(caller, selection, view="sandwich", fn=function))
+    report = TextBuilder(explore_link(caller, selection, fn=function))
     report.add(
         _headline(selection, found.whole, merged.profiles),
         f"{shown(function)}: total {part(total, found.whole).strip()} of all. Columns: self share of that "

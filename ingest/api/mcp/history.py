@@ -78,7 +78,7 @@ def function_history(caller: Caller, args: FunctionHistory) -> TextBuilder:
     else:
         function, selection = args.function, _outlived(selection, args.profile_type)
         points, notes = _from_rollups(selection, function)
-    report = TextBuilder(explore_link(caller, selection, view="sandwich", fn=function))
+    report = TextBuilder(explore_link(caller, selection, fn=function))
     report.add(f"{shown(function)} in {about(selection)}")
     if not any(point.total for point in points):
         report.add("The function was not found in this range. Give its full name, as top_functions prints it.", *notes)

@@ -168,7 +168,7 @@ def test_the_page_summarizes_costs_and_links_to_the_source_in_the_same_tenant(da
     [address] = re.findall(r'<a href="([^"]+)">reply</a>', text)
     parameters = {name: value for name, (value,) in parse_qs(urlsplit(unescape(address)).query).items()}
     times = {name: str(value) for name, value in RANGE.items()}
-    place = {"view": "sandwich", "fn": "reply", "tenant": TENANT}
+    place = {"fn": "reply", "tenant": TENANT}
     assert parameters == {"query": '{service_name="shop"}', "type": TYPE, **times, **place}
 
 

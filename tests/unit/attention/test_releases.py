@@ -65,7 +65,7 @@ def test_what_grew_most_by_itself_is_named() -> None:
     assert scene.look() == ["shop 1.5 got slower: tax is new: 44 % of CPU, called from price."]
     (one,) = scene.known.values()
     assert one.finding is not None
-    assert "view=sandwich&fn=tax" in one.finding.path
+    assert "&fn=tax" in one.finding.path
 
 
 def test_one_that_has_just_begun_waits() -> None:
