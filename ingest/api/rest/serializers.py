@@ -137,7 +137,12 @@ class ProfileQuery(SelectorQuery):
 
 def _function_field(help_text: str) -> serializers.CharField:
     return serializers.CharField(
-        required=False, default="", max_length=_MAX_NAME_LENGTH, trim_whitespace=False, help_text=help_text
+        required=False,
+        default="",
+        allow_blank=True,
+        max_length=_MAX_NAME_LENGTH,
+        trim_whitespace=False,
+        help_text=help_text,
     )
 
 

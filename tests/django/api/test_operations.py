@@ -59,7 +59,7 @@ def test_the_openapi_document_lists_every_rest_route_once(site: Site) -> None:
     assert {"/api/v1/profiles", "/api/v1/labels/{name}/values", "/pyroscope/render"} <= set(routes)
     assert sorted(document["paths"]) == sorted(routes)
     over_time = {"query", "profile_type", "from", "until", "step", "partial"}
-    for path, more in (("timeline", {"group_by", "limit"}), ("heatmap", {"counted"})):
+    for path, more in (("timeline", {"group_by", "limit", "function"}), ("heatmap", {"counted"})):
         names = {one["name"] for one in document["paths"][f"/api/v1/{path}"]["get"]["parameters"]}
         assert names == over_time | more, path
 
