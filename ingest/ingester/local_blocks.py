@@ -15,6 +15,7 @@ from pathlib import Path
 
 from ingest.storage.block.meta import META_FILE
 from ingest.storage.block.reader import Block
+from ingest.storage.block.sample_cache import SampleCache
 from ingest.storage.files.errors import StorageError
 from ingest.storage.files.fs import (
     directory_bytes,
@@ -28,7 +29,8 @@ UPLOADED_MARK = "uploaded"
 DAMAGED_SUFFIX = ".damaged"
 #: Limit on the symbols and row columns that all local blocks together cache between reads.
 MAX_READ_MEMORY_BYTES = 64 << 20
-
+#: Limit on their decoded samples. This is about the content of one full head.
+MAX_SAMPLE_CACHE_BYTES = 64 << 20
 
 #: Size limit for the damaged blocks that are retained for manual recovery. Above the limit, the oldest blocks are
 #: deleted, starting with blocks that were already uploaded.
@@ -52,6 +54,7 @@ class LocalBlocks:
         self.damaged_bytes = 0
         self._waiting: dict[str, int] = {}  # ULID of each block that is not uploaded -> when its head was created
         self._read_bytes: dict[str, int] = {}  # tenant -> bytes cached by its blocks after the last read
+        self._samples = SampleCache(MAX_SAMPLE_CACHE_BYTES)
 
     def __len__(self) -> int:
         return len(self._blocks)
@@ -90,7 +93,7 @@ class LocalBlocks:
 
     def add(self, path: Path) -> None:
         """Open a complete block. Raises StorageError when it is damaged."""
-        block = Block.open(path)
+        block = Block.open(path, self._samples)
         if _uploaded_at(path) is None:
             # set this first, or the block could be evicted as already uploaded
             self._waiting[block.part_id] = block.meta.created_at_ns
@@ -155,6 +158,7 @@ class LocalBlocks:
             if not of_tenant:
                 del self._of_tenant[block.tenant]
             self._waiting.pop(block.part_id, None)
+            self._samples.evict(block.part_id)
             # Delete meta.json first, so that an interrupted deletion does not leave a valid-looking block.
             (path / META_FILE).unlink(missing_ok=True)
             shutil.rmtree(path, ignore_errors=True)

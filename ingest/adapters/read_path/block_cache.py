@@ -17,13 +17,16 @@ from ingest.ingester.directory_lock import DirectoryInUseError, DirectoryLock
 from ingest.reading.messages import BlockRef
 from ingest.storage.block.open_blocks import OpenBlocks
 from ingest.storage.block.reader import Block
+from ingest.storage.block.sample_cache import SampleCache
 from ingest.storage.block.shipper import block_keys
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import BucketError, ObjectNotFoundError, StorageError
 from ingest.storage.files.fs import TMP_SUFFIX
 
 #: Total memory that open blocks may use between reads.
-MAX_READ_MEMORY_BYTES = 128 << 20
+MAX_READ_MEMORY_BYTES = 96 << 20
+#: Limit on decoded samples. They mostly serve the blocks at both ends of a range, whose results are not cached.
+MAX_SAMPLE_CACHE_BYTES = 32 << 20
 
 
 def claim_folder(parent: Path) -> tuple[DirectoryLock, Path]:
@@ -53,6 +56,7 @@ class BlockCache:
         self._cache_dir = cache_dir
         self._max_cache_bytes = max_cache_bytes
         self._open = OpenBlocks(MAX_READ_MEMORY_BYTES)
+        self._samples = SampleCache(MAX_SAMPLE_CACHE_BYTES)
         self._copies: OrderedDict[str, int] = OrderedDict()
         self._lock = threading.Lock()
         if local_root is None:
@@ -93,7 +97,7 @@ class BlockCache:
         if block is not None:
             return block
         path = self._local_root / ref.prefix / ref.part_id if self._local_root is not None else self._copy(ref)
-        block = Block.open(path)
+        block = Block.open(path, self._samples)
         if block.tenant != ref.tenant:
             raise StorageError(f"block {ref.part_id} and its catalogue row name different tenants")
         return block
@@ -102,6 +106,7 @@ class BlockCache:
         """Evict a damaged block, so that the next read picks up a repair."""
         with self._lock:
             self._open.close(part_id)
+            self._samples.evict(part_id)
             if self._copies.pop(part_id, None) is not None:
                 shutil.rmtree(self._cache_dir / part_id, ignore_errors=True)
 

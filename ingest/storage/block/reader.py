@@ -22,6 +22,7 @@ from ingest.storage.block.meta import META_FILE, BlockMeta
 from ingest.storage.block.result_cache import BlockResultCache
 from ingest.storage.block.row_columns import GroupBounds, RowColumns, group_bounds, joined, read_rows
 from ingest.storage.block.row_groups import RowGroups, RowGroupSamples, read_samples
+from ingest.storage.block.sample_cache import SampleCache
 from ingest.storage.block.series_columns import COLUMNS, BlockSeries
 from ingest.storage.block.stack_totals import add_totals
 from ingest.storage.block.symbol_groups import PartialSymbols, SymbolFiles
@@ -52,13 +53,14 @@ class Block:
     """A block on the local disk. Implements :class:`~ingest.storage.parts.part.Part`. Thread-safe.
 
     Series, symbols and each row group's metadata are loaded on first use and cached until :meth:`forget`. Samples are
-    read per row group and never cached. Methods that read raise BlockDamagedError, naming the file, if the data is
-    invalid.
+    read per row group, and cached only in ``sample_cache``. Methods that read raise BlockDamagedError, naming the file,
+    if the data is invalid.
     """
 
-    def __init__(self, directory: Path, meta: BlockMeta) -> None:
+    def __init__(self, directory: Path, meta: BlockMeta, sample_cache: SampleCache | None = None) -> None:
         self.directory = directory
         self.meta = meta
+        self._sample_cache = sample_cache
         self._lock = threading.RLock()
         self._series: BlockSeries | None = None
         self._groups: GroupBounds | None = None
@@ -68,9 +70,9 @@ class Block:
         self.attached: BlockAttachment | None = None  #: set by callers; cleared by :meth:`forget`
 
     @classmethod
-    def open(cls, directory: Path) -> Block:
+    def open(cls, directory: Path, sample_cache: SampleCache | None = None) -> Block:
         """Open the block in ``directory``, which is named by its ULID. Checks the metadata and all file sizes."""
-        return cls(directory, read_meta(directory))
+        return cls(directory, read_meta(directory), sample_cache)
 
     @property
     def part_id(self) -> str:
@@ -236,11 +238,17 @@ class Block:
         order = np.argsort(row_index, kind="stable")
         index = row_index[order]
         bounds = np.searchsorted(index, starts)
-        file = self._open(schema.PROFILES)
+        cache = None if with_spans or with_traces else self._sample_cache
+        file = None
         for group in np.flatnonzero(np.diff(bounds)).tolist():
             check_wanted()
             picked = index[bounds[group] : bounds[group + 1]] - starts[group]
-            samples = self._samples(file, group, with_spans, with_traces)
+            samples = cache.get(self.part_id, group) if cache else None
+            if samples is None:
+                file = file or self._open(schema.PROFILES)
+                samples = self._samples(file, group, with_spans, with_traces)
+                if cache:
+                    cache.put(self.part_id, group, samples)
             offset = samples.offsets[picked]
             count = samples.offsets[picked + 1] - offset
             at = order[bounds[group] : bounds[group + 1]]

@@ -1,0 +1,60 @@
+"""The cache of decoded samples stays within its limit and never changes a result."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from ingest.profiles.sample_filter import EVERY_SAMPLE, SampleFilter
+from ingest.storage.block import schema, writer
+from ingest.storage.block.errors import BlockDamagedError
+from ingest.storage.block.reader import Block
+from ingest.storage.block.sample_cache import SampleCache
+from ingest.storage.block.writer import BlockIdentity, write_block
+from ingest.storage.head.head import Head
+from tests.support.profiles.stack_model import plain
+from tests.support.storage.pushes import ALWAYS, Group, Sample, push
+
+PROFILES = 12
+
+
+@pytest.fixture
+def directories(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[Path]:
+    """Return two blocks with several row groups. The values of block n sum to ``n * PROFILES`` in each span."""
+    monkeypatch.setattr(writer, "ROW_GROUP_SAMPLES", 6)
+    for value in (1, 2):
+        identity = BlockIdentity(f"01J{value:023}", "team-a", "ingester-1", 0)
+        head = Head(identity.ulid, "team-a", "ingester-1", 0)
+        for number in range(PROFILES):
+            spans = tuple(Sample(plain("main", f"f{span}"), (value, 0), span=span) for span in (1, 2))
+            head.append(push(Group(spans, number, number)))
+        write_block(head.snapshot().content(), identity, tmp_path)
+    return sorted(tmp_path.iterdir())
+
+
+def total(block: Block, choice: SampleFilter = EVERY_SAMPLE) -> int:
+    rows = block.rows(block.select_series(()), *ALWAYS)
+    return int(block.merge(rows.row_index, True, choice).node_self.sum())
+
+
+@pytest.mark.parametrize("max_bytes", [0, 3000, 1 << 20])
+def test_results_are_the_same_at_any_limit(directories: list[Path], max_bytes: int) -> None:
+    cache = SampleCache(max_bytes)
+    blocks = [Block.open(directory, cache) for directory in directories]
+    for value, block in [*enumerate(blocks, 1)] * 2:
+        assert total(block) == 2 * value * PROFILES
+        assert total(block, SampleFilter(spans=(2,))) == value * PROFILES
+        assert min(max_bytes, 1) <= cache.memory_bytes <= max_bytes
+
+
+def test_the_file_is_read_again_only_after_the_block_is_evicted(directories: list[Path]) -> None:
+    cache = SampleCache(1 << 20)
+    block = Block.open(directories[0], cache)
+    total(block)
+    (block.directory / schema.PROFILES).unlink()
+    assert total(block) == 2 * PROFILES
+    cache.evict(block.part_id)
+    assert cache.memory_bytes == 0
+    with pytest.raises(BlockDamagedError):
+        total(block)
