@@ -44,9 +44,12 @@ from ingest.reading.messages import (
     u64_bytes,
     u64_column,
 )
+from ingest.reading.samples import OF_SAMPLES
 
 #: A read is retried when a source fails or a part disappears between two requests.
 MAX_ATTEMPTS = 3
+#: Operations that gain nothing from another replica: HELD reads no bucket blocks, and metric samples are sent in full.
+_QUORUM_ONLY = frozenset({ReadOp.HELD, *OF_SAMPLES})
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,13 +118,7 @@ class QueryFanout:
         reading = ReadSources(self._membership.read_set(request.tenant))
         request = self._without_deleted(request)
         replies = self._query_ingesters(reading, request.shared_by(len(reading.ingesters)))
-        covered = {part_id for reply in replies.values() for part_id in reply.whole}
-        blocks = [
-            block
-            for block in self._catalogue.blocks(request.tenant, request.start_ns, request.end_ns)
-            if block.part_id not in covered
-        ]
-        if blocks:
+        if blocks := _not_in(replies, self._catalogue.blocks(request.tenant, request.start_ns, request.end_ns)):
             self._check_blocks(len(blocks))
             replies |= self._query_bucket(reading, request, blocks)
         return FanoutResult(tuple(replies.values()), reading.report(), 0)
@@ -195,8 +192,7 @@ class QueryFanout:
         # deduplicates it. In the opposite order, both the block and its replacement could be missed.
         superseded = self._catalogue.superseded(*tenant_and_range)
         blocks = {block.part_id: block for block in self._catalogue.blocks(*tenant_and_range)}
-        known = {digest.part_id for reply in replies.values() for digest in reply.digests}
-        unknown = [block for part_id, block in blocks.items() if part_id not in known]
+        unknown = _not_in(replies, blocks.values())
         self._check_blocks(len(unknown))
         replies |= self._query_bucket(reading, digest_request, unknown)
         # Compacted blocks contain all rows of superseded blocks, so superseded blocks are needed only if a bucket read
@@ -297,9 +293,25 @@ class QueryFanout:
         if ahead is not None:
             eager = msgspec.structs.replace(request, ahead=ahead)
             requests |= dict.fromkeys(tracker.first(reading.apart) & requests.keys(), eager)
+        if self._has_block_outside(tracker.first(reading.needed), reading, request):
+            reading.expect(requests)
+            return self._send(reading, requests)
         responses = self._minimized.sources.query_quorum(requests, self._timeout_seconds, tracker)
         reading.expect(responses)
         return self._record_replies(reading, responses)
+
+    def _has_block_outside(self, quorum: Collection[str], reading: ReadSources, request: ReadRequest) -> bool:
+        """Return whether an available ingester outside the ``quorum`` wrote a bucket block that the request must read.
+
+        Querying that ingester too is faster than reading the block from the bucket. It usually still has the block,
+        which saves the request to a worker. It also reports its heads: without them its digests would differ from those
+        of the quorum, and all rows would be compared one by one. This lookup is only a hint, so it may precede the
+        requests to the ingesters.
+        """
+        others = set(reading.ingesters).difference(quorum)
+        if not others or request.op in _QUORUM_ONLY:
+            return False
+        return any(block.owner in others for block in self._catalogue.blocks(request.tenant, *request.scan_range))
 
     def _query_bucket(
         self, reading: ReadSources, request: ReadRequest, blocks: Sequence[BlockRef]
@@ -335,6 +347,14 @@ class QueryFanout:
 
 def _for_parts(request: ReadRequest, blocks: Sequence[BlockRef], parts: Sequence[PartSelection] = ()) -> ReadRequest:
     return msgspec.structs.replace(request, parts=list(parts), blocks=list(blocks))
+
+
+def _not_in(replies: Mapping[str, ReadReply], blocks: Iterable[BlockRef]) -> list[BlockRef]:
+    """Return the blocks that none of the replies covers."""
+    covered = {part_id for reply in replies.values() for part_id in reply.whole}
+    # Older ingesters name a part only in its digest.
+    covered.update(digest.part_id for reply in replies.values() for digest in reply.digests)
+    return [block for block in blocks if block.part_id not in covered]
 
 
 def _without_sample_labels(request: ReadRequest, digests: Iterable[ReadReply]) -> ReadRequest | None:

@@ -30,7 +30,12 @@ class ReadSources:
     def asking(self, how: MinimizedReads, rotation: int) -> QuorumReadTracker:
         """Return a tracker for a quorum read from the remaining ingesters."""
         groups = self._read_set.groups(self._lost.keys(), how.own_zone, rotation)
-        return QuorumReadTracker(groups, self._read_set.needed, how.hedge_seconds)
+        return QuorumReadTracker(groups, self.needed, how.hedge_seconds)
+
+    @property
+    def needed(self) -> int:
+        """The number of ingester groups in a quorum."""
+        return self._read_set.needed
 
     @property
     def apart(self) -> int:

@@ -52,7 +52,7 @@ from ingest.storage.parts.deletions import VisibleRows
 from ingest.storage.parts.function_sums import merge_functions
 from ingest.storage.parts.part import Part, Rows, SeriesDigest, empty_rows, series_digests
 from ingest.storage.parts.sample_sums import merge_samples
-from ingest.storage.parts.series_table import Series
+from ingest.storage.parts.series_table import Series, group_series
 from ingest.storage.parts.weighting import WeightedRows, processes, unit_of
 
 Result = TypeVar("Result")
@@ -67,26 +67,44 @@ def execute_read(request: ReadRequest, parts: Iterable[Part], damaged: list[str]
 
     ``damaged`` lists the parts that could not be opened. Entries may be added to it while ``parts`` is iterated.
     """
-    reply = _Reader(request, parts, [] if damaged is None else damaged).answer()
-    return reply if request.choice.frame_filter is None else msgspec.structs.replace(reply, is_filtered=True)
+    return _Reader(request, parts, [] if damaged is None else damaged).execute()
 
 
 def execute_read_ahead(request: ReadRequest, parts: Sequence[Part]) -> ReadReply:
     """Run a digest request. If only a few rows match, also run the operation ``request.ahead`` on those rows."""
-    found = execute_read(request, parts)
-    if request.ahead is None or found.damaged:
-        return found
-    if sum(int(i64_column(one.count).sum()) for one in found.digests) > AHEAD_ROWS:
+    if request.ahead is None:
+        return execute_read(request, parts)
+    scanned = _ScannedRows()
+    found = _Reader(request, parts, [], scanned).execute()
+    if found.damaged or sum(int(i64_column(one.count).sum()) for one in found.digests) > AHEAD_ROWS:
         return found
     named = [PartSelection(one.part_id, whole=one.fingerprint) for one in found.digests]
-    done = execute_read(msgspec.structs.replace(request, op=request.ahead, parts=named), parts)
-    return found if done.damaged else msgspec.structs.replace(done, digests=found.digests)
+    done = _Reader(msgspec.structs.replace(request, op=request.ahead, parts=named), parts, [], scanned).execute()
+    return found if done.damaged else msgspec.structs.replace(done, digests=found.digests, whole=found.whole)
+
+
+class _ScannedRows:
+    """The rows that a digest request scanned, for its read-ahead operation. Holds at most ``AHEAD_ROWS`` rows."""
+
+    def __init__(self) -> None:
+        self.by_part: dict[str, Rows] = {}
+        self._count = 0
+
+    def add(self, part: Part, rows: Rows) -> None:
+        """Store the rows of a part, unless the limit is exceeded."""
+        self._count += len(rows)
+        if self._count <= AHEAD_ROWS:
+            self.by_part[part.part_id] = rows
 
 
 class _Reader:
     """The execution state of one request."""
 
-    def __init__(self, request: ReadRequest, parts: Iterable[Part], damaged: list[str]) -> None:
+    def __init__(
+        self, request: ReadRequest, parts: Iterable[Part], damaged: list[str], scanned: _ScannedRows | None = None
+    ) -> None:
+        self._scanned = scanned
+        self._whole: list[str] = []  # the parts whose series have been read
         self._request = request
         self._parts = parts
         self._selections = {selection.part_id: selection for selection in request.parts}
@@ -98,7 +116,11 @@ class _Reader:
         self._sample_labels: set[str] = set()
         self._visible = VisibleRows(request.deleted)
 
-    def answer(self) -> ReadReply:
+    def execute(self) -> ReadReply:
+        reply = msgspec.structs.replace(self._operation(), whole=self._whole)
+        return reply if self._request.choice.frame_filter is None else msgspec.structs.replace(reply, is_filtered=True)
+
+    def _operation(self) -> ReadReply:
         match self._request.op:
             case ReadOp.DIGESTS:
                 digests = [one for one in self._over(self._in_range(), self._digest) if one is not None]
@@ -182,6 +204,7 @@ class _Reader:
         marked = part.series.label_values(LABEL_SAMPLE_LABELS) if is_gauge else []
         self._sample_labels.update(*map(sample_label_names, marked))
         digest = self._series_digests(part)
+        self._whole.append(part.part_id)
         if not len(digest.series):
             return None
         fingerprint = part.series.fingerprints()[digest.series]
@@ -206,7 +229,10 @@ class _Reader:
         is_inside = self._start_ns <= part.min_time_ns and part.max_time_ns < self._end_ns
         if is_inside and not request.choice.profile_ids and self._visible.is_whole(part):
             return part.digests(part.select_series(self._matchers))
-        return series_digests(self._matching_rows(part))
+        rows = self._matching_rows(part)
+        if self._scanned is not None:
+            self._scanned.add(part, rows)
+        return series_digests(rows)
 
     def _identities(self, part: Part) -> PartIdentitiesReply:
         rows = self._matching_rows(part)
@@ -225,13 +251,15 @@ class _Reader:
 
     def _rows_to_read(self, part: Part) -> Rows:
         """Return the rows of a part that the request selects, as whole series or individually."""
+        if self._scanned is not None and part.part_id in self._scanned.by_part:
+            return self._scanned.by_part[part.part_id]
         rows = self._matching_rows(part)
         selection = self._selections[part.part_id]
-        fingerprint = part.series.fingerprints()[rows.series]
-        mask = np.isin(fingerprint, u64_column(selection.whole))
+        fingerprints = part.series.fingerprints()
+        mask = np.isin(fingerprints, u64_column(selection.whole))[rows.series]
         if selection.row_fingerprint:
-            mask |= _is_named(selection, fingerprint, rows)
-        return rows.take(np.flatnonzero(mask).astype(np.int64))
+            mask |= _is_named(selection, fingerprints[rows.series], rows)
+        return rows if mask.all() else rows.take(np.flatnonzero(mask).astype(np.int64))
 
     def _merge(self) -> ReadReply:
         counted = 0
@@ -357,7 +385,9 @@ class _Reader:
         """
 
         def read(part: Part) -> Result:
-            return extract(part.series, self._visible.series(part, part.select_series(self._matchers)))
+            found = extract(part.series, self._visible.series(part, part.select_series(self._matchers)))
+            self._whole.append(part.part_id)
+            return found
 
         return self._over(self._in_range(), read)
 
@@ -386,8 +416,7 @@ def _in_band(part: Part, rows: Rows, band: Band) -> I64:
 
 def _project(series: Series, found: I64, names: tuple[str, ...]) -> set[Labels]:
     """Return the distinct label sets of these series, reduced to the given names. No names means all labels."""
-    labels = map(series.labels, found.tolist())
-    return {tuple([pair for pair in one if pair[0] in names]) for one in labels} if names else set(labels)
+    return set(group_series(series, found, names)[0] if names else map(series.labels, found.tolist()))
 
 
 def _is_named(selection: PartSelection, fingerprint: U64, rows: Rows) -> NDArray[np.bool_]:

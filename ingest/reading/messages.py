@@ -293,7 +293,7 @@ class ReadReply(msgspec.Struct, array_like=True, frozen=True):
     values: tuple[int, int] | None = None  #: smallest and largest
     functions: list[FunctionSumsReply] = []  #: MERGE, if requested; older versions send none
     samples: list[SamplesReply] = []
-    whole: list[str] = []  #: metrics only: ids of the parts that were read in full; older versions send none
+    whole: list[str] = []  #: digests, metadata, metrics: the parts that were read; older versions may send none
     #: MERGE with a time weighting: the weight of a value of 1 in ``profile``, for gauges in nanoseconds. Otherwise 0.
     weight: float = 0.0
     coverage: bytes = b""  #: MERGE with a time weighting: the time that the rows cover

@@ -15,6 +15,7 @@ from ingest.profiles.sample_filter import ExemplarKind
 from ingest.profiles.stacks.columns import I64, U64, Labels
 from ingest.reading.messages import HEATMAP_BUCKETS, ExemplarsReply, PointsReply, ReadRequest, i64_bytes, u64_bytes
 from ingest.storage.parts.part import Part, Rows
+from ingest.storage.parts.series_table import Series, group_series
 from ingest.time_units import NS_PER_MS
 
 
@@ -51,11 +52,14 @@ class Timeline:
         self._best: Observations | None = None
         self._with_exemplars = with_exemplars
 
-    def numbers(self, labels: Labels) -> tuple[int, int]:
-        """Return two indexes for a series: one for its group-by labels, and one for its remaining labels."""
-        group = tuple(pair for pair in labels if pair[0] in self._group_by)
-        others = tuple(pair for pair in labels if pair[0] not in self._group_by) if self._with_exemplars else ()
-        return self._groups.setdefault(group, len(self._groups)), self._others.setdefault(others, len(self._others))
+    def numbers(self, table: Series, series: I64) -> tuple[I64, I64]:
+        """Return two indexes for each series: one for its group-by labels, and one for its remaining labels."""
+        groups, of_series = group_series(table, series, self._group_by)
+        group = np.array([self._groups.setdefault(one, len(self._groups)) for one in groups], np.int64)[of_series]
+        if not self._with_exemplars:
+            return group, np.zeros(len(series), np.int64)
+        rest = (tuple(pair for pair in table.labels(one) if pair[0] not in self._group_by) for one in series.tolist())
+        return group, np.array([self._others.setdefault(one, len(self._others)) for one in rest], np.int64)
 
     def add(self, seen: Observations) -> None:
         """Count the observations of one part."""
@@ -195,14 +199,14 @@ def _observed(
 ) -> Iterator[Observations]:
     """Yield batches of observations, with one entry per row or span that has a value."""
     series, of_row = np.unique(rows.series, return_inverse=True)
-    numbers = np.array([timeline.numbers(part.series.labels(int(one))) for one in series], np.int64).reshape(-1, 2)
+    group, others = timeline.numbers(part.series, series.astype(np.int64))
     step = steps_of(rows.time_ns, request.origin_ns, request.step_ns)
     for at, value, span, trace in _values(request, part, rows, kind):
         yield Observations(
-            group=numbers[of_row, 0][at],
+            group=group[of_row[at]],
             cell=step[at],
             value=value,
-            series=numbers[of_row, 1][at],
+            series=others[of_row[at]],
             time_ns=rows.time_ns[at],
             id_hi=rows.id_hi[at],
             id_lo=rows.id_lo[at],

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from ingest.profiles.flamegraph.cut_tree import cut_profile, lay_out_tree
+from ingest.profiles.flamegraph.cut_tree import cut_tree, lay_out_tree
 from ingest.profiles.flamegraph.flamegraph_kernels import (
     children_by_rank,
     name_totals,
@@ -45,7 +45,7 @@ def build_flamegraph(profile: StackProfile, max_nodes: int, *, keep_other: bool 
     if the profile was truncated before, so that its existing ``other`` nodes count as truncated too.
     """
     profile = by_name(profile)
-    tree = cut_profile(profile, max_nodes, keep_other=keep_other)
+    tree = cut_tree(profile.symbols, profile.node_self[np.newaxis, :], max_nodes, keep_other=keep_other)
     names, levels = lay_out_tree(tree)
     stand_ins = np.flatnonzero(tree.node_names[1:] == tree.other) + 1
     visible = len(tree.parents) - len(stand_ins)

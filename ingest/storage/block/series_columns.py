@@ -41,6 +41,7 @@ class BlockSeries:
         self._offsets -= first
         self._names, self._name = _coded(labels.keys[first:end])  # distinct strings, and int64[P] indexes into them
         self._values, self._value = _coded(labels.items[first:end])
+        self._code_of_value = {value: code for code, value in enumerate(self._values)}
         self._series = np.repeat(np.arange(len(self), dtype=np.int64), np.diff(self._offsets))  # int64[P]
         self._digests = SeriesDigest(
             np.arange(len(self), dtype=np.uint32),
@@ -89,9 +90,7 @@ class BlockSeries:
         changes = np.zeros(len(self) + 1, np.bool_)
         changes[[0, -1]] = True
         for name in (LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE):
-            values = np.full(len(self), -1, np.int64)
-            pairs = self._pairs_of(name)
-            values[self._series[pairs]] = self._value[pairs]
+            values = self._codes_of(name)
             changes[1:-1] |= values[1:] != values[:-1]
         return np.flatnonzero(changes).astype(np.int64)
 
@@ -99,12 +98,13 @@ class BlockSeries:
         """Return the ascending indexes of the series that match every matcher. A missing label counts as empty."""
         mask = np.ones(len(self), np.bool_)
         for matcher in matchers:
-            satisfies = np.full(len(self), matcher.matches(""), np.bool_)
-            pairs = self._pairs_of(matcher.name)
-            codes, place = np.unique(self._value[pairs], return_inverse=True)
-            accepted = np.array([matcher.matches(self._values[code]) for code in codes.tolist()], np.bool_)
-            satisfies[self._series[pairs]] = accepted[place]
-            mask &= satisfies
+            codes = self._codes_of(matcher.name)
+            if matcher.op == "=" and matcher.value:
+                mask &= codes == self._code_of_value.get(matcher.value, len(self._values))
+                continue
+            distinct, place = np.unique(codes[mask], return_inverse=True)
+            accepted = [matcher.matches(self._values[code] if code >= 0 else "") for code in distinct.tolist()]
+            mask[mask] = np.array(accepted, np.bool_)[place]
         return np.flatnonzero(mask).astype(np.int64)
 
     def label_names(self, series: I64 | None = None) -> list[str]:
@@ -122,9 +122,21 @@ class BlockSeries:
         values = [self._values[code] for code in np.unique(self._value[pairs]).tolist()]
         return sorted(value for value in values if value)
 
+    def value_codes(self, name: str, series: I64) -> I64:
+        """Return a code for the value of a label in each of these series: equal for equal values, -1 if missing."""
+        return self._codes_of(name)[series]
+
+    def _codes_of(self, name: str) -> I64:
+        """Return int64[series], the index of the label's value in each series, or -1 if the label is missing."""
+        codes = np.full(len(self), -1, np.int64)
+        pairs = self._pairs_of(name)
+        codes[self._series[pairs]] = self._value[pairs]
+        return codes
+
     def _measured_bytes(self) -> int:
         columns = (self._fingerprints, self._offsets, self._name, self._value, self._series)
         texts = sum(map(sys.getsizeof, self._names)) + sum(map(sys.getsizeof, self._values))
+        texts += sys.getsizeof(self._code_of_value) + sum(map(sys.getsizeof, self._code_of_value.values()))
         digests = 44 * len(self)
         return texts + 8 * (len(self._names) + len(self._values)) + sum(one.nbytes for one in columns) + digests
 

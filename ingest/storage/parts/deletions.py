@@ -55,6 +55,8 @@ class VisibleRows:
 
     def rows(self, part: Part, rows: Rows) -> Rows:
         """Return the rows of a part that are not deleted."""
+        if not self._deletions:
+            return rows
         deleted = np.zeros(len(rows), np.bool_)
         for one, series in self._in(part):
             deleted |= np.isin(rows.series, series) & (rows.time_ns >= one.start_ns) & (rows.time_ns < one.end_ns)
@@ -63,8 +65,7 @@ class VisibleRows:
     def series(self, part: Part, series: I64) -> I64:
         """Return the series of a part that still have rows."""
         found = [np.intersect1d(series, marked) for _, marked in self._in(part)]
-        touched = np.unique(np.concatenate(found)) if found else series[:0]
-        if not len(touched):
+        if not found or not len(touched := np.unique(np.concatenate(found))):
             return series
         left = self.rows(part, part.rows(touched, part.min_time_ns, part.max_time_ns + 1)).series
         return np.setdiff1d(series, np.setdiff1d(touched, left))

@@ -165,8 +165,12 @@ def empty_rows() -> Rows:
 
 def ordered_rows(row_index: I64, series: U32, time_ns: I64, id_hi: U64, id_lo: U64, total: I64) -> Rows:
     """Build :class:`Rows` from these columns, sorted by (series, time, id)."""
-    order = np.lexsort((id_lo, id_hi, time_ns, series))
-    return Rows(row_index, series, time_ns, id_hi, id_lo, total).take(order)
+    unordered = Rows(row_index, series, time_ns, id_hi, id_lo, total)
+    # The profiles of a series usually arrive in time order, and sorting by one key is several times faster.
+    rows = unordered.take(np.argsort(series, kind="stable"))
+    if ((rows.time_ns[1:] > rows.time_ns[:-1]) | (rows.series[1:] != rows.series[:-1])).all():
+        return rows
+    return unordered.take(np.lexsort((id_lo, id_hi, time_ns, series)))
 
 
 def series_digests(rows: Rows) -> SeriesDigest:

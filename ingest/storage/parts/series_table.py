@@ -10,7 +10,7 @@ from __future__ import annotations
 import sys
 import threading
 from array import array
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Protocol
 
 import numpy as np
@@ -53,6 +53,18 @@ class Series(Protocol):
         """Return the sorted non-empty values of a label in the given series, or in all series if that
         argument is None.
         """
+
+    def value_codes(self, name: str, series: I64) -> I64:
+        """Return a code for the value of a label in each of these series: equal for equal values, -1 if missing."""
+
+
+def group_series(table: Series, series: I64, names: Collection[str]) -> tuple[list[Labels], I64]:
+    """Group series by the labels in ``names``. Return the labels of each group, and the group of each series."""
+    first, group = np.zeros(min(len(series), 1), np.int64), np.zeros(len(series), np.int64)
+    for name in set(names):
+        codes = table.value_codes(name, series) + 1
+        _, first, group = np.unique(group * (codes.max(initial=0) + 1) + codes, return_index=True, return_inverse=True)
+    return [tuple([pair for pair in table.labels(one) if pair[0] in names]) for one in series[first].tolist()], group
 
 
 class _Posting:
@@ -177,6 +189,19 @@ class SeriesTable:
         chosen[slice(self._count) if series is None else series] = True
         found = np.logical_or.reduceat(chosen[together], first) if having else first
         return sorted(having[value][0] for value in np.flatnonzero(found))
+
+    def value_codes(self, name: str, series: I64) -> I64:
+        """Return a code for the value of a label in each of these series: equal for equal values, -1 if missing."""
+        if _VALUES_A_SERIES * len(series) < len(self._index._postings.get(name, ())):
+            known: dict[str | None, int] = {None: -1}
+            values = (dict(self.labels(one)).get(name) for one in series.tolist())
+            return np.array([known.setdefault(value, len(known)) for value in values], np.int64)
+        with self._index._lock:
+            postings = [one.ids for one in self._index._postings.get(name, {}).values()]
+            lengths, ids = list(map(len, postings)), np.frombuffer(b"".join(postings), np.uint32)
+            codes = np.full(len(self._index), -1, np.int64)
+        codes[ids] = np.repeat(np.arange(len(lengths)), np.array(lengths, np.int64))
+        return codes[series]
 
     def _any_present(self, values: dict[str, _Posting]) -> bool:
         return any(posting.ids[0] < self._count for posting in values.values())

@@ -4,20 +4,20 @@ from __future__ import annotations
 
 import itertools
 from collections import Counter
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 
 import msgspec
 import pytest
 
-from ingest.profiles.labels.selector import matchers_to_json
+from ingest.profiles.labels.selector import Matcher, matchers_to_json
 from ingest.profiles.record.record import decode_stack_profile
 from ingest.querier.fanout import FanoutResult, QueryFanout
-from ingest.querier.ports import MinimizedReads, ReadSet
+from ingest.querier.ports import CanDoWithout, MinimizedReads, ReadSet
 from ingest.querier.quorum_read import QuorumReadTracker
 from ingest.reading import executor as read
 from ingest.reading.executor import execute_read_ahead
-from ingest.reading.messages import ReadOp, ReadReply, ReadRequest, i64_column
+from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest, i64_column
 from tests.support.reading.memory_sources import TENANT, MemorySources
 from tests.support.storage.pushes import Group, samples
 
@@ -31,6 +31,16 @@ class Copies(MemorySources):
     """Three zones, of which two are queried, starting with ``a``. The sources need not support read-ahead."""
 
     knows_ahead: bool = True
+    uploaded: list[str] = field(default_factory=list)  #: the owners whose heads the catalogue lists as blocks
+
+    def blocks(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
+        return [BlockRef(self.heads[owner].part_id, tenant, "", 0, owner) for owner in self.uploaded]
+
+    def ask(
+        self, requests: Mapping[str, ReadRequest], timeout_seconds: float, can_do_without: CanDoWithout
+    ) -> Mapping[str, ReadReply | str]:
+        self.calls += 1
+        return {source: execute_read_ahead(one, [self.heads[source].snapshot()]) for source, one in requests.items()}
 
     def read_set(self, tenant: str) -> ReadSet:
         return ReadSet(tuple(sorted(self.heads)), (), {name: ZONES[name] for name in self.heads}, 3)
@@ -52,7 +62,8 @@ class Copies(MemorySources):
     def read(self, request: ReadRequest = REQUEST) -> FanoutResult:
         self.calls = 0
         minimized = MinimizedReads(self, 1.0, "zone-1")
-        return QueryFanout(self, self, self, 1.0, max_blocks=100, minimized=minimized).rows(request, 1)
+        fanout = QueryFanout(self, self, self, 1.0, max_blocks=100, minimized=minimized)
+        return fanout.metadata(request) if request.op is ReadOp.LABEL_NAMES else fanout.rows(request, 1)
 
 
 def total(found: FanoutResult) -> int:
@@ -83,6 +94,23 @@ def test_copies_that_agree_are_read_in_one_round() -> None:
     assert sources.calls == 2, "an older ingester is asked again"
     assert (found.rows, total(found)) == (again.rows, total(again))
     assert found.rows
+
+
+@pytest.mark.parametrize("op", [ReadOp.MERGE, ReadOp.LABEL_NAMES])
+@pytest.mark.parametrize("matchers", [(), (Matcher("service_name", "=", "none"),)])
+@pytest.mark.parametrize(("uploaded", "queried"), [("", "ab"), ("ab", "ab"), ("abc", "abc")])
+def test_uploaded_blocks_are_read_from_their_ingesters_in_one_round(
+    op: ReadOp, matchers: tuple[Matcher, ...], uploaded: str, queried: str
+) -> None:
+    sources = Copies()
+    for owner in ZONES:
+        sources.add(owner, *PROFILES)
+    request = msgspec.structs.replace(REQUEST, op=op, matchers=matchers_to_json(matchers))
+    before = sources.read(request)
+    sources.uploaded = list(uploaded)
+    found = sources.read(request)
+    assert (sources.calls, found.sources.asked, found.sources.complete) == (1, tuple(queried), True)
+    assert (found.rows, total(found)) == (before.rows, total(before))
 
 
 def test_large_data_is_not_read_ahead(monkeypatch: pytest.MonkeyPatch) -> None:

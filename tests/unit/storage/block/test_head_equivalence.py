@@ -17,6 +17,7 @@ from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.head.head import AppendOutcome, Head
 from ingest.storage.parts.part import Part, series_digests
+from ingest.storage.parts.series_table import group_series
 from tests.support.profiles.stack_model import Location, plain, read_profile
 from tests.support.storage.pushes import (
     ALWAYS,
@@ -211,7 +212,7 @@ _MATCHERS = st.lists(
 )
 
 
-@settings(suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])
 @given(
     pushes=st.lists(st.lists(_GROUPS, max_size=3), max_size=6),
     selections=st.lists(st.tuples(_MATCHERS, st.integers(-6, 6), st.integers(-6, 6)), min_size=1, max_size=4),
@@ -235,3 +236,19 @@ def test_head_and_block_match_a_dictionary_model(
             rows = part.rows(part.select_series(matchers), start_ns, end_ns)
             order = list(zip(rows.series, rows.time_ns, rows.id_hi, rows.id_lo, strict=True))
             assert order == sorted(order)
+
+
+@pytest.mark.parametrize("names", [(), ("pod",), ("zone", "pod", "zone"), ("nowhere", "service_name")])
+@pytest.mark.parametrize("every", [1, 7, 1000])
+def test_grouping_series_equals_projecting_each_of_them(tmp_path: Path, names: tuple[str, ...], every: int) -> None:
+    head = Head(IDENTITY.ulid, "team-a", "ingester-1", 5)
+    for number in range(24):
+        labels = {"__name__": "process_cpu", "pod": str(number % 11), "service_name": f"service-{number % 2}"}
+        labels |= {"zone": str(number % 3)} if number % 3 else {}
+        head.append(push(Group(samples(main=1), number, labels=tuple(labels.items()))))
+    for part in (head.snapshot(), block_of(head, tmp_path)):
+        series = part.select_series(())[every - 1 :: every]
+        groups, of_series = group_series(part.series, series, names)
+        expected = [tuple(pair for pair in part.series.labels(one) if pair[0] in names) for one in series.tolist()]
+        assert [groups[group] for group in of_series] == expected
+        assert sorted(groups) == sorted(set(expected))
