@@ -1,4 +1,4 @@
-"""A fast path for PromQL queries, which dashboards send many times per second.
+"""A fast path for PromQL and Connect queries, which dashboards send many times per second.
 
 It bypasses sessions, messages, static files, URL resolution and request signals, which together cost as much as serving
 a query from the results cache.
@@ -18,18 +18,20 @@ from django.urls import resolve
 
 from ingest.adapters.db.database import release_connection
 from ingest.api.access.middleware import AccessMiddleware
+from ingest.api.connect import querier
 from phlareweb.base_path import Application
 from phlareweb.request_ids import RequestIdMiddleware
 
-PATHS = ("/prometheus/api/v1/query", "/prometheus/api/v1/query_range")
+PROMQL_PATHS = ("/prometheus/api/v1/query", "/prometheus/api/v1/query_range")
+CONNECT_PATHS = tuple(f"/{rpc.path}" for rpc in querier.RPCS)
 
 
 class QueryApplication:
-    """A WSGI application that serves PromQL queries directly, and passes all other requests to ``site``."""
+    """A WSGI application that serves queries directly, and passes all other requests to ``site``."""
 
     def __init__(self, site: Application) -> None:
         self._site = site
-        self._matches = {path: resolve(path) for path in PATHS}
+        self._matches = {path: resolve(path) for path in (*PROMQL_PATHS, *CONNECT_PATHS)}
         self._access = AccessMiddleware(self._view)
         self._handler = SecurityMiddleware(RequestIdMiddleware(convert_exception_to_response(self._access)))
 

@@ -16,6 +16,7 @@ from ingest.api.proto import profile_pb2, querier_pb2, types_pb2
 from ingest.profiles.flamegraph.diff import FlameGraphDiff
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.stacks.columns import Labels
+from ingest.querier.types import TimeSeries
 
 #: Field numbers of SelectMergeStacktracesResponse.pprof, PprofProfile.profile and SeriesResponse.labels_set.
 _PPROF_FIELD, _PROFILE_FIELD, _LABELS_SET_FIELD = 5, 1, 2
@@ -92,6 +93,51 @@ class PprofFieldBody:
     def json(self) -> bytes:
         """Return canonical JSON."""
         return b'{"pprof":{"profile":' + PprofBody(self.encoded).json() + b"}}"
+
+
+@dataclass(frozen=True, slots=True)
+class TimelineBody:
+    """A SelectSeriesResponse without exemplars."""
+
+    series: Sequence[TimeSeries]
+
+    def message(self) -> querier_pb2.SelectSeriesResponse:
+        """Return the response as a message."""
+        response = querier_pb2.SelectSeriesResponse()
+        for line in self.series:
+            one = response.series.add(labels=[types_pb2.LabelPair(name=name, value=text) for name, text in line.labels])
+            for timestamp_ms, value in zip(line.timestamps_ms, line.values, strict=True):
+                one.points.add(value=value, timestamp=timestamp_ms)
+        return response
+
+    def proto(self) -> bytes:
+        """Serialize as binary protobuf."""
+        encoded: bytes = self.message().SerializeToString()
+        return encoded
+
+    def json(self) -> bytes:
+        """Return canonical JSON."""
+        series = [
+            _JsonSeries(
+                [msgspec.Raw(_label_json(*label)[1:]) for label in line.labels],
+                [
+                    _JsonPoint(float(value) or None, str(timestamp_ms) if timestamp_ms else None)
+                    for timestamp_ms, value in zip(line.timestamps_ms, line.values, strict=True)
+                ],
+            )
+            for line in self.series
+        ]
+        return msgspec.json.encode({"series": series} if series else {})
+
+
+class _JsonPoint(msgspec.Struct, omit_defaults=True, gc=False):
+    value: float | None = None
+    timestamp: str | None = None
+
+
+class _JsonSeries(msgspec.Struct, omit_defaults=True):
+    labels: list[msgspec.Raw] = []
+    points: list[_JsonPoint] = []
 
 
 @dataclass(frozen=True, slots=True)

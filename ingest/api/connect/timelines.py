@@ -8,17 +8,20 @@ from __future__ import annotations
 
 import math
 import uuid
+from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any
 
+from ingest.api.connect.responses import TimelineBody
 from ingest.api.connect.selection import selected
 from ingest.api.connect.stacktraces import profiles_header
 from ingest.api.proto import querier_pb2, types_pb2
-from ingest.api.rpc.codec import MessageBody
+from ingest.api.rpc.codec import Body, MessageBody
 from ingest.api.rpc.errors import invalid
 from ingest.api.rpc.method import RpcCall, RpcResponse
 from ingest.profiles.sample_filter import ExemplarKind
 from ingest.profiles.stacks.columns import Labels
-from ingest.querier.types import ProfileExemplar
+from ingest.querier.types import ProfileExemplar, TimeSeries
 from ingest.wiring import processes
 
 #: Smallest step of a timeline.
@@ -57,16 +60,20 @@ def select_series(call: RpcCall, request: querier_pb2.SelectSeriesRequest) -> Rp
         request.aggregation == types_pb2.TIME_SERIES_AGGREGATION_TYPE_AVERAGE,
         _EXEMPLARS[request.exemplar_type],
     )
-    response = querier_pb2.SelectSeriesResponse()
-    for line in result.value:
-        one = response.series.add()
-        _add_labels(one, line.labels if result.sources.complete else (*line.labels, _INCOMPLETE))
-        exemplars = line.exemplars or [None] * len(line.values)
-        for timestamp_ms, number, exemplar in zip(line.timestamps_ms, line.values, exemplars, strict=True):
-            point = one.points.add(value=number, timestamp=timestamp_ms)
+    lines = result.value
+    if not result.sources.complete:
+        lines = tuple(replace(line, labels=(*line.labels, _INCOMPLETE)) for line in lines)
+    body = _with_exemplars(lines) if any(line.exemplars for line in lines) else TimelineBody(lines)
+    return RpcResponse(body, result.sources, profiles_header(result), shows_gaps=bool(lines))
+
+
+def _with_exemplars(lines: Sequence[TimeSeries]) -> Body:
+    response = TimelineBody(lines).message()
+    for line, one in zip(lines, response.series, strict=True):
+        for point, exemplar in zip(one.points, line.exemplars or (), strict=True):
             if exemplar is not None:
                 _add_exemplar(point, exemplar)
-    return RpcResponse(MessageBody(response), result.sources, profiles_header(result), shows_gaps=bool(result.value))
+    return MessageBody(response)
 
 
 def select_heatmap(call: RpcCall, request: querier_pb2.SelectHeatmapRequest) -> RpcResponse:

@@ -6,8 +6,9 @@ import msgspec
 import pytest
 from google.protobuf import json_format
 
-from ingest.api.connect.responses import SeriesBody
+from ingest.api.connect.responses import SeriesBody, TimelineBody
 from ingest.api.proto import querier_pb2
+from ingest.querier.types import TimeSeries
 
 SERIES = [
     (),
@@ -33,3 +34,15 @@ def test_a_list_of_series_has_each_label_set_once(shown: set[str], sets: list[di
 def test_no_series_are_the_empty_message() -> None:
     body = SeriesBody([], frozenset())
     assert (body.proto(), body.json()) == (b"", b"{}")
+
+
+@pytest.mark.parametrize("count", [0, len(SERIES)])
+def test_the_json_of_a_timeline_is_canonical(count: int) -> None:
+    lines = [
+        TimeSeries(labels, [-5, 0, 2**62][:size], [0.0, 0.1, 1e21][:size])
+        for size, labels in zip((3, 0, 1, 2, 3), SERIES, strict=True)
+    ]
+    body = TimelineBody(lines[:count])
+    message = querier_pb2.SelectSeriesResponse.FromString(body.proto())
+    assert len(message.series) == count
+    assert msgspec.json.decode(body.json()) == json_format.MessageToDict(message)
