@@ -243,12 +243,13 @@ def flush(server: ProfileServer) -> None:
 def bench_reads(table: RatioTable, servers: Sequence[ProfileServer], profiles: int, rounds: int) -> None:
     """Fill the servers, and query them right after the pushes and after a flush."""
     start_ms = time.time_ns() // 10**6 - _LENGTH_MS - 60_000
+    show("recordings: profiles", profiles, "profiles")
     fill(table, servers, profiles, start_ms, rounds)
     agree = bench_queries(table, servers, "after the pushes", start_ms, 3 * rounds)
     for server in servers:
         if server.cluster:
             status = ingester_statuses(server.cluster)[0]
-            show(f"after the pushes: heads of an ingester, {server.name}", status["heads"], "heads", ">= 1")
+            show(f"after the pushes: heads of an ingester, {server.name}", status["head_bytes"], "B", ">= 1")
             show(f"after the pushes: blocks of an ingester, {server.name}", status["local_blocks"], "blocks", ">= 1")
         flush(server)
     agree &= bench_queries(table, servers, "after a flush", start_ms, 3 * rounds)
