@@ -109,7 +109,7 @@ def _amount(amount: Amount, steps: Sequence[float | None], shown: str) -> dict[s
         percent = round(100 * amount.rise / amount.before)
         change = f"{percent:+} %".replace("-", "\N{MINUS SIGN}") if percent else "0 %"
     else:
-        change = "too little before" if amount.before is None else "from 0"
+        change = "no baseline" if amount.before is None else "from 0"
     line = sparklines.line(steps, max((one for one in steps if one is not None), default=0))
     return {"now": shown, "change": change, "has_risen": amount.has_risen, "line": line}
 

@@ -56,7 +56,6 @@ const timeline = new DiffTimeline($('timeline'), {
 });
 const loaders = { types: new Loader($('view'), { what: 'Loading profile types', skeleton: null }), view: new Loader($('view'), { what: 'Comparing', skeleton: null }), timeline: new Loader($('timeline'), { what: 'Loading the timeline', skeleton: null }), table: new Loader($('view').querySelector('.diff-table'), { what: 'Loading functions', skeleton: null }) };
 offerSkipLink($('view'));
-for (const button of document.querySelectorAll('.expander')) button.addEventListener('click', () => { button.ariaExpanded = button.ariaExpanded !== 'true'; });
 
 /** Resolve the relative times of a state, so that a timeline selection or shared link does not drift with the clock. */
 function timesOf(values) {

@@ -463,7 +463,6 @@ const CLICKS = {
 };
 for (const [id, changes] of Object.entries(CHANGES)) $(id).addEventListener('change', () => change(changes()));
 for (const [id, act] of Object.entries(CLICKS)) $(id).addEventListener('click', act);
-for (const button of document.querySelectorAll('.expander')) button.addEventListener('click', () => { button.ariaExpanded = button.ariaExpanded !== 'true'; });
 $('query-form').addEventListener('submit', (event) => { event.preventDefault(); run($('query-text').value.trim()); });
 $('graph-views').addEventListener('pointermove', showPlaces);
 $('refresh-every').addEventListener('change', () => { state.set({ refresh: $('refresh-every').value }); repeatRefresh(); });

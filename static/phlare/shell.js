@@ -1,4 +1,4 @@
-// The header of every page: theme, time zone, tenant and navigation.
+// What all pages share: theme, time zone, tenant, navigation and expanders.
 import { watchHealth } from './health.js';
 import { whoAmI } from './identity.js';
 import { linkMenu } from './menu_links.js';
@@ -61,6 +61,7 @@ function closableMenu() {
   });
 }
 
+for (const button of document.querySelectorAll('.expander')) button.addEventListener('click', () => { button.ariaExpanded = button.ariaExpanded !== 'true'; });
 themeButton();
 timeZoneButton();
 watchHealth();

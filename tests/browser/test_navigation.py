@@ -68,7 +68,7 @@ def test_a_service_on_the_services_page_leads_to_its_graph(page: Page) -> None:
     page.goto(f"/overview?{hour}")
     checkout = page.get_by_role("row", name="checkout")
     expect(checkout).to_contain_text(release)
-    expect(checkout).to_contain_text("too little before")  # the demo has one hour
+    expect(checkout).to_contain_text("no baseline")  # the demo has one hour
     checkout.get_by_role("link", name="checkout").click()
     has_state(page, query=CHECKOUT, type=CPU)
     loaded(page)
