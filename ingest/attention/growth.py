@@ -2,7 +2,8 @@
 
 Windows of decreasing length are examined, all ending at the last point. Each is reduced to two dozen blocks, which
 removes most of the sawtooth of garbage collection, and is then passed to :mod:`ingest.attention.shapes`.
-A rise counts only in a window that also shows how it began, because the tail of any curve looks straight by itself.
+A rise counts only in a window that shows how it began or in the whole series, because the tail of any curve
+looks straight by itself.
 """
 
 from __future__ import annotations
@@ -161,7 +162,7 @@ def _growth_in(series: StepSeries, length_ms: int, load: Load) -> Growth | None:
         later = window.rise(cores, warm)
         if later is None or later.added < (1 - _WARM_UP) * _least_growth(levels[warm], growth.length_ms):
             return None
-    return growth if _is_new_high(window, rise, cores) else None
+    return growth if _is_new_high(window, rise, min(rise.added, growth.added), cores) else None
 
 
 def _least_growth(before: float, length_ms: int) -> float:
@@ -170,19 +171,20 @@ def _least_growth(before: float, length_ms: int) -> float:
     return max(LEAST_FAST_GROWTH * before, LEAST_FAST_GROWTH_BYTES)
 
 
-def _is_new_high(window: _Window, rise: Rise, cores: F64 | None) -> bool:
-    """Return whether a rise leads clearly above the earlier peak, and more so than higher load could explain.
+def _is_new_high(window: _Window, rise: Rise, added: float, cores: F64 | None) -> bool:
+    """Return whether a rise of ``added`` bytes leads clearly above the earlier peak, and above what load explains.
 
     One tooth of a slow sawtooth, a nightly job and the rising half of a daily cycle are steady too, but do not.
     """
     series, before = window.series, window.levels[rise.start]
     split = window.bounds[rise.start + 1]
-    peak = high_level(series.values[:split])
+    peak, top = high_level(series.values[:split]), series.values[window.bounds[-3] :].max()
     if cores is None and series.last_ms - series.first_ms < _CYCLE_MS:
         hours = (series.last_ms - series.times_ms[split]) / MS_PER_HOUR
         peak += before * min(1, _FASTER_THAN_CYCLE * hours)
     elif cores is not None and rise.load_correlation > _MOST_CORRELATION:
-        # Memory grows at most in proportion to the load.
+        # Memory that follows the load grows at most in proportion to it.
         earlier, later = (np.quantile(part, 0.9) for part in np.split(cores, [split]))
-        peak = max(peak, before * later / earlier)
-    return bool(series.values[window.bounds[-3] :].max() - rise.added / 2 >= peak)
+        if window.levels[-1] < before * later / earlier + added / 8:
+            return False
+    return bool(top - added / 2 >= peak)

@@ -39,7 +39,9 @@ _SHORTEST_RUN_MS: Final = 10 * MS_PER_MINUTE
 #: hours, or 300 % in one. A garbage collector does not wait that long.
 _BUILD_UP_MS: Final = 3 * MS_PER_HOUR
 _SHORTEST_BUILD_UP_MS: Final = MS_PER_HOUR // 2
-#: It also does if profiles are missing at the drop for this many of their usual intervals.
+#: It also does if the memory doubled and grew by this many bytes.
+_BUILD_UP_BYTES: Final = 512 << 20
+#: And it does if profiles are missing at the drop for this many of their usual intervals.
 _DOWNTIME_INTERVALS: Final = 3
 #: A drop must be at least this many times the median difference between adjacent points.
 _TIMES_JITTER: Final = 5
@@ -76,9 +78,9 @@ class _Run:
         if self.series.last_ms - self.series.first_ms < (_SHORTEST_BUILD_UP_MS if is_doubtful else _SHORTEST_RUN_MS):
             return None
         found = lifelong_growth(self.series, lambda times_ms: np.ones(len(times_ms)))
-        if found is None or (is_doubtful and found.added * found.length_ms < _BUILD_UP_MS * found.before):
-            return None
-        return found
+        if found is None or not is_doubtful or found.added >= max(found.before, _BUILD_UP_BYTES):
+            return found
+        return found if found.added * found.length_ms >= _BUILD_UP_MS * found.before else None
 
 
 def find_leaks(processes: Sequence[StepSeries], load: ProcessLoad, now_ms: int) -> Iterator[Leak]:

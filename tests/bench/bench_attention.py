@@ -2,7 +2,7 @@
 
 ``python -m tests.bench.bench_attention`` has four weeks of 20 services, see :mod:`tests.support.attention.quiet_weeks`.
 Each is deployed once a week; releases are pairs of :mod:`tests.bench.varying_load`, compared when the page compares
-them. No server takes part.
+them. Leaks are also looked for in :mod:`tests.support.attention.memory_scenarios`. No server takes part.
 """
 
 from __future__ import annotations
@@ -20,11 +20,14 @@ from ingest.attention.releases import slower
 from ingest.attention.thresholds import LAST_RELEASE_MINUTES, LEAST_POINTS, RELEASE_MINUTES
 from ingest.profiles.comparison.comparison import compare
 from tests.bench.bench_compare import INNER, POINTS
+from tests.support.attention.memory_scenarios import HEALTHY, LEAKING, simulate
 from tests.support.attention.quiet_weeks import DAY, LOAD_HOURS, Service, quiet_service, times_said
 from tests.support.comparing.recorded_load import RecordedLoad, recorded_load
 
 SERVICES, WEEKS, PODS = 20, 4, 5
 HOURS = LOAD_HOURS + WEEKS * HOURS_OF_WEEK
+#: Random variants of each memory scenario.
+SEEDS = 50
 #: Minutes before a release that are compared with it, at least.
 BEFORE = 60
 
@@ -98,6 +101,9 @@ def main() -> None:
             leaks.append(hours_until(leaking.says_memory, begins))
     figures_of_named("a service +30 % at equal load", rises)
     figures_of_named("memory +1 % an hour", leaks)
+    for name, scenarios, goal in (("healthy", HEALTHY, "<= 1"), ("leaking", LEAKING, ">= 95")):
+        found = [bool(simulate(one, seed).leaks()) for one in scenarios.values() for seed in range(SEEDS)]
+        figure(f"{name} memory scenarios, percent with a finding", 100 * statistics.mean(found), goal, cases=len(found))
 
 
 if __name__ == "__main__":

@@ -285,6 +285,12 @@ def restart_loop_with_the_same_labels(one: Service) -> None:
 
 
 @leaking
+def fast_restart_loop_with_the_same_labels(one: Service) -> None:
+    hours, one.interval = one.between(0.6, 1), 1
+    one.add(max(1.5 * (one.base + one.per_core), 700) * ((AGE + one.between(0, hours)) % hours) / hours)
+
+
+@leaking
 def leak_across_a_restart(one: Service) -> None:
     since, rate = one.between(4, 12), one.between(0.08, 0.3) * one.base
     one.add(rate * np.where(since < AGO, AGE, since - AGO))
