@@ -29,8 +29,11 @@ const FAR_MS = 12 * 3600_000;
 const DEFAULTS = {
   type: '', left_query: '{}', left_from: 'now-1h', left_until: 'now-30m', right_query: '{}', right_from: 'now-30m', right_until: 'now',
   from: 'now-1h', until: 'now', sync: '', ...VIEW_DEFAULTS, ...ALL_ORIGINS,
+  mode: '', // by profile type
   query: '', // set by links from the explore page, to compare the halves of their range
 };
+/** Profile types of memory in use. They are compared in bytes by default, because shares hide a leak. */
+const IN_USE = /^[^:]*:(in[-_]?use|live|heap[-_](live|space)|space)[^:]*:bytes:/i;
 /** A URL defines a comparison if it sets at least one of these parameters. */
 const COMPARED = ['type', ...FIELDS];
 
@@ -105,7 +108,8 @@ function fillForm(shown = state.values) {
     $(`${side}-open`).href = withParameters($('pages').dataset.explore, exploreParameters(shown, side));
   }
   form.elements.sync.checked = Boolean(values.sync);
-  view.set(Object.fromEntries(Object.keys(VIEW_DEFAULTS).map((name) => [name, values[name]])));
+  const mode = values.mode || (IN_USE.test(values.type) ? 'absolute' : 'share');
+  view.set({ ...Object.fromEntries(Object.keys(VIEW_DEFAULTS).map((name) => [name, values[name]])), mode });
 }
 
 /** The state change that a preset button applies to both sides. */

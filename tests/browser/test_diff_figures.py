@@ -110,6 +110,18 @@ def test_a_diff_of_queries_shows_the_api_figures(
         assert shown(page, one["name"]) == expected(one, pair.unit)
 
 
+def test_only_memory_in_use_is_compared_in_absolute_values_by_default(
+    page: Page, pair: Pair, state: dict[str, str]
+) -> None:
+    page.goto(f"/diff?{urlencode({**state, 'type': pair.profile_type})}")
+    expect(page.locator(".changes tbody tr").first).to_be_visible(timeout=PATIENCE_MS)
+    expect(page.locator("#view")).to_have_attribute("data-mode", "absolute" if pair.unit == "bytes" else "share")
+    page.get_by_role("button", name=controls.PERCENT, exact=True).click()
+    page.reload()
+    expect(page.locator(".changes tbody tr").first).to_be_visible(timeout=PATIENCE_MS)
+    expect(page.locator("#view")).to_have_attribute("data-mode", "share")
+
+
 def test_a_diff_of_files_shows_the_api_figures(page: Page, pair: Pair, changes: list[dict[str, Any]]) -> None:
     page.goto("/upload?view=table&mode=absolute")
     page.locator("#picker").set_input_files([RECORDINGS / pair.left, RECORDINGS / pair.right])
