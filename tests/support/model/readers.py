@@ -149,7 +149,7 @@ class Readers:
         first_ms = query.last_ms - (query.last_ms - query.first_ms) // 24 * 24  # the page divides it into 24 steps
         result = self._get("/api/v1/overview", {"from": first_ms, "until": query.last_ms})
         listed = {one["name"]: one for one in result["services"]}
-        range_ns = (query.last_ms - first_ms) * 10**6
+        range_ns = (query.last_ms - result["cores_from_ms"]) * 10**6
         for name in sorted({row.labels["service_name"] for row in self._model.rows.values()}):
             memory = Query(IN_USE, (Condition("service_name", "=", name),), first_ms, query.last_ms)
             cpu = replace(memory, profile_type=CPU, first_ms=first_ms + 1)
