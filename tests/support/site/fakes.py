@@ -141,6 +141,10 @@ class FixedInbox:
         assert document is not None
         self.kept.insert(0, InboxRow(len(self.kept) + 1, 3, 4_000, document))
 
+    def tenants(self, since_ms: int) -> dict[str, int]:
+        """Return no tenants: the rows belong to whichever tenant is queried."""
+        return {}
+
     def hours(self, tenant: str, now_ms: int) -> list[HourCount]:
         """Return a count for each row, all of the hour of ``now_ms``."""
         hour_ms = now_ms - now_ms % 3_600_000
