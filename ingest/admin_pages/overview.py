@@ -34,7 +34,9 @@ MAX_ROWS = 10
 
 @dataclass(frozen=True, slots=True)
 class _Received:
-    """The pushes of the last day, from the same counts as the Limits page. Unlike blocks, they include no replicas."""
+    """The pushes of the last day, counted as on the Limits page. Replicas are not counted, although they
+    are in blocks.
+    """
 
     stored: Counter[str]  #: by tenant
     not_stored: Counter[tuple[str, str]]  #: by reason and tenant
@@ -113,7 +115,7 @@ def _received() -> _Received | None:
 
 
 def _tenants(received: _Received | None) -> dict[str, Any]:
-    """Return the tenants that have data, settings or tokens. A new tenant has data long before its first block."""
+    """Return the tenants that have data, settings or tokens. A new tenant can have data and no blocks yet."""
     works = Q(revoked_at=None) & (Q(expires_at=None) | Q(expires_at__gt=Now()))
     tokens = dict(
         ApiToken.objects.filter(works)
@@ -154,7 +156,9 @@ def _tenants(received: _Received | None) -> dict[str, Any]:
 
 
 def _rejected(received: _Received | None) -> dict[str, Any]:
-    """Return the profiles that were not stored. Without the inbox, only this web server's own counts are known."""
+    """Return the number of rejected profiles. If the inbox is disabled, only this web server's rejections
+    are counted.
+    """
     found = discarded_profiles() if received is None else received.not_stored
     ordered = sorted(found.items(), key=lambda entry: (-entry[1], entry[0]))
     rows = [

@@ -1,4 +1,4 @@
-"""Determines which release of a service runs, and whether it was rolled back to.
+"""Finds the release that a service currently runs, and detects rollbacks.
 
 The home page and the Services page both call :func:`current_releases`, so that they agree.
 """
@@ -35,7 +35,7 @@ class Rollback:
 
 @dataclass(frozen=True, slots=True)
 class CurrentRelease:
-    """The release of a service that started last, among those that still run."""
+    """The newest release of a service that is still running."""
 
     value: str = ""  #: empty if the service has no release label
     rollback: Rollback | None = None
@@ -58,7 +58,9 @@ def current_releases(querier: Querier, sel: Selection, label: str) -> QueryResul
 
 
 def current_in(seen: Mapping[str, Sequence[int]], step_ms: int) -> CurrentRelease:
-    """Return the current release, given the ascending ends of the steps in which each release has profiles."""
+    """Return the current release. For each release, the argument lists the end times of its steps with profiles,
+    ascending.
+    """
     if len(seen) < 2:
         return CurrentRelease(next(iter(seen), ""))
     gaps = [later - at for times in seen.values() for at, later in pairwise(times)]

@@ -47,7 +47,7 @@ Steps = tuple[float | None, ...]
 class Amount:
     """The average usage in a range, and in an earlier period for comparison.
 
-    The earlier period has profiles for the same length of time. A value is None if there are too few profiles.
+    Both averages cover the same amount of profiled time. A value is None if there are too few profiles.
     """
 
     now: float | None = None
@@ -107,10 +107,10 @@ class Overview:
 
     @property
     def memory(self) -> float | None:
-        """The memory that all services use together, as in their flame graph.
+        """The total memory in use by all services, as their flame graph shows it.
 
-        None if the services' own averages do not add up to it, because they ran at different times. ``services.js``
-        applies the same rule.
+        None if the services ran at different times, because their own averages then do not add up to the total.
+        ``services.js`` applies the same rule.
         """
         total = sum(one.memory_contribution for one in self.services)
         parts = [one.memory.now for one in self.services if one.memory.now is not None]
@@ -167,7 +167,10 @@ def overview(
 def _cpu(
     querier: Querier, steps: Selection, step_ms: int, release_label: str, results: list[QueryResult[Any]]
 ) -> Mapping[str, _Points]:
-    """Return each service's timeline for ``steps`` and as many steps before. Results are appended to ``results``."""
+    """Return each service's CPU timeline for ``steps`` and the equally long period before.
+
+    The query results are appended to ``results``.
+    """
     group_by = (LABEL_SERVICE_NAME, release_label) if release_label else (LABEL_SERVICE_NAME,)
     before = replace(steps, start_ms=steps.start_ms - _STEPS * step_ms, end_ms=steps.start_ms - step_ms)
     found = [querier.select_series(one, step_ms, group_by, None, average=False) for one in (before, steps)]
@@ -176,7 +179,7 @@ def _cpu(
 
 
 def _first_ms(querier: Querier, steps: Selection, step_ms: int, timelines: Mapping[str, _Points]) -> int:
-    """Return the time of the first profile in ``steps``, rounded up, or their end if they have no profiles."""
+    """Return the time of the first profile in ``steps``, rounded up. Without profiles, return the end of ``steps``."""
     ends = (time_ms for lines in timelines.values() for time_ms in lines.steps if time_ms >= steps.start_ms)
     end_ms, fine_ms = min(ends, default=steps.end_ms), max(MS_PER_SECOND, step_ms // _FINE_STEPS)
     first_step = replace(steps, start_ms=end_ms - step_ms + fine_ms, end_ms=end_ms)
@@ -194,8 +197,9 @@ def _releases(
 ) -> Mapping[str, CurrentRelease]:
     """Return the current release of each service. Query results are appended to ``results``.
 
-    The steps of a long range are too coarse to show what runs at its end, so services with several releases are read
-    again by the minute. The timelines only decide for services that have stopped, and add earlier rollbacks.
+    The steps of a long range are too coarse to show which release runs at its end. Services with several releases are
+    therefore queried again with one-minute steps. ``timelines`` is still used for stopped services and for earlier
+    rollbacks.
     """
     seen = {name: lines.times_by_release() for name, lines in timelines.items()}
     found = {name: current_in(times, step_ms) for name, times in seen.items()}
@@ -214,9 +218,9 @@ def _releases(
 
 
 def _memory(querier: Querier, sel: Selection, results: list[QueryResult[Any]]) -> Mapping[str, tuple[Amount, float]]:
-    """Return each service's memory in use, in the range and in the period before it, and its contribution.
+    """Return each service's memory in use, now and before, and its contribution to the total of all services.
 
-    The underlying query results are appended to ``results``.
+    The query results are appended to ``results``.
     """
     earlier = replace(sel, start_ms=2 * sel.start_ms - sel.end_ms, end_ms=sel.start_ms - 1)
     found = [querier.gauge_averages(one, (LABEL_SERVICE_NAME,)) for one in (earlier, sel)]

@@ -82,8 +82,8 @@ def _runs(value: str, times: Sequence[int], quiet_ms: int) -> Iterator[_Run]:
 def _begun(runs: Sequence[_Run], quiet_ms: int) -> Iterator[tuple[_Run, str]]:
     """Yield each run that starts a release, together with the previous release.
 
-    The previous release is the newest other label value that was present while the run's value was absent. Values that
-    are present from the start of the range have no known age; of those, the one that ran longest is taken.
+    The previous release is the newest label value that had profiles in the gap before the run. The age of values that
+    exist at the start of the range is unknown; among those, the one that ran longest is chosen.
     """
     initial_ms = runs[0].start_ms + quiet_ms
     for at, run in enumerate(runs):

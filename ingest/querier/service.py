@@ -365,7 +365,7 @@ class Querier:
         return QueryResult(heatmap, together([spread.sources, found.sources]), found.rows)
 
     def _side(self, sel: Selection) -> QueryResult[Side]:
-        """Return one side of a comparison, in steps that suit the time for which it has profiles."""
+        """Return one side of a comparison. The step size depends on how much of the range has profiles."""
         start_ms, end_ms = self._bounds(sel, required=True)
         step_ms = first_step_ms(start_ms, end_ms)
         activity, reports = Activity(step_ms, 0), []

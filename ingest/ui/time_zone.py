@@ -41,5 +41,5 @@ def _requested_zone(request: HttpRequest) -> str:
 
 @cache
 def _zone_names() -> frozenset[str]:
-    """Return the IANA names. The zone database also has two files that browsers do not accept as zones."""
+    """Return the IANA time zone names, except for two entries of the zone database that browsers reject."""
     return frozenset(available_timezones() - {"localtime", "Factory"})

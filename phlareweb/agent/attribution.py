@@ -104,7 +104,7 @@ class _Account:
 
 
 class CpuAttribution:
-    """Collects samples and CPU times by thread id and meter. A meter is identified by its labels; ``()`` is none."""
+    """Collects samples and CPU times by thread id and meter. A meter's key is its labels; ``()`` means no meter."""
 
     def __init__(self) -> None:
         self._threads: defaultdict[tuple[int, LabelPairs], _Account] = defaultdict(_Account)

@@ -30,7 +30,7 @@ def end_call(call: RunningCall) -> None:
 
 
 def move_durations(durations: Durations, samples: Samples, key: SampleKey) -> None:
-    """Move the durations into a sample. Those that other threads append meanwhile stay in the list."""
+    """Move the recorded durations into a sample. Durations that other threads append meanwhile stay in the list."""
     if count := len(durations):
         add_sample(samples, key, count, sum(durations[:count]))
         del durations[:count]
@@ -46,7 +46,8 @@ class CallCounter:
     def register(self, outer: ActiveLabels, pairs: LabelPairs) -> tuple[ActiveLabels, Durations]:
         """Add an entry to :attr:`known` and return it. The first pair names the route or task.
 
-        Beyond the limit of label sets the call is not counted, because it would appear to use no CPU time.
+        If there are too many label sets, the call gets no labels and is not counted. Otherwise it would appear to use
+        no CPU time.
         """
         labels = outer.extended(pairs, MAX_CALL_LABEL_SETS)
         if not set(pairs) <= set(labels.pairs):

@@ -22,8 +22,8 @@ _CALL = "_phlare_call"
 def AgentMiddleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[HttpRequest], Any]:
     """The first middleware of a profiled project. ``phlareweb.agent`` adds it to the settings.
 
-    It uses closures instead of methods, because each method call would slow a small application down by about 0.3 %.
-    It does not use ``end_call``, which would restore labels that an inner middleware has set and already removed.
+    It uses closures instead of methods, because each method call would slow a small application down by about 0.3 %. It
+    does not call ``end_call``, because that would bring back labels that an inner middleware has already removed.
     """
     is_async = iscoroutinefunction(get_response)
     labels_by_route: dict[tuple[str | None, str], LabelPairs] = {}

@@ -46,7 +46,7 @@ class StackSampler(ABC):
     def ensure_thread(self) -> bool:
         """Register the calling thread, however it was started. This is cheap enough to call for every request.
 
-        Return whether this process is being sampled. A fork is not, until it calls :meth:`start`.
+        Return whether this process is being sampled. A forked process is not sampled until it calls :meth:`start`.
         """
 
     @abstractmethod
@@ -57,10 +57,12 @@ class StackSampler(ABC):
         """
 
     def switch_meter(self, labels: ActiveLabels | None, /) -> None:  # noqa: B027
-        """Measure the calling thread's CPU time for a route or task from now on, if this sampler can. None stops."""
+        """Start measuring the calling thread's CPU time for a route or task, if supported. Pass None to
+        stop measuring.
+        """
 
     def metered(self, function: Callable[[], Any]) -> Callable[[], Any]:
-        """Return a function that another thread can run, and whose CPU time is measured for the current labels."""
+        """Wrap a function that will run in another thread, so that its CPU time counts towards the current labels."""
         return function
 
     def watch_loop(self, is_in_callback: bool) -> None:  # noqa: B027

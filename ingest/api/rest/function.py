@@ -64,12 +64,12 @@ class ListedLineResponse(serializers.Serializer):
     self_value = serializers.IntegerField()
     total_value = serializers.IntegerField()
     url = serializers.CharField(
-        allow_null=True, help_text="URL of the line. Null if unknown, or if the profiles are of several revisions."
+        allow_null=True, help_text="URL of the line. Null if unknown, or if the profiles come from several revisions."
     )
 
 
 class ListingResponse(serializers.Serializer):
-    """One version of a function's source text, or the function's samples in one file that have no text."""
+    """A function's values per line, for one version of its source text. Samples without text are listed per file."""
 
     file = serializers.CharField()
     self_value = serializers.IntegerField()
@@ -94,7 +94,8 @@ class FunctionResponse(shapes.ValuesResponse):
         many=True, help_text="The source lines with the largest values, sorted by file and line number."
     )
     listings = ListingResponse(
-        many=True, help_text="The lines with their source text, separately for each version of it, largest first."
+        many=True,
+        help_text="The lines with their source text. Each version of the text has its own listing, largest first.",
     )
     has_repository = serializers.BooleanField(help_text="Whether all matching profiles have the same known repository.")
     release_label = serializers.CharField(help_text="The label whose values are listed in `releases`.")

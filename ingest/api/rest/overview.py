@@ -16,7 +16,7 @@ from ingest.wiring import processes
 
 
 class AmountResponse(serializers.Serializer):
-    """An average over the range, and the average over the preceding period."""
+    """The average usage in the requested range and in the period before it."""
 
     now = serializers.FloatField(
         allow_null=True, help_text="Average over the requested range. Null if there are no profiles."
@@ -28,7 +28,7 @@ class AmountResponse(serializers.Serializer):
 
 
 class RollbackResponse(serializers.Serializer):
-    """A return from a newer release to an older one."""
+    """A rollback of a service to an older release."""
 
     withdrawn = serializers.CharField(help_text="The newer release.")
     at_ms = serializers.IntegerField()

@@ -178,7 +178,7 @@ class TimeOrderResponse(serializers.Serializer):
         help_text="Number of threads that were omitted because the file has too many."
     )
     left_out_ns = serializers.IntegerField(
-        help_text="Calls up to this duration were omitted because the file has too many calls."
+        help_text="If the file has too many calls, the shortest are omitted: those up to this duration."
     )
 
 

@@ -83,7 +83,7 @@ def equal_load(tree: SharedTree, process_ratio: float | None) -> EqualLoad:
 
 
 def _common_factor(ratios: F64, sizes: F64, default: float) -> float:
-    """Return the factor by which most parts of a whole have changed. In a tie, ``default`` decides.
+    """Return the typical factor by which the parts of a handler have changed, as a weighted median.
 
     For each part, ``ratios`` has its new value divided by its old value, and ``sizes`` has its fraction of the handler.
     ``default`` is included with a small weight, so that it breaks ties.

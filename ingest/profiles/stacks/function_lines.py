@@ -81,7 +81,7 @@ def lines_of_function(profile: StackProfile, name: str, most: int) -> FunctionLi
 
 
 def nodes_with_function(symbols: Symbols, name: str) -> NDArray[np.bool_]:
-    """Return bool[N]: whether a function of this name is on the stack of a node."""
+    """Return a boolean array that says for each node whether its stack contains a function of this name."""
     symbols = writable(symbols)
     symbols = with_named_frames(symbols, np.ones(len(symbols.location_mapping), np.bool_))
     location_of_line = np.repeat(np.arange(len(symbols.location_mapping)), np.diff(symbols.location_line_offsets))
@@ -92,7 +92,7 @@ def nodes_with_function(symbols: Symbols, name: str) -> NDArray[np.bool_]:
 
 
 def _is_named(symbols: Symbols, name: bytes) -> NDArray[np.bool_]:
-    """Return bool[F]: whether each function has this name."""
+    """Return a boolean array that says for each function whether it has this name."""
     starts, ends = symbols.string_offsets[:-1], symbols.string_offsets[1:]
     is_name = ends - starts == len(name)
     for string in np.flatnonzero(is_name).tolist():

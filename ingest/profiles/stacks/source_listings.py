@@ -1,7 +1,8 @@
-"""The source text of a function with the values of its lines, for each version of the text.
+"""Combines a function's source text with its values per line. Each version of the text gets its own listing.
 
-Profiles carry the text in the ``system_name`` of their functions. :mod:`phlareweb.agent.delivery.source_text` describes
-the format. Text is only ever shown with the samples of a file that has the same digest.
+Profiles carry the text in the ``system_name`` of their functions, in the format that
+:mod:`phlareweb.agent.delivery.source_text` describes. Samples are only shown with the text of the file version they
+were taken from, which is identified by its digest.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ class ListedLine:
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """One version of a function in one file, or all its samples in that file for which there is no text."""
+    """A function's values per line, for one version of one file. Samples without text share one listing per file."""
 
     file: str
     self_value: int
@@ -47,9 +48,9 @@ class _Version(NamedTuple):
 
 
 def listings_of_function(profile: StackProfile, name: str, limit: int) -> tuple[Listing, ...]:
-    """Return the listings of a function, largest first. Each has at most ``limit`` lines without text.
+    """Return the listings of a function, largest first. Each listing has at most ``limit`` lines without text.
 
-    Versions of a file in which the function has the same text and position share a listing.
+    Two versions of a file share a listing if the function's text and position are the same in both.
     """
     frames = FunctionFrames(profile, name)
     symbols = frames.symbols
@@ -72,7 +73,7 @@ def listings_of_function(profile: StackProfile, name: str, limit: int) -> tuple[
 
 
 def _versions(sources: Iterable[tuple[str, str]]) -> dict[tuple[str, str], _Version]:
-    """Return the version of each (file, system name). Excerpts with the same digest are combined."""
+    """Return the file version for each pair of file and system name. Excerpts with the same digest are combined."""
     digests = {}
     texts: dict[tuple[str, str], dict[int, str]] = defaultdict(dict)
     for file, system_name in sorted(sources):

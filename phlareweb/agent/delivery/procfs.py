@@ -24,7 +24,7 @@ def parent_pid(pid: int) -> int | None:
 
 
 def program_start_ns(pid: int) -> int:
-    """Return the Unix time before which a process cannot have loaded any code, or 0 if it is unknown.
+    """Return the Unix time at which a process's program started, or 0 if it is unknown. No code was loaded earlier.
 
     A fork inherits the modules of its parent, so for a fork this is the start time of the original process.
     """

@@ -29,7 +29,7 @@ class Excerpt(NamedTuple):
 
 
 class SourceRequest(NamedTuple):
-    """The process for which source files are read."""
+    """Identifies the process whose source files are to be read."""
 
     loaded_after_ns: int  #: the Unix time after which it loaded its code; 0 if it sends no source text
     uid: int
@@ -68,7 +68,7 @@ class SourceFile:
 
     @cached_property
     def _parsed(self) -> tuple[list[str], list[_Scope]]:
-        """The lines, and the scopes with outer ones first. Both are empty if the file is not valid Python."""
+        """The file's lines and its scopes, outermost first. Both are empty if the file is not valid Python."""
         try:
             with warnings.catch_warnings(action="ignore"):  # they would go to the program's stderr
                 text = decode_source(self._content)
@@ -143,7 +143,10 @@ def _read(path: str, _uid: int, _inode: int, _changed_ns: int) -> SourceFile:
 
 
 def _redirected_ns(path: str, depth: int = 0) -> int:
-    """Return when a link or folder on ``path`` was last replaced, as by a rollback to files that are older."""
+    """Return the last time that a symlink or folder in ``path`` was replaced.
+
+    A rollback does this, and the files that it brings back have old timestamps.
+    """
     latest_ns = 0
     while (parent := os.path.dirname(path)) != path:
         status = os.lstat(path)

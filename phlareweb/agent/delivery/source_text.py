@@ -58,7 +58,8 @@ def system_names(profile: ProcessProfile, read: Callable[[str], SourceFile | Non
 def _hot_functions(profile: ProcessProfile) -> list[tuple[str, str]]:
     """Return the name and file of each hot function, hottest first.
 
-    Library functions count only with their self value, because a framework's call chain would use up the size limit.
+    Library functions are ranked by their self value only. Otherwise a framework's call chain would use up the size
+    limit.
     """
     own: Counter[tuple[str, str]] = Counter()
     total: Counter[tuple[str, str]] = Counter()
