@@ -1,4 +1,4 @@
-"""``phlare top --per-call``: the routes of a service and its functions, each divided by the number of calls."""
+"""``phlare top --per-call``: lists the cost per call of a service's routes and functions."""
 
 from __future__ import annotations
 
@@ -12,9 +12,10 @@ from ingest.profiles.call_rows import ROUGH_NOTE, HandlerCost
 
 
 def top_per_call(server: Server, parameters: dict[str, str], limit: int, as_json: bool) -> None:
-    """Print the table of routes, if the selection is one service's CPU time, and then the functions per call.
+    """Print the table of routes and then the functions, with values per call.
 
-    Raises ``click.ClickException`` if there is neither.
+    The table of routes is printed only for the CPU time of one service. Raises ``click.ClickException`` if there is
+    nothing to print.
     """
     basis = server.get("/api/v1/calls/denominator", list(parameters.items()))
     calls = server.get("/api/v1/calls", list(parameters.items())) if basis["has_table"] else None

@@ -1,4 +1,4 @@
-"""The rows of a table of costs per call, and their text on pages, in reports, in MCP results and on the terminal."""
+"""Rows of the cost-per-call table, and their text for pages, reports, MCP results and the terminal."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ UNKNOWN: Final = "\N{EN DASH}"
 
 @dataclass(frozen=True, slots=True)
 class PerCall:
-    """Means per call. A value is None if no process reports it for time in which it also counted calls."""
+    """Averages per call. A value is None if no process reported it while also counting calls."""
 
     calls: float
     cpu_ns: float | None = None
@@ -32,7 +32,7 @@ class PerCall:
 
     @property
     def cpu_text(self) -> str:
-        """The CPU time, or why there is none."""
+        """The CPU time as text, or the reason why it is unknown."""
         if not self.calls:
             return "no calls"
         return f"{'~' * self.is_rough}{_duration(self.cpu_ns)}" if self.cpu_ns else "no samples"
@@ -56,7 +56,7 @@ class ReleaseCosts:
 
     @property
     def text(self) -> str:
-        """The CPU time of both releases, and their queries if these differ."""
+        """The CPU time of both releases as text. The numbers of queries are added if they differ."""
         cpu = f"{self.before.cpu_text} \N{RIGHTWARDS ARROW} {self.after.cpu_text}"
         before, after = _number(self.before.queries), _number(self.after.queries)
         return cpu if before == after else f"{cpu}, {before} \N{RIGHTWARDS ARROW} {after} queries"
@@ -91,7 +91,7 @@ class HandlerCost:
 
     @property
     def figures(self) -> tuple[str, str, str, str]:
-        """Calls per second, then CPU time, waiting and queries per call."""
+        """The row's numbers as text: calls per second, and the CPU time, waiting and queries per call."""
         mean = self.per_call
         return _number(self.per_second), mean.cpu_text, _duration(mean.wait_ns), _number(mean.queries)
 

@@ -35,7 +35,7 @@ CALL_LABELS: Final = frozenset({LABEL_ROUTE, "view", LABEL_ENDPOINT, LABEL_TASK,
 
 
 class Handler(NamedTuple):
-    """A route or a task, identified by the label that its samples have."""
+    """A route or a task, identified by a label on its samples."""
 
     label: str
     name: str
@@ -51,10 +51,10 @@ WHOLE_SERVICE: Final = Handler("", "")
 
 
 def handler_of(labels: Mapping[str, str], counted: Container[Handler | None] | None = None) -> Handler | None:
-    """Return the handler of a series, or None for samples outside any call.
+    """Return the route or task of a series, or None for samples outside any call.
 
-    Profilers also put the names of asyncio tasks into the ``task`` label. If ``counted`` is given, a task is therefore
-    a handler only if it has a queue or is in ``counted``.
+    Profilers also use the ``task`` label for the names of asyncio tasks, which are not calls. If ``counted`` is given,
+    a task is therefore accepted only if it has a queue or is in ``counted``.
     """
     task = Handler(LABEL_TASK, labels.get(LABEL_TASK, ""))
     if task.name and (counted is None or task in counted or labels.get(LABEL_QUEUE)):

@@ -69,9 +69,9 @@ class CallCosts:
         return _combined(call_table(counted, sel.profile_type, release_label, release), results)
 
     def denominator(self, sel: Selection) -> QueryResult[Denominator]:
-        """Return the calls by which the values of a selection can be divided."""
+        """Return the number of calls to divide a selection's values by."""
         if sel.is_gauge:
-            note = "This profile type is an amount in use, which does not add up over calls."
+            note = "This profile type measures an amount in use, so it cannot be divided by calls."
             return QueryResult(Denominator(None, sel, (note,)), SourceReport(), 0)
         results: list[QueryResult[Any]] = []
         return _combined(denominator_of(self._counted(sel, (), (), results), sel), results)
@@ -79,9 +79,10 @@ class CallCosts:
     def _counted(
         self, sel: Selection, by: Sequence[str], also: Sequence[ProfileType], results: list[QueryResult[Any]]
     ) -> CountedCalls:
-        """Read the counts of the part of the range that has CPU profiles, so that steps are as short as possible.
+        """Read the call counts of a selection.
 
-        Other profile types may be absent while calls go on, so they are read over the whole range.
+        For CPU time, only the part of the range that has profiles is read, so that the steps are as short as possible.
+        Other profile types can have gaps while calls continue, so for them the whole range is read.
         """
         start_ms, end_ms = self._querier.bounds(sel)
         sel = replace(sel, start_ms=start_ms, end_ms=end_ms)
@@ -98,7 +99,7 @@ class CallCosts:
         return counted
 
     def _extent(self, sel: Selection, results: list[QueryResult[Any]]) -> tuple[int, int]:
-        """Return the part of the range from the first profile to the end of the last, or all of it if it has none."""
+        """Return the range from the first profile to the end of the last. Without profiles, return the whole range."""
         step_ms = max(1, (sel.end_ms - sel.start_ms) // _SEARCH_STEPS)
         # A point covers the step that ends at it.
         points = Selection(sel.tenants, sel.matchers, sel.profile_type, sel.start_ms + step_ms - 1, sel.end_ms)
@@ -143,9 +144,9 @@ def call_table(counted: CountedCalls, cpu: ProfileType, release_label: str, rele
 
 
 def _with_zero_queries(counted: CountedCalls) -> CountedCalls:
-    """Add zeros for the processes that ran no query, if others of the service did.
+    """Add query counts of zero for processes that sent none, if other processes of the service did.
 
-    A profiler that reports the duration of calls also counts queries, but sends no empty profile of them.
+    A profiler that reports call durations also counts queries, but it sends no query profile if the count is zero.
     """
     if not any(QUERIES in one.values for one in counted.series):
         return counted
@@ -171,7 +172,9 @@ def _per_call(series: Sequence[CallSeries], cpu: ProfileType) -> PerCall:
 def _changes(
     counted: CountedCalls, cpu: ProfileType, label: str, release: Release
 ) -> tuple[dict[Handler, ReleaseCosts], tuple[str, ...]]:
-    """Return the costs of the handlers that both releases have called, and a note if all of them changed together."""
+    """Return the costs of the handlers that were called in both releases. Add a note if all of them changed
+    together.
+    """
     left, right = (
         replace(counted, series=tuple(one for one in counted.series if label_value(one.process, label) == value))
         for value in (release.before, release.value)

@@ -1,7 +1,7 @@
-"""Finds the number of calls by which the values of a flame graph can be divided.
+"""Finds the number of calls to divide the values of a flame graph by.
 
-A merged profile cannot leave out single steps of single processes, as the table of routes does. The selection is
-therefore narrowed until a selector and one range describe exactly the samples of the counted calls.
+The table of routes can skip individual steps of individual processes, but a merged profile cannot. The selection is
+therefore narrowed until one selector and one range match exactly the samples of the counted calls.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from ingest.time_units import NS_PER_MS
 
 @dataclass(frozen=True, slots=True)
 class Denominator:
-    """A number of calls, and the selection of exactly the samples that these calls caused."""
+    """A number of calls, and a selection that matches exactly the samples of those calls."""
 
     calls: float | None  #: None if no true figure exists; ``notes`` gives the reason
     selection: Selection
@@ -32,9 +32,9 @@ class Denominator:
 
 
 def denominator_of(counted: CountedCalls, sel: Selection) -> Denominator:
-    """Narrow a selection to samples within counted calls, and to the longest range in which no counts are missing.
+    """Narrow a selection to the samples of counted calls, and to the longest range without missing counts.
 
-    If the selection has both requests and tasks, the tasks are left out.
+    If the selection has both requests and tasks, the tasks are excluded.
     """
     kind = sel.profile_type
     assert kind is not None
@@ -75,7 +75,7 @@ def denominator_of(counted: CountedCalls, sel: Selection) -> Denominator:
 def _handler_matchers(
     label: str, called: Collection[Handler], every: Collection[Handler]
 ) -> Iterator[Matcher | Rejection]:
-    """Yield matchers for the samples of the ``called`` handlers, which all have ``label``."""
+    """Yield matchers that select the samples of the handlers in ``called``. Each of them is identified by ``label``."""
     if len(called) == 1:
         yield from next(iter(called)).matchers
     elif label == LABEL_TASK:

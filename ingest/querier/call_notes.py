@@ -1,4 +1,4 @@
-"""Finds and describes the profiled work that has no call counts, and the limits of counts from a metric."""
+"""Writes the notes on missing call counts, and on the accuracy of counts that come from a metric."""
 
 from __future__ import annotations
 
@@ -22,19 +22,19 @@ _MAX_NAMED: Final = 3
 
 
 def total_of(series: Iterable[CallSeries], profile_type: ProfileType) -> float:
-    """Return the sum of a profile type in all steps, with or without counts."""
+    """Return the sum of a profile type over all steps, including the steps without call counts."""
     return float(sum(one.values[profile_type].sum() for one in series if profile_type in one.values))
 
 
 def _without_counts(series: Iterable[CallSeries], profile_type: ProfileType) -> Iterator[tuple[CallSeries, F64]]:
-    """Yield each series of a handler with its values in the steps that lack counts, and zeros elsewhere."""
+    """Yield each series of a handler, keeping only its values in steps without call counts. Other steps are zero."""
     for one in series:
         if one.handler is not None and profile_type in one.values:
             yield one, one.values[profile_type] * ~one.covered
 
 
 def uncovered_steps(series: Iterable[CallSeries], profile_type: ProfileType, steps: int) -> Mask:
-    """Return the steps in which a handler has values without counts."""
+    """Return the steps in which a handler has profiled values but no call counts."""
     found = np.zeros(steps, np.bool_)
     for _, values in _without_counts(series, profile_type):
         found |= values > 0
@@ -47,16 +47,16 @@ def source_notes(counted: CountedCalls) -> tuple[str, ...]:
         return ()
     notes = [f"Calls are estimated from a counter metric, matched to profiles by {', '.join(counted.process_labels)}."]
     if counted.process_labels == (LABEL_SERVICE_NAME,):
-        notes.append("The figures are true only if the counter and the profiles come from the same processes.")
+        notes.append("The figures are correct only if the counter and the profiles come from the same processes.")
     if any(one.handler == WHOLE_SERVICE for one in counted.series):
         notes.append("The counter and the profiles share no route label, so background work counts towards calls.")
     return (" ".join(notes),)
 
 
 def coverage_notes(
-    counted: CountedCalls, profile_type: ProfileType, advice: str = "Figures per call leave this out."
+    counted: CountedCalls, profile_type: ProfileType, advice: str = "Figures per call exclude this work."
 ) -> tuple[str, ...]:
-    """Describe the values that have no counts, and name the processes with most of them."""
+    """Describe how much profiled work has no call counts, and name the processes that have the most of it."""
     by_process: dict[Labels, float] = defaultdict(float)
     for one, values in _without_counts(counted.series, profile_type):
         by_process[one.process] += float(values.sum())

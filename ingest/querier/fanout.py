@@ -301,12 +301,14 @@ class QueryFanout:
         return self._record_replies(reading, responses)
 
     def _has_block_outside(self, quorum: Collection[str], reading: ReadSources, request: ReadRequest) -> bool:
-        """Return whether an available ingester outside the ``quorum`` wrote a bucket block that the request must read.
+        """Return whether a bucket block that the request must read was written by an available ingester outside
+        ``quorum``.
 
-        Querying that ingester too is faster than reading the block from the bucket. It usually still has the block,
-        which saves the request to a worker. It also reports its heads: without them its digests would differ from those
-        of the quorum, and all rows would be compared one by one. This lookup is only a hint, so it may precede the
-        requests to the ingesters.
+        If so, querying that ingester too is faster than reading the block from the bucket. The ingester usually still
+        has the block, which saves a request to a worker. The ingester also reports its heads. Without those, the
+        digests would differ from the quorum's, and all rows would be compared one by one.
+
+        This lookup is only a hint, so it may run before the requests to the ingesters.
         """
         others = set(reading.ingesters).difference(quorum)
         if not others or request.op in _QUORUM_ONLY:

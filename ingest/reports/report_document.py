@@ -247,7 +247,7 @@ def _handlers(report: Report, calls: CallTable, style: Style) -> Section:
     if rest := len(calls.rows) - len(listed):
         sentences.append(f"Not listed: {rest} more with less CPU time.")
     return Section(
-        "What routes and tasks take",
+        "Cost of routes and tasks",
         sentences=sentences,
         table=table((Column("Route or task", "name"), *figures, Column(changed)), rows),
         link=Text("Open the table", url) if (url := style.url(call_table(selection))) else None,

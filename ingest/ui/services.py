@@ -68,7 +68,7 @@ def _filled(page: FleetPage) -> dict[str, Any]:
 
 
 def _counting(page: FleetPage, from_ms: int, until_ms: int) -> Container[str] | None:
-    """Return the services that count calls, or None if the tenant's counters may count those of any service."""
+    """Return the services that have call counts. Return None if counter metrics could supply counts for any service."""
     if processes.get_limits(page.tenants[0]).call_metrics:
         return None
     counts = Selection(page.tenants, (), CALLS, from_ms, until_ms)

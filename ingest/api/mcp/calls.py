@@ -1,4 +1,4 @@
-"""The ``cost_per_call`` tool: what one request or task of a service takes."""
+"""The ``cost_per_call`` tool: the CPU time, waiting and queries of one request or task."""
 
 from __future__ import annotations
 

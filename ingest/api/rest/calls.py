@@ -24,7 +24,7 @@ _ERRORS = {400: shapes.ErrorResponse, 503: shapes.ErrorResponse}
 
 
 class CallsQuery(shapes.SelectorQuery):
-    """A selector of one service's CPU time."""
+    """A query for the CPU time of one service."""
 
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
         attrs = super().validate(attrs)
@@ -42,16 +42,18 @@ def call_selection(tenants: tuple[str, ...], query: dict[str, Any]) -> Selection
 
 
 class PerCallResponse(serializers.Serializer):
-    """Means per call, over the processes and times that have both profiles and counts. Null if there are none."""
+    """Averages per call. Only data that has both profiles and call counts is used; without such data,
+    values are null.
+    """
 
-    calls = serializers.FloatField(help_text="Number of calls that the means are based on.")
+    calls = serializers.FloatField(help_text="Number of calls that the averages are based on.")
     cpu_ns = serializers.FloatField(allow_null=True)
     wait_ns = serializers.FloatField(allow_null=True, help_text="Wall time minus CPU time.")
     queries = serializers.FloatField(allow_null=True, help_text="SQL queries.")
 
 
 class ReleaseCostsResponse(serializers.Serializer):
-    """A handler in the previous and in the latest release."""
+    """The costs of a route or task in the previous and in the latest release."""
 
     before = PerCallResponse()
     after = PerCallResponse()
@@ -69,15 +71,18 @@ class HandlerResponse(serializers.Serializer):
         allow_null=True, help_text="Calls per second, over the time in which all processes counted calls."
     )
     per_call = PerCallResponse()
-    cpu_ns = serializers.FloatField(help_text="All CPU time of the handler, with or without counts.")
-    change = ReleaseCostsResponse(allow_null=True, help_text="Null unless both releases have counted calls.")
+    cpu_ns = serializers.FloatField(
+        help_text="Total CPU time of the route or task, including time without call counts."
+    )
+    change = ReleaseCostsResponse(allow_null=True, help_text="Null unless both releases have call counts.")
 
 
 class CallsResponse(shapes.QueryResponse):
     """The routes and tasks of a service, most CPU time first."""
 
     source = serializers.ChoiceField(
-        choices=[one.value for one in CallSource], help_text="Where counts come from. With `none`, see `notes`."
+        choices=[one.value for one in CallSource],
+        help_text="Source of the call counts. If it is `none`, `notes` explains why.",
     )
     from_ms = serializers.IntegerField(help_text="Start of the part of the range that has profiles.")
     until_ms = serializers.IntegerField()
@@ -89,9 +94,11 @@ class CallsResponse(shapes.QueryResponse):
 
 
 class DenominatorResponse(shapes.QueryResponse):
-    """A number of calls, and the selector and range of the samples that these calls caused."""
+    """A number of calls, with the selector and range that select the samples of those calls."""
 
-    calls = serializers.FloatField(allow_null=True, help_text="Null if no true figure exists; `notes` says why.")
+    calls = serializers.FloatField(
+        allow_null=True, help_text="Null if values per call cannot be computed; `notes` says why."
+    )
     query = serializers.CharField()
     profile_type = serializers.CharField()
     from_ms = serializers.IntegerField()
@@ -125,7 +132,7 @@ class CallsView(ApiView):
 
 
 class DenominatorView(ApiView):
-    """The denominator of values per call."""
+    """The number of calls, for computing values per call."""
 
     takes_partial = False
 
@@ -135,8 +142,10 @@ class DenominatorView(ApiView):
         responses={200: DenominatorResponse, **_ERRORS},
     )
     def get(self, request: Request) -> HttpResponse:
-        """Count the calls of a selection. For a flame graph, top list or export per call, query it with the returned
-        selector and range, and divide its values by `calls`.
+        """Count the calls of a selection.
+
+        To get a flame graph, top list or export per call, request it with the returned selector and range. Then divide
+        its values by `calls`.
         """
         query = self.read_query(shapes.ProfileQuery)
         found = get_call_costs().denominator(call_selection(self.tenants(), query))

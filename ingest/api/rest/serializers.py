@@ -240,7 +240,9 @@ class FlameGraphQuery(FramesQuery, SampleQuery):
 class FunctionGraphQuery(FlameGraphQuery):
     """A query for a flame graph, optionally of one function."""
 
-    function = _function_field("Draw only the stacks that contain this function. The other stacks count as the root.")
+    function = _function_field(
+        "Draw only the stacks that contain this function. The value of the other stacks is attributed to the root."
+    )
 
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
         attrs = super().validate(attrs)

@@ -32,10 +32,10 @@ class ProfileAccumulator:
 
 
 def aligned(series: Sequence[tuple[LabelPairs, ProcessProfile]]) -> list[tuple[LabelPairs, ProcessProfile]]:
-    """Give all additive profiles with the same labels one time range, which covers them all.
+    """Give all additive profiles with the same labels a common time range that covers them all.
 
-    A process sends no profile of a type for a second without samples. The server divides CPU time and queries by calls
-    step by step, which is right only if their profiles fall into the same step.
+    Their ranges can differ, because a process sends no profile of a type for a second without samples. The server
+    divides CPU time and queries by calls in each step, so these profiles must fall into the same step.
     """
     starts: dict[LabelPairs, int] = {}
     ends: dict[LabelPairs, int] = {}

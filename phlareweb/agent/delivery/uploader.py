@@ -45,7 +45,7 @@ _FIRST_MESSAGE_SECONDS = 10.0
 
 @dataclass(slots=True)
 class _Stream:
-    """The profiles on their way to one destination."""
+    """The profiles that are waiting to be sent to one destination."""
 
     queue: UploadQueue
     due: float = 0.0  #: monotonic time of the next upload; the first profile is uploaded at once
