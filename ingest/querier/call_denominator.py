@@ -26,7 +26,7 @@ from ingest.time_units import NS_PER_MS
 class Denominator:
     """A number of calls, and a selection that matches exactly the samples of those calls."""
 
-    calls: float | None  #: None if no true figure exists; ``notes`` gives the reason
+    calls: float | None  #: None if it cannot be determined; ``notes`` gives the reason
     selection: Selection
     notes: tuple[str, ...] = ()
 
