@@ -28,14 +28,14 @@ _MOST_TRACED: Final = 3
 
 
 class Comparer(Protocol):
-    """Compares two selections. A plain :class:`Querier` does so by function only."""
+    """Compares two selections. A plain :class:`Querier` implements this by comparing functions only."""
 
     def compare(self, left: Selection, right: Selection, smallest_change: float) -> QueryResult[Comparison]:
         """See :meth:`Querier.compare`."""
 
 
 class PerCallComparer:
-    """Adds the comparison per call to that of functions. Thread-safe."""
+    """Compares the cost per call of routes and tasks, in addition to functions. Thread-safe."""
 
     def __init__(self, querier: Querier, counts: CallCounts) -> None:
         self._querier = querier
@@ -62,7 +62,7 @@ class PerCallComparer:
         smallest_change: float,
         results: list[QueryResult[Any]],
     ) -> Comparison:
-        """Extend ``found``. The result of each query is appended to ``results``."""
+        """Add the changes per call to ``found``. The result of each query is appended to ``results``."""
         counted = []
         for sel in selections:
             results.append(result := self._counted(sel))
@@ -124,7 +124,7 @@ def _handler_shares(counted: Sequence[CountedCalls], cpu: ProfileType) -> Handle
 
 
 def _call_side(counted: CountedCalls, handlers: Sequence[Handler], cpu: ProfileType, has_queries: bool) -> CallSide:
-    """Sum the covered steps of all series by step and by instance."""
+    """Sum all series by step and by instance, using only the steps that have call counts."""
     column = {one: at for at, one in enumerate(handlers)}
     nothing = np.zeros(counted.steps)
     steps = np.zeros((3, counted.steps, len(handlers)))

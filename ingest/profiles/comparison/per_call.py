@@ -1,8 +1,8 @@
 """Compares the CPU time and the SQL queries per call of each route or task.
 
-The same code takes more CPU time on a busy or slower machine. Such noise is shared by all handlers of a process, so a
-handler is tested against the other handlers in the same steps and instances. A change that most handlers share has no
-such reference, and is reported only if it is large.
+The same code takes more CPU time on a busy or slower machine. This noise affects all handlers of a process alike, so
+each handler is tested against the other handlers in the same steps and instances. If most handlers change together,
+there is no such reference, and the change is reported only if it is large.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class CallTotals(NamedTuple):
     queries: F64
 
     def of(self, handlers: NDArray[np.bool_]) -> CallTotals:
-        """Return the columns of some handlers, and the observations in which these have calls or CPU time."""
+        """Return the totals of the given handlers, without the observations in which they have no calls or CPU time."""
         rows = (self.calls[:, handlers] + self.cpu_ns[:, handlers]).any(axis=1)
         return CallTotals(*(one[rows][:, handlers] for one in self))
 
@@ -59,7 +59,7 @@ class CallTotals(NamedTuple):
 
 
 class CallSide(NamedTuple):
-    """The calls of one side, per step in time order and per instance."""
+    """The call totals of one side of a comparison: per step in time order, and per instance."""
 
     steps: CallTotals
     instances: CallTotals
@@ -135,7 +135,10 @@ def _mean_call(calls: float, cpu_ns: float, queries: float) -> MeanCall:
 
 
 def _points(totals: F64, calls: F64, wholes: F64) -> F64:
-    """Return each handler's change in percent of the whole, under the traffic of the side where that is more."""
+    """Return each handler's change in cost per call, in percentage points of the total cost.
+
+    The change is weighted by the handler's traffic. Of the two sides, the one that gives the larger weight is used.
+    """
     before, after = totals / calls
     weights = calls / np.where(wholes > 0, wholes, np.inf)[:, None]
     points: F64 = 100 * (after - before) * weights.max(axis=0)
@@ -167,13 +170,15 @@ def _cpu_signs(sides: Sequence[CallSide], cpu_ns: F64, calls: F64) -> I64:
 
 
 def _shared_change(changes: F64, cpu_ns: F64) -> float:
-    """Return the weighted median of the handlers' changes. Without a clear majority, return the one nearest to 0."""
+    """Return the change that most handlers share, as a weighted median. If they disagree, prefer the value nearest to
+    0.
+    """
     votes = np.clip(cpu_ns / (cpu_ns.sum() or 1.0), 1e-9, _FULL_VOTE)
     return float(np.clip(0.0, *np.quantile(changes, _UNDECIDED, weights=votes, method="inverted_cdf")))
 
 
 def _query_signs(sides: Sequence[CallSide], per_call: F64) -> I64:
-    """Test each handler's queries per call. They do not depend on the machine."""
+    """Test each handler's queries per call. Unlike CPU time, the number of queries does not depend on the machine."""
     left, right = (
         Observed(*(Ratios(one.queries, one.calls) for one in (side.steps, side.instances))) for side in sides
     )
@@ -182,7 +187,9 @@ def _query_signs(sides: Sequence[CallSide], per_call: F64) -> I64:
 
 
 def _common_sign(sides: Sequence[CallSide], handlers: NDArray[np.bool_]) -> int:
-    """Test the CPU time per call of some handlers together, at a fixed mix of calls."""
+    """Test whether the combined CPU time per call of ``handlers`` changed, correcting for changes in the
+    mix of calls.
+    """
     steps, instances = ([one.of(handlers) for one in both] for both in zip(*(side[:2] for side in sides), strict=True))
     usual = steps[0].cpu_ns.sum(axis=0) / steps[0].calls.sum(axis=0)
 

@@ -1,4 +1,4 @@
-"""Decides whether a difference between two sides is significant, over time and across instances, and lasts."""
+"""Decides whether a difference between two sides is lasting, and significant over time and across instances."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _SEED: Final = 1
 
 
 class Observed(NamedTuple):
-    """The ratios of one side, per non-empty step in time order and per instance."""
+    """The ratios of one side of a comparison: per non-empty step in time order, and per instance."""
 
     steps: Ratios
     instances: Ratios
@@ -49,8 +49,9 @@ def significant_signs(left: Observed, right: Observed, intervals: int, least: F6
 def lasts(left: Ratios, right: Ratios) -> NDArray[np.bool_]:
     """Return whether each ratio's difference is lasting, given the ratios per step.
 
-    A warm-up or a finished job is not: it is missing from the last period of its side. Nor is a periodic job that runs
-    at the end of one side: it is missing from an earlier period, and the other side has a step with as high a value.
+    A difference is temporary if it is missing from the last period, as after a warm-up or a finished job. A periodic
+    job that happens to run at the end of one side is temporary too. It is recognised by two signs: the difference is
+    missing from an earlier period, and the other side has a step with an equally high value.
     """
     before, after = left.overall, right.overall
     difference, has_grown = after - before, after > before
