@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import os
+import random
 from collections.abc import Callable, Sequence
 from enum import StrEnum
 from typing import NamedTuple
@@ -51,7 +51,7 @@ def store(origin: PushOrigin, series: Sequence[RawSeries]) -> PushResult:
     """Store a push. Blocks until every profile is stored on a quorum of ingesters or rejected, or until the
     deadline.
     """
-    result = processes.get_distributor().push(origin.tenant, series, os.urandom(16).hex())
+    result = processes.get_distributor().push(origin.tenant, series, _new_push_id())
     observe_push(origin.tenant, result)
     if result.request_rejection is not None:
         raw = [len(profile) for one in series for profile in one.profiles]
@@ -64,7 +64,7 @@ def store(origin: PushOrigin, series: Sequence[RawSeries]) -> PushResult:
 
 def store_samples(origin: PushOrigin, message: bytes, read: Callable[[bytes], SentSamples | Rejection]) -> PushResult:
     """Parse ``message`` with ``read`` and store its metrics. Blocks like :func:`store`."""
-    result = processes.get_distributor().samples.push(origin.tenant, message, os.urandom(16).hex(), read)
+    result = processes.get_distributor().samples.push(origin.tenant, message, _new_push_id(), read)
     if result.request_rejection is not None:
         reject_unread(origin, result.request_rejection)
         return result
@@ -73,6 +73,11 @@ def store_samples(origin: PushOrigin, message: bytes, read: Callable[[bytes], Se
         log_push(origin.tenant, result)
     get_inbox_buffer().note(origin.tenant, origin.endpoint, origin.user_agent, origin.body_bytes, _METRICS, result)
     return result
+
+
+def _new_push_id() -> str:
+    """Return an id by which a push is found in logs. It is no secret, and ``os.urandom`` would release the GIL."""
+    return random.randbytes(16).hex()
 
 
 def reject_unread(origin: PushOrigin, rejection: Rejection) -> None:

@@ -170,14 +170,13 @@ class Snapshot:
         self, tokens: U32 | Sequence[int], operation: Operation, now_ms: int
     ) -> list[ReplicaSet | RingRejection]:
         """Return the replica set of each token. Tokens with the same replica set share one object."""
-        keys = np.asarray(tokens, np.uint32)
         if self.is_empty:
-            return [EMPTY_RING] * len(keys)
+            return [EMPTY_RING] * len(tokens)
         walks = self._walks_for(operation)
         cache = self._set_cache_at(now_ms, operation)
         sets = cache.sets
         result: list[ReplicaSet | RingRejection] = []
-        for number in walks.numbers(self.topology.search_all(keys)).tolist():
+        for number in walks.numbers_of_keys(tokens):
             found = sets.get(number)
             if found is None:
                 found = sets[number] = self._replica_set(walks.found[number], cache.healthy)

@@ -5,6 +5,7 @@ Invariant: each token has exactly one owner. :func:`ring.core.tokens.keeps_token
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -109,7 +110,7 @@ class Topology:
 
         A token is thus the exclusive end of its range. The ring must have tokens.
         """
-        position = int(np.searchsorted(self.tokens, np.uint32(key), side="right"))
+        position = bisect_right(self.tokens.data, key)
         return position if position < len(self.tokens) else 0
 
     def search_all(self, keys: U32) -> I64:

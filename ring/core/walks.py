@@ -9,18 +9,21 @@ with NumPy.
 from __future__ import annotations
 
 import threading
+from collections.abc import Sequence
 from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
-from ring.core.topology import I64, Topology
+from ring.core.topology import I64, U32, Topology
 
 Bools = NDArray[np.bool_]
 
 #: Minimum batch size at which the vectorized walk is faster. The vectorized walk costs 0.5 ms per batch, and the loop
 #: costs 4 us per position.
 _MANY = 128
+#: Up to this many keys, as in a typical push, a loop is faster than the fixed cost of the NumPy calls.
+_FEW = 8
 #: Columns added to the result array when an extended walk outgrows it.
 _GROWTH = 4
 _UNKNOWN = -1
@@ -72,6 +75,15 @@ class Walks:
             self._walk_from(np.unique(positions[is_new]))
             known = self._known[positions]
         return known
+
+    def numbers_of_keys(self, keys: U32 | Sequence[int]) -> list[int]:
+        """Return, for each key, the index of its walk in ``found``."""
+        if len(keys) <= _FEW:
+            known = [self._known.item(self._topology.search(key)) for key in keys]
+            if _UNKNOWN not in known:
+                return known
+        numbers: list[int] = self.numbers(self._topology.search_all(np.asarray(keys, np.uint32))).tolist()
+        return numbers
 
     def _walk_from(self, positions: I64) -> None:
         walked = self._all_at_once(positions) if len(positions) >= _MANY else map(self._one, positions.tolist())

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import os
 import socket
-import uuid
 from collections.abc import Sequence
 from typing import Any
 
@@ -39,7 +38,7 @@ def task_message(task: str, args: Sequence[Any], queue: str) -> bytes:
 
     ``args`` must be JSON-serializable. Celery stores no result for the task and never retries it.
     """
-    task_id = str(uuid.uuid4())
+    task_id = os.urandom(16).hex()
     envelope = {
         "body": msgspec.json.encode([args, {}, _EMBED]),  # bytes become base64
         "content-encoding": "utf-8",

@@ -101,7 +101,8 @@ class Head:
             node_map = self._symbols.merge(packed.symbols)
             series = [self._series_ids(kind) for kind in packed.kinds]
             is_fresh = np.array(fresh, np.bool_)
-            self._columns.append(node_map, packed.samples, is_fresh, np.concatenate(series))
+            joined = series[0] if len(series) == 1 else np.concatenate(series)
+            self._columns.append(node_map, packed.samples, is_fresh, joined)
             self._identities.update(packed.profile_ids)
             self._extend_range(list(compress(packed.times_ns, fresh)))
             return tuple([AppendOutcome.STORED if is_new else AppendOutcome.DUPLICATE for is_new in fresh])
