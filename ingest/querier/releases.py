@@ -85,7 +85,7 @@ def _begun(runs: Sequence[_Run], quiet_ms: int) -> Iterator[tuple[_Run, str]]:
     The previous release is the newest label value that had profiles in the gap before the run. The age of values that
     exist at the start of the range is unknown; among those, the one that ran longest is chosen.
     """
-    initial_ms = runs[0].start_ms + quiet_ms
+    initial_ms = min((run.start_ms for run in runs), default=0) + quiet_ms
     for at, run in enumerate(runs):
 
         def filled_it(one: _Run, run: _Run = run) -> bool:

@@ -21,6 +21,7 @@ QUIET = 5
     [
         pytest.param({"1": range(50), "2": range(50, 90)}, [("2", 50, "1")], id="one follows another"),
         pytest.param({"1": range(90), "2": range(50, 90)}, [("2", 50, "1")], id="one comes beside another"),
+        pytest.param({"1": []}, [], id="its only profiles are before the range"),
         pytest.param({"1": range(90)}, [], id="there is one only"),
         pytest.param({"1": range(90), "2": range(2, 90)}, [], id="both run from the start, one a little late"),
         pytest.param({"1": range(0, 90, 4), "2": range(2, 90, 4)}, [], id="both run with short breaks"),
