@@ -24,6 +24,9 @@ _LARGE_BYTES = 1 << 18
 #: A command and its arguments. A subcommand is a separate item.
 Command = tuple[str | bytes | int | float, ...]
 
+#: Typed as Any because the library's stub accepts only commands without arguments.
+_pack_command: Any = hiredis.pack_command
+
 
 class PinnedConnection:
     """A single connection borrowed from a client's pool. Thread-safe: calls are serialized."""
@@ -79,7 +82,7 @@ def _packed(connection: Any, commands: tuple[Command, ...]) -> list[bytes]:
         if isinstance(command[-1], bytes) and len(command[-1]) >= _LARGE_BYTES:
             packer: Any = PythonRespSerializer(_LARGE_BYTES, connection.encoder.encode)
             return [part for command in commands for part in packer.pack(*command)]
-    packed = list(map(hiredis.pack_command, commands))
+    packed = list(map(_pack_command, commands))
     # Send one buffer, because the server would wake up for each write.
     return [b"".join(packed)] if sum(map(len, packed)) < _LARGE_BYTES else packed
 
