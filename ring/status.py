@@ -155,8 +155,8 @@ def _notices(rows: tuple[InstanceStatus, ...]) -> list[str]:
     notices = [f"{row.id} {texts[InstanceState(row.state)]}." for row in rows if row.healthy and row.state != "ACTIVE"]
     if len(rows) == 1 and rows[0].healthy:
         notices.append(
-            f"{rows[0].id} is the only instance: while it is unavailable, pushes are rejected and queries miss "
-            "data that is not uploaded."
+            f"{rows[0].id} is the only instance. Whenever it is unavailable, pushes are rejected and queries "
+            "miss the data that it has not uploaded."
         )
     notices += [
         f"{row.id} is read-only: it accepts no pushes but still serves queries." for row in rows if row.read_only

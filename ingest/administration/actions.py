@@ -126,7 +126,10 @@ class RingActions:
         def act() -> ActionResult:
             found = self._entries.find(instance)
             if found is not None and found.is_alive and not force:
-                message = f"{instance} is still running and would register again at once. Stop it first, or use force."
+                message = (
+                    f"{instance} is still running and would register again at once. Stop it first, or use the "
+                    "force option."
+                )
                 return ActionResult(ActionOutcome.CONFLICT, message)
             if not self._entries.remove(instance, f"forgotten by {actor.name}"):
                 return _unknown(instance)

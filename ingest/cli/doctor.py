@@ -175,7 +175,7 @@ def judge_clock(who: str, offset_seconds: float | None) -> CheckResult:
             "server",
             CheckStatus.WARNING,
             message,
-            "Synchronise both clocks with NTP, because profiles carry the sender's time.",
+            "Synchronise both clocks with NTP, because the timestamps of profiles come from the sender's clock.",
         )
     return CheckResult(
         "server",
@@ -296,7 +296,7 @@ def judge_reading(hop: str, graph: dict[str, object], value: int) -> CheckResult
     missing = sources.get("missing", []) if isinstance(sources, dict) else []
     unavailable = ", ".join(str(one.get("name")) for one in missing[:5])
     if total != value:
-        count = "is missing" if not total else f"counts as {total} and not as {value}"
+        count = "is missing" if not total else f"has the total {total} and not the expected {value}"
         advice = f"No response from: {unavailable}." if unavailable else "See the log of the web server."
         return CheckResult(hop, CheckStatus.FAILED, f"the profile {count}", advice)
     if unavailable:

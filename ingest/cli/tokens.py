@@ -25,7 +25,7 @@ def tokens() -> None:
     multiple=True,
     default=["push"],
     show_default=True,
-    help="Any of push, query and admin, separated by commas; repeatable.",
+    help="Scopes of the token. Any of push, query and admin, separated by commas; repeatable.",
 )
 @click.option(
     "--expires-in", default="", help="Lifetime of the token, such as 90d. By default the token never expires."

@@ -68,7 +68,7 @@ WORDS: dict[str, str] = {
         "is old. To see the profile, query a range that includes its timestamp."
     ),
     "truncated_stacks": "Stacks deeper than the limit were truncated on the leaf side.",
-    "truncated_strings": "Names longer than the limit were truncated at the beginning.",
+    "truncated_strings": "Names longer than the limit were truncated by removing their beginning.",
     "negative_samples": "Samples with a negative value were dropped.",
     "negative_values": "Negative values were stored as zero; the other values of the affected samples are unchanged.",
     "damaged_texts": "Text that is not UTF-8 was stored with a replacement character for each invalid sequence.",

@@ -47,7 +47,7 @@ class Phase(StrEnum):
 NOT_READY = {
     Phase.STARTING: "Starting: the write-ahead log is being replayed.",
     Phase.LEAVING: "Leaving: no new writes are accepted while the remaining data is uploaded.",
-    Phase.LEFT: "Left the ring with everything uploaded; ready to be stopped.",
+    Phase.LEFT: "Left the ring after uploading everything. The ingester can now be stopped.",
 }
 
 

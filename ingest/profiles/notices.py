@@ -3,6 +3,6 @@
 from typing import Final
 
 APPROXIMATE_NOTICE: Final = (
-    "The result is approximate: it uses hourly totals of expired profiles, which may count some profiles "
-    "twice or omit deleted hours."
+    "The result is approximate, because the profiles have expired and only their hourly roll-ups remain. "
+    "The roll-ups may count some profiles twice, and omit hours in which profiles were deleted."
 )

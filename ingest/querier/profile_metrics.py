@@ -44,8 +44,8 @@ METRICS: Final[Mapping[str, str]] = {
         "such as memory in use, this is the gauge's value."
     ),
     "profile_function_self": "Like profile_value, for the self value of the function that the selector names.",
-    "profile_function_total": "Like profile_value, for one function including its callees.",
-    "profile_function_share": "Share of the total, from 0 to 1, of one function including its callees.",
+    "profile_function_total": "Like profile_value, but for one function including its callees.",
+    "profile_function_share": "The share that one function and its callees have of the total, from 0 to 1.",
 }
 TYPE: Final = "profile_type"
 FUNCTION: Final = "function"

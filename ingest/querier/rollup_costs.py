@@ -95,7 +95,7 @@ def _sum(bucket: Bucket, files: Sequence[CostsFile], matchers: Sequence[Matcher]
             found.is_final = False
             return str(error)
         if stored.profiles and stored.first_ns is None and of_services and one.rows is not None:
-            return "does not say when the service's profiles begin"  # fall back to the block
+            return "does not record when the service's profiles begin"  # fall back to the block
         return (
             stored
             if one.rows in (None, stored.profiles)

@@ -110,7 +110,9 @@ def _samples(request: ReadRequest, parts: Iterator[SamplePart], damaged: list[st
             damaged.append(f"{part.part_id} {error}")
     kinds = merged_by_kind(found)
     if kinds[-1].are_histograms and not request.takes_histograms:
-        raise CallerTooOldError("the query selects native histograms, which only an upgraded process can evaluate")
+        raise CallerTooOldError(
+            "the query selects native histograms, which require every process to run version 0.7.0 or later"
+        )
     is_small = sum(kind.weight for kind in kinds) <= MAX_SAMPLES
     samples = [_encoded(kind, request.takes_packed) for kind in kinds] if is_small else []
     whole = [part.part_id for part in read]

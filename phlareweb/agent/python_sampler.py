@@ -28,8 +28,8 @@ from phlareweb.agent.schemas import SampleKey, SamplesBySchema, add_sample
 from phlareweb.agent.spans import current_span, span_labels
 
 LIMITS = (
-    "only the main thread has labels and precise CPU stacks; locks, exceptions, allocations, garbage collection, "
-    "event-loop stalls and the callers of native threads are not seen"
+    "only the main thread has labels and precise CPU stacks; locks, exceptions, allocations, garbage "
+    "collection, event-loop stalls and the callers of native threads are not recorded"
 )
 
 #: A thread that is paused at one of these instructions was forced to release the GIL, so it is not blocked.

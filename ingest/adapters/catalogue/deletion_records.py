@@ -55,7 +55,7 @@ def new_deletion(tenant: str, matchers: Sequence[Matcher], start_ns: int, end_ns
     """
     now_ns = database_now_ns()
     if not start_ns < end_ns <= now_ns + COMMIT_MS * NS_PER_MS:  # allow for clock skew
-        raise ValidationError("The range must end after its start, and not in the future.")
+        raise ValidationError("The end of the range must be after its start, and not in the future.")
     if ProfileDeletion.objects.filter(tenant=tenant).count() >= MAX_DELETIONS:
         raise ValidationError(f"The tenant has reached the limit of {MAX_DELETIONS} deletions.")
     selector = selector_text(matchers)

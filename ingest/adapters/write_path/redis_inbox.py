@@ -54,7 +54,11 @@ _BYTES = b"/bytes"
 RETRY_SECONDS = 2.0
 
 _ROWS = Counter("phlare_inbox_rows", "Rows written to the push inbox.")
-_LOST = Counter("phlare_inbox_lost_pushes", "Pushes that are not in the inbox, by cause.", ["cause"])
+_LOST = Counter(
+    "phlare_inbox_lost_pushes",
+    "Pushes that are not in the inbox because they could not be recorded, by cause.",
+    ["cause"],
+)
 
 #: KEYS: rows, index of successful pushes, index of the others, tenants. ARGV: tenant, time (ms), maximum rows per
 #: index, maximum tenants, TTL in seconds, inbox key prefix; then for each row: name, 1 if it has a problem, number of

@@ -37,7 +37,7 @@ _STACKS, _PROFILES, _TRACES, _SPANS = (
 def selected(call: RpcCall, request: Any) -> Selection:
     """Return the selection of a Select request: profile type, label selector, time range, ids and stack filter."""
     if not request.label_selector.strip():
-        raise invalid("label_selector is missing; {} selects everything.")
+        raise invalid("label_selector is missing. Use {} to select everything.")
     matchers = all_of([request.label_selector])
     profile_type = _profile_type(request.profile_typeID)
     adds_up = settings.INGEST.pyroscope_sums

@@ -84,7 +84,10 @@ class ProfileArguments(RangeArguments, kw_only=True):
 class FunctionArguments(ProfileArguments, kw_only=True):
     """Arguments of a tool that inspects one function."""
 
-    function: Annotated[str, Meta(description="Name of the function as other tools print it, or a unique part of it.")]
+    function: Annotated[
+        str,
+        Meta(description="Name of the function as other tools print it, or a part that matches only one function."),
+    ]
 
 
 class ToolError(Exception):

@@ -90,7 +90,7 @@ class TopFunctionResponse(serializers.Serializer):
     name = serializers.CharField()
     self = serializers.IntegerField(help_text="Value of the function itself, excluding its callees.")
     total = serializers.IntegerField(
-        help_text="Value of the function and everything it called. Each stack counts once."
+        help_text="Value of the function and everything it called. A recursive stack is counted only once."
     )
 
 

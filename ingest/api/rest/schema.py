@@ -31,7 +31,7 @@ SECURITY_SCHEMES: Final[dict[str, Any]] = {
     "adminToken": {
         "type": "http",
         "scheme": "bearer",
-        "description": "The admin token (the file `admin_token` in the data directory). It may do everything.",
+        "description": "The admin token (the file `admin_token` in the data directory). It permits everything.",
     },
 }
 

@@ -52,7 +52,9 @@ class Command(CommandWithExamples):
         create.add_argument(
             "--from", dest="start", required=True, help="time of the first profile to delete, as in queries"
         )
-        create.add_argument("--until", default="now", help="time of the last profile (default: now)")
+        create.add_argument(
+            "--until", default="now", help="end of the range in which profiles are deleted (default: now)"
+        )
         create.add_argument("--dry-run", action="store_true", help="only count what would be deleted")
         listing = actions.add_parser("list", help="list deletions, newest first")
         listing.add_argument("tenant", nargs="?", help="list only the deletions of this tenant")

@@ -59,7 +59,10 @@ class Command(CommandWithExamples):
             raise CommandError(f"Redis is unavailable: {error}") from error
         members = ring.snapshot.ring
         problems = [
-            f"Redis {name} is not in PHLARE_QUEUE_REDIS_URLS of this command, so its queues are missing."
+            (
+                f"Redis {name} is not in PHLARE_QUEUE_REDIS_URLS of this command, so its queues are missing from "
+                "the output."
+            )
             for name in sorted({one.queue_redis for one in members} - everywhere.keys())
         ]
         rows: list[tuple[str, ...]] = [("INGESTER", "PUSHES", "READS", "OLDEST PUSH", "IN THE RING", "REDIS")]

@@ -166,7 +166,8 @@ def _detect_json(data: bytes) -> FileFormat:
         )
     if keys.elapsed_time_sec:
         raise malformed(
-            f"the file is a Scalene report, which has percentages per line and not samples; {RECORD_PYTHON_STACKS}"
+            "the file is a Scalene report, which has percentages per line and not stack samples; "
+            f"{RECORD_PYTHON_STACKS}"
         )
     if keys.root_frame:
         raise malformed("the file is a pyinstrument report; save a session with pyinstrument -r pyisession")

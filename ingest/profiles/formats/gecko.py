@@ -265,7 +265,7 @@ def _frames(names: _Names, tree: StackTree) -> list[int]:
     functions = names.functions
     for column in (functions.file_name, functions.source, functions.resource):
         if column is not None and len(column) != len(functions.name):
-            raise malformed("the columns of a table of functions differ in length")
+            raise malformed("the columns of a thread's table of functions differ in length")
     return [
         tree.frame(names.name(index, function), names.file_name(function), line or 0)
         for index, (function, line) in enumerate(_pairs(names.frames.func, names.frames.line, "frames"))

@@ -79,9 +79,10 @@ def _notes(functions: Sequence[FunctionStats], nodes: Sequence[CallNode], hints:
     whole_ns = sum(node.self_ns for node in nodes) or 1
     if (share := sum(node.self_ns for node in nodes if node.function == NOT_PROFILED) / whole_ns) > _NOTABLE:
         notes.append(
-            f"{share:.1%} of the time is shown as {_NOT_PROFILED_NAME}: the file includes it in a function's total but "
-            "names no callee for it, as yappi does for built-in functions and cProfile for programs with threads. "
-            f"The self times add up to {sum(one.self_ns for one in functions) / NS_PER_SECOND:.3f} s."
+            f"{share:.1%} of the time is shown as {_NOT_PROFILED_NAME}. The file includes this time in a "
+            "function's total, but names no callee for it. Some profilers omit callees, as yappi does for "
+            "built-in functions and cProfile does in programs with threads. The self times add up to "
+            f"{sum(one.self_ns for one in functions) / NS_PER_SECOND:.3f} s."
         )
     if (share := invented_ns(functions, nodes) / whole_ns) > _NOTABLE:
         notes.append(

@@ -107,10 +107,7 @@ class StackTree:
                 return
             if len(self._values) >= self._limits.max_profile_stacktrace_samples:
                 limit = self._limits.max_profile_stacktrace_samples
-                message = (
-                    f"the file has more than {limit} different stacks, which is the limit "
-                    "(max_profile_stacktrace_samples)"
-                )
+                message = f"the file has more than {limit} different stacks (the limit max_profile_stacktrace_samples)"
                 raise ConversionError(Rejection(Reason.SAMPLES_LIMIT, message))
             sums = self._values[node] = [0] * len(self._types)
         for index, value in enumerate(values):

@@ -125,8 +125,8 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
     LimitInfo(
         "ingestion_rate_bytes_per_second",
         _RATES,
-        "Maximum rate of labels and uncompressed profiles in bytes per second, across all web processes. 0 "
-        "disables the limit.",
+        "Maximum ingestion rate, counted as the size of labels and uncompressed profiles in bytes per "
+        "second, across all web processes. 0 disables the limit.",
     ),
     LimitInfo(
         "ingestion_burst_bytes",
@@ -174,8 +174,8 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
     LimitInfo(
         "max_label_names_per_series",
         _LABELS,
-        "Maximum number of labels per series, including sample labels. A series has at least two: its name and its "
-        "service.",
+        "Maximum number of labels per series, including sample labels. Every series has at least two "
+        "labels: its name and its service.",
         minimum=2,
     ),
     LimitInfo(

@@ -26,8 +26,8 @@ class Command(BaseCommand):
     """Compile the numeric kernels."""
 
     help = (
-        "Compile the numeric kernels that are not in their cache. Compiling all kernels takes over a minute on "
-        "two cores."
+        "Compile the numeric kernels that are not in the cache yet. Compiling all kernels takes over a "
+        "minute on two cores."
     )
     requires_system_checks: list[str] = []
 

@@ -281,8 +281,8 @@ def _lock(run_dir: Path) -> Iterator[None]:
             file.seek(0)
             holder = file.read().strip() or "unknown"
             raise CommandError(
-                f"Another up (process {holder}) runs on {run_dir.parent}; start this server with a different "
-                "--data-dir and --port."
+                f"Another up (process {holder}) runs on the data directory {run_dir.parent}; start this "
+                "server with a different --data-dir and --port."
             ) from None
         file.truncate(0)
         file.write(f"{os.getpid()}\n")

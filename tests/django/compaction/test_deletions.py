@@ -142,7 +142,7 @@ def test_late_uploads_and_rebuilds_bring_nothing_back(scene: Bucket) -> None:
 def test_forbidden_deletions_are_rejected_and_deletions_are_audited(scene: Bucket) -> None:
     with pytest.raises(ValidationError, match="not in the future"):
         new_deletion("team-a", (), START_NS, 2**62)
-    with pytest.raises(ValidationError, match="must end after its start"):
+    with pytest.raises(ValidationError, match="must be after its start"):
         new_deletion("team-a", (), START_NS, START_NS)
     for matchers in ([Matcher("a", "!=", str(number)) for number in range(65)], [Matcher("a", "=", "b" * 4096)]):
         with pytest.raises(ValidationError, match="selector is too long"):

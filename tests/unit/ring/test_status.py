@@ -75,7 +75,7 @@ def test_an_even_factor_is_a_notice() -> None:
 
 def test_single_instance_gets_a_warning() -> None:
     (notice,) = status("A", 1).notices
-    assert notice.startswith("i0 is the only instance: while it is unavailable, pushes are rejected")
+    assert notice.startswith("i0 is the only instance. Whenever it is unavailable, pushes are rejected")
     assert not [text for text in status("S", 1).notices if "only instance" in text], "then it is a problem"
 
 

@@ -70,7 +70,7 @@ def chunks_of(data: bytes) -> Iterator[ChunkExtent]:
 def _chunk_at(data: bytes, start: int) -> ChunkExtent:
     """Return the chunk that starts at ``start``."""
     if data[start : start + len(_MAGIC)] != _MAGIC:
-        what = "there is no chunk" if start else "not a JFR recording: it does not start with a chunk"
+        what = "there is no chunk in the recording" if start else "not a JFR recording: it does not start with a chunk"
         raise malformed(f"{what} (at byte {start})")
     if len(data) - start < _HEADER.size:
         raise malformed(f"the header of the chunk at byte {start} is cut off")

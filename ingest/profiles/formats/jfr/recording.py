@@ -278,7 +278,7 @@ class _Tables:
         members = [known[position] for position in names.tolist()]
         self.name_bytes_left -= sum(map(len, owners)) + sum(map(len, members))
         if self.name_bytes_left < 0:
-            raise too_large("the method names are too long in total")
+            raise too_large("the method names of the recording are too long in total")
         functions = self.functions
         found = [
             functions.setdefault(f"{owner}.{member}", len(functions)) if row >= 0 else -1

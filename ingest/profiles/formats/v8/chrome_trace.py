@@ -113,8 +113,8 @@ def _notes(trace: _Trace, dropped: Counter[str]) -> tuple[str, ...]:
     notes = []
     if trace.viztracer.overflow:
         notes.append(
-            "viztracer's buffer overflowed and lost the earliest calls: their time is missing, or is shown as self "
-            "time of their callers. Record with a larger --tracer_entries."
+            "viztracer's buffer overflowed and lost the earliest calls. Their time is missing, or is shown "
+            "as self time of their callers. Record with a larger --tracer_entries."
         )
     if dropped["missing_ends"]:
         notes.append(
