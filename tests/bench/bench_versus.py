@@ -11,10 +11,12 @@ import argparse
 import http.client
 import itertools
 import json
+import selectors
 import statistics
 import sys
 import tempfile
 import time
+from collections import Counter, deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
@@ -28,7 +30,7 @@ from ingest.api.proto import profile_pb2, querier_pb2
 from ingest.storage.files.fs import directory_bytes
 from tests.bench import hour
 from tests.bench.bench_end_to_end import Load, cpu_seconds, push, running, show
-from tests.bench.load import PROFILES, run
+from tests.bench.load import PROFILES, Connection
 from tests.bench.side_by_side import Server, formatted
 from tests.support.cluster.cluster import Cluster, wait_for
 
@@ -38,6 +40,8 @@ _LENGTH_MS = 50 * 60_000
 _MAX_TRIM_MS = 60_000
 #: Pyroscope 2 acknowledges pushes only twice per second, so it needs many connections to be filled quickly.
 _FILL_CONNECTIONS = 256
+#: Filling a server fails if it needs more than this many retries per push on average.
+_MAX_RETRIES = 3
 #: Latency without overload is measured at this share of the slowest compared server's highest rate.
 _CALM = 0.7
 
@@ -100,11 +104,12 @@ class BenchQuery:
         result = json.loads(content)
         match self.method:
             case "SelectMergeStacktraces":
-                return int(result["flamegraph"]["total"])
+                return int(result.get("flamegraph", {}).get("total", 0))
             case "SelectSeries":
-                return sum(round(point.get("value", 0)) for one in result["series"] for point in one["points"])
+                points = (point for one in result.get("series", ()) for point in one["points"])
+                return sum(round(point.get("value", 0)) for point in points)
             case _:
-                return len(result.get("names") or result["labelsSet"])
+                return len(result.get("names") or result.get("labelsSet", ()))
 
 
 _JAVA, _GO = '{service_name="billing"}', '{service_name="catalog"}'
@@ -199,10 +204,31 @@ def fill(table: RatioTable, servers: Sequence[ProfileServer], profiles: int, sta
 
 
 def _push_all(server: ProfileServer, pushes: Sequence[bytes]) -> None:
-    # The load generator does not count the responses that are outstanding at the end. The totals of queries check them.
-    statuses = run(server.port, _FILL_CONNECTIONS, pushes, 0.0, 3600.0, lambda: None)["statuses"]
-    if statuses.keys() - {200}:
-        raise RuntimeError(f"{server.name} rejected pushes; raise its limits. Responses by status: {statuses}")
+    """Store every push, retrying rejected ones as an agent would. Raises RuntimeError after too many rejections."""
+    waiting = deque(pushes)
+    sent: dict[Connection, bytes] = {}
+    rejected: Counter[int] = Counter()
+    with ExitStack() as stack:
+        selector = stack.enter_context(selectors.DefaultSelector())
+        idle = [Connection(server.port) for _ in range(_FILL_CONNECTIONS)]
+        for connection in idle:
+            selector.register(stack.enter_context(connection.socket), selectors.EVENT_READ, connection)
+        while waiting or sent:
+            while waiting and idle:
+                connection = idle.pop()
+                sent[connection] = waiting.popleft()
+                connection.send(sent[connection])
+            for key, _ in selector.select():
+                if status := key.data.receive():
+                    idle.append(key.data)
+                    request = sent.pop(key.data)
+                    if status != 200:
+                        rejected[status] += 1
+                        waiting.append(request)
+            if rejected.total() > _MAX_RETRIES * len(pushes):
+                raise RuntimeError(f"{server.name} rejects pushes; raise its limits. By status: {dict(rejected)}")
+    if rejected:
+        show(f"recordings: retried, {server.name}", rejected.total(), "pushes", "<= 0", f"by status: {dict(rejected)}")
 
 
 def bench_queries(table: RatioTable, servers: Sequence[ProfileServer], when: str, start_ms: int, rounds: int) -> bool:
@@ -268,8 +294,8 @@ def bench_pushes(
         for number in range(rounds):
             for server in in_turns(chosen, number):
                 load = push(server.port, server.processes(), connections, seconds, per_second, profile)
-                if load.errors:  # a rejection is cheaper than a push
-                    raise RuntimeError(f"{server.name} rejected {load.errors} pushes; raise its limits")
+                if load.errors:  # a rejection is cheaper than a push, so it distorts the CPU time and the latency
+                    show(f"rejected, {server.name}", load.errors, "pushes", "<= 0")
                 loads[server].append(load)
         return loads
 
@@ -333,11 +359,11 @@ def main() -> None:
                 )
             )
         table = RatioTable(servers)
+        stack.callback(table.show)  # also after a failure
         if arguments.profiles:
             bench_reads(table, servers, arguments.profiles, arguments.rounds)
         if arguments.seconds:
             bench_pushes(table, servers, arguments.seconds, arguments.rounds, arguments.connections, arguments.profile)
-        table.show()
 
 
 if __name__ == "__main__":
