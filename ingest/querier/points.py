@@ -156,10 +156,11 @@ def _merged(points: Sequence[PointsReply]) -> dict[Labels, tuple[_Cells, _Best]]
     groups: dict[Labels, tuple[_Cells, _Best]] = {}
     for reply in points:
         cells, best = groups.setdefault(_labels(reply.labels), ({}, {}))
-        columns = (i64_column(reply.step), i64_column(reply.total), i64_column(reply.count))
-        for cell, total, count in zip(*(column.tolist() for column in columns), strict=True):
-            known_total, known_count = cells.get(cell, (0, 0))
-            cells[cell] = (known_total + total, known_count + count)
+        steps, totals, counts = (i64_column(column).tolist() for column in (reply.step, reply.total, reply.count))
+        added = dict(zip(steps, zip(totals, counts, strict=True), strict=True))
+        for cell in added.keys() & cells.keys():
+            added[cell] = (cells[cell][0] + added[cell][0], cells[cell][1] + added[cell][1])
+        cells.update(added)
         for cell, exemplar in _exemplars(reply.exemplars):
             if cell not in best or _rank(exemplar) < _rank(best[cell]):
                 best[cell] = exemplar
