@@ -185,7 +185,7 @@ def fill(table: RatioTable, servers: Sequence[ProfileServer], profiles: int, sta
             _push_all(server, batch)
             rates[server].append(len(batch) / (time.perf_counter() - started))
             if number == 0 and server.cluster:  # no head is full yet, so the WAL is complete
-                wal_bytes = sum(map(directory_bytes, server.cluster.data_dir.glob("ingesters/*/wal")))
+                wal_bytes = sum(map(directory_bytes, server.cluster.data_dir.glob("ingesters/*/w[ab]l")))
                 show(f"recordings: WAL per replica, {server.name}", wal_bytes / server.replicas / len(batch), "B/push")
         if number == 0:
             show("recordings: request", sum(map(len, batch)) / len(batch), "B/push")
