@@ -36,8 +36,9 @@ from tests.support.cluster.cluster import Cluster, wait_for
 
 #: The time span of the profiles. It ends before now, because servers reject profiles from the future.
 _LENGTH_MS = 50 * 60_000
-#: Each query omits up to this much at both ends of the time span, so that no results cache can serve it.
-_MAX_TRIM_MS = 60_000
+#: The length of a query's range, which starts later in each round, so that no results cache can serve it. It is a
+#: multiple of the timeline step, because servers differ in whether they return an incomplete last step.
+_RANGE_MS = _LENGTH_MS - 60_000
 #: Pyroscope 2 acknowledges pushes only twice per second, so it needs many connections to be filled quickly.
 _FILL_CONNECTIONS = 256
 #: Filling a server fails if it needs more than this many retries per push on average.
@@ -238,10 +239,10 @@ def bench_queries(table: RatioTable, servers: Sequence[ProfileServer], when: str
         took: dict[ProfileServer, list[float]] = {server: [] for server in servers}
         differences = []
         for number in range(1 + rounds):
-            trim_ms = (number + 1) * _MAX_TRIM_MS // (rounds + 1) + len(when)
+            from_ms = start_ms + (number + 1) * (_LENGTH_MS - _RANGE_MS) // (rounds + 2) + len(when)
             totals = {}
             for server in in_turns(servers, number):
-                took_ms, totals[server.name] = query.send(server, start_ms + trim_ms, start_ms + _LENGTH_MS - trim_ms)
+                took_ms, totals[server.name] = query.send(server, from_ms, from_ms + _RANGE_MS)
                 took[server] += [took_ms] if number else []
             differences += [totals] if len(set(totals.values())) > 1 else []
         goals = dict.fromkeys((1, 3), f"<= {query.goal}") if query.goal else None
