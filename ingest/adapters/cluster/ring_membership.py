@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass, field
 
 import numpy as np
@@ -109,8 +109,18 @@ def _replica_sets(
     found = write_shard(snapshot, tenant, size).replica_sets(tokens, WRITE, now_ms)
     # Keys with the same replica set share one object, and the converted sets must be shared in the same way.
     made = {id(one): one for one in found}
-    sets = {key: _as_port(one) for key, one in made.items()}
+    # So must sets that differ only in order, or the profile's symbols would be sent and stored once for each order.
+    distinct: dict[Hashable, ReplicaSet | NoReplicaSet] = {}
+    ports = {key: _as_port(one) for key, one in made.items()}
+    sets = {key: distinct.setdefault(_unordered(one), one) for key, one in ports.items()}
     return [sets[id(one)] for one in found]
+
+
+def _unordered(found: ReplicaSet | NoReplicaSet) -> Hashable:
+    """Return a key that is equal for replica sets with the same ingesters."""
+    if isinstance(found, ReplicaSet):
+        return frozenset(found.instances), found.max_errors, frozenset(found.absent)
+    return found
 
 
 def _as_port(found: RingReplicaSet | RingRejection) -> ReplicaSet | NoReplicaSet:

@@ -110,7 +110,19 @@ def test_repeated_series_follows_the_current_ring() -> None:
 def test_bulk_placement_equals_placement_per_series() -> None:
     placement = RingPlacement(FixedRing(snapshot(old_ring(12), zones=True)), lambda tenant: 6)
     sets, which = placement.divide(TENANT, np.array([token_for(TENANT, one) for one in PLACEMENTS]))
-    assert [sets[number] for number in which.tolist()] == placement.replica_sets(TENANT, PLACEMENTS)
+    assert [sets[number] for number in which.tolist()] == [
+        placement.replica_sets(TENANT, [one])[0] for one in PLACEMENTS
+    ]
+
+
+@pytest.mark.parametrize("ingesters", [3, 12])
+def test_series_of_one_profile_share_a_replica_set_if_they_have_the_same_ingesters(ingesters: int) -> None:
+    placement = RingPlacement(FixedRing(snapshot(old_ring(ingesters), zones=True)), lambda tenant: 0)
+    together = placement.replica_sets(TENANT, PLACEMENTS)
+    alone = [placement.replica_sets(TENANT, [one])[0] for one in PLACEMENTS]
+    members = [frozenset(one.instances) for one in alone if isinstance(one, ReplicaSet)]
+    assert [frozenset(one.instances) for one in together if isinstance(one, ReplicaSet)] == members
+    assert len(set(together)) == len(set(members)) < len(set(alone))
 
 
 def test_placement_fails_with_a_reason_until_settings_are_loaded() -> None:
