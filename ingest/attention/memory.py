@@ -72,8 +72,12 @@ class MemoryCheck:
         border_ms = self._fine_start_ms
         start_ms = border_ms + _FINE_MS - GROWTH_HOURS * MS_PER_HOUR
         end_ms = self.now_ms // _FINE_STEP_MS * _FINE_STEP_MS
+        ranges = [(border_ms, end_ms, _FINE_STEP_MS)]
+        # A range that is entirely older than the tenant's lookback limit would be rejected.
+        if self.querier.reads_all_of(Selection((self.tenant,), (), one, border_ms - _COARSE_STEP_MS, border_ms)):
+            ranges.insert(0, (start_ms, border_ms, _COARSE_STEP_MS))
         found: dict[Labels, StepSeries] = {}
-        for first_ms, last_ms, step_ms in ((start_ms, border_ms, _COARSE_STEP_MS), (border_ms, end_ms, _FINE_STEP_MS)):
+        for first_ms, last_ms, step_ms in ranges:
             # A point covers the step that ends at it.
             selection = Selection((self.tenant,), (), one, first_ms + step_ms, last_ms)
             for line in whole(read(selection, step_ms)):

@@ -8,8 +8,12 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 
 from ingest.attention.findings import Finding, FindingKind
+from ingest.attention.memory import MemoryCheck
+from ingest.profiles.limits import Limits
+from ingest.time_units import NS_PER_HOUR
 from tests.support.attention.memory_scenarios import HEALTHY, LEAKING, MIB, simulate
 from tests.support.attention.tenant import CPU, HEAP, Tenant
+from tests.support.reading.memory_sources import NOW_MS, TENANT
 
 SEEDS = 8
 
@@ -50,6 +54,15 @@ def test_one_pod_of_six_that_leaks_8_mib_per_minute_is_named_within_the_hour() -
     assert found.text.startswith("Memory of web-5 (shop) only grows: from 1")
     assert found.text.endswith(" minutes. remember allocates most of the added memory.")
     assert (link["query"], link["fn"]) == (['{pod="web-5", service_name="shop"}'], ["remember"])
+
+
+def test_a_short_lookback_limit_leaves_the_recent_profiles_to_check() -> None:
+    tenant = Tenant()
+    add(tenant, range(300, 0, -1), lambda ago: 8 * max(56 - ago, 0))
+    tenant.querier()
+    querier = tenant.sources.querier(Limits(max_query_lookback_ns=2 * NS_PER_HOUR))
+    [found] = MemoryCheck(querier, TENANT, (), NOW_MS).findings(HEAP)
+    assert found.text.startswith("Memory of shop only grows")
 
 
 def test_a_restart_loop_is_followed_across_pod_names() -> None:
