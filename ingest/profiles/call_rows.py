@@ -44,6 +44,7 @@ class CostVerdict(StrEnum):
     SLOWER = "slower"
     FASTER = "faster"
     NOT_SIGNIFICANT = "not_significant"
+    TOO_FEW_SAMPLES = "too_few_samples"  #: the CPU time of both releases is rough, and the queries did not change
 
 
 @dataclass(frozen=True, slots=True)

@@ -184,7 +184,9 @@ def _changes(
     for handler, series in _by_handler(right.series).items():
         before, after = _per_call(earlier.get(handler, ()), cpu), _per_call(series, cpu)
         if handler is not None and before.calls and after.calls:
-            found[handler] = ReleaseCosts(before, after, _verdict(significant.pop(handler, None)))
+            change = significant.pop(handler, None)
+            is_rough = before.is_rough and after.is_rough and not (change and change.query_sign)
+            found[handler] = ReleaseCosts(before, after, CostVerdict.TOO_FEW_SAMPLES if is_rough else _verdict(change))
     common = significant.get(WHOLE_SERVICE)
     if common is None:
         return found, ()

@@ -12,11 +12,15 @@ import pytest
 from django.test import Client
 
 from ingest.profiles.calls import QUERIES
+from ingest.querier.call_costs import CallCosts
+from ingest.querier.releases import Releases
+from ingest.querier.types import Selection
 from tests.django.test_call_storage import START_MS, get, push
 from tests.support.comparing.traffic import CPU, Route, Traffic
 from tests.support.model.deployment import INGESTERS
 from tests.support.model.in_process import InProcessDeployment, in_process
 from tests.support.model.workload import HOUR_MS
+from tests.support.reading.memory_sources import TENANT
 
 pytestmark = pytest.mark.django_db
 
@@ -85,6 +89,14 @@ def test_figures_equal_the_ledger_with_uneven_pods_a_gap_and_a_release(tmp_path:
             assert "0 → 41 queries (slower)" in page
             assert "/&lt;b&gt;search" in page
             assert SEARCH.name not in page
+
+
+def test_a_route_with_hardly_any_cpu_time_gets_no_verdict() -> None:
+    traffic = Traffic().run((0, 1200), [SEARCH, Route("/ping", 0.2, 2)], version="1.4")
+    querier, counts = traffic.run((1200, 2400), [SEARCH, Route("/ping", 0.2, 0.2)], version="1.5").stored()
+    sel = Selection((TENANT,), (), CPU, traffic.start_ms, traffic.start_ms + HOUR_MS)
+    table = CallCosts(querier, counts, Releases(querier, None)).table(sel, "version").value  # type: ignore[arg-type]
+    assert [one.change_text.partition(" (")[2] for one in table.rows] == ["not significant)", "too few samples)"]
 
 
 def test_work_without_counts_is_never_divided(tmp_path: Path) -> None:
