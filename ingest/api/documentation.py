@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from functools import cache
 from typing import Any
 
@@ -97,5 +98,5 @@ def _parameter(one: dict[str, Any]) -> dict[str, Any]:
 
 
 def _plain(text: str) -> str:
-    """Remove Markdown backticks, which only OpenAPI viewers render."""
-    return text.replace("`", "")
+    """Remove Markdown backticks, which only OpenAPI viewers render, and the line breaks within paragraphs."""
+    return re.sub(r"(?<!\n)\n(?![\n*-])", " ", text.replace("`", ""))

@@ -34,7 +34,7 @@ _NAMES: Final = {
     FindingKind.STALL: "stall",
     FindingKind.LOAD: "load",
     FindingKind.ROLLBACK: "rollback",
-    FindingKind.REFUSED: "refused",
+    FindingKind.REFUSED: "rejected",
     FindingKind.SILENT: "silent",
 }
 _UNITS: Final = ((48 * 60, 24 * 60, "day"), (120, 60, "hour"), (0, 1, "minute"))

@@ -120,7 +120,7 @@ export class TimeChart {
       this.box('--line', LEFT, Math.round(y), this.wide, 1);
       this.write(quantity(value, this.unit, this.axis?.step), LEFT - 6, y, 'right'); // a logarithmic scale has no step
     }
-    const { step, ticks } = timeTicks(this.from, this.until, Math.max(2, Math.floor(this.wide / 80)));
+    const { step, ticks } = timeTicks(this.from, this.until, Math.max(2, Math.floor(this.wide / 64)));
     for (const tick of ticks) {
       const x = this.px(tick);
       this.box('--line', Math.round(x), bottom, 1, 4);
