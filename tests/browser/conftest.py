@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from playwright.sync_api import Browser, Page, Route, expect, sync_playwright
+from playwright.sync_api import Browser, FloatRect, Page, Route, expect, sync_playwright
 
 from tests.support.browser.pages import PATIENCE_MS, PagePool, in_pixels
 from tests.support.browser.shared_cluster import SharedCluster
@@ -65,7 +65,8 @@ def cluster(one_cluster: SharedCluster, kept_pages: PagePool) -> Cluster:
     def start(made: Cluster) -> None:
         made.start()
         made.wait_until_whole(3)
-        made.manage("demo", f"--url=http://127.0.0.1:{made.port}", "--interval=60")
+        interval = 30 if "PICTURES" in os.environ else 60  # in pictures, every bar of the timeline has data
+        made.manage("demo", f"--url=http://127.0.0.1:{made.port}", f"--interval={interval}")
 
     shared = one_cluster.get(start)
     kept_pages.shared.add(f"http://127.0.0.1:{shared.port}")
@@ -127,12 +128,12 @@ def page(open_page: OpenPage) -> Page:
     return open_page()
 
 
-def picture(page: Page, name: str, *, whole: bool = True) -> None:
+def picture(page: Page, name: str, *, whole: bool = True, clip: FloatRect | None = None) -> None:
     """Save a screenshot as ``build/pictures/<name>.png`` if ``PICTURES`` is set."""
     if "PICTURES" not in os.environ:
         return
     PICTURES.mkdir(parents=True, exist_ok=True)
-    page.screenshot(path=PICTURES / f"{name}.png", full_page=whole)
+    page.screenshot(path=PICTURES / f"{name}.png", full_page=whole, clip=clip)
 
 
 def screens(page: Page) -> Iterator[str]:

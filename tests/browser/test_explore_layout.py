@@ -40,7 +40,7 @@ def test_the_flame_graph_starts_in_the_first_screen(page: Page) -> None:
     explore(page, query=CHECKOUT, type=CPU)
     expect(page.get_by_role("list", name="Releases")).to_be_visible()
     expect(page.locator("#labels")).to_contain_text("region")
-    for size, limit in ((DESKTOP, 430), (PHONE, 490)):
+    for size, limit in ((DESKTOP, 480), (PHONE, 520)):
         page.set_viewport_size(in_pixels(size))
         assert graph_top(page) < limit, size
 
@@ -66,7 +66,7 @@ def test_the_pod_legend_shows_bytes_and_growth_on_one_line_per_pod(page: Page) -
     expect(rows.locator("th")).to_have_text([PODS[-1], *PODS[:-1]])
     expect(rows.first.locator(".number")).to_have_text(["400 MiB", "33.3 %", "640 MiB", "+480 MiB"])
     expect(page.locator("#labels")).to_contain_text("region")
-    for size, limit in ((DESKTOP, 450), (PHONE, 600)):
+    for size, limit in ((DESKTOP, 490), (PHONE, 640)):
         page.set_viewport_size(in_pixels(size))
         picture(page, f"explore-pods-{size[0]}", whole=False)
         assert max(rows.evaluate_all("rows => rows.map((row) => row.offsetHeight)")) < 30

@@ -1,4 +1,4 @@
-"""The views that the README shows, each with data."""
+"""The views that the README and the manual show, each with data."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.browser.conftest import OpenPage, picture
+from tests.support.browser.explore_page import CHECKOUT, CPU, explore
 from tests.support.browser.status import has_status
 
 #: Two releases of a service.
@@ -19,15 +20,23 @@ SIDES = {
 }
 
 
+def test_the_function_panel_shows_the_source_of_the_regression_below_the_flame_graph(open_page: OpenPage) -> None:
+    page = open_page(size=(1400, 1330))  # tall enough for the whole graph above the panel
+    explore(page, query=CHECKOUT, type=CPU, fn="load_tax_rate")
+    for part in ("#releases", "#flame canvas", "#lines .hottest code", "#sandwich canvas", "#recent canvas"):
+        expect(page.locator(part).first).to_be_in_viewport()
+    expect(page.locator(".notice.bad")).to_have_count(0)
+    picture(page, "readme-explore", whole=False, clip={"x": 0, "y": 0, "width": 1400, "height": 1090})
+
+
 @pytest.mark.parametrize(
     ("name", "address", "shown", "status"),
     [
-        ("explore", "/explore", "#flame canvas", "loaded"),
         ("ring", "/ring", "text=ingester-2", "live"),
         ("diff", f"/diff?{urlencode(SIDES)}", "text=load_tax_rate is new", "loaded"),
     ],
 )
-def test_each_readme_view_shows_its_subject(
+def test_each_view_of_the_manual_shows_its_subject(
     open_page: OpenPage, name: str, address: str, shown: str, status: str
 ) -> None:
     page = open_page()
