@@ -45,6 +45,18 @@ def judge_rollbacks(
             )
 
 
+def replacing(
+    rollbacks: Sequence[Finding], releases: Mapping[str, ReleaseAssessment], listed: Sequence[Finding]
+) -> tuple[Finding, ...]:
+    """Return the rollbacks that replace a finding of the previous check, which had ``releases`` and ``listed``.
+
+    A rollback or a withdrawn canary needs no attention by itself. It is listed to explain why a finding has gone.
+    """
+    shown = {key for key, one in releases.items() if one.finding and not one.is_withdrawn}
+    shown |= {one.subject for one in listed}
+    return tuple(one for one in rollbacks if one.subject in shown)
+
+
 def withdraw(releases: Mapping[str, ReleaseAssessment], rollbacks: Sequence[Finding]) -> dict[str, ReleaseAssessment]:
     """Mark the releases that were rolled back as withdrawn, without waiting for their profiles to stay away."""
     withdrawn = {one.subject for one in rollbacks}

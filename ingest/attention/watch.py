@@ -14,7 +14,7 @@ from ingest.attention.hours import HourlyProfiles, Hours
 from ingest.attention.load import judge_load
 from ingest.attention.memory import MemoryCheck
 from ingest.attention.releases import Draw, ReleaseAssessment, judge_releases
-from ingest.attention.rollbacks import REPORTED_MS, judge_rollbacks, withdraw
+from ingest.attention.rollbacks import REPORTED_MS, judge_rollbacks, replacing, withdraw
 from ingest.attention.senders import HISTORY_HOURS, judge_senders
 from ingest.attention.stalls import StallCheck
 from ingest.attention.thresholds import SENT_HOURS, STOPPED_HOURS
@@ -107,7 +107,7 @@ class AttentionWatch:
             releases=withdraw(judged, rollbacks),
             hourly=_continued(found, state.hourly),
             stalls=_continued(stalls, state.stalls),
-            rollbacks=rollbacks,
+            rollbacks=replacing(rollbacks, state.releases, state.rollbacks),
         )
 
 

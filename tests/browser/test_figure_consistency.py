@@ -5,6 +5,7 @@ The data has several pods, gaps, a service that stops, a rollback and rejected p
 
 from __future__ import annotations
 
+import json
 import random
 import re
 import time
@@ -19,7 +20,7 @@ from playwright.sync_api import Browser, Page, expect
 
 from tests.browser.conftest import WIDE, in_pixels, picture
 from tests.browser.test_admin import signed_in
-from tests.browser.test_attention_page import PATIENCE_SECONDS, said
+from tests.browser.test_attention_page import PATIENCE_SECONDS
 from tests.django.api.test_push_connect import PUSH, push_request
 from tests.support.browser.explore_page import CPU, explore
 from tests.support.browser.pages import TrackedPage
@@ -111,6 +112,10 @@ def encoded(one: Profile) -> bytes:
     return pprof(stacks, time_ns)
 
 
+def judged_ms(cluster: Cluster) -> int:
+    return int(json.loads(cluster.request("GET", "/api/v1/attention")[1])["judged_ms"] or 0)
+
+
 @pytest.fixture(scope="module")
 def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
     cluster = Cluster(tmp_path_factory.mktemp("shop") / "data", environment={**OF_ANY_TIME, "PHLARE_TICK_SECONDS": "2"})
@@ -122,11 +127,12 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
         # One request, so that the home page's first analysis sees all profiles. Concatenated protobuf messages merge.
         requests = (push_request(encoded(one), labels={"__name__": one.name, **one.labels}) for one in made.profiles)
         body = b"".join(one.SerializeToString() for one in requests)
+        pushed_ms = time.time() * 1000
         assert cluster.request("POST", f"/{PUSH}", body, {"Content-Type": "application/proto"}, 120)[0] == 200
         for _ in range(REJECTED):
             assert push(cluster, pprof(), {"service_name": "search", "path": "x" * 5000}) == 400
         cluster.manage("shell", "-c", ADMIN)
-        wait_for(lambda: "rollback" in said(cluster), PATIENCE_SECONDS, "the profiles are analysed")
+        wait_for(lambda: judged_ms(cluster) >= pushed_ms, PATIENCE_SECONDS, "the profiles are analysed")
         yield made
     finally:
         cluster.kill_everything()
@@ -254,9 +260,8 @@ def test_a_rollback_has_one_time_in_either_time_zone(page: Page, shop: Shop) -> 
                 page.get_by_role("button", name="UTC", exact=True).click()
         at = datetime.fromtimestamp(shop.now - 60 * ROLLED_BACK, ZoneInfo(zone))
         page.goto("/")
-        finding = page.locator(".finding", has_text="checkout was rolled back from 1.5.0 to 1.4.0")
-        expect(finding.locator("time")).to_have_attribute("title", f"{at:%Y-%m-%d %H:%M} {zone}")
-        expect(page.get_by_text("got slower")).to_have_count(0)
+        # The release was withdrawn before the first analysis, so the home page has nothing to report or to retract.
+        expect(page.locator(".finding", has_text="checkout")).to_have_count(0)
         picture(page, "figures-today")
         page.goto("/overview")
         expect(page.get_by_role("row", name="checkout")).to_contain_text(
