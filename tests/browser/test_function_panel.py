@@ -114,7 +114,9 @@ def test_history_and_other_services_are_shown_before_the_first_compaction(page: 
 
 
 def test_a_click_on_a_frame_opens_its_function_with_all_callers(page: Page) -> None:
-    explore(page, query=CHECKOUT, type=CPU, view="flame", steps='[{"kind": "focus", "name": "place_order"}]')
+    now_ms = time.time_ns() // 10**6  # a relative range would lose profiles between the two visits
+    state = {"query": CHECKOUT, "type": CPU, "from": str(now_ms - DAY_MS // 24), "until": str(now_ms)}
+    explore(page, **state, view="flame", steps='[{"kind": "focus", "name": "place_order"}]')
     canvas, tooltip = page.locator("#flame canvas"), page.locator("#flame .flame-tooltip strong")
     for x in range(20, 1000, 40):  # along the callees of place_order
         canvas.hover(position={"x": x, "y": 50})
@@ -131,7 +133,7 @@ def test_a_click_on_a_frame_opens_its_function_with_all_callers(page: Page) -> N
     page.locator("#flame").press("s")
     expect(page.get_by_role("application", name=callers, exact=True)).to_be_visible()
 
-    explore(page, query=CHECKOUT, type=CPU, fn="show_cart")  # without focus and zoom
+    explore(page, **state, fn="show_cart")  # without focus and zoom
     expect(page.locator(".sandwich-heading")).to_have_text(heading)
     expect(page.get_by_role("application", name=callers, exact=True)).to_be_visible()
 

@@ -28,7 +28,8 @@ def listed_lines(profiled: Profiled, function: str) -> list[dict[str, Any]]:
 
 def run(profiled: Profiled, program: Path, *arguments: str) -> list[dict[str, Any]]:
     """Run a program, and return the lines of its function ``checkout``."""
-    profiled.run(PYTHON, str(program), *arguments, **MANY_SAMPLES)
+    # Several uploads, because on a crowded machine the first may not wait for the text.
+    profiled.run(PYTHON, str(program), *arguments, **MANY_SAMPLES, PHLARE_AGENT_UPLOAD_SECONDS="1")
     wait_for(lambda: bool(listed_lines(profiled, "checkout")), 60, "a profile is stored")
     return listed_lines(profiled, "checkout")
 
