@@ -11,6 +11,7 @@ export function ontouch(flame, hand) {
   const { canvas } = flame;
   const fingers = new Map(); // pointer id -> {x, y} in the window
   let resting = null;
+  let endedLong = false; // whether the last finger that was lifted ended a long press
   const placeOf = ({ clientX: x, clientY: y }) => ({ x, y });
   const middle = ([a, b]) => (a.x + b.x) / 2 - canvas.getBoundingClientRect().left;
   const on = (name, act) => canvas.addEventListener(name, (event) => { if (event.pointerType === 'touch') act(event); });
@@ -40,13 +41,17 @@ export function ontouch(flame, hand) {
 
   on('pointerup', (event) => {
     fingers.delete(event.pointerId);
-    if (resting?.isLong) {
+    endedLong = Boolean(resting?.isLong);
+    if (endedLong) {
       const { node, place: { x, y } } = resting;
       if (hand.press) hand.press.moved = true; // suppresses the zoom on this finger's click
       setTimeout(() => flame.openMenu(node, x, y)); // after the browser's light dismiss, which would close the menu
     }
     move();
   });
+
+  // The browser's click for this touch may arrive after the menu has opened under the finger, and would close it.
+  canvas.addEventListener('touchend', (event) => { if (endedLong && event.cancelable) event.preventDefault(); });
 
   on('pointercancel', (event) => { fingers.delete(event.pointerId); move(); });
 }
