@@ -31,8 +31,9 @@ def test_every_page_is_reached_from_the_bar_by_keyboard_alone(page: Page) -> Non
     expect(page.locator("#health")).to_have_text("Healthy")
     assert names(8) == ["phlareweb", "Healthy", "Today", "Explore", "Metrics", "Diff", "Upload", "More"]
     page.keyboard.press("Enter")
-    assert names(11) == [
+    assert names(12) == [
         "Services",
+        "Cost per call",
         "Libraries",
         "Alerts",
         "Report",
