@@ -11,7 +11,7 @@ from ingest.text.units import quantity
 from ingest.time_units import NS_PER_SECOND
 
 #: A mean of less CPU time than this rests on fewer than 100 samples at 100 Hz, so it may be off by more than 10 %.
-_ROUGH_NS: Final = NS_PER_SECOND
+ROUGH_NS: Final = NS_PER_SECOND
 ROUGH_NOTE: Final = "~ marks a figure that is based on less than a second of sampled CPU time."
 UNKNOWN: Final = "\N{EN DASH}"
 
@@ -28,7 +28,7 @@ class PerCall:
     @property
     def is_rough(self) -> bool:
         """Whether the CPU time is based on few samples."""
-        return self.cpu_ns is not None and self.cpu_ns * self.calls < _ROUGH_NS
+        return self.cpu_ns is not None and self.cpu_ns * self.calls < ROUGH_NS
 
     @property
     def cpu_text(self) -> str:

@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from ingest.profiles.call_rows import ROUGH_NS
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
 from ingest.profiles.comparison.permutation_test import F64, Ratios, merged_rows
 from ingest.profiles.comparison.significance import LEAST_STEPS, Observed, lasts, significant_signs
@@ -102,7 +103,8 @@ def handler_changes(
     calls, cpu_ns, queries = (np.array([side.steps[at].sum(axis=0) for side in sides]) for at in range(3))
     cpu_points = _points(cpu_ns, calls, np.array([left.cpu_ns, right.cpu_ns]))
     query_points = _points(queries, calls, queries.sum(axis=1))
-    cpu_signs = _cpu_signs(sides, cpu_ns, calls) * (np.abs(cpu_points) >= 100 * _OF_SMALLEST_CHANGE * smallest_change)
+    is_material = np.abs(cpu_points) >= 100 * _OF_SMALLEST_CHANGE * smallest_change
+    cpu_signs = _cpu_signs(sides, cpu_ns, calls) * (is_material & (cpu_ns.max(axis=0) >= ROUGH_NS))
     query_signs = _query_signs(sides, queries / calls)
     found = [
         HandlerChange(

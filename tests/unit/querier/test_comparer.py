@@ -68,6 +68,12 @@ def test_most_handlers_are_named_if_they_share_a_large_change() -> None:
     assert {(one.handler.name, one.cpu_sign) for one in found.handlers or ()} == {("/cart", 1), ("/search", 1)}
 
 
+def test_a_route_with_less_than_a_second_of_cpu_time_is_not_judged() -> None:
+    routes = [replace(one, cpu_ms=one.cpu_ms / 20) for one in ROUTES]
+    found, _ = compared(released([*routes, Route("/ping", 1, 0.2)], [*routes, Route("/ping", 1, 1)]))
+    assert found.handlers == ()
+
+
 def test_a_faster_task_does_not_make_the_routes_slower() -> None:
     found, text = compared(released([CART, SEARCH, replace(MAIL, cpu_ms=4)]))
     assert (found.verdict, len(found.handlers or ())) == (ComparisonVerdict.FASTER, 1)
