@@ -6,10 +6,9 @@ process's CPU profile, so selectors, roll-ups, retention and deduplication apply
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Mapping
 from typing import Final, NamedTuple
 
-from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, names_metrics, parse_selector
 from ingest.profiles.reasons import Reason, Rejection
@@ -60,11 +59,6 @@ def handler_of(labels: Mapping[str, str], counted: Container[Handler | None] | N
     if task.name and (counted is None or task in counted or labels.get(LABEL_QUEUE)):
         return task
     return next((Handler(name, labels[name]) for name in (LABEL_ROUTE, LABEL_ENDPOINT) if labels.get(name)), None)
-
-
-def names_one_service(matchers: Iterable[Matcher]) -> bool:
-    """Return whether a selector is for a single service. Routes of different services may have the same name."""
-    return any((one.name, one.op) == (LABEL_SERVICE_NAME, "=") for one in matchers)
 
 
 def parse_call_metrics(text: str) -> tuple[tuple[Matcher, ...], ...] | Rejection:

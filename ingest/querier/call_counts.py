@@ -185,6 +185,11 @@ class CallCounts:
         return replace(empty, source=CallSource.METRIC, series=series, process_labels=tuple(process_labels))
 
 
+def names_one_service(matchers: Iterable[Matcher]) -> bool:
+    """Return whether a selector is for a single service. Routes of different services may have the same name."""
+    return any((one.name, one.op) == (LABEL_SERVICE_NAME, "=") for one in matchers)
+
+
 def _is_of_service(matcher: Matcher) -> bool:
     """Return whether a matcher is for the service name or a private label. Call counts are not required to have these
     labels.

@@ -45,7 +45,7 @@ METRICS: Final[Mapping[str, str]] = {
     ),
     "profile_function_self": "Like profile_value, for the self value of the function that the selector names.",
     "profile_function_total": "Like profile_value, but for one function including its callees.",
-    "profile_function_share": "The share that one function and its callees have of the total, from 0 to 1.",
+    "profile_function_share": "Share of the total, from 0 to 1, of one function including its callees.",
 }
 TYPE: Final = "profile_type"
 FUNCTION: Final = "function"

@@ -40,11 +40,11 @@ class AgentConfig:
     labels: tuple[tuple[str, str], ...] = ()  #: added to every profile
     clock: Clock = Clock.CPU
     memory: bool = False
-    source: bool = False  #: send the source text of hot functions
     sample_rate_hz: int = DEFAULT_SAMPLE_RATE_HZ
     upload_seconds: int = 10
     start: Start = Start.FIRST_USE
     stall_ms: int = DEFAULT_STALL_MS  #: a callback that blocks its event loop this long is a stall
+    source: bool = False  #: send the source text of hot functions
 
 
 def agent_config(env: Variables, application: str, folder: str = "") -> AgentConfig:

@@ -9,8 +9,8 @@ from msgspec import Meta
 from ingest.api.mcp.arguments import Caller, RangeArguments, ToolError, complete, matchers_of, range_ms, span, typed
 from ingest.api.mcp.text import TextBuilder, shown
 from ingest.profiles.call_rows import ROUGH_NOTE
-from ingest.profiles.calls import names_one_service
 from ingest.profiles.labels.selector import selector_text
+from ingest.querier.call_counts import names_one_service
 from ingest.querier.types import Selection
 from ingest.text.units import share
 from ingest.wiring import processes

@@ -13,9 +13,9 @@ from ingest.api.rest import serializers as shapes
 from ingest.api.rest.releases import ReleaseResponse
 from ingest.api.rest.view import ApiView
 from ingest.profiles.call_rows import CostVerdict
-from ingest.profiles.calls import CPU_TIME, names_one_service
+from ingest.profiles.calls import CPU_TIME
 from ingest.profiles.labels.selector import selector_text
-from ingest.querier.call_counts import CallSource
+from ingest.querier.call_counts import CallSource, names_one_service
 from ingest.querier.types import Selection
 from ingest.wiring import processes
 from ingest.wiring.calls import get_call_costs

@@ -107,7 +107,7 @@ DAMAGES: dict[str, tuple[bytes, str]] = {
     "a chunk that is cut off": (WHOLE[:-1], f"says it has {len(WHOLE)} bytes, but {len(WHOLE) - 1} bytes remain"),
     "a chunk that is being written": (with_header("size", 0), "was still being written"),
     "a chunk of the largest size": (with_header("size", (1 << 64) - 1), "is cut off"),
-    "bytes after the last chunk": (WHOLE + b"more", f"there is no chunk (at byte {len(WHOLE)})"),
+    "bytes after the last chunk": (WHOLE + b"more", f"there is no chunk in the recording (at byte {len(WHOLE)})"),
     "a second chunk that is cut off": (WHOLE + WHOLE[:-9], f"the chunk at byte {len(WHOLE)} says"),
     "metadata in the header": (with_header("metadata", 8), "metadata offset 8"),
     "metadata past the end": (with_header("metadata", len(WHOLE)), f"metadata offset {len(WHOLE)}"),
