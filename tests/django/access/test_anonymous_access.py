@@ -128,6 +128,7 @@ def everything(response: HttpResponse) -> str:
 TESTED = [row for row in ROWS if row.kind is not Kind.STAFF or row.method == "GET"]
 
 
+@pytest.mark.slow
 def test_no_response_leaks_tenant_data(stored: Site) -> None:
     callers = [(Persona.STRANGER, tenant) for tenant in ("ours", "ours|theirs", "", "theirs")]
     callers += [(other, "ours") for other in (Persona.ANONYMOUS, Persona.EXPIRED_TOKEN, Persona.PUSH_TOKEN)]

@@ -16,6 +16,7 @@ def verdict(response: HttpResponse) -> str:
     return {401: UNKNOWN, 403: FORBIDDEN}.get(response.status_code, IN)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", Kind)
 def test_each_caller_gets_the_outcome_in_the_table(site: Site, kind: Kind) -> None:
     """One site serves all routes of a kind, because they have the same audience."""

@@ -131,6 +131,7 @@ def test_a_copy_signed_with_another_key_is_not_used(database: Database, client: 
     assert [line["event"] for line in lines].count("copy_refused") == 1
 
 
+@pytest.mark.slow
 def test_token_changes_are_applied_without_redis(database: Database, server: Server, client: redis.Redis) -> None:
     server.kill()
     assert works(started(database, client)) == (True, True)

@@ -219,6 +219,7 @@ WRITING = [row for row in ROWS if row.kind in (Kind.PUSH, Kind.ADMIN) and row.me
 OTHERS = [row for row in ROWS if row not in WRITING]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("row", WRITING, ids=lambda row: f"{row.method} {row.route}")
 def test_a_write_reaches_only_the_named_tenant(world: World, row: Row) -> None:
     call = call_of(row, world)
@@ -230,6 +231,7 @@ def test_a_write_reaches_only_the_named_tenant(world: World, row: Row) -> None:
     assert world.of_theirs() != before, "this request proves nothing: have CHANGES say what the route has to be sent"
 
 
+@pytest.mark.slow
 def test_no_other_route_changes_a_tenant_or_queries_another_tenant(world: World) -> None:
     before = world.of_theirs()
     for row in OTHERS:

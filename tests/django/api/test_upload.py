@@ -274,6 +274,7 @@ def test_a_graph_is_truncated_to_the_requested_nodes(site: Site) -> None:
     assert (too_many.status_code, too_many.json()["reason"]) == (400, "flamegraph_limit")
 
 
+@pytest.mark.slow
 def test_inspect_rejects_a_file_that_a_push_would_reject(site: Site) -> None:
     too_many = b"".join(b"f%d 1\n" % number for number in range(100_001))
     assert site.post("api/v1/inspect", too_many, "").json()["reason"] == "samples_limit"

@@ -81,6 +81,7 @@ def uploaded(*blocks: BlockMeta) -> MemoryBucket:
     return bucket
 
 
+@pytest.mark.slow
 def test_after_losing_every_row_a_rebuild_brings_the_same_rows() -> None:
     bucket = uploaded(*(meta(number) for number in range(450)), meta(1000, "anonymous"))
     before = rows()
@@ -90,6 +91,7 @@ def test_after_losing_every_row_a_rebuild_brings_the_same_rows() -> None:
     assert len(before) == 451
 
 
+@pytest.mark.slow
 def test_missing_rows_are_added_and_nothing_else_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
     bucket = uploaded(*(meta(number) for number in range(450)))
     before = rows()

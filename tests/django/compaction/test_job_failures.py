@@ -116,6 +116,7 @@ def check_that_others_finish(scene: Scene) -> None:
     assert scene.jobs.jobs() == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", [BucketError("away", transient=True), MemoryError()], ids=repr)
 def test_no_failure_of_a_job_loses_or_duplicates_data(scene: Scene, replicas: list[str], error: BaseException) -> None:
     (job,) = scene.plan()

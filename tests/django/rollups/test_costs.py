@@ -83,6 +83,7 @@ def test_rollups_serve_compacted_blocks_and_profiles_serve_the_last_hours(days: 
     assert [blocks for op, blocks in days.reads if op is ReadOp.MERGE] == [1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "parameters", [{}, {"by": "function"}, {"library": "python:json"}, {"service": "mail"}], ids=str
 )
@@ -172,6 +173,7 @@ def test_the_page_summarizes_costs_and_links_to_the_source_in_the_same_tenant(da
     assert parameters == {"query": '{service_name="shop"}', "type": TYPE, **times, **place}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("parameters", "said"),
     [

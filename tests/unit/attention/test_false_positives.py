@@ -20,6 +20,7 @@ def services() -> list[Service]:
     return [quiet_service(rng, WEEKS) for _ in range(10)]
 
 
+@pytest.mark.slow
 def test_two_weeks_of_ten_services_have_one_false_sentence_at_most(services: list[Service]) -> None:
     hours = range(LOAD_HOURS, WEEKS * HOURS_OF_WEEK, EVERY)
     said = sum(

@@ -24,6 +24,7 @@ TRACKING = [one for one in STREAMS if one.version_prefix]
 LAZY_LOADS = {"/orders": "app.py:63", "/depots": "app.py:74"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("minute", range(0, DAY_SECONDS // 60, 9))
 def test_the_route_its_queries_and_the_blocking_call_are_named(minute: int) -> None:
     now_ms = NOW_MS - HOUR_MS + minute * 60_000 + 30_000

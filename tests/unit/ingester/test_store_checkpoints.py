@@ -84,6 +84,7 @@ def test_a_log_held_back_by_a_quiet_tenant_is_freed_and_replays_to_the_same(inge
     assert not ingesters.opened.wal.log.missing_segments
 
 
+@pytest.mark.slow
 def test_each_checkpoint_includes_the_previous_one(ingesters: Ingesters) -> None:
     store = ingesters.open()
     wal = ingesters.directory / "wal"
@@ -238,6 +239,7 @@ def test_a_crash_before_any_call_of_the_disk_loses_nothing(ingesters: Ingesters)
     assert crashes >= 4
 
 
+@pytest.mark.slow
 def test_every_profile_a_killed_process_had_acknowledged_is_there_once(tmp_path: Path) -> None:
     rng = random.Random(7)
     acknowledged: set[int] = set()
@@ -262,6 +264,7 @@ def test_every_profile_a_killed_process_had_acknowledged_is_there_once(tmp_path:
     assert checkpoints >= 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_every_profile_is_stored_once_for_any_order_of_seals_writes_and_truncations(
     ingesters: Ingesters, seed: int

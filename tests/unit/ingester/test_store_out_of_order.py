@@ -193,6 +193,7 @@ def test_late_heads_count_in_the_bounds_and_are_sealed_with_the_others(ingesters
     assert full.commit([payload(NOW + 1)]) == [STORED]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_in_order_blocks_never_overlap_and_contain_every_acknowledged_profile(ingesters: Ingesters, seed: int) -> None:
     rng = random.Random(seed)

@@ -28,6 +28,7 @@ def parsed_imports(file: Path) -> set[Path]:
     return {path for path in files if path.is_file() and path.relative_to(ROOT).parts[0] in ("ingest", "ring")}
 
 
+@pytest.mark.slow
 def test_the_imports_of_every_file_are_seen():
     files = [file for package in ("ingest", "ring") for file in (ROOT / package).rglob("*.py")]
     assert len(files) > 100

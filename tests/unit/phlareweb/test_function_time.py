@@ -113,6 +113,7 @@ def seconds_of(work: Callable[[], Any]) -> tuple[float, Any]:
     return time.process_time() - started, result
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "work"), WORK.values(), ids=list(WORK))
 def test_measured_function_takes_as_long_as_unmeasured(name: str, work: Callable[[], Any]) -> None:
     found = []

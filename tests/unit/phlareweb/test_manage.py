@@ -70,6 +70,7 @@ print("all")
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "variables",
     [

@@ -52,6 +52,7 @@ def test_without():
 """
 
 
+@pytest.mark.slow
 def test_only_cpu_time_over_the_budget_fails(pytester: pytest.Pytester) -> None:
     pytester.makepyfile(TESTS)
     ended = pytester.runpytest_inprocess(

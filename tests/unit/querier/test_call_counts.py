@@ -38,6 +38,7 @@ def test_counts_and_cpu_time_equal_the_ledger_on_uneven_pods() -> None:
     assert outside_ns == pytest.approx(BACKGROUND_CORES * (3590 + 1200 + 800) * 1e9, rel=0.01)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("counting", [NEVER, (1790, 3600), (0, 1690), (1000, 1500)])
 def test_cpu_time_without_counts_is_not_divided(counting: tuple[int, int]) -> None:
     traffic = Traffic().run(HOUR, [Route("/cart", 0.1, 20)], pod="a")
@@ -63,6 +64,7 @@ def test_a_selector_may_name_a_route_but_no_label_that_counts_lack() -> None:
     assert "not counted by zone" in rejected.problem
 
 
+@pytest.mark.slow
 def test_a_counter_with_a_reset_is_the_denominator_of_the_pods_that_have_both() -> None:
     traffic = Traffic().run(HOUR, [CART, SEARCH], NEVER, pod="a")
     traffic.run(HOUR, [Route("/cart", 1, 200)], NEVER, pod="not scraped")

@@ -98,6 +98,7 @@ def test_a_repeat_whose_first_copy_was_sealed_meanwhile_counts_once(ingesters: d
     assert StoreSources(stores).profiles_at(NOW) == [1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_union_of_all_replicas_is_read_once(ingesters: dict[str, Ingesters], seed: int) -> None:
     rng = random.Random(seed)

@@ -74,6 +74,7 @@ CASES = {
 }  # fmt: skip
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("holders", ["a", "a+b+c"])
 @pytest.mark.parametrize(("pods", "average"), CASES.values(), ids=CASES)
 def test_a_flame_graph_and_a_timeline_have_the_average(pods: Sequence[Pod], average: float, holders: str) -> None:
@@ -175,6 +176,7 @@ def scattered(groups: Sequence[Group], rng: random.Random) -> MemorySources:
     return sources
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(8))
 def test_results_do_not_depend_on_where_rows_are_stored(seed: int) -> None:
     rng = random.Random(seed)
@@ -219,6 +221,7 @@ class EarlierSources(MemorySources):
         )
 
 
+@pytest.mark.slow
 def test_while_ingesters_are_upgraded_the_average_is_about_right() -> None:
     sources = EarlierSources(pushed(CASES["for hours"][0], 24 * HOUR, "a+b").heads)
     querier, selection = querier_for(sources, 24 * HOUR)

@@ -123,6 +123,7 @@ def test_large_data_is_not_read_ahead(monkeypatch: pytest.MonkeyPatch) -> None:
     assert sources.calls == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("op", [ReadOp.MERGE, ReadOp.POINTS, ReadOp.VALUES])
 def test_read_ahead_does_not_change_the_result_for_any_replica_contents(op: ReadOp) -> None:
     every = [subset for size in (1, 2, 4) for subset in itertools.combinations(PROFILES, size)]

@@ -53,6 +53,7 @@ def readers() -> Iterator[Callable[..., ReaderProcesses]]:
     wait_for(lambda: below() <= before, 20, "what has nothing to do ends")
 
 
+@pytest.mark.slow
 def test_worker_returns_the_result_of_the_function(readers: Callable[..., ReaderProcesses]) -> None:
     before = below()
     pool = readers(idle_seconds=5.0)
@@ -76,6 +77,7 @@ def test_worker_returns_the_result_of_the_function(readers: Callable[..., Reader
     assert below() - before == {process}, "one process reads one file after the other"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("limits", "words"), [({"file_seconds": 1}, "takes more than 1 s"), ({"memory_bytes": 200 << 20}, "200 MiB")]
 )
@@ -90,6 +92,7 @@ def test_file_over_the_resource_limit_is_rejected_and_the_next_file_is_read(
     assert isinstance(pool.call(import_file, FILE, HINTS, DEFAULT_LIMITS, ""), ImportedFile)
 
 
+@pytest.mark.slow
 def test_a_caller_beyond_the_limit_is_rejected_without_waiting(readers: Callable[..., ReaderProcesses]) -> None:
     full = readers(processes=1, callers=1)
     with full._free, full._callers:

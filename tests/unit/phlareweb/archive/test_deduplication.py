@@ -99,6 +99,7 @@ def bucket(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
     return folder
 
 
+@pytest.mark.slow
 def test_each_profile_is_shown_once_for_any_bucket_content(bucket: Path) -> None:
     with phlareweb.open(bucket) as stored:
         rows = stored.sql("SELECT time_ns, service_name, total_value FROM profiles WHERE type = 'cpu'").fetchall()
@@ -119,6 +120,7 @@ def test_each_profile_is_shown_once_for_any_bucket_content(bucket: Path) -> None
         }
 
 
+@pytest.mark.slow
 def test_the_queries_of_the_documentation(bucket: Path) -> None:
     executed = queries()
     checkout = [number for number in range(COUNT) if number % 3 == 1]

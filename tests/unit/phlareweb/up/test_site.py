@@ -6,10 +6,13 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).resolve().parents[4]
 PROGRAM = """
 import json, os, sys, threading
 from pathlib import Path
+import pytest
 from phlareweb.up import site
 
 def now():
@@ -32,6 +35,7 @@ sys.exit(os.waitstatus_to_exitcode(os.wait()[1]))
 """
 
 
+@pytest.mark.slow
 def test_a_fork_becomes_the_role_that_its_variables_say(tmp_path):
     environment = {
         **os.environ,

@@ -52,6 +52,7 @@ def merged(replicas: list[list[int]], window_ns: int, bounds: Bounds, folder: Pa
     return sources, [Block.open(folder / meta.ulid) for meta in metas]
 
 
+@pytest.mark.slow
 @settings(max_examples=7, deadline=None, derandomize=True, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(
     replicas=st.lists(st.lists(st.integers(0, 60), unique=True, max_size=20), min_size=1, max_size=4),

@@ -206,6 +206,7 @@ def test_every_prefix_is_rejected() -> None:
         assert rejected(WHOLE[:end]).reason is Reason.MALFORMED_PROFILE
 
 
+@pytest.mark.slow
 def test_a_changed_byte_is_parsed_or_rejected_cleanly() -> None:
     for position in (*range(METADATA_AT), *range(METADATA_AT, len(WHOLE), 17)):
         for change in (0x01, 0xFF):

@@ -172,6 +172,7 @@ def test_a_request_cut_anywhere_is_rejected_or_says_what_it_lacks() -> None:
             assert not made.profiles, length
 
 
+@pytest.mark.slow
 def test_no_changed_byte_raises_or_makes_more_than_was_sent() -> None:
     whole = good().encoded()
     draw = random.Random(7)
