@@ -27,9 +27,12 @@ void switch_meter(uint64_t labels) {
     struct meters *meters = &this_thread->meters;
     struct meter *next = labels ? meter_of(meters, labels) : NULL;
     if (next == meters->running) return;
+    /* Reading the clock lets the scheduler preempt the thread, so polls often sample it here. It has the call's labels
+     * both when the call begins and when it ends, so such a sample must count for the call's meter. */
+    if (next) meters->running_labels = labels;
     charge(meters, read_clock(CLOCK_THREAD_CPUTIME_ID));
     meters->running = next;
-    meters->running_labels = next ? labels : 0;
+    if (!next) meters->running_labels = 0;
 }
 
 void log_metered_times(struct thread *thread) {

@@ -1,6 +1,7 @@
 """Serves a few short requests on Flask or FastAPI, and prints the CPU seconds that each route measured itself."""
 
 import asyncio
+import gc
 import json
 import sys
 import time
@@ -42,6 +43,7 @@ def fastapi():
 
 if __name__ == "__main__":
     app, get = globals()[sys.argv[1]]()
+    gc.disable()  # a collection in the framework would count for the route, but not in the view's measurement
     for path in SECONDS:
         add_route(app, path)
     for path in [*SECONDS] * REQUESTS:
