@@ -120,7 +120,8 @@ def by_the_command(cluster: Cluster, code: int) -> str:
 
 def changes(cluster: Cluster, since: int) -> list[str]:
     """Return the health statuses in the log from an offset onwards."""
-    return re.findall(r'"verdict": "([^"]*)".*"health_changed"', cluster.log()[since:])
+    found = re.findall(r'"verdict": ("(?:[^"\\]|\\.)*").*"health_changed"', cluster.log()[since:])
+    return list(map(json.loads, found))
 
 
 def pushed(cluster: Cluster) -> bool:

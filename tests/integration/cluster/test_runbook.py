@@ -122,7 +122,7 @@ def requests_fail(scene: Scene, alert: Watched) -> None:
     alert.use = scene.push
     with two_read_only(scene.cluster):
         alert.fires()
-        run_shell_line(scene.cluster, "python " + re.findall(r"Run `(manage.py .+?)`", alert.type())[0])
+        run_shell_line(scene.cluster, "python " + re.findall(r'Run "(manage.py .+?)"', alert.type())[0])
         alert.ends()
 
 
@@ -146,7 +146,7 @@ def redis_fills_up(scene: Scene, alert: Watched) -> None:
         client.config_set("maxmemory", 0)
 
 
-def database_down(scene: Scene, alert: Watched) -> None:
+def database_away(scene: Scene, alert: Watched) -> None:
     with displaced(scene.cluster, "phlareweb.sqlite3", Path.mkdir):
         scene.cluster.kill("web")  # its connection to the file would stay open
         alert.fires()
@@ -156,7 +156,7 @@ def database_down(scene: Scene, alert: Watched) -> None:
     alert.ends()
 
 
-def ingester_down(scene: Scene, alert: Watched) -> None:
+def ingester_away(scene: Scene, alert: Watched) -> None:
     alert.use = scene.push
     with scene.cluster.halted("ingester-2"):
         alert.fires()
@@ -266,8 +266,8 @@ def no_metrics(scene: Scene, alert: Watched) -> None:
 STORIES = {
     "Phlare" + story.__name__.title().replace("_", ""): story
     for story in (
-        requests_fail, ingester_read_only, redis_fills_up, ingester_down, ingester_not_ready, uploads_stopped,
-        merges_fail, bucket_reads_fail, retention_stopped, blocks_damaged, database_down, messages_fail,
+        requests_fail, ingester_read_only, redis_fills_up, ingester_away, ingester_not_ready, uploads_stopped,
+        merges_fail, bucket_reads_fail, retention_stopped, blocks_damaged, database_away, messages_fail,
         profiles_rejected, no_metrics,
     )
 }  # fmt: skip
