@@ -149,7 +149,7 @@ def test_a_function_is_shown_between_its_callers_and_callees_on_both_sides(page:
 def test_views_filters_and_sort_order_are_restored_from_a_link(page: Page, open_page: OpenPage) -> None:
     visit(page, sides())
     page.get_by_role("button", name=controls.SIDE_BY_SIDE).click()
-    expect(page.locator("figure canvas")).to_have_count(2)
+    expect(page.locator("figure canvas:visible")).to_have_count(2)
     page.get_by_role("button", name=controls.TABLE).click()
     expect(page.locator(".changes tbody tr").first).to_be_visible()
     page.get_by_role("button", name=controls.NEW_ONLY, exact=True).click()
