@@ -13,7 +13,7 @@ from ingest.rules.payloads import explore_path
 
 #: Maximum number of alerts whose labels a finding lists.
 _MAX_LISTED: Final = 6
-#: Exceeds the number of alerts that a rule can have, so that severity outweighs that number.
+#: Larger than the number of alerts that a rule can have, so that findings are ranked by severity before alert count.
 _LEVEL_FACTOR: Final = 10_000.0
 
 
@@ -22,7 +22,8 @@ def of_alerts(
 ) -> Iterator[Finding]:
     """Yield a finding for each rule with firing alerts. ``charts`` is keyed by :func:`alert_subject`.
 
-    A finding describes the alerts that are not silenced. If all are silenced, it says so and has the lowest severity.
+    A finding describes the alerts that are not silenced. If all of a rule's alerts are silenced, the finding is marked
+    as silenced and has the lowest severity.
     """
     for group in groups:
         firing = [one for one in group.alerts if one.alert.state is AlertState.FIRING]
@@ -62,7 +63,9 @@ def _text(name: str, alerts: Sequence[Alert]) -> str:
 
 
 def _details(alerts: Sequence[Alert]) -> tuple[str, ...]:
-    """Return the labels of a single alert, or for each of several alerts the labels that differ."""
+    """Return the labels of the only alert. If there are several alerts, return for each the labels that
+    distinguish it.
+    """
     if len(alerts) == 1:
         return tuple(f"{name}={text}" for name, text in alerts[0].labels if name not in ("alertname", "severity"))
     common = common_pairs([alert.labels for alert in alerts])

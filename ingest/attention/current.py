@@ -16,7 +16,7 @@ from ingest.profiles.labels.labels import SERIES_IS
 from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
 _CHART_HOURS: Final = 24
-#: A rejection is overdue after this many times the mean interval between the earlier ones.
+#: The next rejection is overdue after this many times the mean interval between the earlier rejections.
 _MISSED_INTERVALS: Final = 3
 _TAKEN: Final = (PushStatus.ACCEPTED, PushStatus.CLIPPED)
 
@@ -63,10 +63,11 @@ def of_inbox(rows: Iterable[Row], hours: Sequence[HourCount], now_ms: int) -> It
 
 
 def _is_ongoing(row: Row, taken_ms: int, now_ms: int) -> bool:
-    """Return whether more rejections like those in ``row`` are to be expected.
+    """Return whether more rejections like those in ``row`` are expected.
 
-    They have ended if the sender's profiles were accepted well after the last one, at ``taken_ms``, or if the next one
-    is overdue. The second rule covers senders that have stopped, and rejections whose service is unknown.
+    ``taken_ms`` is when a profile from this sender was last accepted. The rejections have ended if that time is well
+    after the last rejection, or if the next rejection is overdue. The second rule covers senders that have stopped, and
+    rejections whose service is unknown.
     """
     last_ms, recovered_ms = row.document["at_ms"], RECOVERED_MINUTES * MS_PER_MINUTE
     interval_ms = (last_ms - row.first_ms) / max(1, row.count - 1)

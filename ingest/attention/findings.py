@@ -55,16 +55,16 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     """One finding. Its strings are plain text and may contain untrusted names from profiles."""
 
     kind: FindingKind
-    subject: str  #: distinguishes it from other findings of its kind
+    subject: str  #: distinguishes this finding from others of the same kind
     text: str
-    path: str  #: the page that explains it
+    path: str  #: URL path of the page that explains the finding
     since_ms: int = 0  #: Unix milliseconds; 0 if unknown
     advice: str = ""
     size: float = 1.0  #: severity, comparable within one kind and over time
     chart: Sparkline | None = None
     more: tuple[Link, ...] = ()
     severity: str = ""  #: an alert's ``severity`` label
-    level: str = ""  #: of an alert: the name of its severity level in lower case, or ``silenced``
+    level: str = ""  #: for an alert: the name of its severity level in lower case, or ``silenced``
     details: tuple[str, ...] = ()  #: labels that identify the alerts
 
     @property
@@ -92,9 +92,9 @@ def worst_first(findings: Iterable[Finding]) -> list[Finding]:
 
 
 def explore(sel: Selection, from_ms: int = 0, until_ms: int = 0, function: str = "") -> str:
-    """Return the path of the Explore page for a selection. If ``function`` is given, open it in the function panel.
+    """Return the URL path of the Explore page for a selection, with ``function`` open in the function panel if given.
 
-    The time range defaults to that of the selection. If ``from_ms`` is given without ``until_ms``, the range ends now.
+    The time range defaults to the selection's range. If ``from_ms`` is given without ``until_ms``, the range ends now.
     """
     ends = {"from": from_ms, "until": until_ms} if from_ms else {"from": sel.start_ms, "until": sel.end_ms}
     parameters = {"query": selector_text(sel.matchers), "type": _type(sel), **ends, "fn": function}
@@ -102,12 +102,12 @@ def explore(sel: Selection, from_ms: int = 0, until_ms: int = 0, function: str =
 
 
 def per_call(sel: Selection) -> str:
-    """Return the path of the Explore page that shows a selection per call."""
+    """Return the URL path of the Explore page that shows a selection's cost per call."""
     return f"{explore(sel)}&per=call"
 
 
 def call_table(sel: Selection) -> str:
-    """Return the path of the table of routes and tasks for a selection of one service."""
+    """Return the URL path of the page that lists the routes and tasks of the selected service."""
     return f"/calls?{urlencode({'query': selector_text(sel.matchers), 'from': sel.start_ms, 'until': sel.end_ms})}"
 
 

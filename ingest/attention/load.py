@@ -26,12 +26,15 @@ _HOURS_OF_DAY: Final = 24
 _DEVIATION: Final = 1.4826
 #: Two windows are similar if their numbers of busy hours differ by at most this factor.
 _SIMILAR: Final = 1.5
-#: Maximum services whose full history is read per check. Those furthest above their usual cores are chosen.
+#: Maximum number of services whose full history is read per check. The services furthest above their usual CPU usage
+#: are chosen.
 _MOST_READ: Final = 50
 
 
 class UnusualLoad(NamedTuple):
-    """The average cores over the last ``hours``, and the usual value for those hours."""
+    """A service's average CPU usage in cores over the last ``hours`` hours, and its usual usage at that time of the
+    week.
+    """
 
     hours: int
     cores: float
@@ -39,12 +42,13 @@ class UnusualLoad(NamedTuple):
 
 
 def unusual(cores: Hours) -> UnusualLoad | None:
-    """Return a service's recent load if it is unusually high. Return None if the load is normal or there is too little
+    """Return a service's recent load if it is unusually high, or None if the load is normal or there is too little
     data.
 
-    ``cores`` covers the current week and the ``WEEKS`` preceding weeks. The baseline for each hour of the week is the
-    median of the preceding weeks. The more those weeks deviate from the baseline, the larger an increase must be to
-    count. Hours are weighted by their baseline, so that the idle hours around a nightly job do not dilute its increase.
+    ``cores`` is the hourly CPU usage in the current week and the ``WEEKS`` preceding weeks. The baseline for each hour
+    of the week is the median of the preceding weeks. The more those weeks deviate from the baseline, the larger an
+    increase must be to count. Hours are weighted by their baseline, so that the idle hours around a nightly job do not
+    dilute an increase in that job's load.
     """
     weeks = cores.reshape(WEEKS + 1, HOURS_OF_WEEK)
     is_known = (~np.isnan(weeks[:-1])).sum(axis=0) >= LEAST_WEEKS
@@ -102,8 +106,8 @@ def _to_read(profiles: HourlyProfiles, one: ProfileType, cores: Mapping[str, Hou
 
 
 def _finding(profiles: HourlyProfiles, one: ProfileType, service: str, weeks: Hours, found: UnusualLoad) -> Finding:
-    """Build the finding. If last week's profiles still exist, the finding names the functions that have grown since
-    then.
+    """Build a finding about unusual load. If last week's profiles still exist, it names the functions that
+    have grown.
     """
     matchers = (Matcher(LABEL_SERVICE_NAME, "=", service),)
     before = profiles.selection(one, matchers, HOURS_OF_WEEK + found.hours, HOURS_OF_WEEK)

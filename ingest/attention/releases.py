@@ -1,6 +1,7 @@
 """Detects slower releases by comparing each new release with its predecessor.
 
-A change of load is no finding, see :mod:`ingest.profiles.comparison`. Nor is a release that no longer runs.
+A change in load alone causes no finding (see :mod:`ingest.profiles.comparison`). Releases that no longer run are not
+reported.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
 from ingest.time_units import MS_PER_MINUTE
 
-#: Minimum time before a release that is included in the comparison.
+#: The comparison includes at least this much time before the start of a release.
 _BEFORE_MS: Final = 60 * MS_PER_MINUTE
 #: How long a slower release is reported, unless a newer release follows.
 _REPORTED_MS: Final = 7 * 24 * 60 * MS_PER_MINUTE
@@ -40,13 +41,16 @@ class ReleaseAssessment(msgspec.Struct, frozen=True):
 
     service: str
     first_seen_ms: int
-    profiles: int  #: its number of profiles at the last comparison
+    profiles: int  #: the release's number of profiles at the last comparison
     finding: Finding | None = None
-    is_withdrawn: bool = False  #: it no longer runs, so its finding is not shown
+    is_withdrawn: bool = False  #: the release no longer runs, so its finding is not shown
 
 
 def slower(found: Comparison) -> Comparison | None:
-    """Reduce a comparison to the handlers and causes that grew, largest first. Return None if there are none."""
+    """Reduce a comparison to the handlers and functions that got slower, largest change first.
+
+    Returns None if nothing got slower, or if the verdict is ``unsure``.
+    """
     grown = [one for one in found.findings if one.is_cause and one.code_points >= LEAST_POINTS]
     handlers = tuple(one for one in found.handlers or () if one.points > 0)
     if found.verdict is ComparisonVerdict.UNSURE or not (grown or handlers):
@@ -110,7 +114,9 @@ def _current(found: Mapping[str, ReleaseAssessment], now_ms: int) -> Iterator[tu
 
 
 def _sides(one: ProfileType, release: Release, label: str, tenant: str, now_ms: int) -> Iterator[Selection]:
-    """Yield selections for the previous release and this one, over the same range."""
+    """Yield a selection for the previous release and then a selection for ``release``, both with the same
+    time range.
+    """
     start_ms = release.first_seen_ms - max(_BEFORE_MS, now_ms - release.first_seen_ms)
     for value in (release.before, release.value):
         matchers = Matcher(LABEL_SERVICE_NAME, "=", release.service_name), Matcher(label, "=", value)
@@ -136,7 +142,8 @@ def _finding(
     more = [Link(f"Compare with {release.before}", difference(left, right))]
     path = explore(after, release.first_seen_ms, function=function)
     if changed is not None:
-        # The function may belong to another handler, so its page is not restricted to this one.
+        # The function may belong to another handler, so the link to the function is not restricted to the changed
+        # handler.
         more += [Link(f"Callers of {function}", path)] if function else []
         more.append(Link("All routes and tasks", call_table(replace(after, matchers=after.matchers[:1]))))
         # Additional queries are the more specific cause, and their stacks show which code issues them.

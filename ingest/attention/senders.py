@@ -19,7 +19,8 @@ from ingest.time_units import MS_PER_HOUR
 _MOST_ALONE: Final = 3
 _HOURS_OF_DAY: Final = 24
 _DAYS_OF_WEEK: Final = 7
-#: Hours by which a usual pause may begin earlier or later than on another day, and by which it may end later.
+#: Tolerances in hours: a usual pause may begin this much earlier or later than on another day, and may end this much
+#: later.
 _STOP_TOLERANCE: Final = 2
 _START_TOLERANCE: Final = 1
 #: Hours of history that are needed to recognize a weekly pause.
@@ -40,13 +41,14 @@ def hours_since_stopped(sent: Hours) -> int:
 
 
 def is_usual_pause(cores: Hours, silent_hours: int) -> bool:
-    """Return whether a service that has been silent for ``silent_hours`` paused like this on earlier days.
+    """Return whether a service that has been silent for ``silent_hours`` had a similar pause on earlier days.
 
     ``cores`` is 0 for hours without profiles and NaN for unknown hours. An earlier pause matches if it began at about
-    the same time of day and lasted at least until about the current time of day. One match is enough if it was a day or
-    a week ago. On other days two are needed, since a single one may have been a weekend or an outage.
+    the same time of day and lasted at least until about the current time of day. One matching pause is enough if it was
+    a day or a week ago. On other days, two matching pauses are needed, since a single pause may have been a weekend or
+    an outage.
     """
-    # A pause begins after an hour with profiles, and ends at the next hour that is not known to be without any.
+    # A pause begins after an hour with profiles, and ends at the next hour that has profiles or is unknown.
     is_silent = cores == 0
     starts = np.flatnonzero((cores[:-1] > 0) & is_silent[1:]) + 1
     others = np.append(np.flatnonzero(~is_silent), len(cores))
@@ -67,9 +69,11 @@ def judge_senders(
 ) -> Iterator[Finding]:
     """Yield findings for the services that stopped sending profiles. ``sent`` is NaN for hours without profiles.
 
-    Two kinds of service are skipped: those in a usual pause, and those that still push according to ``last_push_ms``,
-    which are merely idle and send empty profiles. ``history`` returns the cores in the hours before ``sent``, back to
-    ``HISTORY_HOURS`` ago. It is called at most once, and only if ``sent`` does not explain a stop.
+    A service is skipped if it is in a usual pause. It is also skipped if it still pushes according to ``last_push_ms``,
+    because it is then merely idle and sends empty profiles.
+
+    ``history`` returns the hourly CPU usage before the period of ``sent``, back to ``HISTORY_HOURS`` ago. It is called
+    at most once, and only if ``sent`` is not enough to recognize a pause as usual.
     """
     stopped: dict[int, list[str]] = defaultdict(list)
     earlier = cache(history)

@@ -1,4 +1,4 @@
-"""Detects services whose event loop is blocked again and again, and names the route and the line that block it."""
+"""Detects services whose event loop is repeatedly blocked, and identifies the responsible route and source line."""
 
 from __future__ import annotations
 
@@ -30,22 +30,23 @@ from ingest.time_units import MS_PER_MINUTE, NS_PER_MS
 
 _STEP_MS: Final = 30_000
 _STEPS: Final = STALL_MINUTES * MS_PER_MINUTE // _STEP_MS
-#: An instance is starting in its first steps, and again after a gap in its profiles of more than ``_GAP_STEPS``.
+#: An instance counts as starting up during its first ``_START_STEPS`` steps, and again after a gap of more than
+#: ``_GAP_STEPS`` steps in its profiles.
 _START_STEPS: Final = 2
 _GAP_STEPS: Final = 10
 #: Stalls must occur in at least this many steps.
 _LEAST_STEPS: Final = 3
-#: The stalled fraction of the time is taken over at least this many steps.
+#: The fraction of time spent in stalls is computed over at least this many steps.
 _LEAST_PERIOD_STEPS: Final = 20
 _CHART_STEPS: Final = 4
-#: Maximum number of findings that name a cause, which takes up to ``1 + _MOST_HANDLERS`` more queries each.
+#: Maximum number of findings that name a cause. Finding one cause takes up to ``1 + _MOST_HANDLERS`` more queries.
 _MOST_EXPLAINED: Final = 20
 _MOST_HANDLERS: Final = 3
 #: With more candidates than this, all services are read instead of listing the candidates in a selector.
 _MOST_LISTED: Final = 30
 #: Leaf frames of stalls that the running code did not cause, with their names in a message.
 _RUNTIME_CAUSES: Final = {"[garbage collection]": "Garbage collection", "[waiting for the GIL]": "Waiting for the GIL"}
-#: A runtime cause with a smaller fraction of the stalled time is not mentioned.
+#: A cause in ``_RUNTIME_CAUSES`` is mentioned only if it accounts for at least this fraction of the stalled time.
 _LEAST_MENTIONED: Final = 0.1
 
 
@@ -70,7 +71,7 @@ class _Stalls:
 
     @property
     def fraction(self) -> float:
-        """The stalled fraction of the affected instances' time since the first stall."""
+        """The fraction of time that the affected instances have spent in stalls since the first stall."""
         steps = max(_STEPS - self.first_step, _LEAST_PERIOD_STEPS)
         return float(self.time_ns.sum()) / (self.instances * steps * _STEP_MS * NS_PER_MS)
 
@@ -96,7 +97,10 @@ class StallCheck:
     now_ms: int
 
     def findings(self) -> Iterator[Finding]:
-        """Yield a finding for each service with recurring stalls, describing the running release that stalls most."""
+        """Yield a finding for each service with recurring stalls.
+
+        If several releases of a service are running, the finding describes the release that stalls most.
+        """
         worst: dict[str, _Stalls] = {}
         for one in sorted(self._stalls(), key=lambda one: -one.fraction):
             worst.setdefault(one.release.service, one)
@@ -110,7 +114,9 @@ class StallCheck:
     def _read(
         self, one: ProfileType, matchers: tuple[Matcher, ...], by: Iterable[str], steps: int = _STEPS
     ) -> dict[Labels, F64]:
-        """Return the sums in the last ``steps`` steps by instance and by the labels ``by``."""
+        """Return the totals in each of the last ``steps`` time steps, grouped by instance and by the labels
+        in ``by``.
+        """
         end_ms = self._start_ms + _STEPS * _STEP_MS
         first_ms = end_ms - (steps - 1) * _STEP_MS
         names = tuple(filter(None, dict.fromkeys((LABEL_SERVICE_NAME, self.release_label, *INSTANCE_LABELS, *by))))
@@ -133,7 +139,7 @@ class StallCheck:
         pattern = "|".join(map(re.escape, services))
         matchers = (Matcher(LABEL_SERVICE_NAME, "=~", pattern),) if len(services) <= _MOST_LISTED else ()
         times_ns = self._read(STALL_TIME, matchers, sorted(CALL_LABELS))
-        # CPU profiles show when an instance ran. More steps are read to see whether it ran before the first one.
+        # CPU profiles show when an instance ran. Extra steps are read to see whether it ran before the checked period.
         active: dict[Labels, F64] = defaultdict(lambda: np.zeros(_STEPS + _GAP_STEPS + _START_STEPS))
         for one in self.cpu_types:
             for labels, line in self._read(one, matchers, (), _STEPS + _GAP_STEPS + _START_STEPS).items():
@@ -146,7 +152,8 @@ class StallCheck:
         warm = {instance: _is_warm(line)[-_STEPS:] for instance, line in active.items()}
         for release in series.keys() & running:
             lines = {labels: np.array([counts[labels], times_ns[labels]]) for labels in series[release]}
-            # Stalls during start-ups cause no finding. Once others do, the quoted figures include them.
+            # Stalls during start-up cause no finding. But if other stalls cause a finding, its figures include the
+            # start-up stalls.
             found = _summed(release, {labels: line * warm[_instance(labels)] for labels, line in lines.items()})
             if found.is_recurring:
                 is_since = np.arange(_STEPS) >= found.first_step
@@ -182,9 +189,10 @@ class StallCheck:
         )
 
     def _cause(self, stalls: _Stalls, selection: Selection) -> tuple[str, Selection]:
-        """Return sentences on the causes of the stalls, and the selection that shows the main cause.
+        """Return text that describes the causes of the stalls, and a selection of the profiles that show the main
+        cause.
 
-        Garbage collection and the GIL stall whichever route happens to run, so no route is blamed for them.
+        Garbage collection and the GIL stall whichever route happens to run, so no route is blamed for such stalls.
         """
         profile = whole(self.querier.merge_by_location(selection))
         total = int(profile.node_self.sum())
@@ -207,21 +215,27 @@ class StallCheck:
     def _main_site(
         self, stalls: _Stalls, selection: Selection, profile: StackProfile
     ) -> tuple[CallSite | None, Handler | None, int]:
-        """Return the line that blocks the loop longest within one handler, that handler, and the nanoseconds."""
+        """Return the source line that blocks the event loop longest, its handler, and the blocked time in nanoseconds.
+
+        A line's time is computed separately for each handler (route or task).
+        """
         best: tuple[CallSite | None, Handler | None, int] = None, None, 0
         for handler, time_ns in stalls.handlers.most_common(_MOST_HANDLERS):
             if time_ns <= best[2]:
                 break
             own = profile if handler is None else whole(self.querier.merge_by_location(_of_handler(selection, handler)))
             for site, value in call_sites(_without_runtime(own)).most_common(1):
-                # Without a handler, the profile is that of the whole release, and may repeat a handler's line.
+                # If the handler is None, the profile covers the whole release, so the line may already have been found
+                # for a handler.
                 if value > best[2] and (handler is not None or site != best[0]):
                     best = site, handler, value
         return best
 
 
 def _summed(release: _Release, series: Mapping[Labels, F64]) -> _Stalls:
-    """Add up series whose two rows are the number of stalls and their nanoseconds."""
+    """Add up the stalls of several series. Each array has two rows: stall counts, and stall durations in
+    nanoseconds.
+    """
     handlers: Counter[Handler | None] = Counter()
     for labels, (_, time_ns) in series.items():
         handlers[handler_of(dict(labels), counted=())] += round(time_ns.sum())
@@ -239,7 +253,7 @@ def _instance(labels: Labels) -> Labels:
 
 
 def _is_warm(active: F64) -> NDArray[np.bool_]:
-    """Return for each step whether an instance was active shortly before it, and is therefore not starting."""
+    """Return, for each time step, whether an instance was active shortly before that step and is thus past start-up."""
     before = np.concatenate((np.zeros(_START_STEPS), np.ones(_GAP_STEPS)))
     return np.convolve(active > 0, before)[: len(active)] > 0
 

@@ -1,4 +1,6 @@
-"""The demo's HTTP push client. Like an agent, it retries transient errors and reports all others immediately."""
+"""The demo's HTTP push client. Like an agent, it retries after transient errors and reports other errors
+immediately.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +40,10 @@ class PushClient:
     """A thread-safe client for ``POST /api/v1/profiles``, with one connection per thread."""
 
     def __init__(self, url: str, tenant: str, wait: Callable[[float], bool], token: str = "") -> None:
-        """``wait(seconds)`` sleeps between attempts, and returns True to cancel. ``token`` needs the push scope."""
+        """Create a client. ``token`` must have the push scope.
+
+        ``wait(seconds)`` is called to sleep between attempts. If it returns True, the push is cancelled.
+        """
         self._address = parse_url(url)
         self.url = self._address.geturl()  #: for display
         self._headers = {

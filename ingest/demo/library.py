@@ -30,13 +30,14 @@ class DemoRecording:
     samples: int
     sample_types: tuple[str, ...]  #: ``type/unit``
     totals: tuple[int, ...]  #: sum of the values per sample type
-    sent_with: str = ""  #: for counts of calls, queries or stalls: the name of the same interval's CPU profile
+    sent_with: str = ""  #: for a profile of calls, queries or stalls: the name of the CPU profile of the same interval
     directory: Path = field(default=RECORDINGS_DIR)
 
     @property
     def load(self) -> int:
-        """The total of the last sample type, which is pprof's default type. It is used to rank recordings of the same
-        kind.
+        """A measure of the program's load, used to rank recordings of the same kind.
+
+        The value is the total of the last sample type, which is pprof's default type.
         """
         return self.totals[-1]
 

@@ -19,7 +19,7 @@ from ingest.time_units import NS_PER_SECOND
 #: The length of one simulated day.
 DAY_SECONDS = 40 * 60
 #: One region switches between checkout 1.4.0 and 1.5.0 at this interval, so that every hour contains a rollout. The
-#: tracking service gets a new release at the same interval, and each release has an N+1 query in another route.
+#: tracking service gets a new release at the same interval, and each release moves the N+1 query to a different route.
 ROLLOUT_SECONDS = 20 * 60
 #: The amplitude of the random variation in load.
 JITTER = 0.15
@@ -31,7 +31,7 @@ _VERSIONS = 1000
 class Stream:
     """A sequence of profiles from one service and region."""
 
-    kinds: tuple[str, ...]  #: kinds of recordings; a second kind is a release that alternates with the first
+    kinds: tuple[str, ...]  #: kinds of recordings; if there are two, they are releases that alternate
     labels: tuple[tuple[str, str], ...]
     day_shift: float = 0.0  #: the offset of the load cycle, in simulated days
     #: If set, each rollout is a new version with this prefix. Otherwise the recordings name their version.
@@ -77,8 +77,8 @@ def schedule(
 ) -> Iterator[Push]:
     """Yield the pushes with ``start_ns <= time < end_ns``, oldest first.
 
-    Each stream pushes once per interval, at its own offset, as real agents do. A CPU profile is followed by the counts
-    that were recorded with it.
+    Each stream pushes once per interval, at its own offset, as real agents do. A CPU profile is followed by the
+    profiles of calls, queries and stalls that were recorded with it.
     """
     by_load = _by_load(recordings)
     counts: dict[str, list[DemoRecording]] = defaultdict(list)

@@ -55,9 +55,9 @@ def send_all(
     stop: threading.Event,
     on_done: Callable[[Push, DemoPushResult], None],
 ) -> None:
-    """Push with ``threads`` threads until all pushes are done or ``stop`` is set. Submitted pushes always complete.
+    """Send ``pushes`` concurrently until all are done or ``stop`` is set. ``threads`` is the number of threads.
 
-    ``on_done`` is called in the calling thread.
+    A push that has been submitted to a thread always completes. ``on_done`` is called in the calling thread.
     """
     waiting = iter(pushes)
     in_flight: dict[Future[DemoPushResult], Push] = {}

@@ -128,7 +128,7 @@ class BlockMeta(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_de
 
     @classmethod
     def from_json(cls, data: bytes, block: str) -> BlockMeta:
-        """Parse the ``meta.json`` of block ``block``. Raises BlockDamagedError, naming the invalid field."""
+        """Parse a block's ``meta.json``. Raises BlockDamagedError with the name of the field if a field is invalid."""
         body = _parse(data, block)
         version = body.get("version")
         if version not in _VERSIONS:

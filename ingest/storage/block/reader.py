@@ -212,8 +212,8 @@ class Block:
     def known_sums(self, row_index: I64, node_self: I64) -> I64:
         """Add precomputed sums to ``node_self``, and return the rows that those sums do not cover.
 
-        A sum covers one service and profile type. It is used only if the query needs every row of that service and
-        type. See :class:`~ingest.storage.parts.sample_sums.SampleSource`.
+        Each precomputed sum covers one service and profile type, and is used only if the query needs every row of that
+        service and type. See :class:`~ingest.storage.parts.sample_sums.SampleSource`.
         """
         if self.meta.level == 1 or np.any(row_index[1:] <= row_index[:-1]):
             return row_index

@@ -60,7 +60,10 @@ class GroupBounds:
 
 
 def group_bounds(metadata: Any, rows: int) -> GroupBounds:
-    """Read the bounds of all row groups from the footer. Raises ValueError if the row count is not ``rows``."""
+    """Read the bounds of all row groups from the Parquet footer.
+
+    Raises ValueError if the file's row count differs from the expected count, ``rows``.
+    """
     paths = [metadata.schema.column(number).path for number in range(metadata.num_columns)]
     series_at, time_at = paths.index("series_index"), paths.index("time_ns")
     groups = [metadata.row_group(number) for number in range(metadata.num_row_groups)]

@@ -29,7 +29,7 @@ class RowGroupSamples:
 
 @dataclass(frozen=True, slots=True)
 class GroupRows:
-    """The rows of one row group without their samples: columns of equal length."""
+    """The metadata of the rows in one row group, as columns of equal length. Samples are not included."""
 
     series: I64
     time_ns: I64

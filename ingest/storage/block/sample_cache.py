@@ -13,9 +13,9 @@ _ENTRY_BYTES = 1000
 
 
 class SampleCache:
-    """An LRU cache of row groups without span and trace ids, shared by all blocks. Thread-safe.
+    """A thread-safe LRU cache of decoded row groups, shared by all blocks. Span and trace ids are not cached.
 
-    The limit is enforced on every insertion, so it also holds during a query that reads many blocks.
+    The size limit is enforced on every insertion, so even a query that reads many blocks cannot exceed it.
     """
 
     def __init__(self, max_bytes: int) -> None:
@@ -25,7 +25,10 @@ class SampleCache:
         self.memory_bytes = 0
 
     def get(self, block: str, group: int) -> RowGroupSamples | None:
-        """Return the samples of a row group of the block with this ULID, or None. Callers must not modify them."""
+        """Return the cached samples of a row group, or None. ``block`` is the block's ULID.
+
+        Callers must not modify the returned samples.
+        """
         with self._lock:
             if (samples := self._groups.get((block, group))) is not None:
                 self._groups.move_to_end((block, group))

@@ -83,7 +83,7 @@ class BlockSeries:
         return np.concatenate((np.zeros(1, np.int64), np.cumsum(self._digests.count)))
 
     def kinds(self) -> I64:
-        """Return the index at which the series of each (service, profile type) pair begin.
+        """Return the index of the first series of each (service, profile type) pair.
 
         One extra entry at the end is the total number of series.
         """
@@ -113,9 +113,7 @@ class BlockSeries:
         return sorted(self._names[code] for code in np.unique(names).tolist())
 
     def label_values(self, name: str, series: I64 | None = None) -> list[str]:
-        """Return the sorted non-empty values of a label in the given series, or in all series if that
-        argument is None.
-        """
+        """Return the sorted non-empty values of a label in the given series, or in all series if ``series`` is None."""
         pairs = self._pairs_of(name)
         if series is not None:
             pairs = pairs[self._is_any(series, self._series[pairs])]
@@ -123,7 +121,10 @@ class BlockSeries:
         return sorted(value for value in values if value)
 
     def value_codes(self, name: str, series: I64) -> I64:
-        """Return a code for the value of a label in each of these series: equal for equal values, -1 if missing."""
+        """Return an integer code for each series' value of the label ``name``.
+
+        Equal values get equal codes. A series without the label gets -1.
+        """
         return self._codes_of(name)[series]
 
     def _codes_of(self, name: str) -> I64:

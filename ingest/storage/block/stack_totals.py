@@ -94,7 +94,7 @@ def add_totals(file: Any, kinds: I64, node_self: I64) -> I64:
     """Add the precomputed stack totals of ``kinds`` to ``node_self``, and return the kinds for which totals are stored.
 
     A *kind* is a combination of service and profile type, and is identified by the index of its first series. ``file``
-    is the open ``stacks.parquet``.
+    is the block's ``stacks.parquet``, opened for reading.
     """
     paths = [file.schema.column(number).path for number in range(len(file.schema))]
     found = [np.zeros(0, np.int64)]

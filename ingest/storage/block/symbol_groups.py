@@ -1,7 +1,7 @@
 """Splits a compacted block's symbols into row groups, so that a query reads only the symbols of its services.
 
 In a compacted block, services share no symbols. The stacks table is split only at points where no stack after the split
-refers to a row before it. The locations and functions tables are split at the corresponding points.
+refers to a row before the split. The locations and functions tables are split at the corresponding points.
 """
 
 from __future__ import annotations
@@ -28,7 +28,8 @@ LEAST_FUNCTIONS: Final = 16 * 1024
 def symbol_cuts(symbols: Symbols) -> dict[str, list[int]]:
     """Return, for each symbol file, the row numbers at which a new row group starts (excluding row 0).
 
-    The numbering must be the block writer's: symbols in order of first use, and nodes in depth-first order.
+    ``symbols`` must be numbered as the block writer numbers them: symbols in order of first use, and nodes in
+    depth-first order.
     """
     location = symbols.node_location[1:]
     if not len(location):
@@ -68,8 +69,9 @@ class PartialSymbols:
         return self.before < first_stack and last_stack < self.before + self.symbols.node_count
 
     def pick(self, stack_self: I64) -> I64:
-        """Given a column with one entry for each stack of the block, return the root's entry and the entries of this
-        range.
+        """Return the entries of ``stack_self`` for the root and for this range of stacks.
+
+        ``stack_self`` has one entry for each stack of the whole block.
         """
         return np.concatenate((stack_self[:1], stack_self[self.before + 1 : self.before + self.symbols.node_count]))
 

@@ -17,7 +17,10 @@ TEXTS: Final = {schema.FUNCTIONS: ("name", "system_name", "filename"), schema.MA
 
 
 def symbol_tables(symbols: Symbols) -> dict[str, Any]:
-    """Return the stacks, locations, functions and mappings tables by file name. The root has no row in the stacks."""
+    """Return the four symbol tables (stacks, locations, functions and mappings), keyed by file name.
+
+    The stacks table has no row for the root node.
+    """
     nodes = np.arange(1, symbols.node_count, dtype=np.uint32)
     strings = pa.LargeStringArray.from_buffers(
         symbols.string_count,
@@ -206,7 +209,7 @@ def _strings(columns: list[Any]) -> tuple[I64, U8, list[U32]]:
 
 
 def _check(symbols: Symbols) -> None:
-    """Check every index of ``symbols`` against the table it points into; raises ValueError."""
+    """Raise ValueError if any index in ``symbols`` is out of range for the table that it refers to."""
     functions, locations, mappings = (
         len(symbols.function_name),
         len(symbols.location_mapping),

@@ -1,4 +1,4 @@
-"""Atomically writes the content of a part as a block directory."""
+"""Atomically writes the content of a head, or the output of a compaction, as a block directory."""
 
 from __future__ import annotations
 
@@ -70,7 +70,10 @@ class BlockIdentity:
 
 
 def write_block(content: Content, identity: BlockIdentity, blocks: Path, files: Files = DISK) -> BlockMeta:
-    """Write ``content`` to the directory ``blocks / ulid`` and return its metadata. Raises like :func:`put_block`."""
+    """Write ``content`` to the directory ``blocks / ulid`` and return the new block's metadata.
+
+    Raises the same errors as :func:`put_block`.
+    """
     return put_block(identity.ulid, blocks, files, lambda directory: _write_files(content, identity, directory))
 
 
@@ -147,12 +150,18 @@ def _version(identity: BlockIdentity) -> int:
 
 
 def _type_first(labels: Labels) -> tuple[str, str, Labels]:
-    """Sort key: profile type, service, labels. Series that a query reads together become adjacent."""
+    """Return a key that sorts series by profile type, service and labels.
+
+    In this order, the series that a query reads together are adjacent.
+    """
     return label_value(labels, LABEL_PROFILE_TYPE), label_value(labels, LABEL_PRIVATE_SERVICE_NAME), labels
 
 
 def service_first(labels: Labels) -> tuple[str, str, Labels]:
-    """Sort key: service, profile type, labels. Used in compacted blocks, where each service has its own symbols."""
+    """Return a key that sorts series by service, profile type and labels.
+
+    Compacted blocks use this order, because each service has its own symbols in them.
+    """
     return label_value(labels, LABEL_PRIVATE_SERVICE_NAME), label_value(labels, LABEL_PROFILE_TYPE), labels
 
 
@@ -161,7 +170,7 @@ def _series_order(content: Content, key: Callable[[Labels], tuple[str, str, Labe
 
 
 def _kinds(content: Content, series_order: I64) -> I64:
-    """Return the index at which the series of each (service, profile type) pair begin.
+    """Return the index of the first series of each (service, profile type) pair.
 
     One extra entry at the end is the total number of series.
     """
@@ -275,7 +284,7 @@ def _profiles_table(
 
 
 def _binary16(halves: U64) -> Any:
-    """Build a column of 16-byte ids from their halves, uint64[n, 2]."""
+    """Build a column of 16-byte ids from a uint64[n, 2] array of their high and low halves."""
     content = pa.py_buffer(halves.astype(">u8").tobytes())
     return pa.FixedSizeBinaryArray.from_buffers(pa.binary(16), len(halves), [None, content])
 
@@ -364,7 +373,7 @@ def file_entry(directory: Path, path: str, rows: int) -> BlockFile:
 
 
 def footer_checksum(path: Path) -> str:
-    """Return the xxhash64 of a Parquet file's footer; raises ValueError when the file has none."""
+    """Return the xxhash64 of a Parquet file's footer. Raises ValueError if the file has no footer."""
     size = path.stat().st_size
     with path.open("rb") as file:
         file.seek(max(size - _FOOTER_TAIL_BYTES, 0))

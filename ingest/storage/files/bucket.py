@@ -1,7 +1,7 @@
 """The object store interface, and its implementation on a local directory.
 
-A put is atomic. Objects are immutable: if a caller puts the same key again, it must put the same bytes. Puts are
-therefore idempotent, and readers never see two versions of an object.
+Writing an object is atomic. Objects are immutable: if a caller writes the same key again, it must write the same bytes.
+Writes are therefore idempotent, and readers never see two versions of an object.
 """
 
 from __future__ import annotations
@@ -75,7 +75,10 @@ def check_key(key: str) -> str:
 
 
 class LocalBucket:
-    """A bucket in a local directory. Several processes may share it; on a network mount, rename must be atomic."""
+    """A bucket in a local directory, which several processes may share.
+
+    If the directory is on a network mount, the file system must support atomic renames.
+    """
 
     def __init__(self, root: Path) -> None:
         self._root = root

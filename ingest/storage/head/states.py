@@ -52,9 +52,10 @@ class HeadTransitionError(Exception):
 
 
 def step(state: HeadState, to: HeadState, story: Sequence[HeadTransition] = ()) -> HeadState:
-    """Return ``to`` if the transition is allowed.
+    """Check the transition from ``state`` to the new state ``to``, and return the new state.
 
-    Otherwise raise :class:`HeadTransitionError`, whose message includes the earlier transitions in ``story``.
+    Raises :class:`HeadTransitionError` if the transition is not allowed. The error message includes the earlier
+    transitions, which are given in ``story``.
     """
     if to not in ALLOWED[state]:
         raise HeadTransitionError(state, to, story)

@@ -148,9 +148,10 @@ class _Job:
 
 
 class SeriesChecksums:
-    """Checksums of the rows of each series: their count, and the sums of their ids and of their totals modulo 2^64.
+    """Checksums of the rows of each series: the row count, the sum of the profile ids and the sum of the row totals.
 
-    Profile ids are cryptographic hashes, so two sets of rows with the same count and sums are equal.
+    The sums are taken modulo 2^64. Profile ids are cryptographic hashes, so two sets of rows with the same count and
+    sums are equal.
     """
 
     def __init__(self, series: Sequence[Labels]) -> None:

@@ -15,4 +15,7 @@ class CompactionTooLargeError(StorageError):
 
 
 class CompactionMismatchError(StorageError):
-    """The output does not contain the same profiles as the sources. It is discarded, and the sources are retained."""
+    """A compaction's output does not contain the same profiles as its source blocks.
+
+    The output is discarded, and the source blocks are retained.
+    """

@@ -59,7 +59,9 @@ class Piece:
 
 
 def windows_of(sources: Sequence[Source], window_ns: int) -> list[int]:
-    """Return the ascending numbers of the windows that contain rows. Window n starts at ``n * window_ns``."""
+    """Return the numbers of the time windows that contain rows, in ascending order. Window n starts at ``n *
+    window_ns``.
+    """
     found: set[int] = set()
     for source in sources:
         for group, extent in enumerate(source.groups.extents):
@@ -72,11 +74,11 @@ def windows_of(sources: Sequence[Source], window_ns: int) -> list[int]:
 
 
 def rows_of(sources: Sequence[Source], series: AllSeries, piece: Piece, bounds: Bounds) -> tuple[Rows, I64]:
-    """Return the deduplicated rows of a piece, and the number of rows read from each source block.
+    """Return the deduplicated rows for one output block, and the number of rows read from each source block.
 
-    The counts include deleted rows. The rows are sorted by source, row group and position. Among rows with the same
-    series and profile id, the row from the first source is retained. Raises CompactionTooLargeError if the piece must
-    be split.
+    ``piece`` gives the services and the time range of the output block. The counts include deleted rows. The rows are
+    sorted by source, row group and position. Among rows with the same series and profile id, the row from the first
+    source is retained. Raises CompactionTooLargeError if the output block must be split.
     """
     held: list[Rows] = [np.zeros(0, ROW)]
     read = np.zeros(len(sources), np.int64)

@@ -101,7 +101,7 @@ def _divided(
 def _side_by_side(blocks: Sequence[SampleBlock], file: str) -> Iterator[Samples[Any]]:
     """Read the file named ``file`` from all blocks together, in series order.
 
-    Yields batches of series. Each batch has the samples of its series from every block.
+    Yields batches of series. For each of its series, a batch contains the samples from all blocks.
     """
     share = AT_ONCE // len(blocks)
     readers = [_Reader(block.in_order(file)) for block in blocks if file in block.files]
@@ -131,16 +131,16 @@ class _Reader:
         return True
 
     def reach(self, samples: int) -> Place:
-        """Return the sort key of the last buffered series that can be taken without exceeding ``samples`` samples in
-        total.
+        """Return the sort key of the last buffered series that fits into a batch. ``samples`` is the batch's sample
+        limit.
 
-        If the first buffered series alone has more samples, return the sort key of that series.
+        If the first buffered series alone exceeds the limit, return the sort key of that series.
         """
         whole = int(np.searchsorted(self._next.weights, samples, side="right")) - 1
         return self._places[max(0, whole - 1)]
 
     def take(self, last: Place, places: dict[bytes, Place]) -> Samples[Any]:
-        """Consume and return the series up to and including ``last``. Their sort keys are added to ``places``."""
+        """Consume and return the series whose sort key is at most ``last``. Their sort keys are added to ``places``."""
         count = bisect_right(self._places, last)
         taken = self._next.between(0, count)
         places.update(zip(taken.series, self._places, strict=False))

@@ -14,7 +14,7 @@ from ingest.storage.merge.service_kernels import number_by_service, parents_of, 
 
 @dataclass(frozen=True, slots=True)
 class ServiceSymbols:
-    """Per-service symbols, with the mapping from the shared symbols that they were built from."""
+    """Symbols that are split by service, with a map from the node numbers of the original, shared symbols."""
 
     symbols: Symbols
     starts: I64  #: int64[services+1], index of each service's first entry in ``members``

@@ -28,8 +28,9 @@ _LOW32 = np.uint64(0xFFFFFFFF)
 
 @dataclass(frozen=True, slots=True)
 class NodeMap:
-    """Maps the node numbers that one source block uses (``old``, ascending) to node numbers in the merged symbols
-    (``new``).
+    """Maps the node numbers of one source block to node numbers in the merged symbols.
+
+    ``old`` lists the source block's used nodes in ascending order, and ``new`` lists their new numbers.
     """
 
     old: U32
@@ -58,8 +59,9 @@ class _Seen:
 
 
 def stacks_of(sources: Sequence[Source], series: AllSeries, rows: Rows, bounds: Bounds) -> Stacks:
-    """Collect the stacks that the samples of ``rows`` use. Raises CompactionTooLargeError if the piece must
-    be split.
+    """Collect the stacks that the samples of ``rows`` use.
+
+    Raises CompactionTooLargeError if the output block must be split.
     """
     service = series.service[rows["series"]]
     store = SymbolStore()

@@ -50,7 +50,10 @@ _EVER: Final = -(2**62), 2**62
 def write_samples(
     samples: Samples[Any] | Sequence[Samples[Any]], identity: BlockIdentity, blocks: Path, files: Files = DISK
 ) -> BlockMeta:
-    """Write sorted, deduplicated samples as the block ``blocks / ulid``. Raises like ``put_block``."""
+    """Write sorted, deduplicated samples to the block directory ``blocks / ulid``.
+
+    Raises the same errors as ``put_block``.
+    """
 
     def write(directory: Path) -> BlockMeta:
         file = SamplesFile(directory / SAMPLES)
@@ -63,7 +66,10 @@ def write_samples(
 
 
 class SamplesFile:
-    """Writes the files of a metrics block. Series of each kind must be added in :func:`place_of` order."""
+    """Writes the files of a metrics block.
+
+    Float series must be added in :func:`place_of` order, and so must histogram series.
+    """
 
     def __init__(self, path: Path) -> None:
         """``path`` is the file for floats. Histograms are written to the same directory."""
@@ -192,11 +198,12 @@ class SampleBlock:
             yield from self._read(name, matchers, (start_ms, end_ms), stretch)
 
     def weights(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[tuple[bytes, float]]:
-        """Estimate the memory size of the samples that :meth:`read` would yield, without reading them.
+        """Estimate the memory size (*weight*) of the samples that :meth:`read` would yield, without reading the
+        samples.
 
-        Yields one pair for each run of consecutive series: the identity of the run's last series, and the run's memory
-        size (its *weight*). The estimate assumes that a row group's samples are spread evenly over its series and over
-        the block's time range.
+        Yields one pair for each batch of consecutive series: the identity of the batch's last series, and the batch's
+        memory size. The estimate assumes that a row group's samples are spread evenly over its series and over the
+        block's time range.
         """
         first_ms, last_ms = self.min_time_ns // NS_PER_MS, self.max_time_ns // NS_PER_MS
         share = (min(end_ms, last_ms) - max(start_ms, first_ms) + 1) / (last_ms - first_ms + 1)

@@ -64,7 +64,7 @@ class GroupSeries:
 
 
 class MetricBlockSeries:
-    """The row group bounds of one file, and a cache of the series in the groups that were read."""
+    """The row group bounds of one metrics file, and a cache of the series in the row groups that have been read."""
 
     def __init__(self, path: Path, *, use_cache: bool) -> None:
         """Read the file's footer. Errors from pyarrow propagate."""

@@ -180,8 +180,8 @@ class SampleHead:
     def _joined_once(self, recent: Sequence[_Columns]) -> Sequence[_Columns]:
         """Concatenate the recently appended batches into one or two arrays, and store the result for the next reader.
 
-        If the first batch is much larger than the rest, it stays a separate array. Otherwise every read after a small
-        write would copy all samples.
+        If the first batch is much larger than the rest, it stays a separate array, so that a read after a small write
+        does not have to copy all samples.
         """
         stays = int(len(recent[0][0]) > 8 * sum([len(part[0]) for part in recent[1:]]))
         if len(recent) <= stays + 1:

@@ -105,8 +105,8 @@ class Samples(Generic[V]):
     def in_windows(self, end_ms: int, step_ms: int, length_ms: int) -> Samples[V]:
         """Return only the samples that fall into a query's evaluation windows.
 
-        Each window is ``length_ms`` long. The windows end one step apart, and one of them ends at ``end_ms``. Series
-        that have no samples left are dropped.
+        Each window is ``length_ms`` long and ends at ``end_ms`` plus or minus a multiple of ``step_ms``. Series that
+        have no samples left are dropped.
         """
         if not 0 < length_ms < step_ms:
             return self
@@ -164,7 +164,7 @@ def histograms_in_order(series: Sequence[bytes], rows: I64, times_ms: I64, value
 
 
 def together(series: Sequence[bytes], runs: Sequence[Run]) -> Samples:
-    """Return the union of ``runs`` as samples of ``series``. Series without samples are dropped."""
+    """Merge the samples in ``runs`` into one result for the given series. Series without samples are dropped."""
     offsets, times_ms, values = union(len(series), runs)
     present = np.flatnonzero(np.diff(offsets))
     if len(present) < len(series):

@@ -46,10 +46,10 @@ class Run:
         range_ms: tuple[int, int],
         first_ms: int = 0,
     ) -> Run:
-        """Build a run from the samples of ``series`` that are within ``range_ms`` (both ends inclusive).
+        """Build a :class:`Run` from the samples of ``series`` that are within ``range_ms`` (both ends inclusive).
 
-        ``offsets`` gives the start of each series in the sample columns. In the run, the selected series are renumbered
-        from 0, and ``targets`` contains these numbers.
+        ``offsets`` gives the start of each series in the sample columns. The selected series are renumbered from 0, and
+        the result's ``targets`` contains the new numbers.
         """
         starts, stops = np.empty_like(series), np.empty_like(series)
         find_between(offsets, _read_only(times), series, range_ms[0] - first_ms, range_ms[1] - first_ms, starts, stops)
@@ -59,7 +59,7 @@ class Run:
 def in_windows(offsets: I64, times_ms: I64, end_ms: int, step_ms: int, length_ms: int) -> tuple[I64, I64]:
     """Return the indexes of the samples that fall into a query's evaluation windows, and the new series offsets.
 
-    The windows end one step apart, and one of them ends at ``end_ms``.
+    Each window ends at ``end_ms`` plus or minus a multiple of ``step_ms``.
     """
     places, new_offsets = np.empty(len(times_ms), np.int64), np.zeros(len(offsets), np.int64)
     find_in_windows(offsets, _read_only(times_ms), end_ms, step_ms, length_ms, places, new_offsets)

@@ -1,4 +1,4 @@
-"""The whole content of a part as columns. Compaction produces this form, and the block writer consumes it."""
+"""The whole content of a head or block in columnar form, as compaction produces it and the block writer consumes it."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ class PickedSamples:
 
 
 class Content(Protocol):
-    """The whole content of a part: the row columns of :class:`PartContent`, and access to the samples.
+    """The whole content of a head or block: the row columns of :class:`PartContent`, and access to the samples.
 
-    Samples are fetched for a few rows at a time, so that the block writer never needs a copy of all of them.
+    Samples are fetched for a few rows at a time, so that the block writer never needs a copy of all samples.
     """
 
     @property

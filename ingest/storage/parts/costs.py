@@ -1,8 +1,9 @@
-"""CPU time by service, library, function and caller, in tables that can be summed across parts.
+"""CPU time by service, library, function and caller, in tables that can be summed across heads and blocks.
 
-:func:`calls` produces one row per (service, function, caller), with three values. A sample is added to ``self`` for its
-leaf frame. It is added to ``total`` once for each function on its stack, at that function's outermost frame. It is
-added to ``entered`` once for each library on its stack, at that library's outermost frame.
+:func:`calls` produces one row per (service, function, caller), with three value columns. A sample is added to the
+``self`` column for its leaf frame. It is added to the ``total`` column once for each function on its stack, at that
+function's outermost frame. It is added to the ``entered`` column once for each library on its stack, at that library's
+outermost frame.
 
 A recursive function, or a library with several frames on a stack, is therefore not counted twice. The values for the
 callers of a function or library add up to its total.
@@ -74,8 +75,9 @@ def added(tables: Iterable[Costs]) -> Costs:
 
 
 def largest(table: Costs, value: str, most: int) -> Costs:
-    """Return the top ``most`` rows by the column ``value``, in descending order. Rows without a positive value are
-    omitted.
+    """Return the rows with the largest positive values, in descending order.
+
+    ``value`` is the name of the column to sort by, and ``most`` is the maximum number of rows.
     """
     table = table.filter(_compute.greater(table[value], 0))
     order = [(value, "descending"), *((name, "ascending") for name in KEYS)]
@@ -123,7 +125,7 @@ class GroupedSamples:
 
     @classmethod
     def together(cls, each: Sequence[GroupedSamples]) -> GroupedSamples:
-        """Merge one or more instances, summing the values of equal keys."""
+        """Merge one or more :class:`GroupedSamples`, summing the values of equal keys."""
         key, value = np.concatenate([one.key for one in each]), np.concatenate([one.value for one in each])
         order = np.argsort(key)
         starts = np.flatnonzero(np.diff(key[order], prepend=-1))

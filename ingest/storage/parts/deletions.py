@@ -27,10 +27,10 @@ class Deletion(msgspec.Struct, array_like=True, frozen=True):
         return min_time_ns < self.end_ns and max_time_ns >= self.start_ns
 
     def may_affect(self, known: Labels, min_time_ns: int, max_time_ns: int) -> bool:
-        """Return whether a sum over this time range may include deleted profiles.
+        """Return whether a precomputed sum over this time range may include deleted profiles.
 
-        ``known`` has the labels that all summed profiles share. Labels that are not in ``known`` are assumed to match
-        the deletion.
+        ``known`` contains the labels that all profiles in the sum share. Any other label is assumed to match the
+        deletion's selector.
         """
         if not self.overlaps(min_time_ns, max_time_ns):
             return False
@@ -63,7 +63,7 @@ class VisibleRows:
         return rows.take(np.flatnonzero(~deleted)) if deleted.any() else rows
 
     def series(self, part: Part, series: I64) -> I64:
-        """Return the series of a part that still have rows."""
+        """Return the subset of ``series`` that still has rows in ``part`` after the deletions."""
         found = [np.intersect1d(series, marked) for _, marked in self._in(part)]
         if not found or not len(touched := np.unique(np.concatenate(found))):
             return series
@@ -82,7 +82,7 @@ class VisibleRows:
 
 @dataclass(frozen=True, slots=True)
 class DeletedSeries:
-    """A deletion, together with the series that it matches in a given list."""
+    """A deletion, together with the series that its selector matches."""
 
     is_about: NDArray[np.bool_]  #: bool[series], whether the deletion matches the series
     start_ns: int

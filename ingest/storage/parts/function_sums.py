@@ -1,4 +1,6 @@
-"""Per-function totals for groups of rows (cells). These are the observations for the permutation test."""
+"""Per-function totals for groups of rows, called *cells*. A comparison's permutation test uses each cell as one
+observation.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """The read path's interface to stored profiles. Heads and blocks both implement :class:`Part`.
 
 A part consists of rows. A row is one sample type of one profile, and belongs to the series that has this type in its
-labels. It contains only non-zero samples. A query reads a part in three steps of increasing cost::
+labels. A row contains only non-zero samples. A query reads a part in three steps of increasing cost::
 
     select_series(matchers) -> rows(series, start, end) -> merge(row_index, by_name)
 

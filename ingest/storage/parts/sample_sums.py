@@ -62,7 +62,7 @@ class SampleSource(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class SpanTotals:
-    """One entry per (row, span), as columns of equal length."""
+    """The total value of each span in each row, as columns of equal length."""
 
     row: I64  #: index of the row in the request
     span: U64  #: never 0

@@ -1,8 +1,8 @@
 """An inverted index over the labels of a part's series.
 
 :class:`SeriesIndex` grows and has a single writer; :class:`SeriesTable` is an immutable view of its first ``count``
-series. A posting lists the series that have one label pair, so ``=`` takes one lookup. Other operators are evaluated
-once per distinct value of the label, or once per remaining series if that is cheaper.
+series. Each label pair has a posting list of the series with that pair, so an ``=`` matcher takes one lookup. Other
+matchers are evaluated once per distinct value of the label, or once per remaining series if that is cheaper.
 """
 
 from __future__ import annotations
@@ -50,12 +50,13 @@ class Series(Protocol):
         """Return the sorted label names of the given series, or of all series if the argument is None."""
 
     def label_values(self, name: str, series: I64 | None = None) -> list[str]:
-        """Return the sorted non-empty values of a label in the given series, or in all series if that
-        argument is None.
-        """
+        """Return the sorted non-empty values of a label in the given series, or in all series if ``series`` is None."""
 
     def value_codes(self, name: str, series: I64) -> I64:
-        """Return a code for the value of a label in each of these series: equal for equal values, -1 if missing."""
+        """Return an integer code for each series' value of the label ``name``.
+
+        Equal values get equal codes. A series without the label gets -1.
+        """
 
 
 def group_series(table: Series, series: I64, names: Collection[str]) -> tuple[list[Labels], I64]:
@@ -68,7 +69,10 @@ def group_series(table: Series, series: I64, names: Collection[str]) -> tuple[li
 
 
 class _Posting:
-    """The series that have one label pair. ``pair`` is the interned tuple that all their label sets share."""
+    """The posting list of one label pair: all series that have the pair.
+
+    ``pair`` is the interned (name, value) tuple, which the label sets of these series share.
+    """
 
     __slots__ = ("ids", "pair")
 
@@ -178,9 +182,7 @@ class SeriesTable:
         return sorted(names)
 
     def label_values(self, name: str, series: I64 | None = None) -> list[str]:
-        """Return the sorted non-empty values of a label in the given series, or in all series if that
-        argument is None.
-        """
+        """Return the sorted non-empty values of a label in the given series, or in all series if ``series`` is None."""
         with self._index._lock:
             having = [(value, one.ids) for value, one in self._index._postings.get(name, {}).items() if value]
             first = np.cumsum([0, *(len(ids) for _, ids in having)])[:-1]
@@ -191,7 +193,10 @@ class SeriesTable:
         return sorted(having[value][0] for value in np.flatnonzero(found))
 
     def value_codes(self, name: str, series: I64) -> I64:
-        """Return a code for the value of a label in each of these series: equal for equal values, -1 if missing."""
+        """Return an integer code for each series' value of the label ``name``.
+
+        Equal values get equal codes. A series without the label gets -1.
+        """
         if _VALUES_A_SERIES * len(series) < len(self._index._postings.get(name, ())):
             known: dict[str | None, int] = {None: -1}
             values = (dict(self.labels(one)).get(name) for one in series.tolist())

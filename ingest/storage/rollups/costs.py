@@ -1,6 +1,7 @@
 """The roll-up file with the CPU time of each library and function over a whole compacted block.
 
-It contains the precomputed library and function lists, and all calls sorted by library.
+The file contains precomputed lists of libraries and functions, followed by one row per (service, function, caller),
+sorted by library.
 """
 
 from __future__ import annotations

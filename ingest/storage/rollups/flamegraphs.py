@@ -1,8 +1,8 @@
-"""Writes the flame graph roll-up of a compacted block, a file that outlives the block.
+"""Writes the flame graph roll-up of a compacted block. The roll-up file outlives the block.
 
-It has a tree for the whole block, which serves queries over months, and a smaller tree for each hour. Small nodes are
-summed into ``other`` under their caller, so totals stay exact. If the sums do not fit in memory, partial sums are
-written early: readers add up rows with the same key, as they do across blocks.
+The file has a call tree for the whole block, which serves queries over months, and a smaller tree for each hour. Small
+nodes are summed into an ``other`` node under their caller, so totals stay exact. If the sums do not fit in memory,
+partial sums are written early: readers add up rows with the same key, as they do across blocks.
 """
 
 from __future__ import annotations
@@ -157,8 +157,9 @@ class _Sums:
             yield _Tree(group, time_ns, (cell, cell + 1), int(self._profiles[cell]), *cut), True
 
     def _cut(self, parents: U32, names: U32, places: U32, values: I64, most: int) -> tuple[U32, U32, I64]:
-        """Truncate a tree to about ``most`` nodes, summing the rest into ``other``. Return parents, names
-        and values.
+        """Truncate a call tree, and return its parents, names and values.
+
+        ``most`` is the approximate number of nodes to retain. The remaining nodes are summed into ``other`` nodes.
         """
         sums = np.zeros((1, len(parents)), np.int64)
         np.add.at(sums[0], places, values)
@@ -208,10 +209,10 @@ def _runs(column: I64) -> Iterator[tuple[int, int]]:
 
 
 def _least_weight(weights: I64, most: int) -> int:
-    """Return the minimum weight that a node needs to be among the ``most`` largest nodes.
+    """Return the minimum weight that a node needs to be retained. ``most`` is the number of nodes to retain.
 
     Ties are common, because values are often multiples of the sampling period. If too many nodes tie at the threshold,
-    the result is raised so that all of them are dropped.
+    the threshold is increased so that all the tied nodes are dropped.
     """
     if len(weights) <= most:
         return 0

@@ -4,8 +4,8 @@ The file stores each function's values and the number of profiles that contain t
 can therefore be read one row group at a time, and partial sums can be written early if they do not fit in memory.
 Readers add up rows with the same key, as they do across blocks.
 
-Rows are sorted by function name, so a search over a year reads only a small part of each file. There is no Bloom filter
-per block, because it would be one more object to fetch.
+Rows are sorted by function name, so a search over a year reads only a small part of each file. Blocks have no Bloom
+filter, because the filter would be one more object to fetch per block.
 """
 
 from __future__ import annotations
@@ -131,8 +131,8 @@ class _Sums:
 def _row_groups(entries: I64) -> Iterator[I64]:
     """Split the entries into row groups.
 
-    The entries with the totals of whole profiles get their own row groups, because most queries read them regardless of
-    the function.
+    Entries that contain whole-profile totals get their own row groups, because most queries need these totals,
+    whichever function they ask for.
     """
     wholes = int(np.count_nonzero(entries[:, 1] == 0))
     for part in (entries[:wholes], entries[wholes:]):
