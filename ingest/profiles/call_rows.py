@@ -18,7 +18,9 @@ UNKNOWN: Final = "\N{EN DASH}"
 
 @dataclass(frozen=True, slots=True)
 class PerCall:
-    """Averages per call. A value is None if no process reported it while also counting calls."""
+    """The average costs of one call. A value is None unless some process reported both that cost and its
+    call counts.
+    """
 
     calls: float
     cpu_ns: float | None = None
@@ -87,23 +89,25 @@ class HandlerCost:
 
     @property
     def title(self) -> str:
-        """The handler's name, which comes from profiles and is not escaped."""
+        """The handler's name. The name comes from profile data and is not escaped."""
         return self.name or "(all calls)"
 
     @property
     def figures(self) -> tuple[str, str, str, str]:
-        """The row's numbers as text: calls per second, and the CPU time, waiting and queries per call."""
+        """The row's numbers as text: calls per second, CPU time per call, waiting time per call and queries
+        per call.
+        """
         mean = self.per_call
         return _number(self.per_second), mean.cpu_text, _duration(mean.wait_ns), _number(mean.queries)
 
     @property
     def change_text(self) -> str:
-        """The change since the previous release with its verdict; empty if it is unknown."""
+        """The change since the previous release and its verdict, as text. Empty if the change is unknown."""
         return "" if self.change is None else f"{self.change.text} ({self.change.verdict.replace('_', ' ')})"
 
     @property
     def is_rough(self) -> bool:
-        """Whether a figure of the row needs :data:`ROUGH_NOTE`."""
+        """Whether any number in the row is imprecise, so that :data:`ROUGH_NOTE` must be shown."""
         sides = () if self.change is None else (self.change.before, self.change.after)
         return any(one.is_rough and one.cpu_ns for one in (self.per_call, *sides))
 

@@ -1,7 +1,7 @@
 """The profile types that count calls, SQL queries and event-loop stalls, and the labels that name a call's handler.
 
-A call is one request or one run of a task. Counts are stored as ordinary additive profiles, with the labels of the
-process's CPU profile, so selectors, roll-ups, retention and deduplication apply to them unchanged.
+A call is one request or one run of a task. Counts are stored as ordinary additive profiles, with the same labels as the
+process's CPU profile. Selectors, roll-ups, retention and deduplication therefore need no special handling for counts.
 """
 
 from __future__ import annotations
@@ -52,8 +52,9 @@ WHOLE_SERVICE: Final = Handler("", "")
 def handler_of(labels: Mapping[str, str], counted: Container[Handler | None] | None = None) -> Handler | None:
     """Return the route or task of a series, or None for samples outside any call.
 
-    Profilers also use the ``task`` label for the names of asyncio tasks, which are not calls. If ``counted`` is given,
-    a task is therefore accepted only if it has a queue or is in ``counted``.
+    Profilers also use the ``task`` label for the names of asyncio tasks, which are not calls. ``counted`` lists the
+    handlers that are known to have call counts. If it is given, a task is accepted only if it is in that list or has a
+    ``queue`` label.
     """
     task = Handler(LABEL_TASK, labels.get(LABEL_TASK, ""))
     if task.name and (counted is None or task in counted or labels.get(LABEL_QUEUE)):
@@ -62,7 +63,7 @@ def handler_of(labels: Mapping[str, str], counted: Container[Handler | None] | N
 
 
 def parse_call_metrics(text: str) -> tuple[tuple[Matcher, ...], ...] | Rejection:
-    """Parse the setting ``call_metrics``: one selector of a counter per line."""
+    """Parse the ``call_metrics`` setting, in which each line is the selector of a counter metric."""
     found = []
     for number, line in enumerate(text.splitlines(), 1):
         if not line.strip():

@@ -106,7 +106,10 @@ class FastPathDecoder:
     __slots__ = ("_arguments", "_label_bytes", "_labels", "_limits", "_tenant")
 
     def __init__(self, tenant: str, labels: Labels, limits: Limits) -> None:
-        """Create the decoder. ``labels`` is as for ``prepare_message``. ``limits`` must have no sample type rules."""
+        """Create the decoder. ``labels`` has the same meaning as in ``prepare_message``.
+
+        ``limits`` must not contain sample type rules.
+        """
         self._tenant = tenant
         self._labels = labels
         self._limits = limits

@@ -1,6 +1,7 @@
 """Aggregation operators such as ``sum by (job) (x)``.
 
-They reuse the kernels of range functions: the values of one group at one step are passed to a kernel as one window.
+The operators reuse the compiled kernels of the range functions. The values of one group at one step are passed to a
+kernel as if they were the samples of one time window.
 """
 
 from __future__ import annotations
@@ -74,8 +75,8 @@ class Members:
         self.high: I64 = before[cells[None, :] + starts[1:, None]]
 
     def result(self, values: F64) -> Vector:
-        """Build a vector from the per-group ``values``. A group has a value only at the steps where one of its members
-        has one.
+        """Build a vector from the per-group ``values``. A group has a value only at steps where a member series has a
+        value.
         """
         return Vector(self.labels, values, self.high > self.low)
 
@@ -111,8 +112,8 @@ def folded(
 ) -> Vector:
     """Aggregate one or more pages of series incrementally, so that only the per-group results stay in memory.
 
-    A page that contains histograms is retained in full, because whether histograms can be added depends on all members
-    of their group. ``stack`` is the function that concatenates vectors and enforces the size limits.
+    A page that contains histograms is retained in full, because all members of a group must be known to decide whether
+    their histograms can be added. ``stack`` is the function that concatenates vectors and enforces the size limits.
     """
     found: Vector | None = None
     for part in parts:

@@ -187,8 +187,9 @@ def braced(labels: Labels) -> str:
 
 
 def _filled(left: Vector, right: Vector, matching: Matching) -> tuple[Vector, Vector]:
-    """Return both operands, with each missing value replaced by the operand's fill value if the other operand has a
-    value.
+    """Apply the query's fill values, and return both operands.
+
+    A missing value in one operand is replaced by that operand's fill value wherever the other operand has a value.
     """
     return (
         _with_missing(left, right, matching, matching.fill_left),

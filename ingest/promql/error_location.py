@@ -68,7 +68,7 @@ def locate_error(query: str) -> ErrorLocation | None:
 
 
 class _Locator:
-    """A recursive-descent parser that searches one query for its first error."""
+    """A recursive-descent parser that finds the first error in a query."""
 
     def __init__(self, query: str) -> None:
         self._query, self._index = query, 0
@@ -144,7 +144,7 @@ class _Locator:
             self._expect(")")
 
     def _labels_after(self, *keywords: str) -> bool:
-        """Consume one of ``keywords`` and its list of labels. Return whether the keyword was there."""
+        """Consume one of ``keywords`` and the label list that follows. Return whether a keyword was found."""
         found = self._accept(*keywords)
         if found:
             self._list("(", self._label, ")")

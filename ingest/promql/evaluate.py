@@ -64,7 +64,7 @@ def _steps(start_ms: int, end_ms: int, step_ms: int) -> I64:
 
 @dataclass(frozen=True, slots=True)
 class Range:
-    """The evaluation timestamps of a query in Unix milliseconds: the start, and every step up to the end."""
+    """The evaluation timestamps of a query in Unix milliseconds: evenly spaced steps from the start to the end."""
 
     start_ms: int
     end_ms: int
@@ -283,9 +283,9 @@ class Evaluator:
     # -------------------------------------------------------------------------------------------------- selectors
 
     def _latest(self, node: ast.VectorSelector, steps: I64, *, are_times: bool = False) -> Iterator[Vector]:
-        """Evaluate an instant selector page by page: each series' latest value at each step.
+        """Evaluate an instant selector, yielding pages of series with each series' latest value at each step.
 
-        With ``are_times``, the values are the samples' timestamps in seconds.
+        If ``are_times`` is true, the values are the samples' timestamps in seconds.
         """
         ends = self._moved(node, steps)
         lookback_ms = self._settings.lookback_ms
@@ -560,9 +560,9 @@ def function_names() -> list[str]:
 
 
 def _extremes_outside(values: Scalar, low: float, high: float) -> list[float]:
-    """Return a list of the most extreme values that are out of range.
+    """Return the most extreme of the ``values`` that are outside the range from ``low`` to ``high``.
 
-    The list has the maximum if it is above ``high``, and the minimum if it is below ``low``.
+    The list contains the maximum if it is above ``high``, and the minimum if it is below ``low``.
     """
     above, below = values[values > high], values[values < low]
     return [*np.sort(above)[-1:].tolist(), *np.sort(below)[:1].tolist()]
@@ -593,8 +593,8 @@ def _named(function: str, found: Vector) -> Vector:
 def _without_resets(placed: IndexedHistograms) -> IndexedHistograms:
     """Clear the counter reset hints of histograms.
 
-    An instant selector can return the same sample at many steps, and its hint would then wrongly signal a reset at each
-    of them.
+    An instant selector can return the same sample at many steps. If the hint were not cleared, it would wrongly signal
+    a reset at each of those steps.
     """
     hints = placed.table.heads[:, HINT]
     return IndexedHistograms(placed.rows, placed.table.with_hints(np.where(hints == RESET, NO_HINT, hints)))

@@ -134,7 +134,10 @@ def _one_sided(table: Histograms, buckets: Buckets, is_meant: Flags) -> tuple[F6
 
 
 def _has_nan(table: Histograms, buckets: Buckets) -> Flags:
-    """Return a mask of the histograms that have NaN observations, which are in the count but not in any bucket."""
+    """Return a mask of the histograms that have NaN observations.
+
+    Such observations are included in a histogram's count, but not in any of its buckets.
+    """
     in_buckets = np.bincount(buckets.rows, buckets.counts, len(table))
     found: Flags = np.isnan(table.heads[:, SUM]) & (in_buckets < table.heads[:, COUNT])
     return found

@@ -37,9 +37,9 @@ class HistogramSums(NamedTuple):
 def add_up(table: Histograms, terms: I64, weights: F64, low: I64, high: I64) -> HistogramSums:
     """Return one weighted sum of histograms per window.
 
-    ``terms`` are row numbers in ``table``, and a window is a non-empty range of ``terms``. A sum has the coarsest
-    schema and the widest zero bucket among its histograms. The sum is a gauge histogram if any of its terms is a gauge
-    histogram. Raises TooManySamplesError.
+    ``terms`` are row numbers in ``table``, and window i is the non-empty slice ``terms[low[i]:high[i]]``. A sum has the
+    coarsest schema and the widest zero bucket among its histograms. The sum is a gauge histogram if any of its terms is
+    a gauge histogram. Raises TooManySamplesError.
     """
     heads, offsets = np.zeros((len(low), HEAD_NUMBERS)), np.zeros(len(low) + 1, np.int64)
     outcomes, sizes = np.zeros(len(low), np.int64), table.sizes

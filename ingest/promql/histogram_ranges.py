@@ -100,8 +100,8 @@ class _Mixed:
     def _growth(self, first: I64, last: I64) -> math.HistogramSums:
         """Return each counter's increase: the last sample minus the first, plus the value before each reset.
 
-        If a reset directly follows the first sample, that sample would cancel out of this formula. It is then omitted
-        altogether, because its bucket layout may be incompatible with the later samples.
+        If a reset directly follows the first sample, the first sample would cancel out of this formula. That sample is
+        then omitted altogether, because its bucket layout may be incompatible with the later samples.
         """
         is_reset = np.append(False, math.are_resets(self._table, np.arange(1, len(self._table))))
         resets, before = np.flatnonzero(is_reset), offsets_of(is_reset)
@@ -167,7 +167,10 @@ class _Mixed:
         return windows.result(counts, filled)
 
     def _only_histograms(self, least: int) -> Flags:
-        """Return the mask of windows with at least ``least`` histograms and no floats. Warns about mixed windows."""
+        """Return a mask of the windows that contain only histograms. ``least`` is the minimum number of histograms.
+
+        Adds a warning for windows that contain both histograms and floats.
+        """
         self._notes.warn_of(MIXED_TYPES, self._all.labels, self.has_both)
         return (self._high - self._low >= least) & ~self.has_both
 

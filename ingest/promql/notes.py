@@ -1,4 +1,4 @@
-"""Warnings and infos about a query result, worded as in Prometheus."""
+"""Warnings and informational messages about a query result, with the same wording as in Prometheus."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ RECONCILED: Final = "mismatched custom buckets were reconciled during"
 
 
 class Notes:
-    """Collects the warnings and infos of one result, without duplicates."""
+    """Collects the warnings and informational messages of one query result, without duplicates."""
 
     def __init__(self) -> None:
         self._warnings: dict[str, None] = {}
@@ -34,7 +34,7 @@ class Notes:
 
     @property
     def infos(self) -> Sequence[str]:
-        """Hints that the query may not do what the user intended."""
+        """Messages that point out where the query may not do what the user intended."""
         return tuple(self._infos)
 
     def warn(self, message: str) -> None:

@@ -60,7 +60,7 @@ def _reducing(operation: int, then: Callable[[F64], F64] = lambda found: found) 
 def _taking(place: Callable[[Windows], I64], *, times: bool = False) -> Callable[[Windows], Vector]:
     """Build a range function that returns the value of one sample from each window.
 
-    With ``times``, the function returns the sample's timestamp in seconds instead.
+    If ``times`` is true, the function returns the sample's timestamp in seconds instead.
     """
 
     def take(windows: Windows) -> Vector:
@@ -161,7 +161,9 @@ def quantile_over_time(part: Scalar, windows: Windows) -> Vector:
 
 
 def predict_linear(windows: Windows, seconds: Scalar) -> Vector:
-    """Extrapolate each window's linear regression to ``seconds`` after the evaluation time."""
+    """Extrapolate each window's linear regression into the future. ``seconds`` is the offset from the
+    evaluation time.
+    """
     origins = np.broadcast_to(windows.steps_ms, windows.low.shape).astype(np.int64, order="C")
     slopes, intercepts, present = _regression(windows, origins)
     return windows.result(slopes * seconds + intercepts, present)

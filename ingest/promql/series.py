@@ -46,8 +46,9 @@ def check_buckets(count: int) -> None:
 
 @dataclass(frozen=True, slots=True)
 class IndexedHistograms:
-    """The native histograms among an array of sample values. The array of floats has NaN wherever the value is a
-    histogram.
+    """The native histograms in an array of mixed sample values.
+
+    The corresponding array of floats has NaN at each position whose value is a histogram.
     """
 
     rows: I64  #: same shape as the values: the row in ``table``, or -1 for a float
@@ -277,8 +278,9 @@ def stacked(vectors: Sequence[Vector]) -> Vector:
 
 
 def some_of(cells: Flags, mask: Flags) -> Flags:
-    """Return a copy of the boolean array ``cells`` in which the true entries are replaced, in order, by the entries of
-    ``mask``.
+    """Filter the true entries of the boolean array ``cells``, and return the result as a copy.
+
+    ``mask`` has one entry per true entry of ``cells``, in order, and specifies whether that entry stays true.
     """
     found = cells.copy()
     found[cells] = mask

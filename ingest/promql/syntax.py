@@ -90,7 +90,7 @@ def is_range(node: Any) -> bool:
 
 
 def is_ordered(expression: ast.Expr) -> bool:
-    """Return whether an expression sets the order of its results."""
+    """Return whether an expression determines the order of its results, as ``sort`` does."""
 
     def goes_on(node: Any) -> bool:
         is_sorted = isinstance(node, ast.Call) and node.func.name.startswith("sort")
@@ -167,10 +167,10 @@ def conditions(selector: ast.VectorSelector) -> list[list[Matcher]]:
 
 
 def are_of_profiles(matchers: Iterable[Matcher]) -> bool:
-    """Return whether the matchers explicitly name the metrics that are derived from profiles.
+    """Return whether the matchers explicitly name a metric that is derived from profiles.
 
-    Other selectors, such as ``{__name__=~".*_total"}``, match only stored metrics. If they also matched profile
-    metrics, they would have to read all profiles.
+    Other selectors, such as ``{__name__=~".*_total"}``, match only stored metrics, because matching profile metrics too
+    would require reading all profiles.
     """
     name_matchers = (one for one in matchers if one.name == METRIC_NAME_LABEL and one.op in ("=", "=~"))
     return any(one.value.startswith(_OF_PROFILES) for one in name_matchers)
@@ -192,7 +192,7 @@ def _matcher(one: ast.Matcher) -> Matcher:
 
 
 def matching(modifier: ast.BinModifier | None) -> Matching:
-    """Return the rule by which an operator matches the series of both sides."""
+    """Return the vector matching rule that a binary operator's modifier specifies."""
     if modifier is None:
         return Matching()
     labels, many = modifier.matching, ""

@@ -1,4 +1,6 @@
-"""Cost per call: a table of a service's routes and tasks, and the denominator for a flame graph per call."""
+"""Computes the cost per call: a table of a service's routes and tasks, and the call count for a per-call
+flame graph.
+"""
 
 from __future__ import annotations
 
@@ -99,7 +101,10 @@ class CallCosts:
         return counted
 
     def _extent(self, sel: Selection, results: list[QueryResult[Any]]) -> tuple[int, int]:
-        """Return the range from the first profile to the end of the last. Without profiles, return the whole range."""
+        """Return the time range from the start of the first profile to the end of the last.
+
+        If there are no profiles, return the selection's whole range.
+        """
         step_ms = max(1, (sel.end_ms - sel.start_ms) // _SEARCH_STEPS)
         # A point covers the step that ends at it.
         points = Selection(sel.tenants, sel.matchers, sel.profile_type, sel.start_ms + step_ms - 1, sel.end_ms)
@@ -144,7 +149,7 @@ def call_table(counted: CountedCalls, cpu: ProfileType, release_label: str, rele
 
 
 def _with_zero_queries(counted: CountedCalls) -> CountedCalls:
-    """Add query counts of zero for processes that sent none, if other processes of the service did.
+    """Fill in query counts of zero for processes that sent no query counts, provided that another process sent some.
 
     A profiler that reports call durations also counts queries, but it sends no query profile if the count is zero.
     """
@@ -172,8 +177,9 @@ def _per_call(series: Sequence[CallSeries], cpu: ProfileType) -> PerCall:
 def _changes(
     counted: CountedCalls, cpu: ProfileType, label: str, release: Release
 ) -> tuple[dict[Handler, ReleaseCosts], tuple[str, ...]]:
-    """Return the costs of the handlers that were called in both releases. Add a note if all of them changed
-    together.
+    """Return the costs of the handlers that were called in both releases.
+
+    A note is added if the costs of all these handlers changed together.
     """
     left, right = (
         replace(counted, series=tuple(one for one in counted.series if label_value(one.process, label) == value))

@@ -1,8 +1,8 @@
-"""Matches profiles with the calls that caused them, by process, handler and time step.
+"""Matches profiled costs with call counts, by process, handler and time step.
 
 Call counts come from the ``calls`` profiles, or else from a counter metric that the tenant has configured. A cost per
 call is correct only if the cost and the count cover the same processes and the same time. Each series therefore marks
-the steps for which this is the case.
+the steps that meet this condition.
 """
 
 from __future__ import annotations
@@ -75,7 +75,10 @@ class CallSeries:
 
 @dataclass(frozen=True, slots=True)
 class CountedCalls:
-    """The calls and costs of a selection. Step ``i`` starts at ``start_ms + i * step_ms``; the last may be shorter."""
+    """The call counts and costs of a selection, per time step.
+
+    Step ``i`` starts at ``start_ms + i * step_ms``. The last step may be shorter than the others.
+    """
 
     source: CallSource
     start_ms: int
@@ -204,7 +207,7 @@ def _lacks(names: Collection[str]) -> str:
 
 
 class _Reader:
-    """Runs the profile queries of one result, and collects their source reports."""
+    """Runs the profile queries for one result, and collects their reports on queried and missing sources."""
 
     def __init__(self, querier: Querier, sel: Selection, empty: CountedCalls) -> None:
         self._querier = querier

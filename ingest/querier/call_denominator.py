@@ -1,7 +1,7 @@
-"""Finds the number of calls to divide the values of a flame graph by.
+"""Finds the number of calls by which a flame graph's values are divided to get values per call.
 
-The table of routes can skip individual steps of individual processes, but a merged profile cannot. The selection is
-therefore narrowed until one selector and one range match exactly the samples of the counted calls.
+The cost-per-call table can skip individual time steps of individual processes, but a flame graph query cannot. The
+selection is therefore narrowed to one selector and one time range that match exactly the samples of the counted calls.
 """
 
 from __future__ import annotations
@@ -75,7 +75,9 @@ def denominator_of(counted: CountedCalls, sel: Selection) -> Denominator:
 def _handler_matchers(
     label: str, called: Collection[Handler], every: Collection[Handler]
 ) -> Iterator[Matcher | Rejection]:
-    """Yield matchers that select the samples of the handlers in ``called``. Each of them is identified by ``label``."""
+    """Yield matchers that select the samples of the handlers in ``called``. ``label`` is the label that names these
+    handlers.
+    """
     if len(called) == 1:
         yield from next(iter(called)).matchers
     elif label == LABEL_TASK:

@@ -1,4 +1,4 @@
-"""Reads call counts from a counter metric, for services whose profiler counts no calls."""
+"""Reads call counts from a counter metric, for services whose profiler does not count calls."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ class CallMetric:
         return cls(source, (*counter, *own_matchers), names) if has_series and LABEL_SERVICE_NAME in names else None
 
     def counts(self, steps: Range) -> Iterator[tuple[dict[str, str], F64]]:
-        """Yield the labels and the calls per step of each series. A step without a rate is NaN.
+        """Yield each series' labels and its number of calls in each step. The number is NaN if a step has no rate.
 
         Raises QueryRejectedError if the query exceeds a limit.
         """

@@ -1,4 +1,4 @@
-"""Writes the notes on missing call counts, and on the accuracy of counts that come from a metric."""
+"""Builds the notices shown to users when call counts are missing or are estimated from a metric."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def total_of(series: Iterable[CallSeries], profile_type: ProfileType) -> float:
 
 
 def _without_counts(series: Iterable[CallSeries], profile_type: ProfileType) -> Iterator[tuple[CallSeries, F64]]:
-    """Yield each series of a handler, keeping only its values in steps without call counts. Other steps are zero."""
+    """Yield the values of each series that belongs to a handler, with zeros in the steps that have call counts."""
     for one in series:
         if one.handler is not None and profile_type in one.values:
             yield one, one.values[profile_type] * ~one.covered
@@ -56,7 +56,7 @@ def source_notes(counted: CountedCalls) -> tuple[str, ...]:
 def coverage_notes(
     counted: CountedCalls, profile_type: ProfileType, advice: str = "Figures per call exclude this work."
 ) -> tuple[str, ...]:
-    """Describe how much profiled work has no call counts, and name the processes that have the most of it."""
+    """Return notices that state how much profiled work lacks call counts, and which processes are most affected."""
     by_process: dict[Labels, float] = defaultdict(float)
     for one, values in _without_counts(counted.series, profile_type):
         by_process[one.process] += float(values.sum())

@@ -37,7 +37,7 @@ _compute: Any = pc
 
 @dataclass(frozen=True, slots=True)
 class CostQuery:
-    """A query over all CPU profiles in a selection. The selection has no profile type."""
+    """A cost query over the profiles of all CPU profile types. Its selection must not specify a profile type."""
 
     selection: Selection
     choice: CostFilter
@@ -49,7 +49,7 @@ class CostQuery:
 class Cost:
     """One row of a cost list, in average cores.
 
-    In a list of callers, both numbers are the cost of the called function or library, not of the caller itself.
+    If the row describes a caller, its values are the cost of the called function or library, not of the caller itself.
     """
 
     library: str
@@ -107,9 +107,10 @@ def cost_report(querier: Querier, query: CostQuery) -> QueryResult[CostReport]:
 
 
 def averaging_start(start_ms: int, end_ms: int, first_ms: int) -> int:
-    """Return the start of the period that cores are averaged over, for a range whose first profile is at ``first_ms``.
+    """Return the start of the period over which CPU usage is averaged. ``first_ms`` is the time of the range's first
+    profile.
 
-    Time before the first profile does not count, or a new installation would seem almost idle over a long range.
+    Time before the first profile is excluded, so that a new installation does not seem almost idle over a long range.
     """
     return max(start_ms, min(first_ms, end_ms - _LEAST_MS))
 

@@ -42,7 +42,7 @@ class CurrentRelease:
 
 
 def current_releases(querier: Querier, sel: Selection, label: str) -> QueryResult[Mapping[str, CurrentRelease]]:
-    """Return the current release of each service at the end of ``sel``, whose start is ignored.
+    """Return the release that each service runs at the end of the selection's range. The start of the range is ignored.
 
     Raises QueryRejectedError and UnavailableError.
     """
@@ -58,8 +58,9 @@ def current_releases(querier: Querier, sel: Selection, label: str) -> QueryResul
 
 
 def current_in(seen: Mapping[str, Sequence[int]], step_ms: int) -> CurrentRelease:
-    """Return the current release. For each release, the argument lists the end times of its steps with profiles,
-    ascending.
+    """Return a service's current release.
+
+    ``seen`` maps each release to the end times of the steps in which it has profiles, in ascending order.
     """
     if len(seen) < 2:
         return CurrentRelease(next(iter(seen), ""))

@@ -1,9 +1,9 @@
 """Reads a selection from all sources and deduplicates the replicas.
 
 The order of requests ensures that no data is missed while blocks move from ingesters to the bucket. Ingesters are
-queried before the catalogue, and an ingester drops a block only after the catalogue lists it. Blocks that compaction
-has replaced are read from the compacted blocks, even if ingesters still have them. A part that is dropped between two
-requests is reported as *gone*, and the read starts again.
+queried before the catalogue, and an ingester drops a block only after the catalogue lists it. If compaction has
+replaced a block, its data is read from the compacted block, even if an ingester still has the original. A head or block
+that is dropped between two requests is reported as *gone*, and the read starts again.
 """
 
 from __future__ import annotations
@@ -81,8 +81,8 @@ class QueryFanout:
     ) -> None:
         """Create the fan-out. A query that needs more than ``max_blocks`` blocks from the bucket is rejected.
 
-        Without ``minimized``, all ingesters are queried at once. ``deletions`` returns the deletions for a tenant and
-        time range.
+        ``minimized`` configures quorum reads; if it is not given, all ingesters are queried at once. ``deletions``
+        returns the deletions for a tenant and time range.
         """
         self._membership = membership
         self._sources = sources
@@ -114,7 +114,7 @@ class QueryFanout:
         raise UnavailableError("Data moved while the query was running. Try again.")
 
     def metadata(self, request: ReadRequest) -> FanoutResult:
-        """Run a PROJECT, LABEL_NAMES or LABEL_VALUES request on all sources. These need no deduplication."""
+        """Run a PROJECT, LABEL_NAMES or LABEL_VALUES request on all sources. These operations need no deduplication."""
         reading = ReadSources(self._membership.read_set(request.tenant))
         request = self._without_deleted(request)
         replies = self._query_ingesters(reading, request.shared_by(len(reading.ingesters)))
@@ -228,7 +228,7 @@ class QueryFanout:
     ) -> Collection[ReadReply]:
         """Fetch profile timestamps from the parts in ``wanted``.
 
-        ``wanted`` also lists, for each part, the processes whose profiles are interleaved in time with profiles in
+        ``wanted`` maps each part to the processes whose profiles in that part alternate in time with their profiles in
         other parts.
         """
         selections = (
@@ -246,7 +246,7 @@ class QueryFanout:
         selections: Iterable[tuple[str, PartSelection]],
         blocks: Mapping[str, BlockRef],
     ) -> dict[str, ReadReply]:
-        """Send each selection of rows, as part of a request, to the source that has those rows."""
+        """Request each selection of rows from the source that has those rows."""
         by_source: dict[str, list[PartSelection]] = {}
         for source, selection in selections:
             by_source.setdefault(source, []).append(selection)
@@ -279,7 +279,7 @@ class QueryFanout:
     def _query_ingesters(
         self, reading: ReadSources, request: ReadRequest, ahead: ReadOp | None = None
     ) -> dict[str, ReadReply]:
-        """Query all ingesters or, with minimized reads, a quorum that has every acknowledged write.
+        """Query the ingesters. With minimized reads, query only a quorum, which together has every acknowledged write.
 
         The preferred replicas also run the ``ahead`` operation, which saves a round trip if the replicas agree.
         """
@@ -301,12 +301,11 @@ class QueryFanout:
         return self._record_replies(reading, responses)
 
     def _has_block_outside(self, quorum: Collection[str], reading: ReadSources, request: ReadRequest) -> bool:
-        """Return whether a bucket block that the request must read was written by an available ingester outside
-        ``quorum``.
+        """Return whether the request needs a bucket block that was written by an available ingester outside ``quorum``.
 
         If so, querying that ingester too is faster than reading the block from the bucket. The ingester usually still
-        has the block, which saves a request to a worker. The ingester also reports its heads. Without those, the
-        digests would differ from the quorum's, and all rows would be compared one by one.
+        has the block, which saves a request to a worker. The ingester also reports its heads. If only its block were
+        read, the digests would differ from the quorum's digests, and all rows would be compared one by one.
 
         This lookup is only a hint, so it may run before the requests to the ingesters.
         """

@@ -143,8 +143,8 @@ class _Step:
 class _Copies:
     """Detects the hours in which a service's profiles may be counted twice.
 
-    This can happen if two roll-ups cover the same service and hour, and overlap in time. One of them may then contain
-    replicas that an ingester uploaded after the other replicas had been compacted.
+    This can happen if two roll-ups cover the same service and hour, and overlap in time. One of the two roll-ups may
+    then contain replicas that an ingester uploaded after the other replicas had been compacted.
     """
 
     def __init__(self) -> None:
@@ -152,7 +152,10 @@ class _Copies:
         self._until_ns: dict[tuple[str, str, Labels, int], int] = {}
 
     def add(self, tenant: str, rollup: StoredRollup, found: Iterable[HourSums]) -> Iterator[Span]:
-        """Yield the hours that overlap an earlier roll-up. Add each tenant's roll-ups in order of ``min_time_ns``."""
+        """Record a roll-up, and yield the hours in which it overlaps a roll-up that was added earlier.
+
+        Each tenant's roll-ups must be added in order of ``min_time_ns``.
+        """
         for hour in {(tenant, sums.service, sums.labels, sums.time_ns) for sums in found if sums.is_whole}:
             until_ns = self._until_ns.get(hour, rollup.min_time_ns - 1)
             if until_ns >= rollup.min_time_ns:

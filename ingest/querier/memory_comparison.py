@@ -1,4 +1,4 @@
-"""Runs the queries that add the change of memory per process to a comparison."""
+"""Extends a comparison of memory profiles with each process's change in memory usage."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ class _Queries(Protocol):
 def with_memory_change(
     querier: _Queries, left: Selection, right: Selection, compared: QueryResult[Comparison]
 ) -> QueryResult[Comparison]:
-    """Return the comparison with the change of memory per process, which also decides the verdict.
+    """Add the per-process change in memory usage to a comparison. That change also determines the verdict.
 
-    A comparison of another profile type is returned as it is. Raises QueryRejectedError and UnavailableError.
+    A comparison of any other profile type is returned unchanged. Raises QueryRejectedError and UnavailableError.
     """
     if not (right.is_gauge and right.profile_type is not None and right.profile_type.sample_unit == "bytes"):
         return compared

@@ -49,7 +49,7 @@ def refined_step_ms(step_ms: int, filled: int) -> int:
 def activity_of(points: Sequence[PointsReply], step_ms: int) -> Activity:
     """Return the :class:`Activity` of a selection.
 
-    The input is a timeline of the selection's profiles, grouped by ``PROCESS_LABELS``, with steps of ``step_ms``.
+    ``points`` is a timeline of the selection's profiles, grouped by ``PROCESS_LABELS``, with steps of ``step_ms``.
     """
     steps: dict[tuple[tuple[str, str], ...], set[int]] = defaultdict(set)
     for one in points:

@@ -107,10 +107,10 @@ class Overview:
 
     @property
     def memory(self) -> float | None:
-        """The total memory in use by all services, as their flame graph shows it.
+        """The total memory in use by all services, equal to the total of their combined flame graph.
 
-        None if the services ran at different times, because their own averages then do not add up to the total.
-        ``services.js`` applies the same rule.
+        The value is None if the services ran at different times, because their individual averages then do not add up
+        to the total. ``services.js`` applies the same rule.
         """
         total = sum(one.memory_contribution for one in self.services)
         parts = [one.memory.now for one in self.services if one.memory.now is not None]
@@ -167,7 +167,7 @@ def overview(
 def _cpu(
     querier: Querier, steps: Selection, step_ms: int, release_label: str, results: list[QueryResult[Any]]
 ) -> Mapping[str, _Points]:
-    """Return each service's CPU timeline for ``steps`` and the equally long period before.
+    """Return each service's CPU timeline, covering ``steps`` and a preceding period of the same length.
 
     The query results are appended to ``results``.
     """
@@ -197,9 +197,9 @@ def _releases(
 ) -> Mapping[str, CurrentRelease]:
     """Return the current release of each service. Query results are appended to ``results``.
 
-    The steps of a long range are too coarse to show which release runs at its end. Services with several releases are
-    therefore queried again with one-minute steps. ``timelines`` is still used for stopped services and for earlier
-    rollbacks.
+    The steps of a long range are too coarse to show which release is running at the end of the range. Services with
+    several releases are therefore queried again with one-minute steps. The coarse ``timelines`` are still used for
+    stopped services and for earlier rollbacks.
     """
     seen = {name: lines.times_by_release() for name, lines in timelines.items()}
     found = {name: current_in(times, step_ms) for name, times in seen.items()}
@@ -245,9 +245,9 @@ class _Points:
     steps: dict[int, dict[str, float]] = field(default_factory=lambda: defaultdict(dict))
 
     def cores(self, start_ms: int, range_ns: int) -> Amount:
-        """Return the average number of cores used in the range, and before the range for comparison.
+        """Return the average CPU usage in cores within the range, and the average before the range for comparison.
 
-        The earlier average uses the same number of steps with profiles as the range has.
+        Both averages are computed over the same number of steps with profiles.
         """
         used = sorted((time_ms, sum(step.values())) for time_ms, step in self.steps.items())
         now = [value for time_ms, value in used if time_ms > start_ms]
@@ -272,9 +272,9 @@ class _Points:
         return dict(seen)
 
     def previous_release(self, release: str, start_ms: int) -> str:
-        """Return the release that ``release`` followed.
+        """Return the release that preceded ``release``.
 
-        The result is empty unless ``release`` was deployed, or deployed again, during the range.
+        The result is empty unless ``release`` was deployed or redeployed during the range.
         """
         seen = self.times_by_release()
         own = seen.pop(release, None)

@@ -59,7 +59,9 @@ class PartDigest:
 
 @dataclass(frozen=True, slots=True)
 class PartIdentities:
-    """The row ids that one head or block has in the *disputed* series: those whose replicas may differ."""
+    """The row ids of one head or block, for the *disputed* series only. A series is disputed if its replicas may
+    differ.
+    """
 
     source: str
     part_id: str
@@ -105,8 +107,9 @@ def collapse_parts(digests: Sequence[PartDigest]) -> list[PartDigest]:
 def make_plan(digests: Sequence[PartDigest], rotation: int = 0, ahead: Collection[str] = ()) -> ReadPlan:
     """Decide which part to read each series from. Series whose replicas differ are marked as disputed instead.
 
-    If several ingesters have equal digests, the plan prefers those in ``ahead``, because they have already computed
-    their result. Among the others, ``rotation`` selects the ingester, which spreads repeated queries over the replicas.
+    If several ingesters have equal digests, the plan prefers the ingesters listed in ``ahead``, because they have
+    already computed their result. Among the other ingesters, ``rotation`` determines the choice, which spreads repeated
+    queries over the replicas.
     """
     parts = collapse_parts(digests)
     alone = _compacted_alone(parts)
@@ -138,10 +141,10 @@ def _compacted_alone(parts: Sequence[PartDigest]) -> list[NDArray[np.bool_]]:
 
 
 def _compare(parts: Sequence[PartDigest], rotation: int, ahead: Collection[str]) -> ReadPlan:
-    """Compare the owners' digests for each series.
+    """Compare, for each series, the digests of the owners (the instances that wrote the parts).
 
-    If the digests are equal, the series is read from one owner. Otherwise it is marked as disputed, and is compared row
-    by row later.
+    If the digests are equal, the series is read from one owner. If they differ, the series is marked as disputed, and
+    is compared row by row later.
     """
     owners = sorted({part.owner for part in parts})
     owner_of_part = np.array([owners.index(part.owner) for part in parts], np.int64)
@@ -221,10 +224,11 @@ def is_all_of(digests: Sequence[PartDigest], plan: ReadPlan) -> bool:
 
 
 def settle(plan: ReadPlan, identities: Sequence[PartIdentities]) -> list[PartRead]:
-    """Return the final reads: the plan's undisputed series, plus each row of the disputed series assigned to one part.
+    """Complete a plan by assigning each row of the disputed series to one part, and return all reads to perform.
 
-    Rows are assigned to the parts with the most rows first, so that few sources have to select individual rows. No rows
-    are assigned to a part that did not respond; the caller reports that part as missing.
+    The result also includes the plan's undisputed series. Rows are assigned to the parts with the most rows first, so
+    that few sources have to select individual rows. No rows are assigned to a part that did not respond; the caller
+    reports that part as missing.
     """
     ordered = sorted(identities, key=lambda part: (-len(part.fingerprint), part.source, part.part_id))
     claims = _first_claims(ordered)

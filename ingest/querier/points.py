@@ -61,8 +61,9 @@ def merge_gauges(
 ) -> tuple[TimeSeries, ...]:
     """Return the time series of a gauge for each label group.
 
-    A step gets a point if it contains a profile, or if profiles cover at least half of it. Every group is averaged over
-    the same time, namely the time that any group's profiles cover. The groups therefore add up to the ungrouped series.
+    A step gets a point if it contains a profile, or if profiles cover at least half of the step. All groups are
+    averaged over the same time, namely the time that is covered by the profiles of any group. The groups therefore add
+    up to the ungrouped series.
 
     The ``limit`` largest groups are returned, largest first. A ``limit`` of 0 or None returns all groups.
     """
@@ -104,7 +105,10 @@ def gauge_averages(integrals: Sequence[IntegralReply]) -> tuple[GaugeAverage, ..
 
 
 def _averages(integrals: Sequence[IntegralReply], totals: dict[Labels, float], from_ns: int) -> Iterator[GaugeAverage]:
-    """Divide the integrals in ``totals`` by the covered time after ``from_ns``. Groups without any are left out."""
+    """Divide each group's integral in ``totals`` by the time that its profiles cover after ``from_ns``.
+
+    Groups with no covered time are omitted.
+    """
 
     def length_ns(several: Iterable[Coverage]) -> int:
         union = Coverage.union(several)

@@ -1,4 +1,4 @@
-"""Ports of the querier: the available sources, how to query them, and the blocks in the bucket."""
+"""The querier's interfaces for finding and querying sources, and for listing the blocks in the bucket."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ BUCKET = "bucket"
 
 @dataclass(frozen=True, slots=True)
 class ReadSet:
-    """The ingesters that a query should read, split into available and unavailable ones.
+    """The ingesters that a query should read, split into available and unavailable ingesters.
 
-    Also records each ingester's zone, and why the unavailable ingesters cannot be read.
+    Also records each ingester's zone, and why each unavailable ingester cannot be read.
     """
 
     instances: tuple[str, ...]
@@ -88,8 +88,9 @@ class Sources(Protocol):
     ) -> Mapping[str, ReadReply | str]:
         """Query several sources concurrently. Return a reply or a failure reason for each source.
 
-        The callback ``can_do_without`` gets the sources that have not responded yet. Once it returns True, this method
-        waits for those sources only for a short grace period. This method must not raise if a source is unavailable.
+        The callback ``can_do_without`` is called with the sources that have not responded yet. Once the callback
+        returns True, those sources get only a short grace period to respond. This method must not raise if a source is
+        unavailable.
         """
 
 
@@ -99,7 +100,7 @@ class QuorumSources(Protocol):
     def query_quorum(
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, asking: QuorumReadTracker
     ) -> Mapping[str, ReadReply | str]:
-        """Send the requests that the quorum tracker selects, at the times that it chooses.
+        """Send requests as directed by the quorum tracker ``asking``, which decides which sources to query and when.
 
         Returns a reply or a failure reason for each request that was sent. Must not raise if a source is unavailable.
         """

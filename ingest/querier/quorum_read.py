@@ -3,12 +3,13 @@
 This is a pure state machine for one quorum read. Its inputs are events (start, response, timer). Its output is the
 sources to query now, the next wake-up time, and whether the read is finished.
 
-With zone awareness a group is a zone; otherwise it is a single instance. A group counts once all its members have
-responded. A group with an unavailable member is incomplete from the start. Any ``needed`` complete groups have every
-acknowledged write.
+The quorum is counted in *groups*. With zone awareness a group is a zone; otherwise it is a single instance. A group is
+complete once all its members have responded, so a group with an unavailable member can never be complete. Any
+``needed`` complete groups together have every acknowledged write.
 
-The read starts with ``needed`` complete groups. Another group is added whenever a group fails or the hedging delay
-passes. Members of incomplete groups are queried last, to improve a result that can no longer be complete.
+The read first queries ``needed`` groups whose members are all available. Another group is added whenever a group fails
+or the hedging delay passes. Groups with an unavailable member are queried last, to improve a result that can no longer
+be complete.
 """
 
 from __future__ import annotations
@@ -39,9 +40,10 @@ class QuorumReadTracker:
     """Tracks one quorum read. Not thread-safe."""
 
     def __init__(self, groups: Sequence[QuorumGroup], needed: int, hedge_seconds: float) -> None:
-        """Create the tracker. ``groups`` are in order of preference, and ``needed`` of them must respond in full.
+        """Create the tracker. ``groups`` must be in order of preference.
 
-        Raises ValueError if the hedging delay is negative or ``needed`` is below 1.
+        ``needed`` is the number of groups whose members must all respond. Raises ValueError if the hedging delay is
+        negative or ``needed`` is below 1.
         """
         if hedge_seconds < 0:
             raise ValueError(f"the hedging delay must not be negative: {hedge_seconds:g} s")
@@ -92,7 +94,7 @@ class QuorumReadTracker:
         return NextStep(to_query, wake_at_seconds, done=self._queried <= self._good | self._failed)
 
     def _begin(self, wanted: int) -> tuple[str, ...]:
-        """Return the members of the next ``wanted`` groups whose members are all available.
+        """Start the next groups, and return their members. ``wanted`` is the number of fully available groups to start.
 
         If there are not enough such groups, return the members of all remaining groups.
         """

@@ -58,7 +58,9 @@ class ReadSources:
         return len(self._damaged)
 
     def can_do_without(self, pending: Collection[str]) -> bool:
-        """Return whether the result is complete without these sources and without the sources that already failed."""
+        """Return whether the result would be complete without the ``pending`` sources and the sources that already
+        failed.
+        """
         return BUCKET not in pending and self._read_set.nothing_is_lost({*self._lost, *pending})
 
     def has_lost(self, source: str) -> bool:

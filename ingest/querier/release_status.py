@@ -1,4 +1,4 @@
-"""Determines what has become of a release: whether it was withdrawn, and whether it is itself a rollback."""
+"""Determines whether a release was withdrawn, and whether the release is itself a rollback."""
 
 from __future__ import annotations
 
@@ -27,10 +27,9 @@ class ReleaseStatus(NamedTuple):
 
 
 def release_status(querier: Querier, every: Selection, label: str, release: Release) -> ReleaseStatus:
-    """Return the status of a release, judged from the releases of its service in the time range of the selection
-    ``every``.
+    """Return the status of a release, based on all releases of its service in a time range.
 
-    Raises QueryRejectedError and UnavailableError.
+    ``every`` is the selection that gives this time range. Raises QueryRejectedError and UnavailableError.
     """
     sel = replace(every, matchers=(Matcher(LABEL_SERVICE_NAME, "=", release.service_name),))
     lines = whole(querier.select_series(sel, MS_PER_MINUTE, (label,), None, False))
@@ -40,7 +39,7 @@ def release_status(querier: Querier, every: Selection, label: str, release: Rele
 def status_in(seen: Mapping[str, Sequence[int]], release: Release) -> ReleaseStatus:
     """Return the status of a release.
 
-    The input maps each value of the release label to the ascending times at which it has profiles.
+    ``seen`` maps each value of the release label to the times at which it has profiles, in ascending order.
     """
     own, before = seen.get(release.value, ()), seen.get(release.before, ())
     others_ms = max((times[-1] for value, times in seen.items() if value and value != release.value), default=0)

@@ -45,7 +45,7 @@ class NotifiedReleases(Protocol):
 
 
 class ReleaseWatch:
-    """Compares each new release with the one before."""
+    """Compares each new release with the previous release."""
 
     def __init__(
         self,
@@ -57,8 +57,9 @@ class ReleaseWatch:
         escape: Escape,
         now_ms: Callable[[], int],
     ) -> None:
-        """``send`` delivers a message and returns whether it succeeded. A later run retries a message that failed.
+        """Create the watcher.
 
+        ``send`` delivers a message and returns whether delivery succeeded. A later run retries a message that failed.
         ``escape`` escapes names for the receiver's markup language.
         """
         self._querier = querier

@@ -2,11 +2,11 @@
 
 A cached step is reused only if the data that it read is unchanged, so out-of-order samples and deletions take effect
 immediately. Each result is stored with the version of the tenant's data from *before* the evaluation. The next query
-compares that with the current version, and evaluates from the earliest change onward.
+compares the stored version with the current version, and evaluates from the earliest change onward.
 
-The version has two parts: how far back in time ingesters have written samples, which they record in Redis, and the
-state of the blocks and deletions. Mimir instead caches only steps older than a few minutes, which hides out-of-order
-samples and still queries the ingesters every time.
+The version has two parts. The first part, which ingesters record in Redis, is how far back in time they have written
+samples. The second part is the state of the blocks and deletions. Mimir instead caches only steps older than a few
+minutes, which hides out-of-order samples and still queries the ingesters every time.
 """
 
 from __future__ import annotations
@@ -65,10 +65,9 @@ class _CacheEntry:
     since_seconds: float  #: when its oldest step was evaluated
 
     def valid(self, when: Range, state: DataVersion) -> Vector | None:
-        """Return the cached values for the first steps of the range ``when``, up to the first step that is no longer
-        valid.
+        """Return the cached values from the start of the query range up to the first step that is no longer valid.
 
-        Returns None if the first step is already invalid.
+        ``when`` is the query range. Returns None if its first step is already invalid.
         """
         if state.ring != self.state.ring or when.start_ms < self.when.start_ms:
             return None

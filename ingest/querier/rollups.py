@@ -1,7 +1,8 @@
 """Serves long-range flame graphs and costs from roll-ups, even after retention has deleted the underlying blocks.
 
 A query uses a block's roll-up only if the roll-up covers exactly as many rows as the query needs from that block. Equal
-counts mean that none of the rows is deleted, duplicated elsewhere or out of range. All other blocks are read normally.
+counts mean that none of the rows is deleted, duplicated elsewhere or out of range. If the counts differ, the block
+itself is read.
 """
 
 from __future__ import annotations
@@ -88,7 +89,9 @@ class RollupResult:
     is_approximate: bool = False
 
     def report(self, others: SourceReport) -> SourceReport:
-        """Return the source report ``others``, extended with the roll-ups that were read."""
+        """Return a copy of a source report that also lists the roll-ups that were read. ``others`` is the original
+        report.
+        """
         if not (self.replies or self.missing or self.is_approximate):
             return others
         queried, missing = (*others.asked, ROLLUPS), (*others.missing, *self.missing)
@@ -135,12 +138,12 @@ class RollupQuerier:
         layout: ProcessLayout | None,
         digests: Sequence[PartDigest],
     ) -> RollupResult:
-        """Run a request for a merged profile on the roll-ups. Raises UnavailableError.
+        """Serve a request for a merged profile from the roll-ups. Raises UnavailableError.
 
-        The roll-up of a deleted block is always used. The roll-up of a block in ``blocks`` is used only if its row
-        count equals the number in ``rows``, which is what the query would read from that block. ``layout`` shows which
-        parts have each process's profiles, and is needed for gauges. ``digests`` describe all parts that contribute to
-        the query.
+        The roll-up of a deleted block is always used. The roll-up of a block in ``blocks`` is used only if it covers as
+        many rows as the query would read from that block; ``rows`` gives this number for each block. ``layout`` shows
+        which parts have each process's profiles, and is needed for gauges. ``digests`` describe all parts that
+        contribute to the query.
         """
         found = RollupResult()
         matchers = matchers_from_json(request.matchers)

@@ -1,9 +1,11 @@
 """PromQL series sources for stored metrics, alone or combined with the metrics derived from profiles.
 
 Long ranges are read in pages of series, in the order in which blocks store them. Each row group is then decoded once,
-and replicas can still be deduplicated. Splitting by time would decode a daily block once per part and could not
-evaluate ``increase(x[30d])``. Aggregating in the workers would count overlapping blocks twice. Prefetching two pages
-saves a fifth of the time, and costs about 50 MiB in the web process and 100 MiB in the worker.
+and replicas can still be deduplicated. Prefetching two pages saves a fifth of the time, and costs about 50 MiB in the
+web process and 100 MiB in the worker.
+
+Two alternatives were rejected. Splitting the query by time would decode a daily block once per time slice, and could
+not evaluate ``increase(x[30d])``. Aggregating in the workers would count overlapping blocks twice.
 """
 
 from __future__ import annotations
@@ -210,13 +212,16 @@ def _read_ahead(fetch: Callable[[Page], list[ReadReply]], pages: Sequence[Page])
 def _are_too_many(replies: Sequence[ReadReply]) -> bool:
     """Return whether any source omitted samples because there were too many.
 
-    This is also true if a worker returned the samples of some blocks but omitted those of others.
+    The result is also True if a worker omitted the samples of only some of its blocks.
     """
     return any(reply.rows > sum(int(i64_column(one.count).sum()) for one in reply.samples) for reply in replies)
 
 
 def _merged(replies: Sequence[ReadReply]) -> list[Samples[Any]]:
-    """Return the floats of all replies, and their histograms if there are any. Raises TooManySamplesError."""
+    """Return the merged float samples of all replies, followed by the histograms if there are any.
+
+    Raises TooManySamplesError.
+    """
     if _are_too_many(replies):
         problem = f"the selectors match more than {MAX_SAMPLES} samples or buckets for one step"
         raise TooManySamplesError(f"{problem}; choose fewer series or a shorter range")

@@ -78,7 +78,7 @@ _DEFAULT_RANGE_MS = 3_600_000
 
 @dataclass(frozen=True, slots=True)
 class _MergedProfile:
-    """Matching rows as one profile."""
+    """The rows that match a query, merged into one profile."""
 
     profile: StackProfile
     found: FanoutResult
@@ -96,9 +96,10 @@ class Querier:
         now_ms: Callable[[], int],
         names: SymbolLookup | None = None,
     ) -> None:
-        """``names`` resolves native addresses to function names.
+        """Create the querier.
 
-        If it is not given, native frames that were not symbolized at ingestion are shown as addresses.
+        ``names`` is the symbol lookup that resolves native addresses to function names. Without a lookup, native frames
+        that were not symbolized at ingestion are shown as addresses.
         """
         self._names = names
         self._fanout = fanout
@@ -134,11 +135,14 @@ class Querier:
         return QueryResult(tuple(distinct_labels(found.replies)), found.sources, 0)
 
     def over(self, catalogue: Catalogue, deletions: DeletionsOf) -> Querier:
-        """Return a querier for the blocks of another catalogue, within the same limits."""
+        """Return a querier that has the same limits but reads the blocks of a different catalogue."""
         return Querier(self._fanout.over(catalogue, deletions), self._limits_of, self._now_ms)
 
     def bounds(self, sel: Selection) -> tuple[int, int]:
-        """Return the range that the tenant limits let a query read, both ends inclusive. Raises QueryRejectedError."""
+        """Return the part of the selection's time range that the tenant limits allow, with both ends inclusive.
+
+        Raises QueryRejectedError.
+        """
         return self._bounds(sel, required=True)
 
     def reads_all_of(self, sel: Selection) -> bool:
@@ -327,7 +331,7 @@ class Querier:
         return QueryResult(tuple(series), found.sources, found.rows)
 
     def process_series(self, sel: Selection, step_ms: int) -> QueryResult[tuple[StepSeries, ...]]:
-        """Like :meth:`step_series`, with one series of a gauge per process."""
+        """Like :meth:`step_series`, but for a gauge, and with one series per process."""
         read = replace(sel, start_ms=max(1, sel.start_ms - step_ms))
         names, of_samples = self.label_names(read), self.label_values(read, LABEL_SAMPLE_LABELS)
         found = self.step_series(sel, step_ms, process_label_names(names.value, of_samples.value))
@@ -365,7 +369,7 @@ class Querier:
         return QueryResult(heatmap, together([spread.sources, found.sources]), found.rows)
 
     def _side(self, sel: Selection) -> QueryResult[Side]:
-        """Return one side of a comparison. The step size depends on how much of the range has profiles."""
+        """Fetch the data for one side of a comparison. The step size depends on how much of the range has profiles."""
         start_ms, end_ms = self._bounds(sel, required=True)
         step_ms = first_step_ms(start_ms, end_ms)
         activity, reports = Activity(step_ms, 0), []

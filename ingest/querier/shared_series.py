@@ -1,4 +1,4 @@
-"""Detects from timestamps that several processes send gauge profiles to the same series.
+"""Uses profile timestamps to detect that several processes send gauge profiles to the same series.
 
 The profiles of a single process arrive at regular intervals. If n processes share a series, the intervals are
 irregular, but every n-th timestamp forms a regular sequence.

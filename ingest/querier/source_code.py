@@ -20,8 +20,8 @@ def labels_to_query(rules: Sequence[RepositoryRule]) -> tuple[str, ...]:
 def repository_of_series(series: Sequence[TimeSeries], rules: Sequence[RepositoryRule]) -> Repository | None:
     """Return the repository that all series share, at the most recently profiled revision.
 
-    Returns None if the series have different repositories, or if any series has no repository. It is then unclear which
-    repository a function comes from.
+    Returns None if the series have different repositories or any series has no repository, because a function's
+    repository would then be ambiguous.
     """
     by_time = sorted(series, key=lambda line: max(line.timestamps_ms, default=0))
     found = [repository_of(line.labels, rules) for line in by_time]

@@ -1,6 +1,7 @@
 """Merges the replies to a time-weighted timeline request into one NumPy series per label group.
 
-Unlike the lines of a timeline, these series do not add up to a total: each describes its own group only.
+Each series is computed from its own group alone. Unlike the lines of a timeline, the series therefore do not add up to
+a total.
 """
 
 from __future__ import annotations
@@ -30,10 +31,11 @@ def sum_series(replies: Sequence[ReadReply], start_ms: int, step_ms: int) -> Ite
 
 
 def gauge_series(replies: Sequence[ReadReply], start_ms: int, step_ms: int) -> Iterator[StepSeries]:
-    """Yield each group's value in the steps in which the group has a profile.
+    """Yield each label group's gauge values, for the steps in which the group has a profile.
 
-    A step with one profile has exactly that profile's value. Other steps have the average over the time that the
-    group's own profiles cover, so a process that starts or ends within a step does not appear smaller in that step.
+    A step with one profile gets exactly that profile's value. A step with several profiles gets the average over the
+    time that the group's own profiles cover. A process that starts or ends within a step therefore does not appear to
+    use less in that step.
     """
     integrals = _by_group(one for reply in replies for one in reply.integrals)
     for labels, points in _by_group(one for reply in replies for one in reply.points).items():

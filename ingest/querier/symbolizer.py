@@ -29,7 +29,11 @@ class SymbolLookup(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Symbolizer:
-    """Symbolizes one query result. Send ``choice`` to the sources, then pass their result to :meth:`put_in`."""
+    """Symbolizes one query result.
+
+    The caller sends the filter in the ``choice`` attribute to the sources, and passes their merged profile to
+    :meth:`put_in`.
+    """
 
     names: SymbolLookup
     tenants: tuple[str, ...]

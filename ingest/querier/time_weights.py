@@ -94,9 +94,9 @@ class ProcessLayout:
     def self_contained(self, start_ns: int, end_ns: int) -> set[str]:
         """Return the blocks in the range whose roll-ups have valid time weights.
 
-        A roll-up's weights are computed from its own block alone, so they are wrong if profiles in other parts matter.
-        A block is therefore excluded if one of its processes also has profiles in another part during the same time. It
-        is also excluded if it has just one profile from a process that sends rarely.
+        A roll-up's weights are computed from its own block alone, so they are wrong if they depend on profiles in other
+        parts. A block is therefore excluded if one of its processes also has profiles in another part during the same
+        time. A block is also excluded if it contains just one profile from a process that sends rarely.
         """
         gap_ns = self._first_ns[1:] - self._last_ns[:-1]
         is_slow = (self._process[1:] == self._process[:-1]) & (gap_ns > MIN_OUTAGE_NS) & (gap_ns <= MAX_GAP_NS)
@@ -110,8 +110,8 @@ class ProcessLayout:
     def wanted_timestamps(self, read: Collection[str]) -> dict[str, U64]:
         """Return the parts whose timestamps must be fetched to compute the time weights for the parts in ``read``.
 
-        The result maps each part id to those of its processes whose profiles alternate in time with profiles in other
-        parts.
+        The result maps each part id to a list of processes. A process is listed if its profiles in that part alternate
+        in time with its profiles in other parts.
         """
         is_read = np.isin(self._part, [self._numbers[part_id] for part_id in read])
         is_wanted = self._is_interleaved.copy()

@@ -187,7 +187,10 @@ _gaps: ContextVar[list[SourceReport] | None] = ContextVar("gaps", default=None)
 
 @contextmanager
 def accepting_gaps() -> Iterator[list[SourceReport]]:
-    """Make :func:`whole` accept partial results in this context. Yields the list that collects their reports."""
+    """Make :func:`whole` accept partial results within the ``with`` block.
+
+    Yields a list that collects the source reports of the partial results.
+    """
     gaps: list[SourceReport] = []
     token = _gaps.set(gaps)
     try:

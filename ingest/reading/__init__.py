@@ -1,1 +1,1 @@
-"""Execution of read requests over heads and blocks. Ingesters and block workers run the same code."""
+"""Executes read requests on heads and blocks. Ingesters and block workers share this code."""

@@ -1,11 +1,11 @@
 """Runs read requests on bucket blocks, and caches the results that cover a whole block.
 
-Caching pays off because the web UI repeatedly queries the same month, and blocks are immutable. The cache key contains
-everything besides the block that a result depends on: the selection, the sample filter and the deletions that overlap
-the block.
+Caching pays off because the web UI repeatedly queries the same month, and blocks are immutable. Each block has its own
+cache. The cache key contains the other inputs of a result: the selection, the sample filter and the deletions that
+overlap the block.
 
-The cache is not in Redis, because pushes need that memory. Whole query ranges are not cached, because relative ranges
-change with every refresh.
+The cache is not in Redis, because pushes need Redis's memory. Results for a query's whole time range are not cached,
+because relative ranges change with every refresh.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Runs read requests on parts. Ingesters and block workers share this code.
+"""Runs read requests on *parts*, that is, heads and blocks. Ingesters and block workers share this code.
 
 Parts are read sequentially, so a request needs memory for only one part at a time. A part that cannot be read is
-reported in the reply and does not affect the others.
+reported in the reply and does not affect the other parts.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ _IDENTITY = np.dtype([("fingerprint", np.uint64), ("hi", np.uint64), ("lo", np.u
 def execute_read(request: ReadRequest, parts: Iterable[Part], damaged: list[str] | None = None) -> ReadReply:
     """Run one request on ``parts``, which must belong to the request's tenant. ``parts`` is iterated only once.
 
-    ``damaged`` lists the parts that could not be opened. Entries may be added to it while ``parts`` is iterated.
+    ``damaged`` lists the parts that could not be opened. The list may grow while ``parts`` is being iterated.
     """
     return _Reader(request, parts, [] if damaged is None else damaged).execute()
 
@@ -84,7 +84,10 @@ def execute_read_ahead(request: ReadRequest, parts: Sequence[Part]) -> ReadReply
 
 
 class _ScannedRows:
-    """The rows that a digest request scanned, for its read-ahead operation. Holds at most ``AHEAD_ROWS`` rows."""
+    """Collects the rows that a digest request scanned, so that the request's follow-up operation can reuse them.
+
+    At most ``AHEAD_ROWS`` rows are collected.
+    """
 
     def __init__(self) -> None:
         self.by_part: dict[str, Rows] = {}
@@ -173,7 +176,7 @@ class _Reader:
                 self._damaged.append(f"{part.part_id} {error}")
 
     def _selected(self) -> Iterator[Part]:
-        """Yield the parts that the request names. Named parts that this source no longer has are reported as gone."""
+        """Yield the parts that the request lists. Listed parts that no longer exist here are reported as gone."""
         for part in self._parts:
             if part.part_id in self._gone:
                 self._gone.remove(part.part_id)
@@ -222,8 +225,8 @@ class _Reader:
         )
 
     def _series_digests(self, part: Part) -> SeriesDigest:
-        """Compute a digest per series. If all rows of a series match, a block uses its stored digest instead of the
-        rows.
+        """Compute a digest per series. If all rows of a series match, a block's stored digest is used without reading
+        the rows.
         """
         request = self._request
         is_inside = self._start_ns <= part.min_time_ns and part.max_time_ns < self._end_ns
@@ -415,7 +418,10 @@ def _in_band(part: Part, rows: Rows, band: Band) -> I64:
 
 
 def _project(series: Series, found: I64, names: tuple[str, ...]) -> set[Labels]:
-    """Return the distinct label sets of these series, reduced to the given names. No names means all labels."""
+    """Return the distinct label sets of these series, reduced to the labels in ``names``.
+
+    If ``names`` is empty, all labels are included.
+    """
     return set(group_series(series, found, names)[0] if names else map(series.labels, found.tolist()))
 
 

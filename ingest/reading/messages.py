@@ -48,7 +48,7 @@ HEATMAP_BUCKETS = 20
 
 
 class BlockRef(msgspec.Struct, array_like=True, frozen=True):
-    """A reference to a bucket block for a block worker to open."""
+    """Identifies a block in the bucket that a block worker should open."""
 
     part_id: str
     tenant: str
@@ -58,7 +58,7 @@ class BlockRef(msgspec.Struct, array_like=True, frozen=True):
 
 
 class PartSelection(msgspec.Struct, array_like=True, frozen=True):
-    """Rows of one part: whole series by fingerprint, and single rows by (fingerprint, identity)."""
+    """Selects rows from one head or block: whole series by fingerprint, and single rows by (fingerprint, identity)."""
 
     part_id: str
     whole: bytes = b""  #: uint64[n] fingerprints
@@ -77,11 +77,11 @@ class PartSelection(msgspec.Struct, array_like=True, frozen=True):
 
 
 class TimeWeighting(msgspec.Struct, array_like=True, frozen=True):
-    """Weights each row by the time that it covers in the range, see :mod:`ingest.profiles.gauges`.
+    """Requests that each row be weighted by the time that it covers in the range. See :mod:`ingest.profiles.gauges`.
 
     Weights also depend on rows that the request does not select. Such rows are either just outside the request's range,
-    or from the same processes but with different sample labels. Digests, identities and selections therefore use the
-    wider matchers and range given here.
+    or from the same processes but with different sample labels. This class therefore carries wider matchers and a wider
+    range, which are used for digests, identities and selections.
     """
 
     is_gauge: bool  #: weight by validity interval; otherwise values are spread over their durations
@@ -141,7 +141,9 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
 
     @property
     def time_weighting(self) -> TimeWeighting | None:
-        """The ``weighting``, or its equivalent if the request comes from an older querier."""
+        """The ``weighting`` field, or an equivalent value if the request comes from an older querier that does not send
+        it.
+        """
         if self.weighting is None and self.legacy_coverage is not None:
             return TimeWeighting(True, self.matchers, self.start_ns, self.end_ns)
         return self.weighting
@@ -153,7 +155,7 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
         return scanned.start_ns, scanned.end_ns
 
     def shared_by(self, sources: int) -> ReadRequest:
-        """Return the request with its sample limit divided by the number of ``sources``.
+        """Return a copy of the request whose sample limit is divided by ``sources``, the number of queried sources.
 
         The limit is divided because the caller holds the replies of all sources in memory at once.
         """
@@ -164,7 +166,7 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
 
 
 class PartDigestReply(msgspec.Struct, array_like=True, frozen=True):
-    """Digest columns of one part: one entry per series, sorted by fingerprint."""
+    """The digests of one head or block, as columns with one entry per series, sorted by fingerprint."""
 
     part_id: str
     owner: str
@@ -178,7 +180,7 @@ class PartDigestReply(msgspec.Struct, array_like=True, frozen=True):
 
 
 class PartIdentitiesReply(msgspec.Struct, array_like=True, frozen=True):
-    """Identity columns of one part: one entry per row."""
+    """The row identities of one head or block, as columns with one entry per row."""
 
     part_id: str
     owner: str
@@ -188,7 +190,7 @@ class PartIdentitiesReply(msgspec.Struct, array_like=True, frozen=True):
 
 
 class TimestampsReply(msgspec.Struct, array_like=True, frozen=True):
-    """Timestamps of the processes in one part."""
+    """The timestamps of each process's profiles in one head or block."""
 
     process: bytes  #: uint64[n]
     time_ns: bytes  #: int64[n]
@@ -210,7 +212,7 @@ class ExemplarsReply(msgspec.Struct, array_like=True, frozen=True):
 
 
 class PointsReply(msgspec.Struct, array_like=True, frozen=True):
-    """Totals of one label group: step numbers from the start of the range, sums and row counts.
+    """The timeline points of one label group, as columns: step number (from the start of the range), sum and row count.
 
     In a heatmap, ``step`` is the step number times HEATMAP_BUCKETS plus the bucket number.
     """
@@ -277,7 +279,7 @@ class CostsReply(msgspec.Struct, array_like=True, frozen=True):
 class ReadReply(msgspec.Struct, array_like=True, frozen=True):
     """One source's reply. Only the fields for the requested operation are set.
 
-    A DIGESTS reply also has the fields of the read-ahead operation, if that was run.
+    If the source also ran the request's ``ahead`` operation, a DIGESTS reply includes that operation's fields.
     """
 
     rows: int = 0

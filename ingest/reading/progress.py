@@ -8,7 +8,7 @@ from contextvars import ContextVar
 
 
 class Progress:
-    """Counts the blocks that have been read. Reports are throttled, because each one sends a message."""
+    """Counts the blocks that a query has read. Progress reports are throttled, because each report sends a message."""
 
     def __init__(
         self, report: Callable[[int, int], None], pause_seconds: float, now_seconds: Callable[[], float]
@@ -24,7 +24,7 @@ class Progress:
         self._read = self._blocks = 0
 
     def begin(self, blocks: int) -> None:
-        """Reset the count. A query may read several times, for example once per tenant."""
+        """Reset the count at the start of a read. A query may perform several reads, for example one per tenant."""
         self._read, self._blocks = 0, blocks
 
     def add(self, blocks: int) -> None:

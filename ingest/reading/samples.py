@@ -43,7 +43,7 @@ _ZSTD: Final = pa.Codec("zstd", compression_level=1)
 
 
 class CallerTooOldError(Exception):
-    """The result has native histograms, which the caller's version would drop or misread."""
+    """The result contains native histograms, but the caller runs an older version that would drop or misread them."""
 
 
 class SamplePart(Protocol):
@@ -72,15 +72,15 @@ class SamplePart(Protocol):
     def weights(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[tuple[bytes, float]]:
         """Estimate the memory size of the samples that :meth:`read` would yield.
 
-        Yields one pair for each run of consecutive series: the identity of the run's last series, and the run's memory
-        size (its *weight*).
+        Yields one pair for each batch of consecutive series: the identity of the batch's last series, and the batch's
+        memory size (its *weight*).
         """
 
 
 def execute_sample_read(request: ReadRequest, parts: Iterable[SamplePart], damaged: list[str]) -> ReadReply:
     """Run one request on ``parts``. Raises CallerTooOldError.
 
-    ``damaged`` lists the parts that could not be opened. Entries may be added to it while ``parts`` is iterated.
+    ``damaged`` lists the parts that could not be opened. The list may grow while ``parts`` is being iterated.
     """
     wanted = (part for part in parts if part.min_time_ns < request.end_ns and part.max_time_ns >= request.start_ns)
     return (_samples if request.op is ReadOp.SAMPLES else _series)(request, wanted, damaged)
@@ -136,9 +136,10 @@ def _weights(request: ReadRequest, parts: Iterable[SamplePart], damaged: list[st
 
 
 def in_runs(weights: Iterable[tuple[bytes, float]], most: int) -> list[tuple[bytes, int]]:
-    """Sort runs of series, and merge adjacent runs as long as their combined weight is at most ``most``.
+    """Sort batches of series, and merge adjacent batches as long as their combined size stays within a limit.
 
-    Each run is a pair: the identity of its last series, and its weight (the memory size of its samples).
+    Each entry of ``weights`` describes one batch: the identity of its last series, and the memory size of its samples.
+    ``most`` is the size limit.
     """
     by_last: dict[bytes, float] = {}
     for last, weight in weights:

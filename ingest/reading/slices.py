@@ -35,7 +35,7 @@ LIGHT_BYTES = 128 << 20
 
 
 def sliced(request: ReadRequest) -> list[ReadRequest]:
-    """Split ``request`` into one or more requests over consecutive runs of its blocks."""
+    """Split ``request`` into one or more requests, each for a consecutive subset of its blocks."""
     if len(request.blocks) < 2:
         return [request]
     selections = {part.part_id: part for part in request.parts}

@@ -1,8 +1,8 @@
-"""Integrates the rows of a part over time.
+"""Integrates the rows of a head or block over time.
 
-A gauge profile counts for its *hold*, the interval for which its values are valid. Other profiles count for their
-duration. See :mod:`ingest.profiles.gauges` for the definition, and :mod:`ingest.querier.time_weights` for the querier's
-side.
+A gauge profile is weighted by its *hold*, the interval for which its values are valid. Other profiles are weighted by
+their duration. See :mod:`ingest.profiles.gauges` for the definition, and :mod:`ingest.querier.time_weights` for the
+corresponding code in the querier.
 """
 
 from __future__ import annotations
@@ -88,7 +88,8 @@ def timed_rows(
 def timestamps_of(selection: PartSelection, part: Part, rows: Rows) -> TimestampsReply:
     """Return the first and last timestamps of each process in ``rows``.
 
-    For a process whose profiles are interleaved in time with another part, all timestamps are returned.
+    If a process's profiles in this part alternate in time with its profiles in another part, all of its timestamps are
+    returned.
     """
     process, time_ns, _ = distinct_timestamps(processes(part)[rows.series], rows.time_ns)
     is_inner = np.zeros(len(process), np.bool_)
@@ -148,7 +149,9 @@ class IntegralTimeline:
 
 
 def _batches(count: I64) -> Iterator[slice]:
-    """Divide rows into batches. The rows of one batch together span about ``_MAX_CELLS`` steps."""
+    """Divide rows into batches that each span about ``_MAX_CELLS`` steps in total. ``count`` is each row's number of
+    steps.
+    """
     ends = np.cumsum(count)
     first = 0
     while first < len(ends):

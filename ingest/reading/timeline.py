@@ -43,7 +43,9 @@ class Timeline:
     """Accumulates observations by label group and cell. Not thread-safe."""
 
     def __init__(self, group_by: tuple[str, ...], with_exemplars: bool) -> None:
-        """Create an empty timeline. The first argument names the group-by labels; exemplars carry the other labels."""
+        """Create an empty timeline that is grouped by the labels in ``group_by``. Exemplars carry the
+        remaining labels.
+        """
         self._group_by = group_by
         self._groups: dict[Labels, int] = {}
         self._others: dict[Labels, int] = {}
@@ -116,7 +118,7 @@ class Timeline:
 
 
 def steps_of(time_ns: I64, origin_ns: int, step_ns: int) -> I64:
-    """Return the step number of each timestamp, which must be at least 1 ms after ``origin_ns - step_ns``.
+    """Return the step number of each timestamp. Timestamps must be at least 1 ms after ``origin_ns - step_ns``.
 
     By convention, point t covers (t - step, t] in whole milliseconds, including all of millisecond t. The difference
     between two timestamps may need all 64 bits, so it is computed unsigned.

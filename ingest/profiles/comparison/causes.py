@@ -31,8 +31,8 @@ _EVENLY: Final = 0.25
 def causes(
     tree: SharedTree, load: EqualLoad, grown: Collection[str], shrunk: Collection[str], smallest_change: float
 ) -> tuple[set[str], set[str]]:
-    """Return the functions in ``grown`` and in ``shrunk`` that caused their change, as opposed to being
-    side effects.
+    """Return the functions in ``grown`` and ``shrunk`` whose change is a cause, not a side effect of another function's
+    change.
     """
     before, after = load.totals
     is_candidate = np.array([name in grown or name in shrunk for name in tree.names], np.bool_)
@@ -65,7 +65,7 @@ def _grown(
     certain: Collection[str],
     smallest_change: float,
 ) -> set[str]:
-    """Return the functions that caused growth, as opposed to those that grew because a caller or callee did."""
+    """Return the functions that caused growth, excluding functions that grew only because a caller or callee grew."""
     before, after = totals
     growth = after - before
     of_function = tree.of_functions(growth)

@@ -91,7 +91,10 @@ class CallerShares:
 
 @dataclass(frozen=True, slots=True)
 class FunctionChange:
-    """A function that changed. Its share is its total divided by the total of all profiles on the same side."""
+    """A function whose share changed.
+
+    The share is the function's total value divided by the total of all profiles on the same side of the comparison.
+    """
 
     function: str
     change: ChangeKind
@@ -117,7 +120,7 @@ class FunctionChange:
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """The result of a comparison. Findings list the causes first, then the largest changes."""
+    """The result of a comparison. The findings are sorted with causes first, then by the size of the change."""
 
     left: SideSize
     right: SideSize
@@ -225,7 +228,8 @@ def _findings(tree: SharedTree, load: EqualLoad, signs: FunctionSigns, smallest_
 def _as_cause(tree: SharedTree, one: FunctionChange) -> FunctionChange:
     """Mark a function as a cause of the change.
 
-    If a change of load distorts the function's shares of the whole profile, also add its shares of its main caller.
+    If a change of load distorts the function's share of the whole profile, also record what share of its main caller's
+    total the function has on each side.
     """
     is_distorted = abs(one.load_points) > _DISTORTED * abs(one.code_points)
     if not is_distorted or one.change in (ChangeKind.NEW, ChangeKind.GONE):

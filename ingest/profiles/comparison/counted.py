@@ -1,6 +1,6 @@
 """Combines the comparison of functions with the comparison of costs per call.
 
-Where the two disagree, the counted calls take precedence over the load that was estimated from stacks.
+Where the two comparisons disagree, exact call counts take precedence over the load that was estimated from stacks.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ class HandlerShares(NamedTuple):
         """Return the range of shares that an unchanged function can have on the right side, given its share on the
         left.
 
-        The result is a range because it is unknown which handlers call the function, and their shares have changed by
-        different factors.
+        The result is a range because the handlers' shares have changed by different factors, and the handlers that call
+        the function are unknown.
         """
         order = np.argsort(np.arctan2(self.right, self.left))
 

@@ -1,11 +1,13 @@
 """Removes the effect of load from a comparison of shares, using the call tree alone.
 
 A function's share changes when other functions change, and when the mix of requests changes. More requests of one kind
-scale all parts of their handler by the same factor, whereas a change in the code scales only some. So each handler gets
-the load factor that most of its parts agree on, and what deviates from that factor is a change in the code.
+scale all parts of their handler by the same factor, whereas a change in the code scales only some parts. Each handler's
+*load factor* is therefore the factor by which most of its parts have changed. Any deviation from that factor is a
+change in the code.
 
 Stacks do not say which functions are handlers. The *trunk* is the code that dispatches work: the known dispatchers of
-frameworks, their callers, and every function with more than half of the total. Its callees may be handlers.
+frameworks, their callers, and every function with more than half of the total. The trunk's callees are treated as
+possible handlers.
 """
 
 from __future__ import annotations
@@ -56,7 +58,7 @@ class EqualLoad:
 def plain_shares(tree: SharedTree) -> EqualLoad:
     """Scale one side so that unchanged code has the same share on both sides, without estimating load per handler.
 
-    This is used for gauges, whose values do not depend on the number of requests.
+    This simpler correction is used for gauges, whose values do not depend on the number of requests.
     """
     scale = _unchanged_scale(tree)
     return EqualLoad(tree.totals * [[scale], [1.0]], scale, np.arange(len(tree.parents)) == 0)
@@ -86,7 +88,7 @@ def _common_factor(ratios: F64, sizes: F64, default: float) -> float:
     """Return the typical factor by which the parts of a handler have changed, as a weighted median.
 
     For each part, ``ratios`` has its new value divided by its old value, and ``sizes`` has its fraction of the handler.
-    ``default`` is included with a small weight, so that it breaks ties.
+    ``default`` is included in the median with a small weight, to break ties.
     """
     return _weighted_median(np.append(ratios, default), np.append(np.minimum(sizes, _MAX_VOTE), _DEFAULT_VOTE))
 

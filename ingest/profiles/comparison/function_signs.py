@@ -1,7 +1,7 @@
 """Tests which functions changed significantly, both in their share of the total and relative to their callers.
 
-A function's share of the total depends on the mix of requests. Its share of a caller does not, provided that the caller
-is inside a request handler.
+A function's share of the total depends on the mix of requests. Its share of a caller's total is independent of that
+mix, provided that the caller is inside a request handler.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class FunctionTotals(NamedTuple):
 
 
 class FunctionSigns(NamedTuple):
-    """The functions that changed significantly, each with 1 if it grew and -1 if it shrank."""
+    """The functions that changed significantly, each with a sign: 1 if the function grew and -1 if it shrank."""
 
     overall: dict[str, int]  #: in a ratio that load can change
     inside: dict[str, int]  #: relative to its callers inside handlers
@@ -48,7 +48,10 @@ def function_signs(
     columns: Mapping[str, int],
     smallest_change: float,
 ) -> FunctionSigns:
-    """Test all functions of ``columns``. Changes below ``smallest_change`` of the total are ignored."""
+    """Test each function in ``columns`` for a significant change.
+
+    ``smallest_change`` is a fraction of the total; smaller changes are ignored.
+    """
     names = list(columns)
     left, right = (Observed(_shares(one.steps), _shares(one.instances)) for one in sides)
     of_total = significant_signs(left, right, _INTERVALS, np.full(len(names), smallest_change), _LOAD_ERRORS)

@@ -1,7 +1,7 @@
 """Compares memory in use per process and in bytes.
 
-Shares cannot show a leak: they stay the same if a process's largest function grows, and the other processes dilute
-whatever change there is.
+Comparing shares would not reveal a leak. Shares barely change when a process's largest function grows, and the other
+processes dilute any change that remains.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class MemoryChange:
 
 
 class _Level(NamedTuple):
-    """The memory of one process on one side, in bytes."""
+    """The memory usage of one process on one side of a comparison, in bytes."""
 
     labels: Labels
     average: float
@@ -93,9 +93,11 @@ def differs(left_bytes: float, right_bytes: float, noise: float = 0.0) -> bool:
 
 
 def responsible_function(left: StackProfile, left_bytes: float, right: StackProfile, right_bytes: float) -> str:
-    """Return the function whose self memory accounts for more than half of a change, or an empty string.
+    """Return the function whose self memory accounts for more than half of a change, or an empty string if there is
+    none.
 
-    Each profile is scaled to the given total, so it may be an average over any time and any number of processes.
+    The profiles are scaled to ``left_bytes`` and ``right_bytes``, so each may be an average over any period and any
+    number of processes.
     """
     change: dict[str, float] = defaultdict(float)
     for profile, signed_bytes in ((left, -left_bytes), (right, right_bytes)):
@@ -126,7 +128,7 @@ def memory_sentence(change: MemoryChange) -> str:
 
 
 def _levels(processes: Sequence[StepSeries]) -> list[_Level]:
-    """Return the level of each process that has enough points, in ascending order."""
+    """Return the memory usage of each process that has enough data points, in ascending order."""
     found = []
     for one in processes:
         count = len(one.values)
@@ -140,10 +142,11 @@ def _levels(processes: Sequence[StepSeries]) -> list[_Level]:
 
 
 def _with_baselines(left: Sequence[_Level], right: Sequence[_Level]) -> Iterator[tuple[_Level, Sequence[_Level]]]:
-    """Pair each process of the right side with the closest match on the left side, in ascending order.
+    """Pair each process on the right side with its baseline on the left side, in ascending order.
 
-    The closest match is the process itself, else the service's processes on the same host, else all processes of the
-    service. If the sides have no service in common, it is the whole left side. Otherwise a new service is skipped.
+    In order of preference, the baseline is the same process, the service's processes on the same host, or all processes
+    of the service. A process is skipped if its service is missing from the left side. But if the two sides have no
+    service in common, the baseline is the whole left side.
     """
     groups: dict[object, list[_Level]] = defaultdict(list)
     for one in left:

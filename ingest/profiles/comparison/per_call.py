@@ -1,8 +1,8 @@
 """Compares the CPU time and the SQL queries per call of each route or task.
 
 The same code takes more CPU time on a busy or slower machine. This noise affects all handlers of a process alike, so
-each handler is tested against the other handlers in the same steps and instances. If most handlers change together,
-there is no such reference, and the change is reported only if it is large.
+each handler is tested against the other handlers in the same time steps and instances. If most handlers change
+together, no handlers remain as a reference, and the change is reported only if it is large.
 """
 
 from __future__ import annotations
@@ -50,12 +50,14 @@ class CallTotals(NamedTuple):
     queries: F64
 
     def of(self, handlers: NDArray[np.bool_]) -> CallTotals:
-        """Return the totals of the given handlers, without the observations in which they have no calls or CPU time."""
+        """Return the totals of the given handlers, omitting observations in which none of them has calls or
+        CPU time.
+        """
         rows = (self.calls[:, handlers] + self.cpu_ns[:, handlers]).any(axis=1)
         return CallTotals(*(one[rows][:, handlers] for one in self))
 
     def merged(self, most: int) -> CallTotals:
-        """Merge adjacent observations into at most ``most`` groups of nearly equal size."""
+        """Merge adjacent observations into groups of nearly equal size. ``most`` is the maximum number of groups."""
         return CallTotals(*(merged_rows(one, most) for one in self))
 
 
@@ -69,7 +71,7 @@ class CallSide(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class MeanCall:
-    """The number of a handler's calls on one side, and their mean cost."""
+    """One handler's call count and mean cost per call, on one side of a comparison."""
 
     calls: int
     cpu_ns: float
@@ -93,7 +95,7 @@ class HandlerChange:
 def handler_changes(
     handlers: Sequence[Handler], left: CallSide, right: CallSide, smallest_change: float
 ) -> tuple[HandlerChange, ...] | None:
-    """Return the handlers that changed, largest change first. Return None if none has enough calls on both sides."""
+    """Return the handlers that changed, largest change first, or None if no handler has enough calls on both sides."""
     steps_with_calls = np.minimum(*((one.steps.calls > 0).sum(axis=0) for one in (left, right)))
     is_tested = steps_with_calls >= LEAST_STEPS
     if not is_tested.any():
@@ -139,7 +141,8 @@ def _mean_call(calls: float, cpu_ns: float, queries: float) -> MeanCall:
 def _points(totals: F64, calls: F64, wholes: F64) -> F64:
     """Return each handler's change in cost per call, in percentage points of the total cost.
 
-    The change is weighted by the handler's traffic. Of the two sides, the one that gives the larger weight is used.
+    The change is weighted by the handler's traffic. The weight is computed for both sides of the comparison, and the
+    larger weight is used.
     """
     before, after = totals / calls
     weights = calls / np.where(wholes > 0, wholes, np.inf)[:, None]
@@ -148,7 +151,7 @@ def _points(totals: F64, calls: F64, wholes: F64) -> F64:
 
 
 def _cpu_signs(sides: Sequence[CallSide], cpu_ns: F64, calls: F64) -> I64:
-    """Test each handler's CPU time per call against that of the other handlers."""
+    """Test whether each handler's CPU time per call changed relative to the other handlers."""
     usual = cpu_ns.sum(axis=0) / calls.sum(axis=0)
 
     def relative(totals: CallTotals) -> Ratios:
@@ -172,8 +175,9 @@ def _cpu_signs(sides: Sequence[CallSide], cpu_ns: F64, calls: F64) -> I64:
 
 
 def _shared_change(changes: F64, cpu_ns: F64) -> float:
-    """Return the change that most handlers share, as a weighted median. If they disagree, prefer the value nearest to
-    0.
+    """Return the change that most handlers have in common, as a weighted median.
+
+    If the handlers' changes disagree, the value nearest to 0 is preferred.
     """
     votes = np.clip(cpu_ns / (cpu_ns.sum() or 1.0), 1e-9, _FULL_VOTE)
     return float(np.clip(0.0, *np.quantile(changes, _UNDECIDED, weights=votes, method="inverted_cdf")))

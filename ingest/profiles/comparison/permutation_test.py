@@ -39,25 +39,25 @@ class Ratios:
 
     @property
     def overall(self) -> F64:
-        """The value of each ratio over all observations together, as float64[m]. A ratio whose denominator
-        is 0 is 0.
+        """The value of each ratio over all observations together, as float64[m]. The value is 0 if the denominator is
+        0.
         """
         ratios: F64 = np.nan_to_num(self.merged(1).each[0])
         return ratios
 
     @property
     def each(self) -> F64:
-        """The value of each ratio in each observation. A ratio whose denominator is 0 is NaN."""
+        """The value of each ratio in each observation. The value is NaN if the denominator is 0."""
         ratios: F64 = self.numerators / np.where(self.denominators > 0, self.denominators, np.nan)
         return ratios
 
     def merged(self, most: int) -> Ratios:
-        """Merge adjacent observations into at most ``most`` groups of nearly equal size."""
+        """Merge adjacent observations into groups of nearly equal size. ``most`` is the maximum number of groups."""
         return Ratios(merged_rows(self.numerators, most), merged_rows(self.denominators, most))
 
 
 def merged_rows(rows: F64, most: int) -> F64:
-    """Sum adjacent rows into at most ``most`` groups of nearly equal size."""
+    """Sum adjacent rows into groups of nearly equal size. ``most`` is the maximum number of groups."""
     if len(rows) <= most:
         return rows
     sums: F64 = np.add.reduceat(rows, np.linspace(0, len(rows), most, endpoint=False).astype(np.int64))
@@ -65,17 +65,15 @@ def merged_rows(rows: F64, most: int) -> F64:
 
 
 def min_p_value(left: int, right: int) -> float:
-    """Return the smallest p-value that :func:`p_values` can return if the sides have ``left`` and ``right``
-    observations.
-    """
+    """Return the smallest p-value that :func:`p_values` can return, given the number of observations on each side."""
     return (2 if left == right else 1) / comb(left + right, left)
 
 
 def p_values(left: Ratios, right: Ratios, least: F64, least_errors: F64 | float, rng: np.random.Generator) -> F64:
     """Return the p-value of each ratio's difference between the sides, adjusted for multiple comparisons.
 
-    A difference is ignored if it is smaller than ``least``, or smaller than ``least_errors`` standard errors. It then
-    gets a p-value of 1 and does not affect the other p-values.
+    ``least`` is the minimum absolute difference, and ``least_errors`` is the minimum difference in standard errors. A
+    difference below either minimum gets a p-value of 1 and does not affect the other p-values.
     """
     numerators = np.concatenate((left.numerators, right.numerators))
     denominators = np.concatenate((left.denominators, right.denominators))

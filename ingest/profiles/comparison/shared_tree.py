@@ -1,4 +1,4 @@
-"""Merges the two profiles of a comparison into one call tree of shares."""
+"""Merges the two profiles of a comparison into one call tree, whose values are shares of each profile's total."""
 
 from __future__ import annotations
 
@@ -59,8 +59,9 @@ class SharedTree:
         return found
 
     def contexts(self) -> I64:
-        """Return each node's context: its nearest ancestor that does more than just call this node, or else
-        the root.
+        """Return each node's *context*: its nearest ancestor that does significant work besides calling this node.
+
+        If there is no such ancestor, the context is the root.
         """
         cost = self.totals.sum(axis=0)
         above = self.parents.copy()

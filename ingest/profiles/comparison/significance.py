@@ -1,4 +1,7 @@
-"""Decides whether a difference between two sides is lasting, and significant over time and across instances."""
+"""Decides whether a difference between the two sides of a comparison is statistically significant and persistent.
+
+Significance is tested both over time and across instances.
+"""
 
 from __future__ import annotations
 
@@ -29,11 +32,11 @@ class Observed(NamedTuple):
 
 
 def significant_signs(left: Observed, right: Observed, intervals: int, least: F64, least_errors: F64 | float) -> I64:
-    """Return 1 for each ratio that grew significantly, -1 for each that shrank, and 0 for the others.
+    """Return a sign for each ratio: 1 if it grew significantly, -1 if it shrank significantly, and 0 otherwise.
 
-    Adjacent steps are correlated, so each side is merged into at most ``intervals`` intervals. If there are enough
-    instances, a change must also be significant across instances. For ``least`` and ``least_errors``, see
-    :func:`~ingest.profiles.comparison.permutation_test.p_values`.
+    Adjacent steps are correlated, so each side's steps are merged into longer intervals; ``intervals`` is their maximum
+    number. If there are enough instances, a change must also be significant across instances. For ``least`` and
+    ``least_errors``, see :func:`~ingest.profiles.comparison.permutation_test.p_values`.
     """
 
     def tested(before: Ratios, after: Ratios) -> F64:
@@ -47,11 +50,11 @@ def significant_signs(left: Observed, right: Observed, intervals: int, least: F6
 
 
 def lasts(left: Ratios, right: Ratios) -> NDArray[np.bool_]:
-    """Return whether each ratio's difference is lasting, given the ratios per step.
+    """Return whether the difference in each ratio is persistent, given the ratios per step.
 
-    A difference is temporary if it is missing from the last period, as after a warm-up or a finished job. A periodic
-    job that happens to run at the end of one side is temporary too. It is recognised by two signs: the difference is
-    missing from an earlier period, and the other side has a step with an equally high value.
+    A difference is temporary if it is absent in the last period, as after a warm-up or a finished job. A periodic job
+    that happens to run at the end of one side is temporary too. Such a job is recognized by two signs: the difference
+    is absent in an earlier period, and the other side has a step with an equally high value.
     """
     before, after = left.overall, right.overall
     difference, has_grown = after - before, after > before

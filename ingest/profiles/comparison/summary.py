@@ -26,9 +26,9 @@ _RESOURCES: Final = {
 
 
 def sentence(comparison: Comparison, profile_type: ProfileType, smallest_change: float, release: str = "") -> str:
-    """Describe the largest change per call and the largest cause, or say that nothing changed.
+    """Return a summary of the largest change in cost per call and of the main responsible function.
 
-    If the right side of the comparison is a release, ``release`` is its name.
+    If nothing changed, the summary says so. If the right side of the comparison is a release, ``release`` is its name.
     """
     resource = _RESOURCES.get(profile_type.sample_type, profile_type.sample_type)
     if comparison.memory is not None:
@@ -95,10 +95,9 @@ def describe_handler(one: HandlerChange, release: str = "") -> str:
 
 
 def _most_shifted(comparison: Comparison) -> FunctionChange:
-    """Return the function whose share rose most because of a change of load. If no share rose, return the one that fell
-    most.
+    """Return the function whose share rose most because of a change of load.
 
-    In a tie, a caller is preferred to its callee.
+    If no share rose, return the function whose share fell most. In a tie, a caller is preferred to its callee.
     """
     certain = (one for one in comparison.findings if one.is_certain)
     return max(certain, key=lambda one: (one.points > 0, abs(one.points)))
@@ -131,5 +130,5 @@ def _percent(share: float) -> str:
 
 
 def _number(value: float) -> str:
-    """Format a number with two significant digits, or with all of its integer digits."""
+    """Format a number with two significant digits, but never round away digits before the decimal point."""
     return f"{value:.0f}" if value >= 9.95 else f"{value:.2g}"

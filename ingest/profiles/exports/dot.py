@@ -110,8 +110,9 @@ def dot_graph(profile: StackProfile, unit: str, max_functions: int = 0, title: s
 def _calls(parents: I64, ranks: I64) -> tuple[I64, I64, NDArray[np.bool_]]:
     """Return each node's caller and callee as int64[N] arrays, and a bool[N] mask of the calls that skip hidden nodes.
 
-    The value -1 means that the node has no call. ``ranks`` is int64[N], the index of each node's function among the
-    visible functions, or -1 if the function is hidden. A visible node's caller is its nearest visible ancestor.
+    Caller and callee are -1 if the node represents no visible call. ``ranks`` is int64[N], the index of each node's
+    function among the visible functions, or -1 if the function is hidden. A visible node's caller is its nearest
+    visible ancestor.
     """
     shown = ranks >= 0
     shown[0] = True

@@ -44,7 +44,9 @@ def spell(profile: StackProfile) -> ExpandedStacks | Rejection:
 
 
 def too_large(size: str, most: str) -> Rejection:
-    """Return the rejection for an export whose ``size`` exceeds the limit ``most``."""
+    """Return the rejection for an export that is too large. ``size`` is the export's size, and ``most`` is
+    the limit.
+    """
     return Rejection(
         Reason.QUERY_LIMIT,
         f"The export would have {size}, and the limit is {most}. Narrow the query, or set max_nodes.",

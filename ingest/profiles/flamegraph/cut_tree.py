@@ -62,8 +62,8 @@ def cut_tree(symbols: Symbols, values: I64, max_nodes: int, *, keep_other: bool)
     is its largest total on any side. Only the ``max_nodes`` heaviest nodes, and any that tie with them, are retained.
 
     The removed children of a node are merged into one child named ``other``. If the node also calls a real function
-    named ``other``, the two are normally separate nodes. Set ``keep_other`` to merge them, for clients that identify
-    nodes by name alone.
+    named ``other``, that function normally remains a separate child. Set ``keep_other`` to merge these two children,
+    for clients that identify nodes by name alone.
     """
     weights = side_totals(symbols.node_parent, values).max(axis=0)
     # An index past all function names, so that no real function is mistaken for a truncated node.

@@ -63,7 +63,9 @@ class CycleBudgets:
 
 
 class StepLimit:
-    """Limits the computation steps spent on one file. Without a limit, the work would be quadratic in the file size."""
+    """Limits the number of computation steps spent on one file, which would be quadratic in the file size
+    if unlimited.
+    """
 
     def __init__(self, steps: int) -> None:
         self._left = steps
@@ -220,7 +222,7 @@ def _fill_with_exits(gaps: list[_Gap], budgets: CycleBudgets, limit: StepLimit) 
 
 
 def _steps_towards(end: int, callers: dict[int, set[int]]) -> dict[int, tuple[int, int]]:
-    """Return each function's distance to `end`, and its next callee on a shortest path there."""
+    """For each function, return its distance to `end` and the next callee on a shortest call path to `end`."""
     steps = {end: (0, end)}
     queue = deque([end])
     while queue:
@@ -267,7 +269,7 @@ def _correct_totals(routes: list[CycleRoute], budgets: CycleBudgets, limit: Step
 def _with_function(path: tuple[int, ...], function: int, edges: dict[int, dict[int, int]]) -> tuple[int, ...]:
     """Return `path` with `function` inserted.
 
-    The position is chosen so that the path has as few calls as possible that do not exist in the call graph.
+    The position is chosen to minimize the number of calls in the path that do not exist in the call graph.
     """
     for at, (caller, callee) in enumerate(pairwise(path), 1):
         if function in edges[caller] and callee in edges[function]:

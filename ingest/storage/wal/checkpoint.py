@@ -58,11 +58,11 @@ def last_replaced(finished: list[int]) -> int | None:
 def write_checkpoint(
     directory: Path, number: int, records: Iterable[tuple[int, Buffer]], segment_bytes: int, files: Files
 ) -> None:
-    """Write a checkpoint that replaces the segments up to ``number``. The input is (kind, payload) records in WAL
+    """Write a checkpoint that replaces the segments up to ``number``. ``records`` are (kind, payload) pairs in WAL
     order.
 
-    No segment is deleted. If WalError or OSError is raised, the checkpoint normally does not exist. Only if the final
-    fsync fails does a checkpoint remain, and it is then complete and harmless.
+    No segment is deleted. If WalError or OSError is raised, normally no checkpoint has been created. The exception is a
+    failure of the final fsync, which leaves a complete and harmless checkpoint.
     """
     final = directory / checkpoint_name(number)
     temporary = final.with_name(final.name + TMP_SUFFIX)
@@ -85,8 +85,8 @@ def write_checkpoint(
 def discard_checkpoint(directory: Path, number: int, files: Files) -> None:
     """Delete a checkpoint. Raises OSError.
 
-    If the process crashes meanwhile, the checkpoint is either intact or has a temporary name. The next startup removes
-    files with such names.
+    If the process crashes during the deletion, the checkpoint is either intact or has a temporary name. The next
+    startup removes files with temporary names.
     """
     final = directory / checkpoint_name(number)
     temporary = final.with_name(final.name + TMP_SUFFIX)

@@ -74,7 +74,9 @@ class WalRecord:
 
 @dataclass(frozen=True, slots=True)
 class WalDamage:
-    """A range of a segment that contains no valid record. It may span several lost records."""
+    """A byte range of a WAL segment in which no valid record was found. Several records may have been lost in this
+    range.
+    """
 
     segment: int
     offset: int

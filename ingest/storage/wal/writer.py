@@ -1,11 +1,12 @@
 """Appends records to the WAL.
 
-The writer never reopens an old segment, so a crash can only damage the tail of the newest one. A batch is written to a
-single segment, and is truncated again if the write fails. It is durable once ``sync`` has returned.
+The writer never reopens an old segment, so a crash can only damage the tail of the newest segment. A batch is written
+to a single segment. If the write fails, the segment is truncated to remove the partial batch. A batch is durable once
+``sync`` has returned.
 
 A failed fsync is never retried on the same file: the kernel marks the pages clean and drops the error, so a second
 fsync would succeed without writing anything (the PostgreSQL "fsyncgate" of 2018). Instead, the segment is abandoned,
-the next append starts a new one, and all unsynced records count as lost.
+the next append starts a new segment, and all unsynced records count as lost.
 """
 
 from __future__ import annotations
@@ -154,8 +155,8 @@ class WalWriter:
             raise self._error("flush of the log failed", lost) from lost
 
     def cut(self) -> int:
-        """Finish the current segment, and return the number of the next segment. Later records go there or to a newer
-        segment.
+        """Finish the current segment, and return the next segment's number. Later records have at least that segment
+        number.
 
         If the fsync of the finished segment fails, the next call of ``sync`` raises the error.
         """
@@ -181,7 +182,9 @@ class WalWriter:
         return len(doomed)
 
     def close(self) -> None:
-        """Fsync and close the segment, raising like ``sync``. A later append starts a new segment."""
+        """Fsync and close the current segment. Raises the same errors as ``sync``. A later append starts a
+        new segment.
+        """
         self._retire()
         self.sync()
 
