@@ -1,10 +1,10 @@
 """Defines the value of a gauge (memory in use, goroutines, threads) over time.
 
 1. A profile is valid from its timestamp until the next profile of its process. This interval is its *hold*.
-2. The last profile before an outage gets the same hold as its predecessor. No hold is much shorter than the profile's
-   own duration.
-3. The value over a range is the time integral of the sum of all selected processes, divided by the time during which
-   at least one of these processes has a valid profile.
+2. The last profile before an outage gets a hold as long as that of the preceding profile. A hold is never much shorter
+   than the profile's own duration.
+3. To get the value over a range, the values of all selected processes are summed and integrated over time. The integral
+   is divided by the time during which at least one of these processes has a valid profile.
 
 :func:`hold_ends` needs only the distinct timestamps of a process, and only :data:`NEIGHBOURS` timestamps on each side
 of a profile. Ingesters, workers and roll-ups can therefore each apply that function to their own rows, given the
@@ -77,9 +77,9 @@ def duration_ends(process: U64, time_ns: I64, duration_ns: I64, now_ns: int) -> 
     """Like :func:`hold_ends`, but for summed profile types such as CPU time, where a profile covers exactly its
     duration.
 
-    A profile without a duration covers one nanosecond. These profiles do not record which labels came from samples, so
-    ``process`` identifies a series instead of a process. A series can be absent from the process's next profile, so its
-    newest profile is extended for a shorter time than a gauge's.
+    A profile without a duration covers one nanosecond. Summed profiles do not record which labels came from samples, so
+    ``process`` identifies a series instead of a process. A series can be absent from the process's next profile, so the
+    newest profile of a series is extended for a shorter time than the newest profile of a gauge.
     """
     distinct_process, _, index = distinct_timestamps(process, time_ns)
     is_newest = _is_newest(distinct_process)[index] & (duration_ns >= _MIN_DURATION_NS) & (duration_ns <= MAX_GAP_NS)
@@ -152,7 +152,8 @@ def _ends(time_ns: I64, length_ns: I64, is_newest: NDArray[np.bool_], delivery_n
     """Return the end of each profile's interval, which is normally ``time_ns + length_ns``.
 
     The newest profile of a process is extended to ``now_ns``, unless the next profile is overdue. An agent sends a
-    profile at the end of its interval, so the next profile is due ``length_ns`` after the end of the newest one.
+    profile at the end of the profile's interval, so the next profile is due ``length_ns`` after the newest profile
+    ends.
     """
     end_ns: I64 = np.minimum(time_ns, _MAX_NS - length_ns) + length_ns
     if not now_ns:

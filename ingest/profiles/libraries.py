@@ -112,7 +112,9 @@ def _native(name: str, binary: str) -> str:
 
 
 def _python_package(file: str) -> str:
-    """Return the top-level package of a file, or its folder if it is outside the Python installation."""
+    """Return the top-level package of a Python file, or the file's folder if the file is outside the Python
+    installation.
+    """
     if found := _INSTALLED.match(file):
         return found[1].partition(".")[0]
     if file.startswith(("/", ".")) or file[1:2] == ":":
@@ -131,9 +133,10 @@ def _go_package(name: str) -> str:
 
 
 def _folder(file: str) -> str:
-    """Return the name of a file's nearest parent folder that does not have a generic name, or else the file's stem.
+    """Return the name of a file's nearest parent folder that has a non-generic name.
 
-    Folders further up are not used, because they vary between hosts.
+    If there is no such folder, return the file's stem. Folders further up are not used, because they vary between
+    hosts.
     """
     *folders, base = (part for part in file.split("/") if part.strip("."))
     return next((one for one in reversed(folders) if one not in _ANY_PROJECT), base.partition(".")[0])

@@ -48,9 +48,10 @@ class Limits:
     """Maximum length of a label value in UTF-8 bytes."""
 
     max_sessions_per_series: int = 0
-    """Maximum distinct ``__session_id__`` values per series; ids are stored modulo this number. If the limit is 0,
-    gauge profiles store the full id, so that the values of processes with equal labels are added. All other profiles
-    then drop the id, so that a restart creates no new series.
+    """Maximum number of distinct ``__session_id__`` values per series; ids are stored modulo this number.
+
+    If the limit is 0, gauge profiles store the full id, so that the values of processes with equal labels are added up.
+    All other profiles then drop the id, so that a restart creates no new series.
     """
 
     max_profile_size_bytes: int = 16 * MIB
@@ -136,7 +137,7 @@ class Limits:
     """
 
     max_flamegraph_nodes_default: int = 8_192
-    """Number of flame graph nodes if the request does not specify one."""
+    """Number of flame graph nodes to return if the request does not specify a number."""
 
     max_flamegraph_nodes_max: int = 1_048_576
     """Maximum flame graph nodes per request. A larger number is rejected, not capped."""
@@ -145,10 +146,12 @@ class Limits:
     """Source repositories by selector, see :mod:`ingest.profiles.repositories`."""
 
     release_label: str = "version"
-    """The label that identifies a release; empty if the tenant has none."""
+    """The name of the label that identifies a release; empty if the tenant does not track releases."""
 
     call_metrics: str = ""
-    """Counters of calls, one selector per line, for services whose profiler counts no calls."""
+    """Selectors of counter metrics that count calls, one per line. Used for services whose profiler does not count
+    calls.
+    """
 
 
 DEFAULT_LIMITS = Limits()

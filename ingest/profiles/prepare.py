@@ -81,7 +81,7 @@ class PreparedProfile:
 
 
 class StoredSeries(NamedTuple):
-    """The series in which samples with a given label set are stored."""
+    """The series that stores the samples with a given label set."""
 
     labels: Labels
     digest: blake2b  #: hash state from which the series' profile ids are computed
@@ -259,10 +259,10 @@ def has_gauge(sample_types: Sequence[SampleType]) -> bool:
 def stored_series(
     tenant: str, series_labels: Labels, sample_labels: Labels, is_gauge: bool, limits: Limits
 ) -> StoredSeries | Rejection | None:
-    """Return the series for samples with these labels, or None if a relabelling rule drops them.
+    """Return the series for samples with these labels, or None if a relabelling rule drops the samples.
 
-    For a gauge, the series must identify the sending process. It therefore retains the session id, and has a label that
-    lists which of its labels came from samples.
+    For a gauge, the series must identify the sending process. The series therefore retains the session id, and has an
+    extra label that lists which of its labels came from samples.
     """
     relabeling = relabeling_of(limits)
     if isinstance(relabeling, Rejection):

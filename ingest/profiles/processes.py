@@ -19,20 +19,24 @@ _SESSION_CHARS: Final = 8
 
 
 def process_label_names(names: Iterable[str], sample_labels: Iterable[str]) -> tuple[str, ...]:
-    """Return those of ``names`` that identify a process. ``sample_labels`` are the values of ``__sample_labels__``."""
+    """Return the label names in ``names`` that identify a process.
+
+    ``sample_labels`` contains the values of the label ``__sample_labels__``.
+    """
     of_samples = {name for value in sample_labels for name in sample_label_names(value)} - {*_HOST_LABELS}
     return tuple(name for name in names if name == LABEL_SESSION_ID or not (name in of_samples or name[:2] == "__"))
 
 
 def host_of(labels: Labels) -> str:
-    """Return the name of the process's pod or host, or an empty string if no label has one."""
+    """Return the name of the process's pod or host, or an empty string if the labels contain no such name."""
     return next((value for name in _HOST_LABELS if (value := label_value(labels, name))), "")
 
 
 def process_name(labels: Labels, others: Iterable[Labels]) -> str:
-    """Return a process's host, followed by the labels that distinguish it from ``others`` on the same host.
+    """Return a display name for a process: its host, followed by the labels that distinguish the process on that host.
 
-    The result is empty for a lone process without a host label.
+    ``others`` contains the labels of the other processes. The name is empty if there is only one process and it has no
+    host label.
     """
     host = host_of(labels)
     neighbours = [other for other in others if host_of(other) == host]

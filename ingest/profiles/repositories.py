@@ -1,6 +1,6 @@
 """Finds the source repository of a service, from its profile labels or else from the tenant's rules.
 
-Each line is a rule with a selector, the repository URL and, optionally, the checkout folder on the profiled hosts:
+Each rule is one line with a selector, the repository URL and, optionally, the checkout folder on the profiled hosts:
 ``{service_name="shop"} https://github.com/acme/shop /srv/shop``. The first matching rule applies.
 """
 

@@ -1,9 +1,10 @@
 """Retention rules, which override a tenant's retention period for some series.
 
-Each line is a rule with a selector and a period: ``{env="staging"} 3d``. The first matching rule applies; series that
-match no rule use the tenant's period. Compaction writes the series of each rule into separate blocks, so that blocks
-expire as a whole. Such a block stores only the selector, and the period is looked up when the block's age is checked. A
-changed period therefore applies to all blocks of the rule, and removing the rule restores the tenant's period.
+Each line of the setting is a rule with a selector and a period: ``{env="staging"} 3d``. The first matching rule
+applies; series that match no rule use the tenant's period. Compaction writes the series of each rule into separate
+blocks, so that blocks expire as a whole. Such a block stores only the selector, and the period is looked up when the
+block's age is checked. A changed period therefore applies to all blocks of the rule, and removing the rule restores the
+tenant's period.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ class Periods:
 
     @property
     def longest_ns(self) -> int:
-        """The longest period that a profile of the tenant may have."""
+        """The longest retention period that can apply to any of the tenant's profiles."""
         every = [self.otherwise_ns, *(rule.period_ns for rule in self.rules)]
         return 0 if 0 in every else max(every)
 
@@ -91,9 +92,10 @@ def parse_retention_rules(text: str) -> tuple[RetentionRule, ...] | Rejection:
 
 
 def legacy_period_error(text: str) -> str | None:
-    """Return an error message for the first period in a legacy format, or None.
+    """Return an error message for the first retention period that uses the legacy format, or None if there is no such
+    period.
 
-    Stored rules may give a period as a bare number of seconds.
+    The legacy format is a bare number of seconds, and may still occur in stored rules.
     """
     for number, line in enumerate(filter(None, map(str.strip, text.split("\n"))), start=1):
         period = line.rpartition(" ")[2]

@@ -115,7 +115,10 @@ def repository_web_url(text: str) -> str | None:
 
 
 def path_in_repository(repository: Repository, path: str) -> str | None:
-    """Return the path of a file relative to the repository root, or None if it is outside or cannot be determined."""
+    """Return a file's path relative to the repository root.
+
+    Returns None if the file is outside the repository or its relative path cannot be determined.
+    """
     path = path.removeprefix("file://").replace("\\", "/")
     if not _FILE.fullmatch(path) or _SCHEME.match(path) or _WITHOUT_FOLDER.fullmatch(path) or _LIBRARY.search(path):
         return None
@@ -138,6 +141,6 @@ def _found(repository: Repository, path: str) -> str | None:
 
 
 def _below(folder: str, path: str) -> str:
-    """Return ``path`` relative to ``folder``, or an empty string if it is outside."""
+    """Return ``path`` relative to ``folder``, or an empty string if the path is outside that folder."""
     folder = folder.replace("\\", "/").rstrip("/") + "/"
     return path[len(folder) :] if path.startswith(folder) else ""

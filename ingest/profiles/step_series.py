@@ -12,7 +12,7 @@ from ingest.profiles.stacks.columns import I64, Labels
 
 @dataclass(frozen=True, slots=True)
 class StepSeries:
-    """The values of one label group. Steps without data are omitted, and at least one step remains."""
+    """The time series of one label group. Steps without data are omitted, and the series has at least one point."""
 
     labels: Labels  #: sorted; labels with an empty value are omitted
     times_ms: I64  #: the end of each step in Unix milliseconds, ascending

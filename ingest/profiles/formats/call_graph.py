@@ -1,4 +1,6 @@
-"""A call graph with times, as written by profilers that record callers but no stacks."""
+"""A call graph with execution times, as written by profilers that record each function's callers but not
+whole stacks.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +14,7 @@ ROUNDING_NS = 100
 
 
 class CallEdge(NamedTuple):
-    """The calls of one function by one caller."""
+    """An edge of the call graph: all calls from one caller to one callee."""
 
     calls: int
     total_ns: int  #: including callees
@@ -31,7 +33,7 @@ class FunctionStats:
 def components(functions: Sequence[FunctionStats]) -> Iterator[list[int]]:
     """Yield the strongly connected components, callers before callees.
 
-    This is the path-based algorithm on the edges from callee to caller, without recursion.
+    Uses an iterative version of the path-based strong component algorithm, following edges from callee to caller.
     """
     position: dict[int, int] = {}  # in `path`
     done: set[int] = set()

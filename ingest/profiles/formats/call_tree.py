@@ -5,9 +5,9 @@ several stacks is divided proportionally among its self time and its callees. Th
 does not record which caller's time went where. All amounts are integers and are only ever split, so the sums stay
 exact. Cycles are resolved by :mod:`ingest.profiles.formats.call_cycles`.
 
-Profilers also write graphs that do not add up, because of threads, coroutines or hidden functions. A function's own
-times then take precedence over the times of its edges. Time that no callee accounts for goes to a `NOT_PROFILED` child,
-and time that no caller accounts for starts a new stack.
+Threads, coroutines and hidden functions can cause graphs whose times do not add up. The times recorded for a function
+then take precedence over the times recorded for its edges. Time that no callee accounts for goes to a `NOT_PROFILED`
+child, and time that no caller accounts for starts a new stack.
 """
 
 from __future__ import annotations
@@ -129,7 +129,8 @@ class _TreeBuilder:
     def _budgets(self, component: list[int]) -> CycleBudgets:
         """Return the time budgets of a strongly connected component.
 
-        If the recorded times do not add up, time is added to the component's entries and exits until they do.
+        If the recorded times are inconsistent, the times that enter and leave the component are increased to make them
+        consistent.
         """
         totals = {function: self._functions[function].total_ns for function in component}
         edges: dict[int, dict[int, int]] = {}
@@ -161,10 +162,11 @@ class _TreeBuilder:
         return CycleBudgets(totals, entries, exits, edges, callers)
 
     def _match(self, arrivals: Counter[int], routes: list[CycleRoute]) -> Iterator[tuple[int, CycleRoute, int]]:
-        """Distribute the time that arrives from each calling node among the routes through a component.
+        """Distribute the time that arrives from each calling node among the routes through a strongly connected
+        component.
 
         The arriving time must equal the total time of the routes. Large amounts are divided proportionally. The
-        remainders are matched to routes in order of size, which creates few additional stacks.
+        remainders are matched to routes in order of size, so that few additional stacks are created.
         """
         whole_ns = arrivals.total()
         routes = sorted(routes, key=lambda route: -route.time_ns)

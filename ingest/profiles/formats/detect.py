@@ -60,7 +60,7 @@ _LINES_LOOKED_AT = 100
 
 
 class _Keys(msgspec.Struct):
-    """The keys that identify JSON formats. Their values are not decoded."""
+    """The top-level keys by which JSON formats are recognized. The values of these keys are not decoded."""
 
     schema: msgspec.Raw = msgspec.field(default=msgspec.Raw(b""), name="$schema")
     frame_records: msgspec.Raw = msgspec.Raw(b"")

@@ -153,7 +153,7 @@ def _bars(track: Track, origin_ns: int, names: dict[str, int], capacity: int) ->
 
 
 def _levels(bars: I64, left_out_ns: int) -> list[list[int]]:
-    """Encode the bars that are longer than ``left_out_ns``, level by level."""
+    """Encode the bars of a flame chart level by level, omitting bars that last ``left_out_ns`` or less."""
     bars = bars[bars[:, _LENGTH] > left_out_ns]
     if not len(bars):
         return []

@@ -84,7 +84,7 @@ def counted_lines(data: bytes, comment: bytes = b"") -> Iterator[tuple[int, byte
 
 
 def _counted(number: int, line: bytes) -> tuple[bytes, int]:
-    """Split a line into stack and count on the slow path, which allows any whitespace and counts such as ``12.0``."""
+    """Split a line into its stack and its count. This slow path accepts any whitespace, and counts such as ``12.0``."""
     stack, count = line.rsplit(None, 1)
     whole = _WHOLE.fullmatch(count)
     if not whole:

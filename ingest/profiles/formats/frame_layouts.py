@@ -36,8 +36,9 @@ def as_written(text: str) -> Place:
 
 
 def of_py_spy(text: str) -> Place:
-    """Parse ``name (file:line)``. The text in parentheses counts as a file only if it has a line number or an
-    extension.
+    """Parse ``name (file:line)``.
+
+    The text in parentheses is treated as a file name only if it has a line number or a file extension.
     """
     match = _PY_SPY.fullmatch(text)
     return (match[1], match[2] or match[4], int(match[3] or 0)) if match else as_written(text)

@@ -1,4 +1,4 @@
-"""Hints that the uploader provides for information that a file may lack."""
+"""Hints with which a user supplies information that an uploaded file may lack."""
 
 from __future__ import annotations
 
@@ -17,15 +17,17 @@ class ImportHints:
     now_ns: int = 0  #: fallback for profiles without a timestamp
 
     def counted(self, kind: str = "cpu") -> Meaning:
-        """Return the profile kind under which to store sample counts: the kind in the hints, or else ``kind``."""
+        """Return the profile kind under which to store sample counts. ``kind`` is the default if the hints specify
+        none.
+        """
         return meaning_of(f".{self.kind or kind}", self.sample_rate)
 
     def timed(self, kind: str, period_ns: int = 0) -> Meaning:
-        """Return the profile kind under which to store nanosecond values: the kind in the hints, or else ``kind``."""
+        """Return the profile kind under which to store nanosecond values. ``kind`` is the default if the hints specify
+        none.
+        """
         return time_meaning_of(f".{self.kind or kind}", period_ns)
 
     def timestamp_ns(self, file_ns: int = 0) -> int:
-        """Return the timestamp to store. The argument is the file's own timestamp, or 0 if the file has no
-        timestamp.
-        """
+        """Return the timestamp to store. ``file_ns`` is the file's own timestamp, or 0 if the file has no timestamp."""
         return self.time_ns or file_ns or self.now_ns

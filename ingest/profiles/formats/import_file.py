@@ -51,10 +51,10 @@ class ImportedFile:
 
 
 def import_file(data: bytes, hints: ImportHints, limits: Limits, named: str = "") -> ImportedFile | Rejection:
-    """Return the profiles of a file, which may be gzipped, or a rejection if it cannot be read.
+    """Return the profiles of a file, which may be gzipped, or a rejection if the file cannot be read.
 
-    ``named`` overrides format detection. If a file is malformed, the rejection names the detected format, because the
-    detection may have been wrong.
+    ``named`` is a format name that overrides format detection. If a file is malformed, the rejection states the
+    detected format, because the detection may have been wrong.
     """
     detected = ""
     try:

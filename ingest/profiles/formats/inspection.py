@@ -86,7 +86,10 @@ def inspect_file(
 def inspect_function(
     data: bytes, hints: ImportHints, limits: Limits, graph: int, function: str, max_lines: int, named: str = ""
 ) -> InspectedFunction | Rejection:
-    """Return the source lines of a function in the flame graph that :func:`inspect_file` returns at index ``graph``."""
+    """Return the source lines of a function in one of a file's flame graphs.
+
+    ``graph`` is the index of that flame graph in the result of :func:`inspect_file`.
+    """
     limits = _of_any_age(limits)
     imported = import_file(data, hints, limits, named)
     if isinstance(imported, Rejection):

@@ -19,7 +19,7 @@ _CPU_NS = SampleType("cpu", "nanoseconds")
 
 @dataclass(frozen=True, slots=True)
 class ValueKind:
-    """The name of a profile and the type of its only value."""
+    """A profile name, together with the profile's only sample type."""
 
     metric_name: str
     sample_type: SampleType
@@ -95,7 +95,10 @@ def meaning_of(app: str, sample_rate: int) -> Meaning:
 
 
 def time_meaning_of(app: str, period_ns: int) -> Meaning:
-    """Return the stored profile type for values in nanoseconds. Kinds that are not times store the values unchanged."""
+    """Return the stored profile type for values in nanoseconds.
+
+    If the profile type does not measure time, the values are stored unchanged.
+    """
     service, kind = kind_of(app)
     if not kind.time:
         return Meaning(service, kind.metric_name, kind.sample_type, _NO_TYPE, 0, 1)

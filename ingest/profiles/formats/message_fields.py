@@ -75,7 +75,7 @@ class Fields:
 
     @property
     def message(self) -> I64:
-        """Index of each field's message, in ascending order."""
+        """The index of the message that each field belongs to, in ascending order."""
         column: I64 = self.table[kernels.MESSAGE]
         return column
 
@@ -115,7 +115,7 @@ class Fields:
         return {(tag >> 3, tag & 7) for tag in np.unique(self.table[kernels.TAG]).tolist()}
 
     def some(self, most: int) -> Fields:
-        """Return an evenly spaced sample of at most ``most`` fields."""
+        """Return an evenly spaced sample of the fields. ``most`` is the maximum number of fields to return."""
         return self.at(np.arange(0, len(self), max(1, -(-len(self) // most))))
 
     def inner(self, max_fields: int = MAX_FIELDS) -> Fields:
@@ -139,7 +139,10 @@ class Fields:
         return found
 
     def runs(self, messages: int, data: bytes) -> list[bytes]:
-        """Return one slice of ``data`` per message, from the tag of its first selected field to the end of its last."""
+        """Return one slice of ``data`` per message, covering that message's selected fields.
+
+        A slice extends from the tag of the first selected field to the end of the last selected field.
+        """
         bounds = self.offsets(messages)
         begins, ends = np.append(self.begin, 0), np.append(self.end, 0)
         spans = np.where(np.diff(bounds) > 0, (begins[bounds[:-1]], ends[bounds[1:] - 1]), 0)
@@ -163,7 +166,11 @@ class Fields:
         return found
 
     def columns(self, messages: int, numbers: int) -> I64:
-        """Return the varint fields numbered 1 to ``numbers`` as int64[messages, numbers]."""
+        """Return the values of the varint fields as an int64 matrix with one row per message and one column per field
+        number.
+
+        ``messages`` is the number of messages, and ``numbers`` is the highest field number. Field numbers start at 1.
+        """
         tags = self.table[kernels.TAG]
         places = ((tags & 7 == VARINT) & (tags < numbers + 1 << 3)).nonzero()[0]
         found = np.zeros((messages, numbers), np.int64)
@@ -231,7 +238,7 @@ def walk(data: bytes, position: int, end: int) -> Iterator[tuple[int, int, int, 
 
 
 def _varint(data: bytes, position: int, end: int) -> tuple[int, int]:
-    """Return (value, position after it)."""
+    """Decode a varint. Return its value and the position of the next byte."""
     value = shift = 0
     for index in range(position, min(end, position + _MAX_VARINT_BYTES)):
         byte = data[index]

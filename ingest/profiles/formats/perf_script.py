@@ -105,9 +105,9 @@ def convert_perf_script(
 
 
 def _measures(counter: str, hints: ImportHints | None, periods_differ: bool) -> list[tuple[Meaning, int]]:
-    """Return the profile types of one event, each with the index of its value column.
+    """Return the profile types of one perf event, each with the index of its value column.
 
-    Column 0 has the sample counts, and column 1 the sum of the samples' periods.
+    Column 0 contains the sample counts, and column 1 contains the sum of the samples' periods.
     """
     counted = hints.counted() if hints else replace(ImportHints().counted(), metric_name=counter)
     if not periods_differ:

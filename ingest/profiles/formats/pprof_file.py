@@ -105,7 +105,8 @@ def _decoded(plain: bytes) -> DecodedProfile:
 def _since_start_notes(decoded: DecodedProfile, name: str) -> tuple[str, ...]:
     """Return a warning if the profile's values seem to be cumulative since the process started.
 
-    This is only a warning, because the delta profiles of godeltaprof cannot be distinguished from cumulative profiles.
+    Such a profile is not rejected, because the delta profiles of godeltaprof cannot be distinguished from cumulative
+    profiles.
     """
     found = _SINCE_START.get(tuple(sample_types_of(decoded)))
     if found is None or decoded.header[wire.DURATION_NANOS] > 0:
@@ -120,7 +121,7 @@ def _since_start_notes(decoded: DecodedProfile, name: str) -> tuple[str, ...]:
 
 
 def _frame_filters(plain: bytes, decoded: DecodedProfile) -> tuple[str, str]:
-    """Return the expressions ``drop_frames`` and ``keep_frames``; empty if the profile has none."""
+    """Return the profile's ``drop_frames`` and ``keep_frames`` regular expressions. A missing expression is empty."""
     # this check usually avoids a kernel that is compiled late on the first start
     if not has_field(decoded.raw, _DROP_FRAMES):
         return "", ""

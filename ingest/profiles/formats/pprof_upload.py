@@ -32,7 +32,10 @@ _YEAR_NS = 365 * NS_PER_DAY
 
 
 class _TypeConfig(msgspec.Struct):
-    """An agent's settings for one sample type. The fields units, aggregation, cumulative and sampled are ignored."""
+    """An agent's settings for one sample type.
+
+    The JSON fields ``units``, ``aggregation``, ``cumulative`` and ``sampled`` are ignored.
+    """
 
     display_name: str = msgspec.field(default="", name="display-name")
 

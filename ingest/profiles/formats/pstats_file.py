@@ -138,8 +138,8 @@ def _row(row: Any) -> tuple[int, int, int, dict[Any, Any]]:
 def _edge(numbers: Any, callee: FunctionStats) -> CallEdge:
     """Build the edge from a caller to a callee.
 
-    If the file has no time for the edge, only a call or sample count, the edge gets a part of the callee's time in
-    proportion to that count.
+    Some files record only a call or sample count for an edge, and no time. The edge then gets a part of the callee's
+    time in proportion to that count.
     """
     match numbers:
         case (int() as calls, int(), int() | float(), int() | float() as total):

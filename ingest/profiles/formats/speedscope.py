@@ -1,7 +1,8 @@
 """Converts speedscope files: JSON with a frame table and any number of evented or sampled profiles.
 
-The schema is at https://www.speedscope.app/file-format-schema.json. Profiles with the same name and unit are merged.
-Otherwise they would share a series and timestamp, and identical profiles would be deduplicated.
+The schema is at https://www.speedscope.app/file-format-schema.json. Profiles with the same name and unit are merged. If
+they were stored separately, they would share a series and timestamp, and identical profiles would be dropped as
+duplicates.
 """
 
 from __future__ import annotations
@@ -81,7 +82,7 @@ class _File(msgspec.Struct):
 
 @dataclass(frozen=True, slots=True)
 class _Part:
-    """All profiles in a speedscope file that have the same name and unit, merged into one."""
+    """The merged data of all profiles in a speedscope file that have the same name and unit."""
 
     meaning: Meaning
     tree: StackTree
@@ -106,7 +107,9 @@ def convert_speedscope(data: bytes, app: str, sample_rate: int, from_ns: int, li
 def convert_speedscope_file(
     data: bytes, hints: ImportHints, limits: Limits, tracks: Tracks | None = None
 ) -> list[ConvertedProfile]:
-    """Convert an imported file. Each profile's type is determined by its name, the hints or its unit."""
+    """Convert an imported file. Each profile's type is derived from its name, from the user's hints or from
+    its unit.
+    """
 
     def meaning(unit: str) -> Meaning:
         if unit == "bytes":
@@ -165,7 +168,9 @@ def _convert(
 
 
 def _measure(profile: _Profile) -> str:
-    """Return the sample type that a profile's name indicates, or an empty string if the name indicates none."""
+    """Return the sample type that a profile's name indicates, or an empty string if the name indicates no
+    sample type.
+    """
     if profile.unit == "bytes":
         return next((measure for pattern, measure in _BYTE_MEASURES if pattern.search(profile.name)), "")
     found = _TIME_MEASURE.fullmatch(profile.name) if profile.unit in _UNIT_NS else None

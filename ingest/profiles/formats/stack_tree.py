@@ -2,8 +2,8 @@
 
 Nodes are integers, and the root is 0. A stack is the path from the root to a node. The usual profile limits are
 enforced while the tree is built, and deep stacks are truncated on the leaf side. One frame beyond the depth limit is
-retained, so that the distributor still sees that the stack is too deep, and truncates and counts it as for any pprof
-profile.
+retained, so that the distributor still sees that the stack is too deep. The distributor then truncates the stack and
+counts the truncation, as for any pprof profile.
 """
 
 from __future__ import annotations
@@ -67,7 +67,9 @@ class StackTree:
         self._frame_keys = [(*read(name), 0) for name, _, _, _ in self._frame_keys]
 
     def child(self, node: int, frame: int) -> int:
-        """Return the child of ``node`` for ``frame``, or ``node`` itself at the depth limit."""
+        """Return the child of ``node`` for ``frame``. If ``node`` is already at the depth limit, return ``node``
+        itself.
+        """
         key = node << 32 | frame
         found = self._children.get(key)
         if found is None:
@@ -118,8 +120,9 @@ class StackTree:
                 raise malformed("the values in the file do not fit in 64 bits")
 
     def column(self, index: int, sample_type: SampleType, factor: int) -> StackTree:
-        """Return a tree that has only one value column, multiplied by ``factor``. Both trees share their frames and
-        nodes.
+        """Return a copy of the tree with only the value column at ``index``, multiplied by ``factor``.
+
+        The copy shares its frames and nodes with the original tree.
         """
         tree = copy(self)
         tree._types, tree._values = (sample_type,), {}

@@ -1,6 +1,7 @@
 """Parses folded stacks that are prefixed with their process or thread.
 
-If a file has several different prefixes, they become root frames. Otherwise the prefix is dropped.
+If a file has several different prefixes, each prefix becomes a root frame. If all stacks have the same prefix, that
+prefix is dropped.
 """
 
 from __future__ import annotations
@@ -16,7 +17,11 @@ class ThreadStacks:
     """Maps the stacks of a file to tree nodes. Results are cached, because files repeat stacks."""
 
     def __init__(self, tree: StackTree, thread: re.Pattern[bytes], data: bytes, read: Callable[[str], Place]) -> None:
-        """Create the mapping. ``thread`` matches a line's process and thread prefix, and ``read`` parses a frame."""
+        """Create the mapping.
+
+        ``thread`` is a pattern that matches a line's process and thread prefix, and ``read`` is a function that parses
+        a frame.
+        """
         self._tree = tree
         self._thread = thread
         self._several = len({match[0] for match in thread.finditer(data)}) > 1

@@ -130,7 +130,7 @@ class _SpanStack:
         self._ends: list[tuple[int, int, tuple[int, int, int, int]]] = []  #: a heap; inner spans end first
 
     def open(self, span: _Span) -> None:
-        """Advance to the start of a span and put it on the stack."""
+        """Advance the current time to the start of a span, and push the span onto the stack."""
         self.advance(span.start_ns)
         end_ns = span.end_ns
         while self._ends and (other_end_ns := self._ends[0][0]) < end_ns:
@@ -183,7 +183,7 @@ def add_samples_of_frames(
     frames: Mapping[str, StackFrame],
     track_of: Mapping[Thread, Track | None],
 ) -> None:
-    """Add the time of samples whose stacks are chains of parent-linked frames."""
+    """Add the time of samples to ``tree``. Each sample refers to its leaf frame, and each frame links to its parent."""
     nodes: dict[tuple[int, str], int] = {}
 
     def node(root: int, key: str) -> int:

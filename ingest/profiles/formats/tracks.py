@@ -69,7 +69,7 @@ class Track:
 
 
 def add_timed_samples(threads: Sequence[tuple[Track, Sequence[tuple[int, int]]]]) -> None:
-    """Add (time, node) samples of one kind whose sampling interval is unknown.
+    """Add samples whose sampling interval is unknown. Samples are (time, node) pairs and must all be of the same kind.
 
     The median gap between the samples is used as the interval.
     """

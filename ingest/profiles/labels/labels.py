@@ -73,8 +73,8 @@ def prepare_series_labels(pairs: Iterable[tuple[str, str]], limits: Limits) -> L
     """Return the series labels for the name-value pairs that a client sent, before relabelling.
 
     A missing ``service_name`` becomes ``unknown_service``. If the tenant sets ``max_sessions_per_series``,
-    ``__session_id__`` is reduced to that many values. Otherwise it is unchanged, and :func:`split_session` handles it
-    later.
+    ``__session_id__`` is mapped to one of that many values. Without that limit, the session id is unchanged, and
+    :func:`split_session` handles it later.
 
     The labels are fully validated unless the tenant has relabelling rules, which may repair invalid labels. With rules,
     the labels only need to be valid UTF-8, unique and within looser size limits.
@@ -107,9 +107,9 @@ def prepare_series_labels(pairs: Iterable[tuple[str, str]], limits: Limits) -> L
 def split_session(labels: Labels, limits: Limits) -> tuple[Labels, Labels]:
     """Split off the ``__session_id__`` label. Return the remaining labels and the session label.
 
-    Only gauge profiles store the full session id. They need it to distinguish processes whose other labels are equal,
-    because the values of different processes are added up. Relabelling rules and limits do not apply to the full
-    session id. A session id that ``max_sessions_per_series`` has already reduced is not split off.
+    Only gauge profiles store the full session id. Their values are added up across processes, so the id is needed to
+    distinguish processes whose other labels are equal. Relabelling rules and limits do not apply to the full session
+    id. A session id that ``max_sessions_per_series`` has already reduced is not split off.
     """
     session = label_value(labels, LABEL_SESSION_ID) if limits.max_sessions_per_series <= 0 else ""
     if not session:
@@ -258,7 +258,7 @@ def row_labels(group_labels: Labels, sample_type: str, sample_unit: str, period_
 def placement_string(labels: Labels) -> str:
     """Return ``{name="value", name2="value2"}``, which is hashed with the tenant to place a series on the ring.
 
-    Values are quoted as Go's ``strconv.Quote`` does, names are raw.
+    Label values are quoted as by Go's ``strconv.Quote``. Label names are not quoted.
     """
     return "{" + ", ".join([f"{name}={go_quote(value)}" for name, value in labels]) + "}"
 
@@ -345,7 +345,7 @@ def _fold_session_id(value: str, max_sessions: int) -> str | None:
 
 
 def _is_utf8(text: str) -> bool:
-    """Return whether text can be encoded: a lone surrogate marks bytes that were not UTF-8."""
+    """Return whether ``text`` can be encoded as UTF-8. Lone surrogates, which represent invalid input bytes, cannot."""
     if text.isascii():
         return True
     try:
@@ -356,7 +356,7 @@ def _is_utf8(text: str) -> bool:
 
 
 def byte_length(text: str) -> int:
-    """Return the length of a string in UTF-8 bytes. A lone surrogate counts as three."""
+    """Return the length of a string in UTF-8 bytes. A lone surrogate counts as three bytes."""
     return len(text) if text.isascii() else len(text.encode("utf-8", "surrogatepass"))
 
 

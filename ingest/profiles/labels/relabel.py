@@ -204,7 +204,7 @@ DEFAULT_RULES: Rules = (
 
 @dataclass(frozen=True, slots=True)
 class RelabelStep:
-    """Labels of a series after one rule."""
+    """The labels of a series after one relabelling rule has been applied."""
 
     rule: RelabelRule
     labels: Labels | None  #: None if the rule dropped the series, which makes this the last step
@@ -222,7 +222,7 @@ def rules_in_order(own: Rules, position: DefaultRulesPosition) -> Rules:
 
 
 def relabel(rules: Sequence[RelabelRule], labels: Labels) -> Labels | None:
-    """Apply all rules to labels that are valid UTF-8. Return None if a rule drops the series."""
+    """Apply all rules to a series' labels, which must be valid UTF-8. Return None if a rule drops the series."""
     current = dict(labels)
     for rule in rules:
         if not rule.apply(current):

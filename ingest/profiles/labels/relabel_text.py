@@ -62,7 +62,7 @@ def relabeling_of(limits: Limits) -> Relabeling | Rejection:
     """Return the parsed rules in a tenant's limits. The result is cached.
 
     Rules are validated when they are saved. If stored rules are nevertheless invalid, the tenant's profiles are
-    rejected. Otherwise the server might store data that the rules were meant to drop.
+    rejected, so that the server never stores data that the rules were meant to drop.
     """
     return _relabeling(
         limits.ingestion_relabeling_rules,

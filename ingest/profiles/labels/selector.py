@@ -69,7 +69,7 @@ class Matcher:
 
     @property
     def matches_empty(self) -> bool:
-        """Return whether a series without the label is selected."""
+        """Return whether this matcher selects series that do not have the label."""
         return self._test("")
 
 
@@ -173,7 +173,7 @@ def _compile_regex(pattern: str) -> Callable[[str], bool]:
 
 
 class _SyntaxError(Exception):
-    """A syntax error at position ``at`` of a selector."""
+    """A syntax error in a selector. ``at`` is the position of the error."""
 
     def __init__(self, at: int, message: str) -> None:
         super().__init__(message)
@@ -210,7 +210,7 @@ class _Parser:
         return tuple(self.matchers)
 
     def _braces(self) -> None:
-        """Parse the matchers after an opening brace, and the closing brace."""
+        """Parse the matchers that follow an opening brace, up to and including the closing brace."""
         while True:
             self._skip_space()
             if self._peek() == "}":
@@ -261,7 +261,7 @@ class _Parser:
         return found.group()
 
     def _string(self) -> str:
-        """Parse a string in any of the three quoting styles. ``at`` is on the opening quote."""
+        """Parse a string in any of the three quoting styles. The parser must be positioned on the opening quote."""
         start = self.at
         quote = self.text[start]
         self.at += 1
@@ -283,7 +283,7 @@ class _Parser:
             parts += self._escape(quote) if char == "\\" else char.encode("utf-8", "surrogatepass")
 
     def _escape(self, quote: str) -> bytes:
-        """Parse a Go-style escape sequence. ``at`` is just after the backslash."""
+        """Parse a Go-style escape sequence. The parser must be positioned just after the backslash."""
         start = self.at - 1
         char = self._peek()
         self.at += 1

@@ -79,8 +79,8 @@ def _inflate(data: bytes, bound: int, buffer_bytes: int) -> tuple[int, bytes | R
 def claimed_bytes(data: bytes) -> int:
     """Return the decompressed size that the gzip trailer states, or the size of ``data`` if it is not gzip.
 
-    The result can be wrong. If a stream has one member, a wrong trailer causes a rejection later. If it has several
-    members, the trailer covers only the last one.
+    The result can be wrong. If a stream has a single gzip member, a wrong trailer causes a rejection later. If a stream
+    has several members, the trailer covers only the last member.
     """
     if data[:2] != _MAGIC or len(data) < _MIN_MEMBER_BYTES:
         return len(data)

@@ -66,7 +66,10 @@ _PREFIXES = {
 
 
 def _table(marks: Mapping[Language, tuple[bytes, ...]]) -> tuple[U8, I64, I64]:
-    """Flatten suffixes or prefixes for the kernel. Return their bytes, their offsets and the language index of each."""
+    """Flatten the languages' suffixes or prefixes into arrays for the compiled kernel.
+
+    Returns the concatenated bytes, the offset of each entry and the language index of each entry.
+    """
     flat = [(language, mark) for language, of_language in marks.items() for mark in of_language]
     offsets = np.array([0, *accumulate(len(mark) for _, mark in flat)], np.int64)
     texts = np.frombuffer(b"".join(mark for _, mark in flat), np.uint8).copy()

@@ -97,7 +97,10 @@ class SampleColumns:
 
 @dataclass(frozen=True, slots=True)
 class PprofMessage:
-    """A whole profile. The types are not in ``strings``; the encoder adds them."""
+    """A whole pprof profile as columns.
+
+    ``strings`` does not contain the names of the sample types and the period type; the encoder adds those names.
+    """
 
     sample_types: tuple[SampleType, ...]
     period_type: SampleType  #: both fields empty when the profile has none
@@ -192,7 +195,10 @@ def _consistent_locations(locations: LocationColumns) -> LocationColumns:
 
 
 def _check_offsets(offsets: I64, rows: int, items: int, what: str) -> None:
-    """Raise ValueError unless ``offsets`` partitions ``items`` entries into ``rows`` ranges."""
+    """Raise ValueError unless ``offsets`` is a valid partition of a list into ranges.
+
+    ``items`` is the length of the list, and ``rows`` is the expected number of ranges.
+    """
     fits = (
         len(offsets) == rows + 1
         and offsets[0] == 0

@@ -51,7 +51,8 @@ SLOT_SEED = np.uint64(secrets.randbits(64))
 def reserved_labels() -> U64:
     """Return the digests of the label names that are excluded from label sets, in the order that the kernel expects.
 
-    Computed lazily, because the first kernel call loads the compiler, which CLI commands do not need.
+    The digests are computed lazily, because the first kernel call loads the JIT compiler, which CLI commands do not
+    need.
     """
     raw = np.frombuffer(b"span_idprofile_idtrace_id", np.uint8)
     digests = np.empty((3, 2), np.uint64)
@@ -153,7 +154,10 @@ def normalize(
 
 
 def merge_rows(normalized: NormalizedProfile, group_of_set: list[int], group_count: int) -> Rows:
-    """Sum the samples of each group; ``group_of_set`` gives the group of each label set, -1 for none."""
+    """Sum the samples of each sample group.
+
+    ``group_of_set`` gives the group of each label set, or -1 if the label set belongs to no group.
+    """
     groups = normalized.sample_sets
     if len(group_of_set) > 1 or group_of_set != [0]:
         groups = np.array(group_of_set, np.int64)[groups]
@@ -182,7 +186,7 @@ def sample_types_of(decoded: DecodedProfile) -> tuple[SampleType, ...] | Rejecti
 
 
 def repaired_types(named: Iterable[tuple[str, str]]) -> tuple[SampleType, ...] | Rejection:
-    """Return sample types with sanitised names and units. Reject a type that has no name or occurs twice."""
+    """Return sample types with sanitised names and units, or a rejection if a type has no name or occurs twice."""
     types = tuple([SampleType(_plain(name).replace("-", "_"), _plain(unit) or _NO_UNIT) for name, unit in named])
     if not all(kind.name for kind in types):
         return Rejection(Reason.MALFORMED_PROFILE, "malformed profile: a sample type has no name")

@@ -58,7 +58,7 @@ def with_function_names(data: bytes, decoded: DecodedProfile, rename: Callable[[
 
 
 def without_samples(raw: U8) -> bytes:
-    """Return the message without its samples, their types and its period."""
+    """Return the message without its samples, sample types and sampling period."""
     for field in _SAMPLE_FIELDS:
         out = np.empty(len(raw), np.uint8)
         raw = out[: rewrite_kernels.copy_without(raw, field, out)]
@@ -76,8 +76,8 @@ def with_samples(
 ) -> bytes:
     """Add samples to a message returned by :func:`without_samples`.
 
-    ``texts`` are appended to the ``string_count`` strings in ``data``, and labels may refer to both old and new
-    strings. Location index ``i`` is written as id ``i + 1``.
+    ``texts`` are appended to the message's string table, whose current length is ``string_count``. Labels may refer to
+    both old and new strings. Location index ``i`` is written as id ``i + 1``.
     """
     names = [text for kind in (*sample_types, period_type) for text in (kind.name, kind.unit)]
     first = string_count + len(texts)

@@ -58,7 +58,10 @@ class Ack:
         return len(codes) in (1, records) and not codes.translate(None, _SUCCESSES)
 
     def codes_of(self, payload_name: str, records: int) -> list[AckCode]:
-        """Return the code of each record. If the ack has the wrong number of codes, every record gets ``DAMAGED``."""
+        """Return the :class:`AckCode` of each record.
+
+        If this acknowledgement has the wrong number of codes, every record gets ``DAMAGED``.
+        """
         codes = self.codes.get(payload_name, b"")
         if len(codes) == 1:
             codes *= records

@@ -22,8 +22,9 @@ class ByteStrings(Sequence[bytes]):
     __slots__ = ("data", "offsets")
 
     def __init__(self, data: U8, offsets: I64) -> None:
-        """Wrap a buffer in which string i is ``data[offsets[i]:offsets[i + 1]]``. The kernels need it to be
-        writable.
+        """Wrap a buffer in which string i is ``data[offsets[i]:offsets[i + 1]]``.
+
+        The buffer must be writable, because the compiled kernels require that.
         """
         self.data = data
         self.offsets = offsets

@@ -12,10 +12,10 @@ from ingest.profiles.stacks.frame_name_kernels import format_address_names, unna
 
 
 def with_named_frames(symbols: Symbols, wanted: NDArray[np.bool_], keep_places: bool = False) -> Symbols:
-    """Return symbols in which every ``wanted`` location (bool[L]) has a named function.
+    """Return symbols in which every location selected by the mask ``wanted`` has a named function.
 
-    An unnamed location gets a single line, named after its binary and address. The columns must be writable. With
-    ``keep_places`` the name includes the build id, see :mod:`ingest.profiles.stacks.native_frames`.
+    An unnamed location gets a single line, named after its binary and address. The columns must be writable. If
+    ``keep_places`` is set, the name includes the build id; see :mod:`ingest.profiles.stacks.native_frames`.
     """
     locations = locations_without_name(symbols, wanted)
     if not len(locations):
@@ -45,7 +45,9 @@ def with_named_frames(symbols: Symbols, wanted: NDArray[np.bool_], keep_places: 
 
 
 def locations_without_name(symbols: Symbols, wanted: NDArray[np.bool_]) -> I64:
-    """Return the indexes of the ``wanted`` locations (bool[L]) that have no named function, in ascending order."""
+    """Return the indexes of the locations that the mask ``wanted`` selects and that have no named function,
+    ascending.
+    """
     unnamed = unnamed_locations(
         wanted, symbols.location_line_offsets, symbols.line_function, symbols.function_name, symbols.string_offsets,
         symbols.location_address, symbols.location_mapping, symbols.mapping_filename,

@@ -1,7 +1,7 @@
 """Hides, focuses on or groups the frames of a profile by their library or file.
 
-This needs a profile that still has its locations. Once functions are merged by name, a library's ``run`` cannot be
-distinguished from the program's ``run``.
+These operations need a profile that still has its source locations. Once functions are merged by name, a library's
+``run`` function cannot be distinguished from the program's ``run`` function.
 """
 
 from __future__ import annotations

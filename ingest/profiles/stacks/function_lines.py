@@ -20,7 +20,7 @@ Key = TypeVar("Key", bound=Hashable)
 
 @dataclass(frozen=True, slots=True)
 class SourceLine:
-    """The values of one source line. Its total includes the calls made from that line."""
+    """The self and total value of one source line. The total includes the functions called from that line."""
 
     file: str  #: as recorded in the profile; empty if unknown
     line: int  #: 0 = unknown
@@ -70,7 +70,7 @@ class FunctionFrames:
 
 
 def lines_of_function(profile: StackProfile, name: str, most: int) -> FunctionLines:
-    """Return a function's source lines with the largest totals, at most ``most`` lines."""
+    """Return a function's source lines with the largest totals. ``most`` is the maximum number of lines."""
     frames = FunctionFrames(profile, name)
     files = {one: frames.symbols.string(frames.symbols.function_filename[one]) for one in set(frames.functions)}
     sums = frames.sums([(files[one], line) for one, line in zip(frames.functions, frames.line_numbers, strict=True)])

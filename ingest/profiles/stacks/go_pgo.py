@@ -18,12 +18,12 @@ from ingest.profiles.stacks.symbols import SymbolStore, writable
 
 
 def nearest_the_leaf(profile: StackProfile, keep_locations: int, aggregate_callees: bool) -> StackProfile:
-    """Truncate each stack to the ``keep_locations`` locations nearest its leaf and merge equal stacks.
+    """Truncate each stack to the locations nearest its leaf, and merge equal stacks.
 
-    A ``keep_locations`` below 1 disables truncation.
+    ``keep_locations`` is the number of locations to retain; a value below 1 disables truncation.
 
-    With ``aggregate_callees`` the line number of the leaf's innermost function is set to 0, so that samples that differ
-    only in that line are merged. The total is unchanged.
+    If ``aggregate_callees`` is set, the line number of the leaf's innermost function is set to 0, so that samples that
+    differ only in that line are merged. The total is unchanged.
     """
     symbols = writable(profile.symbols)
     values = np.require(profile.node_self, np.int64, ["C", "W"])

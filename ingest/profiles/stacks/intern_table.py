@@ -22,9 +22,9 @@ class SymbolStoreFullError(Exception):
 class InternTable:
     """A table of fixed-width columns, indexed by a hash table. Each row can also have a variable-length payload.
 
-    All columns in ``rows`` have the same capacity. If there is a payload, ``offsets`` has one more entry than that, and
-    delimits each row's part of the ``payload`` columns. Without a payload, ``offsets`` is empty. ``memory_bytes`` is
-    the total size of all arrays.
+    All columns in ``rows`` have the same capacity. If there is a payload, ``offsets`` has ``capacity + 1`` entries,
+    which delimit each row's part of the ``payload`` columns. Without a payload, ``offsets`` is empty. ``memory_bytes``
+    is the total size of all arrays.
     """
 
     __slots__ = ("max_rows", "memory_bytes", "offsets", "payload", "rows", "slots")
@@ -63,7 +63,7 @@ class InternTable:
 
     @property
     def arrays(self) -> tuple[NDArray[Any], ...]:
-        """The arrays in the order that kernels take them."""
+        """The table's arrays, in the order in which the compiled kernels take them as arguments."""
         return (self.slots, *((self.offsets,) if self.payload else ()), *self.rows, *self.payload)
 
     def _measure(self) -> int:

@@ -201,7 +201,7 @@ def string_contents(symbols: Symbols, strings: U32) -> list[bytes]:
 def _first_uses(references: Sequence[U32], rows: int, sentinels: int) -> tuple[U32, U32]:
     """Renumber rows in order of first use. Return the new-to-old map and the old-to-new map (NONE if unused).
 
-    The first ``sentinels`` rows are included even if they are unused.
+    ``sentinels`` is the number of leading rows that are included even if they are unused.
     """
     row_map: NDArray[Any] = np.full(rows, NONE, np.uint32)
     order = np.empty(rows, np.uint32)

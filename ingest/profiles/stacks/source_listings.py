@@ -1,8 +1,8 @@
 """Combines a function's source text with its values per line. Each version of the text gets its own listing.
 
 Profiles carry the text in the ``system_name`` of their functions, in the format that
-:mod:`phlareweb.agent.delivery.source_text` describes. Samples are only shown with the text of the file version they
-were taken from, which is identified by its digest.
+:mod:`phlareweb.agent.delivery.source_text` describes. A file version is identified by its digest, and samples are shown
+only with the text of the version that they were taken from.
 """
 
 from __future__ import annotations
@@ -34,7 +34,10 @@ class ListedLine:
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """A function's values per line, for one version of one file. Samples without text share one listing per file."""
+    """A function's values per line, for one version of one file.
+
+    Samples for which no source text was sent share one listing per file.
+    """
 
     file: str
     self_value: int
@@ -48,9 +51,10 @@ class _Version(NamedTuple):
 
 
 def listings_of_function(profile: StackProfile, name: str, limit: int) -> tuple[Listing, ...]:
-    """Return the listings of a function, largest first. Each listing has at most ``limit`` lines without text.
+    """Return the listings of a function, largest first.
 
-    Two versions of a file share a listing if the function's text and position are the same in both.
+    ``limit`` is the maximum number of lines without source text in each listing. Two versions of a file share a listing
+    if the function's text and position are the same in both versions.
     """
     frames = FunctionFrames(profile, name)
     symbols = frames.symbols

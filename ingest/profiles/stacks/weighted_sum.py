@@ -49,7 +49,8 @@ def merge_weighted(profiles: Iterable[tuple[StackProfile, float]]) -> tuple[Stac
 def whole_numbers(sums: NDArray[np.float64], least: float) -> tuple[I64, float]:
     """Convert weighted sums to fixed-point integers.
 
-    Returns the integers, and the factor that converts them back. ``least`` is the smallest of the weights.
+    Returns the integers, and the factor that converts them back to the original scale. ``least`` is the smallest weight
+    that was used in the sums.
     """
     unit = max(least * _FINE, float(sums.sum()) / _LARGEST)
     return np.rint(sums / unit).astype(np.int64), unit

@@ -48,11 +48,12 @@ def contradictions(limits: Limits) -> list[str]:
 
 
 def retention_contradiction(limits: Limits, held_ns: int) -> str | None:
-    """Return an error message if one of the tenant's retention periods, including those of its rules, is too short.
+    """Return an error message if one of the tenant's retention periods is too short, or None if all are long enough.
 
-    Returns None otherwise. A profile is accepted up to the age ``reject_older_than``, and may then stay on ingesters
-    for ``held_ns``. A retention period must be at least the sum of these two times. If profiles of any age are
-    accepted, a profile that is older than the retention period is simply deleted soon after it is stored.
+    The periods of retention rules are checked too. A profile is accepted up to the age ``reject_older_than``, and may
+    then stay on ingesters for ``held_ns``. A retention period must be at least the sum of these two times. If profiles
+    of any age are accepted, a profile that is older than the retention period is simply deleted soon after it is
+    stored.
     """
     rules = parse_retention_rules(limits.compactor_retention_rules)
     if isinstance(rules, Rejection):

@@ -38,7 +38,7 @@ MAX_TEXT_CHARS = 64 << 10
 class LimitKind(Enum):
     """The type of a limit's value.
 
-    It is derived from the field's Python type and from ``_ns`` or ``_bytes`` in the field name.
+    The type is derived from the field's Python type and from ``_ns`` or ``_bytes`` in the field name.
     """
 
     COUNT = "count"

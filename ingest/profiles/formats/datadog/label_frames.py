@@ -27,8 +27,8 @@ def with_frames_as_labels(decoded: DecodedProfile, sets: Collection[str]) -> Dec
     """Replace marker frames with sample labels. A marker frame is a frame whose function name is in ``sets``.
 
     Each sample gets a label whose name and value are both the name of its innermost marker frame. No label is added if
-    the sample already has a label that refers to a label set. Such a set was applied inside the request, so it already
-    includes the request's labels.
+    the sample already has a label that refers to a label set. Such a label set was applied inside the request, so it
+    already includes the request's labels.
     """
     is_frame, names = _frames(decoded, sets)
     if not len(names):

@@ -142,10 +142,10 @@ def _period(decoded: DecodedProfile, family: Family) -> int:
 
 
 def _label_rows(decoded: DecodedProfile, upload: DatadogUpload, texts: dict[str, int]) -> tuple[I64, I64]:
-    """Return the converted labels, and for each original label the number of labels that it was converted to.
+    """Convert the file's sample labels. Return the new labels, and the number of new labels per original label.
 
-    The labels are int64[K, 2] pairs of name and value. New strings are added to ``texts``, and are numbered after the
-    last entry of the file's string table.
+    The new labels are int64[K, 2] pairs of name and value. New strings are added to ``texts``, and are numbered after
+    the last entry of the file's string table.
     """
 
     def index_of(text: str) -> int:
@@ -165,9 +165,9 @@ def _label_rows(decoded: DecodedProfile, upload: DatadogUpload, texts: dict[str,
 
 
 def _numeric_spans(decoded: DecodedProfile, upload: DatadogUpload) -> I64:
-    """Return each label's numeric span id, or 0 if it has none.
+    """Return each label's numeric span id, or 0 if the label has no such id.
 
-    This needs a second pass over the file, because the decoder reads only string values.
+    The ids are read in a second pass over the file, because the decoder reads only string values.
     """
     spans = np.zeros(len(decoded.labels), np.int64)
     keys = [key for key in np.unique(decoded.labels[:, 0]).tolist() if decoded.string(key) == _SENT_SPAN]
@@ -237,9 +237,9 @@ def _summed(decoded: DecodedProfile, upload: DatadogUpload, labels: I64, counts:
 
 
 def _numbered(rows: I64, offsets: I64) -> tuple[I64, list[bytes]]:
-    """Deduplicate the slices of ``rows`` that consecutive offsets delimit.
+    """Split ``rows`` into slices at ``offsets``, and deduplicate the slices.
 
-    Returns an id for each slice, and for each id the bytes of its slice.
+    Returns an id for each slice, and the bytes of the slice for each distinct id.
     """
     data, width = np.ascontiguousarray(rows).tobytes(), _ID_BYTES * (rows.shape[1] if rows.ndim > 1 else 1)
     numbers: dict[bytes, int] = {}

@@ -1,7 +1,8 @@
 """Maps Datadog's sample types to the stored profile types.
 
-The incoming names are those of libdatadog (``sample_type.rs``), the Go runtime and V8. They are mapped to the types
-that other agents send, so that pages and alerts find them. Types without an equivalent are stored under their own name.
+The incoming names come from libdatadog (``sample_type.rs``), the Go runtime and V8. They are mapped to the types that
+other agents send, so that pages and alerts find the profiles under the usual types. Types without an equivalent are
+stored under their own name.
 """
 
 from __future__ import annotations

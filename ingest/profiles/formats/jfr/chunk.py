@@ -43,10 +43,12 @@ _BYTES_PER_CONSTANT, _BYTES_PER_FRAME = 16, 6
 
 
 class ConstantPool:
-    """The constants of one pool: two value columns, looked up by key."""
+    """One JFR constant pool, stored as two value columns that are looked up by key."""
 
     def __init__(self, rows: I64) -> None:
-        """Index the rows of one pool, int64[n, CONSTANT_COLUMNS]. The last row of a duplicate key wins."""
+        """Index the rows of one pool, given as int64[n, CONSTANT_COLUMNS]. If several rows share a key, the last row
+        wins.
+        """
         order = np.argsort(rows[:, 1], kind="stable")
         self._keys = rows[order, 1]
         self._values = rows[order, 2:]
@@ -129,9 +131,9 @@ def _ids_of(classes: Mapping[int, JfrClass], *names: str) -> tuple[int, ...]:
 
 
 class _Layouts:
-    """Collects the compiled layout of each JFR class that a kernel may encounter, sorted by class id.
+    """Collects the compiled layout of each JFR class that a decoding kernel may encounter, sorted by class id.
 
-    A layout is the list of steps that reads a value of the class.
+    A layout is the list of steps needed to read a value of the class.
     """
 
     def __init__(self, classes: Mapping[int, JfrClass]) -> None:

@@ -3,9 +3,10 @@
 :mod:`ingest.profiles.formats.jfr.event_types` defines how events map to profiles. Samples with equal stacks and labels
 are summed.
 
-A kernel decodes the events by following the file's own metadata, because layouts differ between versions and one Python
-object per event is 60 times slower. Results match Pyroscope's, except where Pyroscope lets events or chunks affect each
-other, or reads ticks as nanoseconds. Durations follow ``jfr print``.
+A compiled kernel decodes the events, because creating one Python object per event is 60 times slower. The kernel
+follows the file's own metadata, because layouts differ between versions. Results match Pyroscope's, except where
+Pyroscope lets events or chunks affect each other, or reads ticks as nanoseconds. Durations match the output of ``jfr
+print``.
 """
 
 from __future__ import annotations

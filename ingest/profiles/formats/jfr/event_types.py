@@ -19,7 +19,7 @@ STACK_FIELD = "stackTrace"
 
 
 class Pool(IntEnum):
-    """The constant pools that are read. The values identify a constant's pool in the kernels' tables."""
+    """The JFR constant pools that are read. The enum values identify a constant's pool in the kernels' tables."""
 
     STACK = chunk.STACK_KIND
     METHOD = 2

@@ -1,8 +1,8 @@
 """Normalizes names that the JVM, libraries and agents generate differently in each process.
 
-Otherwise every restart would add new functions, which would fragment flame graphs and increase storage. The rules are
-Pyroscope's, so that a recording has the same functions in both systems. The rule for hidden classes also accepts the
-``+`` that the JDK's own recorder writes before their addresses.
+Without normalization, every restart would add new functions, which would fragment flame graphs and increase storage.
+The rules are Pyroscope's, so that a recording has the same functions in both systems. The rule for hidden classes also
+accepts the ``+`` that the JDK's own recorder writes before their addresses.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ _RULES: tuple[tuple[re.Pattern[str], str], ...] = (
 
 
 def may_differ(name: str) -> bool:
-    """Return whether any rule might match. This cheap check excludes nearly all names."""
+    """Return whether any normalization rule might apply to ``name``. This cheap check excludes nearly all names."""
     return "$$" in name or ".so" in name or "GeneratedMethodAccessor" in name
 
 

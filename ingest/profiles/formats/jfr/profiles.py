@@ -34,7 +34,7 @@ _MASK_64 = (1 << 64) - 1
 
 @dataclass(frozen=True, slots=True)
 class Times:
-    """Start and duration of the profiles, from the request."""
+    """The start time and duration of the profiles, as given in the request."""
 
     start_ns: int
     duration_ns: int
@@ -42,7 +42,7 @@ class Times:
 
 @dataclass(frozen=True, slots=True)
 class _Sums:
-    """N samples, after summing those with equal stacks and labels."""
+    """The N samples that remain after samples with equal stacks and labels have been summed."""
 
     stack: I64  #: int64[N]
     label_set: I64  #: int64[N]

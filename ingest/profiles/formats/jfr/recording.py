@@ -163,7 +163,7 @@ def _thread_names(chunk: ChunkColumns, keys: I64) -> list[str]:
 
 
 def _events(columns: I64, runs: I64) -> Events:
-    """Build the events. ``runs`` is int64[N, 4], with one :meth:`ProfilerRun.row` per run."""
+    """Build an :class:`Events` object. ``runs`` is int64[N, 4], with one :meth:`ProfilerRun.row` per profiler run."""
     kind, stack, count, value, state, run, correlation = columns
     in_wall_mode, has_wall_beside, period_ns, wall_period_ns = runs[run].T
     # When wall time is sampled alongside another event, only the wall-time samples have a thread state.
@@ -222,9 +222,10 @@ class _Tables:
     def _follow_settings(self, chunk: ChunkColumns, settings: I64) -> I64:
         """Return the index of the profiler run that each event belongs to.
 
-        ``settings`` contains the row indexes of the setting events. Each ``event`` setting starts a new run, to which
-        the following events belong. An interval setting applies to its whole run, including earlier events, because the
-        JDK writes it after the samples. Settings carry over to the next chunk until that chunk overrides them.
+        ``settings`` contains the row indexes of the events that record a setting. Each setting named ``event`` starts a
+        new run, to which the following events belong. An interval setting applies to its whole run, including earlier
+        events, because the JDK writes the setting after the samples. Settings carry over to the next chunk until that
+        chunk overrides them.
         """
         names, class_ids = chunk.events[settings, 1], chunk.events[settings, 3]
         of_samples = np.isin(class_ids, chunk.sample_types)

@@ -1,8 +1,9 @@
 """Derives a profiler's sampling intervals from its settings.
 
-async-profiler samples one event (``event``) every ``interval``, and optionally wall time every ``wall``. If the event
-is ``wall``, async-profiler samples only wall time. An interval of 0 selects the default: 10 ms, or 50 ms for wall time.
-The JDK's setting is called ``period``.
+async-profiler has three relevant settings: ``event`` names the sampled event, ``interval`` is its sampling interval,
+and the optional ``wall`` is an interval for sampling wall time as well. If ``event`` is set to ``wall``, only wall time
+is sampled. An interval of 0 selects the default: 10 ms, or 50 ms for wall time. In the JDK, the interval setting is
+called ``period``.
 """
 
 from __future__ import annotations
@@ -37,8 +38,9 @@ class ProfilerRun:
 
     @property
     def is_described(self) -> bool:
-        """Whether the recording contains any setting for this profiler run. If not, the sampling interval must be
-        guessed.
+        """Whether the recording contains any setting for this profiler run.
+
+        Without settings, the sampling interval must be guessed.
         """
         return bool(self.event or self.interval_ns) or self.wall_ns is not None
 

@@ -8,9 +8,9 @@ _UTF16_UNIT_BYTES = 2
 
 
 def text_at(data: bytes, position: int, plain: bool) -> str:
-    """Decode the string at ``position``, whose bounds a kernel must already have checked.
+    """Decode the string at ``position``. A decoding kernel must already have checked the string's bounds.
 
-    Invalid characters become U+FFFD. Null strings and pool references yield ""; see :func:`reference_at`.
+    Invalid characters become U+FFFD. Null strings and references to the string pool yield ""; see :func:`reference_at`.
     """
     encoding = data[position]
     if encoding not in (number.UTF8, number.UTF16, number.LATIN1):
@@ -39,7 +39,10 @@ def reference_at(data: bytes, position: int, plain: bool) -> int | None:
 
 
 def _number_at(data: bytes, position: int, plain: bool, size: int) -> tuple[int, int]:
-    """Return an integer and the position after it. For a single value this is faster than calling the kernel."""
+    """Return the integer at ``position`` and the position that follows it.
+
+    For a single value, decoding in Python is faster than calling the compiled kernel.
+    """
     if plain:
         return int.from_bytes(data[position : position + size], "big", signed=True), position + size
     value = shift = 0

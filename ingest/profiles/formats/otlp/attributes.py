@@ -22,7 +22,10 @@ TextOf = Callable[[int], str]  #: looks up a dictionary string by index
 def read_attributes(
     data: bytes, start: int, end: int, attributes_field: int, text_of: TextOf
 ) -> dict[str, str] | Rejection:
-    """Return the labels of the repeated ``KeyValue`` at ``attributes_field`` of the message in ``data[start:end]``."""
+    """Convert a message's attributes to labels.
+
+    The message is ``data[start:end]``, and ``attributes_field`` is the number of its repeated ``KeyValue`` field.
+    """
     if end - start > MAX_ATTRIBUTES_BYTES:
         return Rejection(
             Reason.MALFORMED_PROFILE,

@@ -106,7 +106,7 @@ class _Converter:
     def _find_services(self) -> tuple[list[str], I64]:
         """Find the service names among the dictionary's attributes.
 
-        Returns the names, and for each attribute the index of its name. The index is 0 if the attribute is not a
+        Returns the service names, and each attribute's index into that list. The index is 0 if the attribute is not a
         service name.
         """
         keys = self._dictionary.attribute_keys

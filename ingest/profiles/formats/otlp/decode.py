@@ -107,7 +107,7 @@ class OtlpProfile(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class OtlpSamples:
-    """Samples of one value each."""
+    """The samples of an OTLP request as columns, with a single value per sample."""
 
     stack: I64  #: int64[N]
     link: I64  #: int64[N], 0 = none
@@ -183,14 +183,18 @@ def _dictionary(data: bytes, tables: Fields) -> Dictionary:
 
 
 class _Table(NamedTuple):
-    """The byte spans of one table's rows, which take less memory than their parsed fields."""
+    """The byte ranges of the rows of one dictionary table. Storing ranges takes less memory than storing
+    parsed fields.
+    """
 
     raw: U8
     spans: I64
 
     @classmethod
     def of(cls, sent: Fields, number: int, name: str, most: int) -> _Table:
-        """Select the messages with this field number. Raises ConversionError if there are more than ``most``."""
+        """Select the messages with this field number. Raises ConversionError if their count exceeds the
+        limit ``most``.
+        """
         positions = sent.places(number)
         if len(positions) > most:
             why = f"The dictionary of the request has {len(positions)} {name}, at most {most} are allowed."
@@ -289,7 +293,7 @@ def _samples(samples: Fields, dictionary: Dictionary) -> tuple[OtlpSamples, I64]
 
 
 def _sums(numbers: I64, offsets: I64) -> tuple[I64, I64, NDArray[np.bool_]]:
-    """Return for each list its sum, its length, and whether the sum fits in 64 bits."""
+    """Return, for each list of numbers, its sum, its length and whether the sum fits in 64 bits."""
     halves = np.zeros((2, len(numbers) + 1), np.int64)
     np.cumsum((numbers >> 32, numbers & LOW), axis=1, out=halves[:, 1:])
     high, low = np.diff(halves[:, offsets])

@@ -38,11 +38,12 @@ class OtlpProfileType:
 
 
 def name_profile(sample_type: SampleType, period_type: SampleType, period: int) -> OtlpProfileType:
-    """Return the profile type. A period of 0 means unset.
+    """Return the profile type under which to store a profile. A period of 0 means unset.
 
     CPU sample counts are converted to CPU time, as for all other profilers. Other profiles get the conventional name
-    for their sample type. If there is no conventional name, the period type is used as the name, or else the sample
-    type itself. Colons separate the parts of a profile type, so they become underscores.
+    for their sample type. If there is no conventional name, the profile is named after its period type, or after its
+    sample type if it has no period type. Colons in names become underscores, because colons separate the parts of a
+    profile type.
     """
     if period == 0:
         period_type = _NONE

@@ -1,7 +1,7 @@
 """Validates a request's references: everything that a sample refers to must exist in the tables.
 
-A profile with a dangling reference is rejected, not repaired. Its meaning is unknown, and it may have been decoded with
-the field numbers of the wrong revision.
+A profile with a dangling reference is rejected, not repaired. The meaning of such a profile is unknown, and it may have
+been decoded with the field numbers of the wrong OTLP revision.
 """
 
 from __future__ import annotations

@@ -27,7 +27,7 @@ _MAX_DURATION_US = 9e15
 
 
 class _Head(msgspec.Struct, rename="camel"):
-    """A node of the legacy format, which contains its children."""
+    """A node in the legacy ``.cpuprofile`` format, in which children are nested inside their parent."""
 
     id: int
     function_name: str = ""
