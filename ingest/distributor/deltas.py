@@ -1,8 +1,8 @@
 """Converts OpenTelemetry deltas to cumulative counters, as Prometheus' OTLP receiver does.
 
 Any web process may receive the next delta of a series, so the running totals are shared and updated by
-compare-and-swap. A total stores checksums of its last deltas, so that a retry is not added twice. A lost total restarts
-at zero, which queries treat as a counter reset.
+compare-and-swap. Each total is stored with checksums of its last deltas, so that a retried delta is not added twice. A
+lost total restarts at zero, which queries treat as a counter reset.
 
 Summing deltas at query time instead would make a counter's value depend on the query range.
 """
@@ -46,7 +46,7 @@ class DeltaTotals(Protocol):
         ...
 
     def swap(self, tenant: str, changes: Sequence[tuple[str, bytes, bytes]]) -> list[bool]:
-        """Compare-and-swap each (name, old, new). Return which swaps succeeded."""
+        """Perform a compare-and-swap for each (name, old value, new value). Return which swaps succeeded."""
         ...
 
 

@@ -1,7 +1,7 @@
-"""The distributor's cache of metric series. Senders repeat the same labels in every request.
+"""The distributor's cache of metric series, which pays off because senders repeat the same labels in every request.
 
-One compiled call maps the label bytes of each series to an integer id, as in heads. The bytes are compared rather than
-their hashes, so two series can never collide.
+A single call to a compiled kernel maps the label bytes of each series to an integer id, as an ingester's head does. The
+bytes are compared rather than their hashes, so two series can never collide.
 """
 
 from __future__ import annotations

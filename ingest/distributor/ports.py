@@ -1,4 +1,4 @@
-"""The distributor's ports: placement of series, and publishing of batches to ingesters."""
+"""The interfaces that the distributor uses to place series on the ring and to publish batches to ingesters."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from ingest.profiles.stacks.columns import I64
 
 @dataclass(frozen=True, slots=True)
 class ReplicaSet:
-    """The ingesters that must store a key, and how many of them may fail."""
+    """The ingesters that must store a series, and the number of these ingesters that may fail."""
 
     instances: tuple[str, ...]
     max_errors: int
@@ -61,9 +61,9 @@ class Publisher(Protocol):
     def publish(self, batch: Batch) -> Mapping[str, AckCode]:
         """Send the batch. Return the ingesters whose ack the caller must not wait for, each with a reason code.
 
-        The code BACKLOGGED means that the message was still queued. Any other code means that it was not queued. An
-        ingester that is already known to be unavailable is returned only if its message could not be queued. If the
-        broker is down, this method returns all ingesters instead of raising.
+        The code BACKLOGGED means that the message was queued nevertheless. Any other code means that the message was
+        not queued. An ingester that is already known to be unavailable is returned only if its message could not be
+        queued. If the broker is down, this method returns all ingesters instead of raising.
         """
         ...
 

@@ -124,7 +124,8 @@ class RateLimiter:
                 account.balance_bytes -= more_bytes
 
     def _borrow(self, tenant: str, account: _Account, size_bytes: int, ahead_bytes: int, limits: Limits) -> float:
-        """Lease more bytes from the shared token bucket, when the local balance is too small for a push.
+        """Lease more bytes from the shared token bucket, when this distributor's remaining lease is too small for a
+        push.
 
         Returns the number of bytes that the shared bucket could not supply.
         """

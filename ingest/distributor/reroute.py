@@ -56,11 +56,13 @@ class Queues(Protocol):
         ...
 
     def drop(self, instance: str) -> int:
-        """Delete the queue of pushes; returns how many messages it held."""
+        """Delete an ingester's push queue, and return the number of deleted messages."""
         ...
 
     def drop_reads(self, instance: str) -> int:
-        """Delete the read queue and return the number of messages in it. Their senders have already timed out."""
+        """Delete an ingester's read queue, and return the number of deleted messages. Their senders have already timed
+        out.
+        """
         ...
 
 
@@ -236,13 +238,16 @@ class AbsenceWatch:
         return [one for since, one in waited if now_seconds - since > self._patience_seconds]
 
     def forget(self) -> None:
-        """Reset all absence timers. While the ring is unreadable, it is unknown which ingesters are absent."""
+        """Reset all absence timers. Call this while the ring is unreadable, because absences cannot be
+        observed then.
+        """
         self._absent_since.clear()
 
 
 def together(done: QueueOutcome, step: QueueOutcome) -> QueueOutcome:
-    """Return the sum of two outcomes. If both state why messages remain in the queue, the first outcome's reason is
-    used.
+    """Return the sum of two outcomes.
+
+    If both outcomes give a reason why messages remain in the queue, the reason from the first outcome is used.
     """
     return replace(
         done,

@@ -31,10 +31,10 @@ class SampleWriter:
     def write(
         self, tenant: str, parts: Sequence[NumberedSamples[Any]], known: TenantMetricCache
     ) -> list[int] | Rejection:
-        """Write the samples, and return for each part the number of samples that a quorum stored.
+        """Write the samples, and return the number of samples that a quorum stored for each entry of ``parts``.
 
-        A number can be lower than the part's size, because ingesters reject samples that are too old. If the write
-        fails, a retryable rejection is returned instead.
+        A count can be lower than the number of samples sent, because ingesters reject samples that are too old. If the
+        write fails, a retryable rejection is returned instead.
         """
         owners: list[int] = []
         records: list[tuple[ReplicaSet, Samples[Any]]] = []
@@ -58,7 +58,7 @@ class SampleWriter:
         return counts
 
     def _taken(self, tenant: str, target: ReplicaSet, samples: Samples[Any]) -> int | Rejection:
-        """Return how many samples a quorum stored from a record in which some samples were too old.
+        """Return the number of samples that a quorum stored, for a record in which some samples were too old.
 
         Ingesters accept all samples after a cut-off time, but do not report that time. This method finds the cut-off by
         resending single samples, which is idempotent. The cut-off only moves forward, so a rejected sample is never

@@ -112,10 +112,10 @@ class SampleDistributor:
         push_id: str,
         read: Callable[[bytes], SentSamples | Rejection] = read_version_1,
     ) -> PushResult:
-        """Decode a request with ``read`` and store its samples. Blocks until a quorum has acked or the deadline passes.
+        """Decode a request with the function ``read``, and store its samples.
 
-        The result has one item for all valid samples, which says whether they were stored. It has one further item for
-        each rejection reason.
+        Blocks until a quorum has acked or the deadline passes. The result has a single item for all valid samples
+        together, which says whether they were stored, and one further item for each rejection reason.
         """
         closed = self._admission()
         if closed is not None:

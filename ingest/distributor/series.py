@@ -78,7 +78,7 @@ def series_of(sample_types: tuple[SampleType, ...], period_type: SampleType, pla
 
 
 def series_of_metric(identity: bytes) -> GroupSeries:
-    """Wrap a metric's series in a group of one series, which is the form that the series limiter takes."""
+    """Wrap a metric's series in a :class:`GroupSeries`, because the series limiter works on groups."""
     key = xxhash.xxh64_intdigest(identity, seed=1)  # a different seed than for label sets of profiles
     return GroupSeries(key, (_signed(key),))
 

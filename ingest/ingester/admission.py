@@ -38,7 +38,7 @@ class Admission(Enum):
 
 @dataclass(frozen=True, slots=True)
 class TenantTimes:
-    """A tenant's timestamps on this ingester that determine whether a profile is in order, out of order or too old."""
+    """The reference times against which a tenant's profiles are classified as in order, out of order or too old."""
 
     newest_ns: int  #: H
     sealed_until_ns: int = NOTHING_SEALED_NS  #: end, exclusive, of the last sealed in-order head

@@ -1,7 +1,7 @@
-"""Runs the writing and uploading of many blocks, with a deadline.
+"""Writes and uploads many blocks within a deadline.
 
-Small blocks mostly wait for fsync and the bucket, so several are processed in parallel. Large blocks need memory and
-are processed one at a time. Blocks that have not been started by the deadline are skipped.
+Small blocks mostly wait for fsync and the bucket, so several are processed in parallel. Large blocks need much memory
+and are processed one at a time. Blocks that have not been started by the deadline are skipped.
 """
 
 from __future__ import annotations
@@ -57,7 +57,9 @@ def batches(blocks: Sequence[T], size_bytes: Callable[[T], int]) -> Iterator[lis
 
 
 class BlockThreadPool:
-    """A :class:`BlockExecutor` with a deadline. It has long-lived threads, so that their connections are reused."""
+    """A :class:`BlockExecutor` with a deadline. Its threads are long-lived, so that they can reuse their
+    connections.
+    """
 
     def __init__(self, now_seconds: Callable[[], float] = time.monotonic) -> None:
         self._now_seconds = now_seconds
@@ -65,7 +67,7 @@ class BlockThreadPool:
         self._ends_at = math.inf
 
     def end_in(self, seconds: float) -> None:
-        """Set the deadline, which also applies to a running batch. Pass infinity to remove it."""
+        """Set the deadline, which also applies to a running batch. Pass infinity to remove the deadline."""
         self._ends_at = self._now_seconds() + seconds
 
     @property

@@ -1,7 +1,7 @@
 """Selects the WAL records that a checkpoint must retain.
 
-These are the records of *live* heads, which have not been written as a block yet. As in a replay, each push is assigned
-to a head by the marker records before it (see :mod:`ingest.ingester.marks`).
+A checkpoint retains the records of *live* heads, which have not been written as a block yet. As in a replay, each push
+is assigned to a head according to the marker records that precede the push (see :mod:`ingest.ingester.marks`).
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""Locks a data directory to one process. Two ingesters sharing a WAL would delete each other's segments."""
+"""Ensures that only one process uses a data directory. Two ingesters sharing a WAL would delete each
+other's segments.
+"""
 
 from __future__ import annotations
 
@@ -16,10 +18,11 @@ class DirectoryInUseError(StorageError):
 
 
 class DirectoryLock:
-    """An ``flock`` on the file ``lock``. The kernel releases the lock even if the process crashes.
+    """An ``flock`` on the file named ``lock``. The kernel releases the lock even if the process crashes.
 
-    The file is never removed. If it were, one process could hold a lock on the removed file while another locks a new
-    file of the same name. The file contains the process id of the last holder, which is used only in error messages.
+    The file is never removed, because one process could then hold a lock on the removed file while another process
+    locks a new file of the same name. The file contains the process id of the last holder, which is used only in error
+    messages.
     """
 
     def __init__(self, directory: Path) -> None:

@@ -99,10 +99,9 @@ class HeadLog:
         memory_limiter: ReplayMemoryLimiter,
         progress: Callable[[WalRecord], None],
     ) -> HeadLogOpenResult:
-        """Replay the WAL, then start a new segment. No other method may be called until this one has returned.
+        """Replay the WAL, then start a new segment. No other method may be called until the replay has finished.
 
-        The heads are already accessible during the replay, so that the memory limiter ``room`` can write sealed heads
-        as blocks.
+        The heads are already accessible during the replay, so that ``memory_limiter`` can write sealed heads as blocks.
         """
         replayer = Replayer(self._new_head, self._new_ulid, self._now_ns, has_block, memory_limiter)
         self._tenants = replayer.result.tenants
@@ -173,9 +172,9 @@ class HeadLog:
     def truncate(self) -> None:
         """Delete the checkpoint and the oldest WAL segments if they are no longer needed.
 
-        A file is still needed if it has records of a head that has no block yet. It is also needed if it has the
-        HEAD_OPEN marker of a head that does have a block, but whose records continue in later segments. In both cases,
-        only a new checkpoint can free the space. Raises WalWriteError or OSError.
+        A file is still needed in two cases. In the first, it has records of a head that has no block yet. In the
+        second, it has the HEAD_OPEN marker of a head that already has a block, and that head's records continue in
+        later segments. In both cases, only a new checkpoint can free the space. Raises WalWriteError or OSError.
         """
         number = self._replaceable()
         if number is None or self._written_marks(number):
@@ -327,9 +326,10 @@ class HeadLog:
 
 
 def _replaced(extent: Extent, number: int) -> Extent:
-    """Return a copy of ``extent`` for the time after a checkpoint has replaced the segments up to ``number``.
+    """Return a copy of ``extent``, updated for a checkpoint that has replaced the segments up to ``number``.
 
-    The bytes that ``extent`` has in those segments are counted for the checkpoint instead.
+    ``extent`` maps each segment to the bytes that a head has in it. The bytes in the replaced segments are attributed
+    to the checkpoint.
     """
     moved: Extent = {}
     for segment, size in extent.items():

@@ -1,7 +1,7 @@
 """Tracks the memory of all heads incrementally, so that a commit's cost does not depend on the number of tenants.
 
-A head grows only through appends, so it is measured after each append. A head is included in the total until it is
-replaced by its block.
+A head grows only when data is appended, so it is measured after each append. A head is included in the total until it
+is replaced by its block.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ class HeadSizes:
 
     @property
     def total_bytes(self) -> int:
-        """Bytes of all heads, sealed ones included."""
+        """The total size of all heads in bytes, including sealed heads."""
         with self._lock:
             return self._open_bytes + self._sealed_bytes
 

@@ -1,4 +1,4 @@
-"""The interface that heads of profiles and of metrics have in common."""
+"""The common interface of profile heads and metric heads."""
 
 from __future__ import annotations
 

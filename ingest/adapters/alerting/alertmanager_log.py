@@ -20,8 +20,9 @@ _MAX_LINE_BYTES: Final = 1 << 20
 
 
 class AlertmanagerLog:
-    """Reads Alertmanager's output in a background thread until the pipe is closed. A full pipe would block
-    Alertmanager.
+    """Reads Alertmanager's output in a background thread until the pipe is closed.
+
+    The output must be read continuously, because a full pipe would block Alertmanager.
     """
 
     def __init__(self, tenant: str, pipe: IO[bytes]) -> None:

@@ -44,7 +44,10 @@ class _Running:
 
 
 class Alertmanagers:
-    """Supervises the Alertmanager processes of all tenants. Use it from a single thread that outlives the processes."""
+    """Supervises the Alertmanager processes of all tenants.
+
+    All methods must be called from a single thread that outlives the processes.
+    """
 
     def __init__(self, command: Sequence[str], folder: Path, host: str, site_url: str) -> None:
         """Create the supervisor. `command` is the command line that starts Alertmanager.

@@ -29,7 +29,7 @@ def stored_since(since_ms: int) -> dict[str, int]:
 
 
 def read_state(tenant: str) -> AttentionState:
-    """Return the result of the last check, or an empty state if there is none or its format is outdated."""
+    """Return the result of the last check, or an empty state if no result is stored or its format is outdated."""
     with database(UnavailableError):
         row = AttentionRecord.objects.filter(tenant=tenant).first()
     try:
@@ -45,9 +45,7 @@ def write_state(tenant: str, state: AttentionState) -> None:
 
 
 def aside(tenant: str, person: str) -> list[Dismissal]:
-    """Return the findings that are hidden from `person`, who dismissed them or for whose whole tenant they were
-    dismissed.
-    """
+    """Return the dismissals that apply to the user `person`: the user's own, and those made for the whole tenant."""
     with database(UnavailableError):
         rows = PutAsideRecord.objects.filter(tenant=tenant, person__in=["", person])
         return [Dismissal(row.finding, row.size, row.at_ms) for row in rows]

@@ -37,7 +37,7 @@ _NO_WORKER: Final = "Check the status page: the workers are unavailable or busy.
 
 
 class ReceiverKind(StrEnum):
-    """The kind of a receiver, which determines the notifications it gets."""
+    """The kind of a receiver, which determines the notifications that are sent to it."""
 
     ALERTMANAGER = "alertmanager"
     WEBHOOK = "webhook"
@@ -204,14 +204,14 @@ class ReceiverRecords:
         )
 
     def take_test(self, name: str) -> ReceiverTestRequest | None:
-        """Claim a test request. Return None if its caller is no longer waiting."""
+        """Claim a request for a test notification. Return None if the requester is no longer waiting."""
         with _redis():
             raw: Any = self._client.getdel(payload_key(name))
         return None if raw is None else _test_requests.decode(raw)
 
 
 def _time_text(unix_ms: int) -> str:
-    """Format a timestamp in the user's time zone on a page, and in UTC elsewhere."""
+    """Format a timestamp in the user's time zone when rendering a page, and in UTC in all other cases."""
     zone = get_current_timezone()
     return f"{datetime.fromtimestamp(unix_ms / 1000, zone):%Y-%m-%d %H:%M:%S} {zone}"
 

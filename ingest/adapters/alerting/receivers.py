@@ -41,7 +41,7 @@ _CPU: Final = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanosecon
 
 @dataclass(frozen=True, slots=True)
 class ReceiverEndpoint:
-    """A receiver with its full URL, which only workers have."""
+    """A notification receiver with its full URL. The URL is secret, and only workers know it."""
 
     named: ReceiverInfo
     address: ServerUrl
@@ -98,7 +98,7 @@ class NotificationSender:
         return result
 
     def _record_result(self, named: ReceiverInfo, subject: NotificationSubject, result: DeliveryResult) -> bool:
-        """Record a delivery result and return whether it differs from the previous one."""
+        """Record a delivery result, and return whether it differs from the previous result."""
         try:
             if result.is_rejection:
                 return self.records.record_rejection(named, subject, f"{result.problem} {result.said}".strip())
@@ -112,7 +112,7 @@ class NotificationSender:
     def send_test(
         self, endpoint: ReceiverEndpoint, order: ReceiverTestRequest, site: str, now_ms: int
     ) -> DeliveryResult:
-        """Send a test notification in the same format as a real one."""
+        """Send a test notification in the same format as a real notification."""
         summary = (Piece("Test by ", True), Piece(order.by, False), Piece(" from phlareweb; nothing is wrong.", True))
         if endpoint.named.kind is ReceiverKind.RELEASE_WEBHOOK:
             nothing = Comparison(SideSize(0, 0), SideSize(0, 0), ComparisonVerdict.EQUAL)

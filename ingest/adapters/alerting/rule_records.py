@@ -48,7 +48,7 @@ def groups_of(tenants: Iterable[str], namespace: str | None = None) -> Sequence[
 def save_groups(tenant: str, namespace: str, groups: Sequence[Group], actor: Actor, is_all: bool = False) -> None:
     """Add groups to a namespace, replacing groups of the same name.
 
-    With `is_all`, also delete all other groups of the namespace. Raises ValidationError and UnavailableError.
+    If `is_all` is set, all other groups of the namespace are deleted. Raises ValidationError and UnavailableError.
     """
     names = [group.name for group in groups]
     rows = RuleGroup.objects.filter(tenant=tenant)
@@ -80,9 +80,9 @@ def delete_groups(tenant: str, namespace: str, name: str | None, actor: Actor) -
 
 
 def take(busy: Collection[str]) -> StoredRuleGroup | None:
-    """Lease the next due group to this worker and return it, or return None if no group is due.
+    """Lease the next due rule group to this worker and return it, or return None if no group is due.
 
-    Groups of `busy` tenants have the lowest priority. Raises RetryLaterError.
+    Groups that belong to the tenants listed in `busy` have the lowest priority. Raises RetryLaterError.
     """
     with database(RetryLaterError):
         while True:
@@ -142,7 +142,7 @@ def keep(kept: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
 
 
 def is_latest(kept: StoredRuleGroup) -> bool:
-    """Return whether no other worker has claimed the group since this worker did. Raises RetryLaterError."""
+    """Return whether this worker is the last to have claimed the rule group. Raises RetryLaterError."""
     with database(RetryLaterError):
         return RuleGroup.objects.filter(id=kept.id, token=kept.token).exists()
 

@@ -60,7 +60,7 @@ class DeliveryResult:
 
     @property
     def is_rejection(self) -> bool:
-        """Return whether the receiver works, but rejects this message."""
+        """Return whether the receiver is working but rejected this particular message."""
         return self.status in _ABOUT_MESSAGE
 
     def of_test(self, receiver: str) -> str:

@@ -1,7 +1,7 @@
-"""Copies deletions and tenants' retention settings to the bucket, so that they survive the loss of the database.
+"""Copies deletion records and tenants' retention settings to the bucket, so that they survive the loss of the database.
 
-Without the deletions, deleted profiles would reappear. Without the settings, a restored or new database would delete
-blocks using the wrong retention period. All functions raise BucketError and django.db.DatabaseError.
+Without the deletion records, deleted profiles would reappear. Without the settings, a restored or new database would
+delete blocks using the wrong retention period. All functions raise BucketError and django.db.DatabaseError.
 """
 
 from __future__ import annotations

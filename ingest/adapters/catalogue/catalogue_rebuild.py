@@ -48,9 +48,10 @@ class _BucketScan:
 def rebuild_catalogue(
     bucket: Bucket, catalogue: OrmCatalogue, progress: Callable[[Sequence[str]], Iterable[str]]
 ) -> RebuildResult:
-    """Update the catalogue to match the bucket. `progress` wraps the keys to be read, for a progress bar.
+    """Update the catalogue to match the bucket.
 
-    Raises BucketError if the bucket cannot be read. The rows written up to then are valid.
+    `progress` wraps the iterable of keys to be read, so that it can display a progress bar. Raises BucketError if the
+    bucket cannot be read. Rows written before the error are valid.
     """
     found = _put(bucket, catalogue, progress(_metas(bucket)))
     _put_compacted(catalogue, found.compacted, catalogue.visible_sources() & found.profiles)
@@ -62,12 +63,11 @@ def rebuild_catalogue(
 
 
 def discard_interrupted_compactions(bucket: Bucket) -> None:
-    """After a restore, remove the database's compaction jobs, and the rows of output blocks that these jobs fully
-    uploaded.
+    """Clean up after a restore: delete all compaction jobs, and the rows of their fully uploaded output blocks.
 
     A job may have finished after the database was backed up. Its output blocks are then the only copy of their
-    profiles, but retention would delete them as abandoned uploads. A catalogue rebuild adds the rows again in the
-    correct state.
+    profiles, but their rows are still pending, so retention would delete the blocks as abandoned uploads. A catalogue
+    rebuild adds the rows again in the correct state.
     """
     CompactionJob.objects.all().delete()
     RollupRecord.objects.filter(state=BlockState.PENDING).delete()

@@ -70,10 +70,10 @@ class DamageMonitor:
         return bool(damaged)
 
     def scan(self) -> None:
-        """Report damaged blocks: those with missing files, and those left out of the catalogue by a damaged
-        ``meta.json``.
+        """Report blocks that have missing files, and blocks that are not in the catalogue because their ``meta.json``
+        is damaged.
 
-        Lists the bucket once, and downloads only suspect blocks.
+        Lists the bucket once, and downloads only the blocks that appear to be damaged.
         """
         names: dict[str, set[str]] = defaultdict(set)
         for key in self._bucket.list(""):

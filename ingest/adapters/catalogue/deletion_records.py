@@ -68,7 +68,7 @@ def new_deletion(tenant: str, matchers: Sequence[Matcher], start_ns: int, end_ns
 
 
 def save_deletion(row: ProfileDeletion, actor: Actor) -> ProfileDeletion:
-    """Save a deletion. It also applies to matching profiles that arrive later.
+    """Save a deletion request, which also applies to matching profiles that arrive later.
 
     Raises django.db.DatabaseError, in which case nothing is deleted.
     """
@@ -131,7 +131,7 @@ def dated_deletions(tenant: str, start_ns: int, end_ns: int) -> list[tuple[int, 
 def reopen_deletions(ranges: Sequence[tuple[str, int, int]]) -> None:
     """Mark the deletions in the given ``(tenant, start_ns, end_ns)`` ranges as unfinished.
 
-    Call it when new blocks may contain deleted profiles. Raises django.db.DatabaseError.
+    Call this function when new blocks may contain deleted profiles. Raises django.db.DatabaseError.
     """
     removed = ProfileDeletion.objects.filter(tenant__in={tenant for tenant, _, _ in ranges}).exclude(removed_ms=0)
     concerned = set(removed.values_list("tenant", flat=True))

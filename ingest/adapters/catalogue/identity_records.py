@@ -1,4 +1,4 @@
-"""Reads and writes the identities of the database and the bucket.
+"""Reads and writes the identity records that show whether a database and a bucket belong together.
 
 All functions can raise django.db.DatabaseError. Functions with a bucket argument can also raise BucketError.
 """
@@ -49,7 +49,7 @@ def read_pairing(bucket: Bucket) -> Pairing:
 
 
 def bucket_identity(bucket: Bucket) -> BucketIdentity | None:
-    """Return the identity of the bucket without using the database; None if it is missing or damaged."""
+    """Return the bucket's identity without using the database, or None if the identity object is missing or damaged."""
     try:
         return _decode(bucket.get(IDENTITY_KEY))
     except (ObjectNotFoundError, ValueError):
@@ -70,7 +70,7 @@ def database_identity() -> DatabaseIdentity:
 
 
 def is_migrated() -> bool:
-    """Return whether the database has the table for its identity."""
+    """Return whether the table that stores the database's identity exists."""
     return InstallationRecord._meta.db_table in connection.introspection.table_names()
 
 

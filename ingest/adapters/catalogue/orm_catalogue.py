@@ -113,19 +113,20 @@ class OrmCatalogue:
 
         A block is listed for as long as an ingester may still have a copy. Call this method before :meth:`blocks`. A
         block that is replaced between the two calls is then read twice. With the opposite order, the block's data would
-        be missed. Raises UnavailableError like :meth:`blocks`.
+        be missed. Raises UnavailableError if the catalogue cannot be read.
         """
         with _reading():
             return {ulid for (ulid,) in rows_of(_SUPERSEDED, tenant, start_ns, end_ns)}
 
     def deletions(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[Deletion]:
-        """Return the tenant's deletions in the range. Raises UnavailableError like :meth:`blocks`."""
+        """Return the tenant's deletions in the range. Raises UnavailableError if the catalogue cannot be read."""
         with _reading():
             return deletions_in(tenant, start_ns, end_ns)
 
     def totals(self, tenant: str, start_ns: int, end_ns: int) -> BlockTotals:
-        """Return the totals of the tenant's blocks that overlap the range. Raises UnavailableError like
-        :meth:`blocks`.
+        """Return the totals of the tenant's blocks that overlap the range.
+
+        Raises UnavailableError if the catalogue cannot be read.
         """
         sums = {name: Sum(name, default=0) for name in ("series", "profiles", "samples", "size_bytes")}
         overlapping = BlockRecord.objects.filter(

@@ -169,8 +169,8 @@ class OrmCompaction:
             CompactionJob.objects.bulk_create(rows, ignore_conflicts=True)
 
     def next(self, most_at_once: int) -> Sequence[int]:
-        """Mark the next waiting jobs as SENT and return their ids. At most `most_at_once` jobs are active
-        afterwards.
+        """Mark the next waiting jobs as SENT and return their ids. `most_at_once` is the maximum number of
+        active jobs.
         """
         now_ms = self.now_ns() // NS_PER_MS
         with database(CompactionDatabaseError):
@@ -213,7 +213,10 @@ class OrmCompaction:
             )
 
     def renew(self, claim: Claim) -> None:
-        """Renew the lease of a running job. Runs on the heartbeat thread, and closes that thread's connection."""
+        """Renew the lease of a running job.
+
+        This method runs on the heartbeat thread, and closes that thread's database connection.
+        """
         until_ms = self._lease_ms()
         with database(CompactionDatabaseError):
             _held(claim).update(until_ms=until_ms)
@@ -416,7 +419,7 @@ def _count_failure(
 ) -> JobState:
     """Schedule a retry, or quarantine the job after too many failures.
 
-    `held` is a queryset for the job's row. It matches nothing if the row has changed since it was read.
+    `held` is a queryset for the job's row. The queryset is empty if the row has changed since it was read.
     """
     failures = row.failures + 1
     state = JobState.ASIDE if failures >= MAX_FAILURES else JobState.WAITING

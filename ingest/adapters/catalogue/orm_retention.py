@@ -74,15 +74,16 @@ class OrmRetention:
     ) -> Sequence[CatalogueBlock]:
         """Return the blocks that may be due for a state change, the most overdue first.
 
-        The result has at most `most` blocks for each kind of state change.
+        `most` is the maximum number of blocks for each kind of state change.
         """
         kinds = _kinds(self._records.objects.filter(tenant=tenant), periods, now_ns, waited_since_ns)
         with database(RetentionDatabaseError):
             return [_held(row) for kind in kinds for row in kind[:most]]
 
     def move(self, blocks: Sequence[CatalogueBlock], to: BlockState, since_ns: int) -> int:
-        """Change the state of blocks and return how many were changed. Rows modified since they were read
-        are skipped.
+        """Move blocks to a new state and return how many were moved.
+
+        A block is skipped if its row has been modified since it was read.
         """
         with database(RetentionDatabaseError), transaction.atomic():
             return sum(self._as_read(block).update(state=to, state_since_ms=since_ns // NS_PER_MS) for block in blocks)

@@ -35,9 +35,9 @@ class OrmVerification:
             return {row.ulid: _listed(row) for records in _DESCRIBED for row in records.objects.filter(ulid__in=ulids)}
 
     def readable(self, after: str, most: int) -> Sequence[str]:
-        """Return the ULIDs of blocks that are visible or may become visible again.
+        """Return one page of the ULIDs of blocks that are visible or may become visible again.
 
-        The result is one page: at most `most` ULIDs, all greater than `after`.
+        `most` is the page size, and `after` is the ULID after which the page starts.
         """
         found: list[str] = []
         with database(RetentionDatabaseError):

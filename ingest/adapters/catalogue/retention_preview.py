@@ -1,7 +1,7 @@
 """Previews which blocks a retention period would delete.
 
-Everything is read from the database, never from a cache. The cache of tenant settings returns the defaults until it is
-first loaded. Using the defaults could delete the blocks of a tenant that has a longer retention period.
+Everything is read from the database, never from a cache. Until the cache of tenant settings is first loaded, it returns
+default values. Using those defaults could delete the blocks of a tenant that has a longer retention period.
 """
 
 from __future__ import annotations

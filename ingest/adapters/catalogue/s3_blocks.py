@@ -136,8 +136,9 @@ def is_amazon(endpoint_url: str) -> bool:
 
 
 def token_of(access_key: str | None, environment: Mapping[str, str]) -> str | None:
-    """Return the AWS session token from the environment, unless the environment's access key differs from the one in
-    use.
+    """Return the AWS session token from the environment.
+
+    Returns None if the environment specifies an access key other than ``access_key``.
     """
     if environment.get("AWS_ACCESS_KEY_ID", access_key) != access_key:
         return None

@@ -33,9 +33,10 @@ _TRANSIENT_STATUSES = frozenset({408, 429})
 
 
 class StorageBucket:
-    """A bucket backed by a Django storage. The storage must overwrite existing names instead of choosing new ones.
+    """A bucket backed by a Django storage backend.
 
-    Writes to an object store are atomic, so readers never see a partial object.
+    The backend must overwrite an existing file instead of saving under a new name. Writes to an object store are
+    atomic, so readers never see a partial object.
     """
 
     def __init__(self, storage: Storage) -> None:
@@ -133,7 +134,9 @@ class StorageBucket:
         return str(self._call(key, lambda: self._storage.save(key, content), missing_is_not_found=False))
 
     def _read(self, key: str, read: Callable[[File], T]) -> T:
-        """Open the object and apply ``read`` to it. On object stores, opening only fetches the metadata."""
+        """Open an object and pass the open file to the function ``read``. On object stores, opening fetches only
+        metadata.
+        """
         check_key(key)
 
         def opened_and_read() -> T:

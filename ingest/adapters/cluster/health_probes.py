@@ -1,4 +1,6 @@
-"""Health monitoring in web processes: collects health facts, and elects one process to log the health status."""
+"""Health monitoring in web processes: collects the inputs of the health status, and elects one process to log the
+status.
+"""
 
 from __future__ import annotations
 

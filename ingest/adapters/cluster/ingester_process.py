@@ -101,8 +101,8 @@ class IngesterProcess:
     def _finish(self, plan: ShutdownPlan, shipped: bool) -> bool:
         """Unregister from the ring if ``plan`` says so. Return whether the ring store was updated.
 
-        An ingester unregisters only if it has uploaded everything. Otherwise its ring entry must remain, so that
-        queriers know that some data is unavailable.
+        An ingester unregisters only if it has uploaded all its data. While any data is not uploaded, the ring entry
+        must remain, so that queriers know that some data is unavailable.
         """
         unregister = plan.unregister and shipped
         is_updated = self._lifecycler.finish(STORE_SECONDS, unregister, plan.clear_tokens)

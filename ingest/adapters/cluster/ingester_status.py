@@ -53,7 +53,7 @@ def report_from_status(status: Mapping[str, Any], is_behind: bool = False) -> In
 
 
 def why_not_ready(status: Mapping[str, Any]) -> str:
-    """Return why an ingester is not ready, or "" if it is."""
+    """Return the reason why an ingester is not ready, or "" if the ingester is ready."""
     if not status:
         return "The ingester has not reported its status for a minute."
     rejection = report_from_status(status).refusal
@@ -73,9 +73,9 @@ class PeriodicWork:
         """Configure the timeouts.
 
         Each periodic run writes a heartbeat, which expires after ``ttl_seconds``. The next run is overdue
-        ``patience_seconds`` after the last one. If ``listens_anew`` is true, no run is overdue until
-        ``patience_seconds`` after this object's first check. That gives a scheduler that started together with this
-        process time for its first run.
+        ``patience_seconds`` after the previous run. If ``listens_anew`` is true, no run is overdue until
+        ``patience_seconds`` after this object's first check. This grace period allows for a scheduler that started
+        together with this process and has not run yet.
         """
         self._ttl_ms = round(1000 * ttl_seconds)
         self._patience_ms = round(1000 * patience_seconds)

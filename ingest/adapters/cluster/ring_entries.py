@@ -41,7 +41,10 @@ class StoredEntries:
             return self._store.set_read_only(instance, read_only, reason)
 
     def remove(self, instance: str, reason: str) -> bool:
-        """Delete the entry, readable or not. Return False if there was none. Raises ServiceUnreachableError."""
+        """Delete an instance's ring entry, even if the entry is unreadable.
+
+        Returns False if there was no entry. Raises ServiceUnreachableError.
+        """
         with _redis_is_needed():
             return self._store.remove(instance, reason)
 

@@ -1,4 +1,4 @@
-"""Adapts the ring to the ports of the distributor and the querier."""
+"""Implements the distributor's and the querier's placement interfaces on top of the hash ring."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ class RingPlacement:
         return [_as_port(one) for one in found], which
 
     def owner(self, tenant: str, placement: str) -> PlacedKey:
-        """Return a series' token and the ingesters that currently receive its pushes."""
+        """Return a series' ring token, and the ingesters that currently receive the pushes for that series."""
         return PlacedKey(token_for(tenant, placement), self.replica_sets(tenant, [placement])[0])
 
     def shard(self, tenant: str) -> ShardReport | NoReplicaSet:

@@ -113,9 +113,9 @@ class RingView:
         return [name for name, status in zip(names, statuses, strict=True) if parsed(status).get("phase") == Phase.LEFT]
 
     def _waiting_elsewhere(self, members: Sequence[InstanceStatus]) -> dict[str, _Backlog]:
-        """Return the backlogs of the members whose queues are not on the main Redis.
+        """Return the queue backlogs of the ring members whose queues are not on the main Redis server.
 
-        A member's backlog is unknown if the Redis with its queue is down.
+        A member's backlog is unknown if the server that hosts its queue is down.
         """
         several, found = self._several, {}
         for name in {member.queue_redis for member in members} - {MAIN_REDIS}:

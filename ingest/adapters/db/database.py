@@ -41,7 +41,9 @@ def rows_of(sql: str, *values: str | int) -> list[tuple[Any, ...]]:
 
 @contextmanager
 def database(trouble: Callable[[str], Exception]) -> Iterator[None]:
-    """A context manager that renews a broken connection and re-raises any DatabaseError as ``trouble(message)``."""
+    """Renew a broken connection, and re-raise any DatabaseError in the ``with`` block as the exception class
+    ``trouble``.
+    """
     try:
         renew()
         yield

@@ -87,7 +87,7 @@ def record_access(actor: Actor, action: AccessAction, tenant: str, detail: str) 
 
 
 def _sanitized(text: str, most: int) -> str:
-    """Redact API tokens from user-supplied text, and truncate it to `most` characters."""
+    """Redact API tokens from user-supplied text, and truncate the text. `most` is the maximum length in characters."""
     return without_tokens(text)[:most]
 
 
@@ -101,7 +101,7 @@ def _bound_of(action: AccessAction) -> tuple[int, frozenset[AccessAction]]:
 
 
 def _delete_beyond(most: int, kind: frozenset[AccessAction]) -> None:
-    """Delete all but the newest `most` entries of a category."""
+    """Delete the oldest audit log entries of a category. `most` is the number of entries to retain."""
     lines = AuditEntry.objects.filter(action__in=[action.value for action in kind])
     if not kind:
         lines = AuditEntry.objects.exclude(

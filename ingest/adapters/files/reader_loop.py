@@ -22,8 +22,9 @@ _NICENESS = 10
 def serve_calls(functions: Sequence[Callable[..., Any]], seconds: int, most_bytes: int) -> None:
     """Serve calls to ``functions`` until stdin is closed. Each function takes the file as its first argument.
 
-    A call that exceeds ``seconds`` of CPU time or ``most_bytes`` of memory kills the process. The limit is on CPU time,
-    not wall time, so that a busy machine does not reject a file that an idle machine would accept.
+    ``seconds`` is the CPU time limit per call, and ``most_bytes`` is the memory limit. A call that exceeds either limit
+    kills the process. The limit is on CPU time, not wall time, so that a busy machine does not reject a file that an
+    idle machine would accept.
     """
     by_name = {function.__name__: function for function in functions}
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C stops the web server, which closes stdin

@@ -28,7 +28,7 @@ def send(stream: IO[bytes], *parts: bytes) -> None:
 
 
 def receive(stream: IO[bytes]) -> bytes:
-    """Return the next part. Raises EOFError if the peer has closed the stream."""
+    """Read the next length-prefixed part of a message. Raises EOFError if the peer has closed the stream."""
     header = stream.read(_LENGTH_BYTES)
     length = int.from_bytes(header, "little")
     part = stream.read(length) if len(header) == _LENGTH_BYTES else b""

@@ -1,6 +1,6 @@
 """A pool of subprocesses that parse files, because parsing a large file holds the GIL for seconds.
 
-Processes start on demand and exit after an idle timeout, so an idle web server has none.
+Subprocesses start on demand and exit after an idle timeout, so an idle web server has no such subprocesses.
 """
 
 from __future__ import annotations

@@ -50,7 +50,7 @@ end
 
 
 class Slice(msgspec.Struct, array_like=True, frozen=True):
-    """A reference to one request to a block worker."""
+    """A reference to one *slice*: the part of a query that is sent to a block worker as a single request."""
 
     source: str  #: the label that the reply must carry
     request_name: str

@@ -82,7 +82,9 @@ class _Round:
         self.unsent.append(("SET", payload_key(name), encode_request(request), "EX", self.ttl_seconds))
 
     def take_back(self) -> None:
-        """Withdraw the requests that have no reply yet. A reply that arrives later is never read, and expires."""
+        """Withdraw the requests that have no reply yet. A reply that arrives later is never read, and its Redis key
+        expires.
+        """
         if self.unanswered:
             self.line.ask(("UNLINK", reply_key(self.query), *map(payload_key, self.unanswered.values())))
 
@@ -231,9 +233,10 @@ class RedisSources:
 
 
 def slice_message(one: Slice) -> bytes:
-    """Return the Celery message for a slice.
+    """Return the Celery message for a slice of a query.
 
-    A current worker takes whichever slice is next in the fair queue. An older worker executes the slice in the message.
+    A worker of the current version takes whichever slice is next in the fair queue. A worker of an older version
+    executes the slice that the message names.
     """
     return task_message(READ_BLOCKS_TASK, [one.source, one.request_name, one.reply_to], BLOCKS_QUEUE)
 

@@ -69,7 +69,7 @@ class BlockWorker:
     def read(self, source: str, request_name: str, reply_to: str) -> None:
         """Execute the next request in the fair queue, on the calling thread.
 
-        For fairness between tenants, that request may differ from the one that the arguments name.
+        For fairness between tenants, the executed request may differ from the request that ``request_name`` refers to.
         """
         called = Slice(source, request_name, reply_to)
         if source == BUCKET:  # sent by an older version without fair scheduling

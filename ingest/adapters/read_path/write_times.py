@@ -1,8 +1,8 @@
 """Tracks the timestamps of recently written samples, so that :mod:`ingest.querier.results_cache` can invalidate steps.
 
 Each tenant has a sorted set in Redis, which exists only while the tenant's metrics are being queried. Every write gets
-an increasing sequence number, called a mark. A member of the set is the earliest sample timestamp of a write, rounded
-down. The member's score is the mark of the last write with that timestamp.
+an increasing sequence number, called a *mark*. Each member of the set is the earliest sample timestamp of some write,
+rounded down. The member's score is the mark of the last write with that timestamp.
 
 Timestamp 0 represents writes whose timestamps are unknown, either because the writes happened before the set was
 created, or because their entries were dropped to limit the set's size.

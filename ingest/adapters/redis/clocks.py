@@ -30,7 +30,7 @@ def shown_difference(whose: str, ahead_seconds: float) -> str:
 
 
 class ClockWatch:
-    """Logs a warning when this process's clock drifts from the Redis clock, once per occurrence."""
+    """Logs one warning each time that this process's clock drifts away from the Redis server's clock."""
 
     def __init__(self, client: redis.Redis, wall_seconds: Callable[[], float] = time.time) -> None:
         self._client = client

@@ -75,7 +75,10 @@ def write_queue(instance: str) -> str:
 
 
 def read_queue(instance: str) -> str:
-    """Return the name of an ingester's read queue. It is separate so that reads and pushes do not block each other."""
+    """Return the name of an ingester's read queue.
+
+    Reads have their own queue so that reads and pushes do not block each other.
+    """
     return read_queue_beside(write_queue(instance))
 
 

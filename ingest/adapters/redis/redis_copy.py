@@ -75,7 +75,9 @@ class RedisCopy(Generic[T]):
             self._offer([self._key], [*arguments, _encoded(own.records)])
 
     def later_than(self, at_ms: int) -> RecordsSnapshot[T] | None:
-        """Return the copy if it is newer than ``at_ms``, correctly signed and decodable, otherwise None."""
+        """Return the records stored in Redis, or None unless they are newer than ``at_ms``, correctly signed and
+        decodable.
+        """
         found: Any = self._client.hmget(self._key, ["at_ms", "signature", "content"])
         stored_ms, signature, content = found
         if None in found or int(stored_ms) <= at_ms:

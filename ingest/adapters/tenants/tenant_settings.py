@@ -77,9 +77,10 @@ class TenantSettings(PolledCache[TenantRecords]):
         clock_seconds: Callable[[], float] = time.monotonic,
         copy: RedisCopy[TenantRecords] | None = None,
     ) -> None:
-        """Create the cache. Pass ``notes_default=True`` if this process routes writes.
+        """Create the cache.
 
-        The process then records its default shard size in the database, where queriers can read it.
+        If this process routes writes, pass ``notes_default=True``. The process then records its default shard size in
+        the database, where queriers can read it.
         """
         super().__init__("tenant_settings", PERIOD_SECONDS, _FAILURES, copy)
         self._defaults = defaults

@@ -110,7 +110,7 @@ class LegacyQueues:
         return taken
 
     def _oldest(self, queue: str, passed: int) -> list[bytes]:
-        """Return the oldest messages of an unprefixed queue, after skipping the first `passed` messages.
+        """Return the oldest messages of an unprefixed queue. `passed` is the number of messages to skip.
 
         Returns nothing if the ring with the default name is in use, because the queue then belongs to that ring.
         """

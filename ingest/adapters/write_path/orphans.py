@@ -34,9 +34,9 @@ class Orphans:
         earlier: LegacyQueues | None = None,
         redis_name: str = MAIN_REDIS,
     ) -> None:
-        """Manage the orphaned ``queues`` on the Redis named ``redis_name``.
+        """Manage the orphaned ``queues`` on the Redis server named ``redis_name``.
 
-        ``earlier`` migrates the messages that old versions left in unprefixed queues.
+        ``earlier`` is the object that migrates the messages which old versions left in unprefixed queues.
         """
         self._redis_name = redis_name
         self._ring = ring

@@ -202,7 +202,7 @@ class RedisLimits:
 
 
 def _runs(groups: Sequence[GroupSeries]) -> list[tuple[int, list[GroupSeries]]]:
-    """Split the groups into batches with a bounded number of series. Return ``(index of first group, batch)`` pairs."""
+    """Split groups of series into batches of bounded size. Return ``(index of first group, batch)`` pairs."""
     ends = itertools.accumulate(len(group.members) for group in groups)
     by_run = itertools.groupby(enumerate(ends), key=lambda one: one[1] // MAX_MEMBERS_A_RUN)
     spans = [[index for index, _ in run] for _, run in by_run]

@@ -83,7 +83,7 @@ class RedisMemory:
 
     @property
     def has_capacity_for_hints(self) -> bool:
-        """Whether Redis has enough free memory for hints to unavailable ingesters."""
+        """Whether Redis has enough free memory to queue writes (*hints*) for unavailable ingesters."""
         return self._share < HINTS_BELOW
 
     def refusal(self) -> Rejection | None:

@@ -72,7 +72,7 @@ class RedisQueues:
         return self._drop(write_queue(instance))
 
     def drop_reads(self, instance: str) -> int:
-        """Delete the read queue and return the number of messages in it. Their senders have long since timed out."""
+        """Delete the read queue and return the number of deleted messages. Their senders timed out long ago."""
         return self._drop(read_queue(instance))
 
     def _drop(self, queue: str) -> int:

@@ -67,7 +67,7 @@ class RedisShardMonitor:
         return total
 
     def fault(self, name: str) -> RedisFault | None:
-        """Return the fault found by the last poll of a Redis, or None."""
+        """Return the problem that the last poll of a Redis server found, or None if the server was healthy."""
         memory = self.memories.get(name)
         if memory is None:
             return RedisFault(RedisFaultKind.UNKNOWN)

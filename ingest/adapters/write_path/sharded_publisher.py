@@ -1,7 +1,7 @@
 """Sends push batches to ingesters whose queues are on several Redis servers.
 
-Each Redis (a shard) has its own sender thread. A slow or unavailable Redis therefore delays only the messages for its
-own ingesters, and pushes reach their quorum through the others.
+Each Redis server (a *shard*) has its own sender thread. A slow or unavailable server therefore delays only the messages
+for its own ingesters, and pushes reach their quorum through the other servers.
 """
 
 from __future__ import annotations
