@@ -25,9 +25,9 @@ _ENVIRONMENT = {"DO_NOT_TRACK": "1"}
 
 
 def bundled(script: Path, form: Form) -> bytes | None:
-    """Return a minified bundle of a script and its imports. If the bundler fails, log that and return ``None``.
+    """Return a minified bundle of a script and its imports. If the bundler fails, log the error and return ``None``.
 
-    Bundling is optional: without it, browsers load the original modules one by one.
+    Bundling is optional: if there is no bundle, browsers load the original modules one by one.
     """
     program = _program()
     if program is None:

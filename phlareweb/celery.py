@@ -1,7 +1,7 @@
 """The Celery application.
 
-This module imports no tasks. Workers import ``ingest.tasks`` at startup (``CELERY_IMPORTS``), while beat and the web
-server refer to tasks by name. Processes that never run a kernel therefore do not load any.
+This module imports no tasks. Workers import ``ingest.tasks`` at startup (``CELERY_IMPORTS``), while Celery beat and the
+web server refer to tasks by name. Processes that never run a compiled kernel therefore do not load the kernels.
 """
 
 from __future__ import annotations

@@ -27,9 +27,9 @@ _SAMPLES: Final = 10
 
 
 class Stopwatch:
-    """A clock that runs while at least one of its functions is running, in any thread.
+    """A clock that runs while at least one of the timed functions is running, in any thread.
 
-    It measures process CPU time, so it includes work that a function delegates to other threads.
+    The clock measures process CPU time, so it includes work that a function delegates to other threads.
     """
 
     def __init__(self) -> None:
@@ -42,7 +42,7 @@ class Stopwatch:
         self._recursive: list[tuple[FunctionType, CodeType, CodeType]] = []  #: (function, original code, wrapper code)
 
     def measure(self, usual: CodeType) -> CodeType:
-        """Return a wrapper code object that times calls to ``usual``."""
+        """Return a wrapper code object that times calls to the original code object, ``usual``."""
         declared, passed = _parameters(usual)
         free = ", ".join(usual.co_freevars)
         is_coroutine, is_generator = usual.co_flags & CO_COROUTINE, usual.co_flags & CO_GENERATOR
@@ -102,7 +102,7 @@ class Stopwatch:
     def _let_recur(self, called: FunctionType) -> None:
         """Restore a recursive function's original code until the outermost call returns.
 
-        Otherwise the wrapper would add time and stack depth to every recursive call.
+        This prevents the wrapper from adding time and stack depth to every recursive call.
         """
         if threading.get_ident() not in self._threads or len(self._recursive) >= _MOST_RECURSIVE:
             return
@@ -196,8 +196,8 @@ def measured(names: Collection[str]) -> Iterator[Mapping[str, Stopwatch]]:
 def cost_of_a_call() -> tuple[float, float]:
     """Return two measurements of the overhead of one timed call, in CPU seconds.
 
-    The first is the part of the overhead that the stopwatch itself records. The second is the whole overhead, as seen
-    by the caller.
+    The first value is the part of the overhead that is included in the function's measured time. The second value is
+    the whole overhead, as seen by the function's caller.
     """
     inside, outside = [], []
     for _ in range(_SAMPLES):

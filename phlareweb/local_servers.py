@@ -42,8 +42,8 @@ class LocalServer:
 def server_url() -> str:
     """Return the URL of the local server, which may still be starting.
 
-    If none is registered, returns :data:`DEFAULT_URL`, where another user's server may listen. Raises
-    ``AmbiguousServerError`` if several match.
+    If no server is registered, returns :data:`DEFAULT_URL`, where another user's server may listen. Raises
+    ``AmbiguousServerError`` if several servers match.
     """
     server = meant(running(), str(HOME))
     return DEFAULT_URL if server is None else server.url

@@ -56,9 +56,10 @@ def run(argv: Sequence[str]) -> None:
 
 
 def share_kernels(checkout: Path, cache: Path) -> None:
-    """Make a checkout's kernel cache folder a symlink to ``cache``, unless that folder already exists.
+    """Make a checkout's kernel cache folder a symlink to ``cache``, unless the checkout's folder already exists.
 
-    A symlink also works for tests and scripts, which load kernels without calling this function.
+    A symlink is used because it also takes effect in tests and scripts, which load kernels without calling this
+    function.
     """
     link = checkout / "ingest" / "jit" / "__pycache__" / "kernels"
     if not os.path.lexists(link):
@@ -78,7 +79,10 @@ def _share_settings(server: LocalServer) -> None:
 
 
 def _load_recorded_settings() -> None:
-    """Load the variables of the last ``up`` on the data directory. Variables that are already set take precedence."""
+    """Load the environment variables with which ``up`` last ran on the data directory.
+
+    Variables that are already set take precedence.
+    """
     data_dir = Path(os.environ.get("PHLARE_DATA_DIR", "").strip() or default_data_dir()).expanduser()
     try:
         os.environ.update(server_settings.unset_in(os.environ, data_dir))

@@ -1,7 +1,7 @@
 """A fast path for PromQL and Connect queries, which dashboards send many times per second.
 
-It bypasses sessions, messages, static files, URL resolution and request signals, which together cost as much as serving
-a query from the results cache.
+The fast path bypasses Django's sessions, messages, static files, URL resolution and request signals, which together
+cost as much as serving a query from the results cache.
 """
 
 from __future__ import annotations
@@ -55,7 +55,10 @@ class QueryApplication:
 
 
 def _needs_site(environ: dict[str, Any]) -> bool:
-    """Return whether a request needs the full middleware stack: it has user credentials, or is not GET or POST."""
+    """Return whether a request needs the full middleware stack.
+
+    That is the case if the request has user credentials, or if its method is neither GET nor POST.
+    """
     has_password = environ.get("HTTP_AUTHORIZATION", "")[:5].lower() == "basic"
     has_session = bool(environ.get("HTTP_COOKIE") or environ.get(settings.SSO.user_key))
     return has_password or has_session or environ["REQUEST_METHOD"] not in ("GET", "POST")

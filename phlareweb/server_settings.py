@@ -1,6 +1,7 @@
-"""``run/settings.env`` in the data directory: the variables of the last ``up``, for commands and backups.
+"""Stores the environment variables with which ``up`` last ran, for use by commands and backups.
 
-The file can be read by a shell. It may contain credentials, so only its owner can read it.
+The file is ``run/settings.env`` in the data directory, and can be sourced by a shell. It may contain credentials, so
+only its owner can read it.
 """
 
 from __future__ import annotations
@@ -38,9 +39,10 @@ def record(data_dir: Path, variables: Mapping[str, str]) -> None:
 
 
 def unset_in(shell: Mapping[str, str], data_dir: Path) -> dict[str, str]:
-    """Return the recorded variables that are not set in ``shell``. The result is empty if ``up`` has never run here.
+    """Return the recorded variables that are not set in ``shell``.
 
-    ``NAME`` and ``NAME_FILE`` count as one variable. Raises OSError or ValueError if the file cannot be read.
+    The result is empty if ``up`` has never run on this data directory. ``NAME`` and ``NAME_FILE`` count as one
+    variable. Raises OSError or ValueError if the file cannot be read.
     """
     try:
         text = os.fsdecode((data_dir / FILE_NAME).read_bytes())

@@ -130,7 +130,7 @@ def redis_socket_options(redis_url: str) -> dict[str, Any]:
 
 
 def base_path(path: str, variable: str) -> Problem | None:
-    """Return the problem with the site's URL prefix, or None if it is valid or empty."""
+    """Return the problem with the site's URL prefix, or None if the prefix is valid or empty."""
     if not path or _BASE_PATH.fullmatch(path):
         return None
     hint = "Write a path with a leading slash, such as /profiles, or leave the variable empty."

@@ -39,7 +39,7 @@ class SharedStatic:
         self._client = client
 
     def share(self, version: str, folder: Path, names: Collection[str]) -> None:
-        """Store this version's collected files in Redis, unless they are already there.
+        """Store this version's collected static files in Redis, unless Redis already has them.
 
         Raises ``redis.RedisError`` and ``OSError``.
         """

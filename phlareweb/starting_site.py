@@ -1,8 +1,8 @@
-"""Serves the site during the first start, while another process is compiling the kernels.
+"""Serves the site during the first start, while another process is compiling the Numba kernels.
 
-Requests that need a kernel are rejected immediately, so no push is acknowledged. Such a request would otherwise compile
-the kernel a second time, compete with the compiler for CPU, and then fail because no ingester is running yet. Browsers
-get a progress page that reloads itself.
+Requests that need a kernel are rejected immediately, so no push is acknowledged. If such a request were served, it
+would compile the kernel a second time, compete with the compiler for CPU, and then fail because no ingester is running
+yet. Browsers get a progress page that reloads itself.
 """
 
 from __future__ import annotations

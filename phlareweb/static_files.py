@@ -66,7 +66,7 @@ class StaticFilesStorage(CompressedManifestStaticFilesStorage):
         yield from super().post_process(paths, dry_run, **options)
 
     def load_manifest(self) -> tuple[dict[str, str], str]:
-        """Load the manifest, or return an empty one if the collected files are stale."""
+        """Load the manifest, or return an empty manifest if the collected files are stale."""
         names: tuple[dict[str, str], str] = super().load_manifest() if is_collected() else ({}, "")
         return names
 

@@ -74,10 +74,10 @@ def main() -> None:
 
 
 def _reset_worker_signals(parent: int) -> None:
-    """Reset a new worker's signal handlers, so that it can be stopped before Granian installs its own.
+    """Reset a new worker's signal handlers, so that the worker can be stopped before Granian installs its own handlers.
 
-    The inherited handlers only set a flag in the worker's copy of the parent's memory. With them, a shutdown during
-    startup would hang until the workers were killed.
+    The inherited handlers only set a flag in the worker's copy of the parent's memory. If they stayed installed, a
+    shutdown during startup would hang until the workers were killed.
     """
     if os.getppid() == parent:
         signal.signal(signal.SIGTERM, signal.SIG_DFL)

@@ -1,11 +1,12 @@
 """The cached view of the ring that distributors and queriers read.
 
-A background thread reloads the whole ring when it changes, and otherwise polls only the heartbeats. Changes are
+A background thread reloads the whole ring when it changes, and between changes polls only the heartbeats. Changes are
 announced on a pub/sub channel. If a message is missed, the next poll detects the change by the ring's revision number.
 
-While Redis is unavailable no instance can send heartbeats, so ring time is frozen: the last snapshot stays in use and
-no instance becomes unhealthy. Time stays frozen for a grace period after Redis returns, so that live instances can send
-a heartbeat. If Redis returns empty, the previously known instances count as present during the grace period.
+While Redis is unavailable no instance can send heartbeats, so the clock against which heartbeats are compared is
+frozen: the last snapshot stays in use and no instance becomes unhealthy. The clock stays frozen for a grace period
+after Redis recovers, so that live instances can send a heartbeat. If Redis has lost its data, the previously known
+instances count as present during the grace period.
 """
 
 from __future__ import annotations
@@ -50,7 +51,9 @@ _MAX_MISSED_POLLS = 4
 
 @dataclass(frozen=True, slots=True)
 class _CachedRing:
-    """The result of one successful read of the ring. The client replaces it atomically, so readers need no lock."""
+    """The result of one successful read of the ring. The client swaps the whole object atomically, so readers need no
+    lock.
+    """
 
     snapshot: Snapshot
     revision: int
@@ -76,8 +79,8 @@ class RingClient:
         clock_seconds: Callable[[], float] = time.monotonic,
         settled_seconds: float = SETTLED_SECONDS,
     ) -> None:
-        """Create the ring client. The Redis ``client`` must have a socket timeout, or a hanging server goes
-        unnoticed.
+        """Create the ring client. The Redis ``client`` must have a socket timeout, so that a hung server is
+        detected.
         """
         self.config = config
         self.store = RedisRingStore(client, config.name)
@@ -257,7 +260,7 @@ class RingClient:
     def _note_outages(self) -> None:
         """Record in the ring's history which instances stopped or resumed their heartbeats.
 
-        This is skipped during a Redis outage and the grace period after it, when ring time is frozen.
+        Nothing is recorded during a Redis outage and the following grace period, while the ring's clock is frozen.
         """
         known, silence_ms, now_ms = self._known, self.config.silence_ms, self.now_ms()
         if known.frozen_ms is not None:

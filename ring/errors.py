@@ -11,7 +11,7 @@ class RingError(Exception):
 
 
 class IllegalTransitionError(RingError):
-    """An instance cannot reach the requested state from its current one."""
+    """An instance cannot reach the requested state from its current state."""
 
     def __init__(self, current: str, target: str) -> None:
         super().__init__(f"changing instance state from {current} to {target} is not allowed")

@@ -107,7 +107,7 @@ class Lifecycler:
 
     @property
     def state(self) -> InstanceState | None:
-        """State of the instance; None before it entered the ring and after it left."""
+        """The instance's state, or None if the instance has not joined the ring yet or has already left."""
         entry = self.entry
         return None if entry is None or self._finished else entry.state
 

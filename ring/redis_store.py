@@ -190,7 +190,7 @@ class RedisRingStore:
         return _decoded(instance_id, text, beat), _milliseconds(time)
 
     def has(self, instance_id: str) -> bool:
-        """Return whether the instance has an entry, even a damaged one."""
+        """Return whether the instance has a ring entry, even if the entry is damaged."""
         return self._entry_text(instance_id) is not None
 
     def history(self, limit: int = HISTORY_ENTRIES) -> list[HistoryEntry]:
@@ -336,7 +336,7 @@ def _text(value: bytes | str) -> str:
 
 
 def _number(value: str | None) -> int:
-    """Parse a number that a script wrote; 0 if it is missing or invalid."""
+    """Parse a number that a Lua script wrote to Redis. Return 0 if the value is missing or invalid."""
     return int(value) if value is not None and value.isascii() and value.isdigit() else 0
 
 

@@ -61,8 +61,8 @@ class Replayer:
     ) -> None:
         """Create the replayer. ``has_block(ulid)`` returns whether a complete local block exists.
 
-        ``room`` is the memory limiter, and is notified when heads grow or are sealed. The limiter may write sealed
-        heads as blocks, and remove those heads from ``result.tenants``.
+        ``limiter`` limits the memory of heads, and is notified when heads grow or are sealed. The limiter may write
+        sealed heads as blocks, and remove those heads from ``result.tenants``.
         """
         self._new_head = new_head
         self._new_ulid = new_ulid
@@ -190,7 +190,7 @@ class ReplayMemoryLimiter:
         self._enforce_bound()
 
     def sealed(self) -> None:
-        """Record that a head was sealed, and write blocks if the bound is exceeded."""
+        """Record that a head was sealed, and write blocks if the memory limit is exceeded."""
         self._has_sealed = True
         self._enforce_bound()
 

@@ -128,9 +128,9 @@ class Ingester:
         self._lock = threading.Lock()
 
     def lock(self) -> None:
-        """Lock the data directory until ``close``. Call this first.
+        """Lock the data directory until ``close`` is called. This method must be called before all other methods.
 
-        Raises :class:`ingest.ingester.directory_lock.DirectoryInUseError` if another process has locked it.
+        Raises :class:`ingest.ingester.directory_lock.DirectoryInUseError` if another process has locked the directory.
         """
         self._lock_of_directory.acquire()
 
@@ -168,7 +168,7 @@ class Ingester:
         self.maintenance.start()
 
     def write(self, messages: Sequence[WriteMessage]) -> list[AddressedAck]:
-        """Store the pushes in ``messages`` and return the acks once they are durable."""
+        """Store the pushes in ``messages``, and return the acks once the pushes are durable."""
         return self._committer.commit(messages)
 
     def read(
@@ -185,10 +185,10 @@ class Ingester:
         return self.maintenance.round(flush=True)
 
     def leave(self, flush: bool) -> bool:
-        """Stop accepting pushes, but continue to serve reads. With ``flush``, upload data until the leave timeout
-        expires.
+        """Stop accepting pushes, but continue to serve reads.
 
-        Returns whether all data is in the bucket. Data that was not uploaded stays in the WAL and in local blocks.
+        If ``flush`` is set, also upload data until the leave timeout expires. Returns whether all data is in the
+        bucket. Data that was not uploaded stays in the WAL and in local blocks.
         """
         self.phase = Phase.LEAVING
         self._committer.drain()

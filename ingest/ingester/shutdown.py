@@ -1,7 +1,7 @@
 """Decides what an ingester does at shutdown, from its settings, an operator's override and the shutdown marker.
 
-The marker is an empty file ``prepare-shutdown`` in the ingester's directory. It is fsynced, so it survives restarts
-until a shutdown has uploaded everything.
+The marker is an empty file named ``prepare-shutdown`` in the ingester's directory. The marker is fsynced, so it
+survives restarts until a shutdown has uploaded everything.
 """
 
 from __future__ import annotations
@@ -38,8 +38,9 @@ def shutdown_plan(configured: ShutdownPlan, is_prepared: bool, unregister: bool 
 
 
 class ShutdownMarker:
-    """The file that makes the next shutdown upload everything and unregister. Setting and removing it are
-    idempotent.
+    """The marker file that makes the next shutdown upload everything and unregister from the ring.
+
+    Creating and removing the marker are idempotent.
     """
 
     def __init__(self, directory: Path, files: Files = DISK) -> None:

@@ -200,7 +200,7 @@ class IngesterStore:
             self._seal(head_log, [head.tenant for head in head_log.open_heads()], why)
 
     def truncate_log(self) -> None:
-        """Delete the WAL segments whose heads all have a block."""
+        """Delete the WAL segments that contain only records of heads that have been written as blocks."""
         for head_log in self._head_logs.values():
             head_log.truncate()
 
@@ -248,7 +248,9 @@ class IngesterStore:
                 self.blocks.evict([ulid])
 
     def trim_memory(self, tenant: str) -> None:
-        """After a read for ``tenant``, clear the caches of local blocks if they are too large."""
+        """Clear the caches of local blocks if the caches have become too large. Called after each read for
+        ``tenant``.
+        """
         with self._lock:
             self.blocks.trim_memory(tenant)
 

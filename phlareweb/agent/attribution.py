@@ -1,7 +1,9 @@
 """Divides each thread's CPU time, as measured by the kernel, among the stacks sampled in that thread.
 
-The totals are therefore exact, however few samples there are. Samples only determine each stack's share. Where a meter
-measured the time of a route or task (``native/meters.c``), that time is divided among the meter's own samples.
+The totals are therefore exact, however few samples there are. Samples only determine each stack's share.
+
+A *meter* (``native/meters.c``) measures the CPU time that a thread spends on one route or task. The time of each meter
+is divided among the samples that were taken while that meter was running.
 """
 
 from __future__ import annotations
@@ -70,7 +72,9 @@ class CallerFinder:
 
 
 class _Account:
-    """The unreported samples and CPU time of one thread, or of a pool of threads with the same name."""
+    """The samples and CPU time that have not been reported yet, for one thread or for a pool of threads with the same
+    name.
+    """
 
     def __init__(self) -> None:
         self.sampled: Samples = {}  #: weight and count
@@ -82,8 +86,8 @@ class _Account:
     def settle(self, samples: Samples, name: str | None, is_last: bool, meter: LabelPairs = ()) -> None:
         """Divide the unreported CPU time among the sampled stacks, and add the result to ``samples``.
 
-        If no stack was sampled, the time is carried over, unless this is the last call or too much time has
-        accumulated.
+        If no stack was sampled, the time is carried over to the next call, unless ``is_last`` is set or too much time
+        has accumulated.
         """
         is_overdue = self.unreported_ns >= MAX_UNSAMPLED_NS
         if not self.unreported_ns or not (self.sampled or is_overdue or is_last):
@@ -104,7 +108,10 @@ class _Account:
 
 
 class CpuAttribution:
-    """Collects samples and CPU times by thread id and meter. A meter's key is its labels; ``()`` means no meter."""
+    """Collects samples and CPU times by thread id and by meter (the CPU timer of a route or task).
+
+    A meter is identified by the labels of its route or task. The empty tuple means that no meter was running.
+    """
 
     def __init__(self) -> None:
         self._threads: defaultdict[tuple[int, LabelPairs], _Account] = defaultdict(_Account)
@@ -112,7 +119,7 @@ class CpuAttribution:
         self._pools: defaultdict[tuple[str | None, LabelPairs], _Account] = defaultdict(_Account)
 
     def add_sample(self, thread: int, key: SampleKey, weight: int, meter: LabelPairs = ()) -> None:
-        """Add a sample. ``weight`` is positive, in a unit that is the same for all samples of a thread."""
+        """Add a sample. ``weight`` must be positive, and must have the same unit for all samples of a thread."""
         add_sample(self._threads[thread, meter].sampled, key, weight, 1)
 
     def add_native_sample(self, thread: int, keys: Sequence[SampleKey], weight: int) -> None:

@@ -22,7 +22,9 @@ now_ns = partial(time.monotonic_ns)
 
 
 def end_call(call: RunningCall) -> None:
-    """Count a call that ``ProcessProfiler.begin_call`` began, and restore the labels from before it."""
+    """Count a call that ``ProcessProfiler.begin_call`` began, and restore the labels that were active
+    before the call.
+    """
     outer, durations, start_ns, switch_meter = call
     switch_meter(None)
     durations.append(now_ns() - start_ns)
@@ -44,10 +46,10 @@ class CallCounter:
         self.known: dict[tuple[ActiveLabels, LabelPairs], tuple[ActiveLabels, Durations]] = {}
 
     def register(self, outer: ActiveLabels, pairs: LabelPairs) -> tuple[ActiveLabels, Durations]:
-        """Add an entry to :attr:`known` and return it. The first pair names the route or task.
+        """Add an entry to :attr:`known` and return it. The first label in ``pairs`` names the route or task.
 
-        If there are too many label sets, the call gets no labels and is not counted. Otherwise it would appear to use
-        no CPU time.
+        If there are too many label sets, the call gets no labels. Such a call is not counted either, because it would
+        appear to use no CPU time.
         """
         labels = outer.extended(pairs, MAX_CALL_LABEL_SETS)
         if not set(pairs) <= set(labels.pairs):
@@ -55,7 +57,9 @@ class CallCounter:
         return self.known.setdefault((outer, pairs), (labels, []))
 
     def take(self) -> Samples:
-        """Return the number and the total duration of the calls that completed since the last call."""
+        """Return the number and total duration of the requests and tasks that completed since this method was last
+        called.
+        """
         samples: Samples = {}
         for (_, pairs), (_, durations) in self.known.copy().items():
             if durations:

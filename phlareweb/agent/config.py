@@ -1,4 +1,4 @@
-"""The settings of the profiler: ``PHLARE_AGENT_*`` variables, none of which is required under ``phlare run``."""
+"""The profiler's settings, read from ``PHLARE_AGENT_*`` variables. Under ``phlare run``, all are optional."""
 
 from __future__ import annotations
 

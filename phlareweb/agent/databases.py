@@ -56,9 +56,9 @@ def _hook_django(profiler: ProcessProfiler, signals: Any) -> None:
 
 
 def _hook_asgiref(profiler: ProcessProfiler, module: Any) -> None:
-    """Hook asgiref, so that queries of Django's asynchronous ORM are attributed to the code that awaits them.
+    """Hook asgiref, so that each query of Django's asynchronous ORM is attributed to the code that awaits the query.
 
-    Such a query runs in another thread, whose own stack has no frame of the application.
+    Such a query runs in another thread, whose own stack contains no application frames.
     """
     original = module.SyncToAsync.__call__
 

@@ -35,7 +35,7 @@ _EMPTY_CODE = (lambda: None).__code__
 
 
 class SamplerEvent(NamedTuple):
-    """An event of the log. The meaning of the numbers depends on the kind."""
+    """An event from the C extension's event log. The meaning of the numeric fields depends on the event's kind."""
 
     kind: int
     thread: int

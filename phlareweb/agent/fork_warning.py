@@ -12,9 +12,7 @@ from contextlib import suppress
 
 
 class _ForkWarningMatcher:
-    """Takes the place of a warning filter's regular expression, and removes that filter as soon as it matches a
-    warning.
-    """
+    """A stand-in for the regular expression of a warning filter. It removes the filter as soon as a warning matches."""
 
     pattern = "is multi-threaded, use of fork"
 
@@ -37,6 +35,6 @@ def add_fork_filter(profiler_threads: int) -> None:
 
 
 def remove_fork_filter() -> None:
-    """Remove the filter that :func:`add_fork_filter` added, unless it has already matched and removed itself."""
+    """Remove the filter that :func:`add_fork_filter` added, if the filter is still installed."""
     with suppress(ValueError):
         warnings.filters.remove(_FILTER)  # type: ignore[attr-defined]

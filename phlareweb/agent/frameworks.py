@@ -48,7 +48,7 @@ def _hook_flask(profiler: ProcessProfiler, module: Any) -> None:
 
 
 def _hook_thread_pool(profiler: ProcessProfiler, module: Any) -> None:
-    """Measure the CPU time of synchronous endpoints, which a routing module runs in other threads."""
+    """Measure the CPU time of synchronous endpoints, which FastAPI and Starlette run in a thread pool."""
     if (original := vars(module).get("run_in_threadpool")) is None:
         return
 

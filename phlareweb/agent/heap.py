@@ -41,7 +41,10 @@ class SampledHeap:
         self._peak_total = 0
 
     def allocate(self, address: int, key: SampleKey, size: int, objects: int) -> None:
-        """Record a sampled memory block, which represents ``objects`` objects with a total of ``size`` bytes."""
+        """Record a sampled memory block.
+
+        ``objects`` and ``size`` are the number of objects and the total bytes that this sample represents.
+        """
         self._blocks[address] = (key, size, objects)
         add_sample(self._in_use, key, size, objects)
         self._total += size

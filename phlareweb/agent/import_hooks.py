@@ -22,7 +22,10 @@ class ImportHooks:
         self._searching: set[tuple[int, str]] = set()
 
     def register(self, name: str, hook: Hook) -> None:
-        """Call ``hook`` with the module after its import, or now if it is loaded. An error of the hook is reported."""
+        """Call ``hook`` with a module once the module has been imported, or immediately if it is already loaded.
+
+        If the hook raises, the error is reported and not propagated.
+        """
         if (module := sys.modules.get(name)) is not None:
             _call(hook, module)
             return

@@ -30,7 +30,7 @@ def with_defaults(pairs: LabelPairs, defaults: LabelPairs) -> LabelPairs:
 
 
 class ActiveLabels:
-    """An immutable set of labels. Each set is created once and never freed, so its memory address identifies it."""
+    """An immutable set of labels. Each set is created once and never freed, so its memory address serves as its id."""
 
     __slots__ = ("_by_address", "_children", "is_task_name", "pairs")
 
@@ -43,9 +43,10 @@ class ActiveLabels:
         self._by_address[id(self)] = self
 
     def extended(self, pairs: LabelPairs, limit: int = MAX_LABEL_SETS) -> ActiveLabels:
-        """Return these labels with ``pairs`` added or replaced.
+        """Return a label set that has these labels, with ``pairs`` added or replaced.
 
-        If ``limit`` label sets already exist, no new set is created and these labels are returned unchanged.
+        ``limit`` is the maximum number of label sets. Once the limit is reached, no new set is created and the current
+        set is returned unchanged.
         """
         if (known := self._children.get(pairs)) is not None:
             return known

@@ -1,7 +1,7 @@
 """The field offsets that the C extension uses to read CPython's private structures, for 64-bit builds with the GIL.
 
-The offsets were computed with ``offsetof`` from each version's headers. Before sampling starts, the stacks read with
-them are compared with ``sys._getframe()``. If the layout differs, the pure-Python sampler is used instead.
+The offsets were computed with ``offsetof`` from each version's headers. Before sampling starts, a stack is read with
+these offsets and compared with ``sys._getframe()``. If the stacks differ, the pure-Python sampler is used instead.
 """
 
 from __future__ import annotations

@@ -20,17 +20,18 @@ _CALL = "_phlare_call"
 
 @sync_and_async_middleware
 def AgentMiddleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[HttpRequest], Any]:
-    """The first middleware of a profiled project. ``phlareweb.agent`` adds it to the settings.
+    """Create the profiler's middleware, which ``phlareweb.agent`` inserts at the start of a project's middleware list.
 
-    It uses closures instead of methods, because each method call would slow a small application down by about 0.3 %. It
-    does not call ``end_call``, because that would bring back labels that an inner middleware has already removed.
+    The middleware uses closures instead of methods, because each method call would slow a small application down by
+    about 0.3 %. It does not call ``end_call``, because ``end_call`` would restore labels that an inner middleware has
+    already removed.
     """
     is_async = iscoroutinefunction(get_response)
     labels_by_route: dict[tuple[str | None, str], LabelPairs] = {}
     profiler = None
 
     def process_view(request: Any, view: Callable[..., Any], _arguments: Any, _keywords: Any) -> None:
-        """Begin the call. This is the earliest point at which Django knows the route."""
+        """Start counting and labelling the request. This hook is the earliest point at which Django knows the route."""
         nonlocal profiler
         if profiler is None and (profiler := installed_profiler()) is None:  # a fork may get one later
             return
@@ -55,7 +56,9 @@ def AgentMiddleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[Htt
                 durations.append(now_ns() - start_ns)
 
     async def process_view_async(*arguments: Any) -> None:
-        """The asynchronous ``process_view``. Without it, Django would run the synchronous version in a thread."""
+        """The asynchronous version of ``process_view``, which saves Django from running the synchronous version in a
+        thread.
+        """
         process_view(*arguments)
 
     async def respond_async(request: Any) -> Any:

@@ -103,7 +103,8 @@ class ProcessProfiler:
     def begin_call(self, pairs: LabelPairs) -> RunningCall:
         """Label a request or task, starting the profiler if necessary. Pass the result to ``end_call``.
 
-        The first pair names the route or task. This runs for every request, so it usually calls no Python function.
+        The first label in ``pairs`` names the route or task. This method runs for every request, so its fast path calls
+        no other Python function.
         """
         outer = current.get()
         if not (self._ensure_thread() and (known := self._calls.known.get((outer, pairs)))):
@@ -142,7 +143,7 @@ class ProcessProfiler:
         self._tasks.hook_asyncio(asyncio)
 
     def _at_exit(self) -> None:
-        """Stop, and let the flush thread end before the interpreter is finalized."""
+        """Stop the profiler, and let the flush thread end before the interpreter is finalized."""
         was_running = self.is_running
         self.stop()
         if was_running:

@@ -1,8 +1,9 @@
 """The pure-Python sampler, for installations without the C extension.
 
 Python runs signal handlers only on the main thread, so only the main thread has a CPU timer. Other threads are sampled
-by the flush thread, which usually gets the GIL when they block. Such samples are biased, so a thread's CPU time is
-attributed only to stacks that were certainly using the CPU. Otherwise the time is reported as ``[not sampled]``.
+by the flush thread, which usually gets the GIL when those threads block. Such samples are biased, so a thread's CPU
+time is attributed only to stacks that were certainly using the CPU. If there is no such stack, the time is reported as
+``[not sampled]``.
 """
 
 from __future__ import annotations

@@ -51,7 +51,8 @@ class _CallSites(dict[Hashable, CallSite]):
 class QueryCounter:
     """Counts the completed queries of one process, by stack.
 
-    The frames of a stack are read only the first time. After that, the stack is recognized by its fingerprint.
+    A stack's frames are read only the first time that the stack issues a query. After that, the stack is recognized by
+    its fingerprint.
     """
 
     def __init__(self, fingerprint: Callable[[], Hashable | None]) -> None:
@@ -77,7 +78,8 @@ class QueryCounter:
     def count(self, duration_ns: int, suspended: FrameType | None = None) -> None:
         """Count a query for the stack that issued it. This method must be called directly from a database hook.
 
-        If the query runs in a greenlet, ``suspended`` is the innermost frame of the greenlet that is waiting for it.
+        If the query runs in a greenlet, ``suspended`` is the innermost frame of the greenlet that awaits the query's
+        result.
         """
         if (fingerprint := self._fingerprint()) is None:
             return

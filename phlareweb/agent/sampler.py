@@ -66,9 +66,10 @@ class StackSampler(ABC):
         return function
 
     def watch_loop(self, is_in_callback: bool) -> None:  # noqa: B027
-        """Sample the stalls of the event loop in the calling thread, if this sampler can.
+        """Start sampling the stalls of the calling thread's event loop, if this sampler supports stalls.
 
-        The caller is either the loop, which is about to run, or one of its callbacks.
+        ``is_in_callback`` is true if the caller is one of the loop's callbacks, and false if the loop is about to
+        start.
         """
 
     def unwatch_loop(self, thread: int, /) -> None:  # noqa: B027

@@ -29,8 +29,8 @@ def span_labels(span: bytes) -> LabelPairs:
 def follow_spans(module: Any) -> None:
     """Update :data:`current_span` whenever OpenTelemetry's current context changes.
 
-    A span processor would not work for this. It sees when spans start and end, but not in which thread or task they are
-    current.
+    An OpenTelemetry span processor would not be enough. A processor sees when a span starts and ends, but not in which
+    thread or task the span is current.
     """
     runtime = module.ContextVarsRuntimeContext
     original_attach, original_detach = runtime.attach, runtime.detach

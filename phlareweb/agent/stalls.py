@@ -43,9 +43,10 @@ class StallDetector:
         self._samples: Samples = {}
 
     def add_sample(self, thread: int, number: int, key: SampleKey, cause: int, blocked_ns: int) -> None:
-        """Record a sample of a blocking callback, with the time that it has blocked since its previous sample.
+        """Record a sample of a blocking callback.
 
-        ``number`` identifies the callback.
+        ``number`` identifies the callback, and ``blocked_ns`` is how long the callback has blocked since its previous
+        sample.
         """
         if (callback := self._running.get(thread)) is None or callback.number != number:
             self.end_thread(thread)
@@ -55,7 +56,7 @@ class StallDetector:
         add_sample(callback.unreported, (_CAUSE_FRAMES.get(StallCause(cause), ()) + key[0], key[1]), blocked_ns, 0)
 
     def end_thread(self, thread: int) -> None:
-        """Record that the callback that was running in a thread has ended, and report it if it was a stall."""
+        """Record that a thread's running callback has ended. The callback is reported if it caused a stall."""
         if (callback := self._running.pop(thread, None)) is not None:
             self._report(callback)
 

@@ -47,7 +47,7 @@ class SuspendedTasks:
             owner.create_task = self._naming(owner.create_task)
 
     def hook_gevent(self, gevent: Any) -> None:
-        """Label each new greenlet with its name, through gevent's own callback."""
+        """Label each new greenlet with its name, using a callback that gevent provides."""
 
         def on_spawn(greenlet: Any) -> None:
             with suppress(Exception):
@@ -103,7 +103,7 @@ class SuspendedTasks:
 
 
 def _inspect(task: Any) -> tuple[Stack, Context | None, str]:
-    """Return the stack, context and name of a task or greenlet. The stack is empty unless it is suspended."""
+    """Return the stack, context and name of a task or greenlet. The stack is empty unless the task is suspended."""
     if hasattr(task, "gr_frame"):
         try:
             return stack_of(task.gr_frame), task.gr_context, _name_of_greenlet(task)

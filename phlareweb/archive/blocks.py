@@ -68,7 +68,7 @@ def find_blocks(place: BucketLocation) -> BucketListing:
 
 
 def _read(place: BucketLocation, path: str) -> StoredBlock | str | None:
-    """Read one ``meta.json``. Return the block, an error message, or None if it was just deleted."""
+    """Read one ``meta.json``. Return the block, an error message, or None if the file has just been deleted."""
     try:
         with place.files.open_input_stream(path) as stream:
             meta = json.loads(stream.read())

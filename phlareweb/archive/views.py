@@ -1,7 +1,7 @@
 """The SQL definitions of an archive's views over its block files. All views identify a block by its number.
 
-The ``gauges`` view implements :mod:`ingest.profiles.gauges` a second time, because an archive is read without NumPy. A
-test compares the two implementations on random data.
+The ``gauges`` view reimplements :mod:`ingest.profiles.gauges` in SQL, because an archive is read without NumPy. A test
+compares the two implementations on random data.
 """
 
 from __future__ import annotations

@@ -49,8 +49,9 @@ _BODY_ERRORS: Final = {
 
 
 class _BodyRequested(BaseException):
-    """Raised when the application reads a body that has not been received. It bypasses the application's error
-    handlers.
+    """Raised when the application reads a body that has not been received yet.
+
+    This exception bypasses the application's error handlers.
     """
 
 
@@ -110,8 +111,8 @@ class Gateway:
     def _respond_without_body(self, environ: dict[str, Any], length: int, protocol: HTTPProtocol) -> int | None:
         """Call the application before receiving the request body, which has at least ``length`` bytes.
 
-        Returns None if the application responded without the body. Otherwise returns the maximum body size that the
-        endpoint accepts. Raises BodyError.
+        Returns None if the application responded without reading the body. If the application needs the body, returns
+        the maximum body size that the endpoint accepts. Raises BodyError.
         """
         with RequestBudget() as budget:
             try:
@@ -158,7 +159,9 @@ def load_gateway(module: str, settings: WebServer) -> Gateway:
 
 
 def _announced_length(environ: dict[str, Any]) -> int | None:
-    """Return the length of the body, or None if it is unknown. The web server has validated the headers."""
+    """Return the length of the body, or None if the length is unknown. The web server has already validated the
+    headers.
+    """
     if "HTTP_TRANSFER_ENCODING" in environ:
         environ.pop("CONTENT_LENGTH", None)
         return None

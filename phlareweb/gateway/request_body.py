@@ -23,7 +23,7 @@ _SPOOL_BYTES: Final = 4 << 20
 
 
 class BodyError(Exception):
-    """A body was not received; the request is rejected with ``status``."""
+    """A request body could not be received. The request is rejected with the HTTP status in ``status``."""
 
     def __init__(self, status: HTTPStatus, message: str) -> None:
         super().__init__(message)
@@ -159,7 +159,7 @@ class RequestBody:
             future.cancel()
 
     def release(self) -> None:
-        """Release the body's space in its buffer, once the application starts processing it.
+        """Release the body's space in its buffer, once the application starts processing the request.
 
         From then on, the number of request threads limits how many bodies are in memory.
         """

@@ -30,7 +30,7 @@ class DatabaseWrapper(base.DatabaseWrapper):
     """A per-thread wrapper that takes connections from a shared pool of size ``MAX_CONNECTIONS``."""
 
     def get_new_connection(self, conn_params: dict[str, Any]) -> Any:
-        """Return an idle connection from the pool, or open a new one."""
+        """Return an idle connection from the pool, or open a new connection."""
         pool = self._shared()
         if pool is None:
             return super().get_new_connection(conn_params)

@@ -46,7 +46,7 @@ class ConnectionPool:
         self._reserved = 0  #: slots reserved by threads that are still connecting
 
     def take(self, make: Callable[[], Connection], is_usable: Callable[[Connection], bool]) -> Connection:
-        """Return a usable idle connection, or a new one from ``make``.
+        """Return a usable idle connection, or create a new connection by calling ``make``.
 
         Raises ``PoolTimeoutError`` if the pool stays full, and propagates errors from ``make``.
         """
@@ -80,7 +80,9 @@ class ConnectionPool:
             one.close()
 
     def _reserve(self) -> Connection | None:
-        """Wait for a free slot and reserve it. Return an idle connection if there is one."""
+        """Wait for a free slot in the pool and reserve the slot. Return an idle connection, or None if
+        there is none.
+        """
         deadline = self._clock_seconds() + self._wait_seconds
         with self._lock:
             turn = threading.Condition(self._lock)

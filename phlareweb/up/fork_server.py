@@ -102,7 +102,7 @@ def serve(requests: socket.socket) -> ForkRequest | None:
 
 
 def _fork_orphan() -> int:
-    """Double-fork an orphan process. Return its pid in the caller, and 0 in the orphan."""
+    """Create an orphan process by forking twice. Return the orphan's pid in the caller, and 0 in the orphan."""
     reader, writer = os.pipe()
     between = os.fork()
     if between == 0:
@@ -123,7 +123,10 @@ def _fork_orphan() -> int:
 
 
 def _become_child(request: ForkRequest, output: int) -> None:
-    """Set up a fork like the supervisor's other children: own session, piped output, parent-death signal."""
+    """Set up a forked process like the supervisor's other children.
+
+    The process gets its own session, writes its output to a pipe, and is killed when its parent exits.
+    """
     os.setsid()
     os.dup2(output, 1)
     os.dup2(output, 2)

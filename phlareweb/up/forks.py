@@ -200,7 +200,9 @@ class Forks:
         return ForkedProcess(pid, open(reader, "rb", buffering=0))
 
     def _take_ahead(self, environment: Mapping[str, str]) -> subprocess.Popen[bytes] | None:
-        """Return the prestarted fork server, or None if there is none or it uses a different kernel cache."""
+        """Return the prestarted fork server, or None if no server was prestarted or the server uses a different kernel
+        cache.
+        """
         if not _ahead or _ahead[0].environment.get(_KERNELS) != environment.get(_KERNELS):
             end_ahead()
             return None
@@ -209,14 +211,16 @@ class Forks:
         return process
 
     def _begin(self, environment: Mapping[str, str], more: Mapping[str, str]) -> None:
-        """Send a new fork server the shared environment variables that it does not have yet."""
+        """Send the shared environment variables to a new fork server, omitting the variables that the server already
+        has.
+        """
         self._environment, self._is_loaded = environment, False
         if self._requests is not None:
             with contextlib.suppress(ConnectionError):  # the fork server has exited and will be restarted
                 self._requests.sendall(json.dumps(more).encode())
 
     def _receive(self) -> bytes:
-        """Receive a response. It is empty if the fork server has exited."""
+        """Receive a response from the fork server. The response is empty if the fork server has exited."""
         try:
             return self._requests.recv(_RESPONSE_BYTES) if self._requests else b""
         except OSError:

@@ -1,8 +1,8 @@
 """Starts a command that the kernel kills when its parent exits, for whatever reason.
 
-Run as ``python -I -S launch.py <parent pid> <command> ...``, which takes a few milliseconds before the ``exec``. A
-``preexec_fn`` could do the same, but is not safe in a process with threads. This module only imports the standard
-library.
+This script is run as ``python -I -S launch.py <parent pid> <command> ...``, and takes a few milliseconds before it
+executes the command. A ``preexec_fn`` could do the same, but is not safe in a process with threads. This module only
+imports the standard library.
 """
 
 from __future__ import annotations

@@ -95,7 +95,7 @@ class Exited:
 
 @dataclass(frozen=True, slots=True)
 class BecameReady:
-    """A process passed its probe for the first time since it was started."""
+    """An event: a process passed its readiness probe for the first time since the process was started."""
 
     name: str
 

@@ -169,10 +169,10 @@ def _fork_server() -> Process:
 
 
 def _kernels() -> Process:
-    """Define the kernel compiler process.
+    """Define the process that compiles the Numba kernels.
 
-    It counts as ready once the kernels for a push and a flame graph are compiled, and compiles the rest in the
-    background.
+    The process counts as ready once the kernels needed for pushes and flame graphs are compiled. It then compiles the
+    remaining kernels in the background.
     """
     rules = Rules("kernels", _STAGE_PREPARE, _STOP_WEB, is_task=True, overlaps_stages=1)
     return Process(rules, (sys.executable, "manage.py", "compile_kernels", "--background"), Probe.KERNELS)
@@ -208,7 +208,9 @@ def _celery_worker(name: str, queues: str, *pool: str) -> tuple[str, ...]:
 
 
 def _ingester(number: int, options: Options) -> Process:
-    """An ingester. It uses Celery's solo pool, because the heads are in the memory of one process."""
+    """Define an ingester process. It uses Celery's solo pool, because all heads must be in the memory of
+    one process.
+    """
     name = f"ingester-{number}"
     timeout = options.leave_timeout_seconds + INGESTER_STOP_MARGIN_SECONDS
     return Process(

@@ -25,7 +25,10 @@ _opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 def redis_responds(socket_path: Path) -> bool:
-    """Return whether Redis responds to PING on ``socket_path``. This avoids the client library, which takes 10 MB."""
+    """Return whether Redis responds to PING on ``socket_path``.
+
+    A plain socket is used, because importing the Redis client library takes 10 MB of memory.
+    """
     try:
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
             connection.settimeout(REDIS_SECONDS)

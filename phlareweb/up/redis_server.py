@@ -36,9 +36,9 @@ def _package_folders(package: str) -> list[Path]:
 def server_command(program: Path, socket: Path, work_dir: Path, max_memory_bytes: int) -> list[str]:
     """Return the command for a Redis server that listens only on ``socket``.
 
-    Persistence is off, because no data in Redis needs it: heartbeats rebuild the ring, ring tokens are stored in files,
-    and queued pushes are not yet acknowledged. Eviction is off too, because it would lose queued pushes unnoticed. A
-    full Redis instead rejects new pushes, and clients retry them.
+    Persistence is off, because no data in Redis has to survive a restart: heartbeats rebuild the ring, ring tokens are
+    stored in files, and queued pushes are not yet acknowledged. Eviction is off too, because it would silently drop
+    queued pushes. A full Redis instead rejects new pushes, and clients retry them.
     """
     options = {
         "port": "0",

@@ -24,7 +24,10 @@ class Coverage(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class WriteShares:
-    """The fractions of the token space that are writable, from 0 to 1. These are also the fractions of all series."""
+    """The fractions of the token space that are writable, from 0 to 1.
+
+    Series are spread evenly over the token space, so these values also estimate the writable fractions of all series.
+    """
 
     writable: float  #: a push reaches its quorum
     whole: float  #: a push reaches the full replication factor

@@ -35,7 +35,7 @@ def placement_findings(rules: RingRules, zones: Sequence[str]) -> list[ConfigFin
 
 
 def zones_given_up(replication_factor: int, zones: int) -> ConfigFinding:
-    """Return the finding that zone awareness is ignored because there are fewer zones than replicas."""
+    """Return the finding for a ring that ignores zone awareness because it has fewer zones than replicas."""
     return ConfigFinding(
         Severity.PROBLEM,
         f"There {are(zones, 'zone')} for {replication_factor} copies, so copies are placed without regard to "

@@ -77,7 +77,7 @@ class Snapshot:
         self._shards = SizeBoundedCache[tuple[str, int], Snapshot](SHARDS_MAX_BYTES)
 
     def updated(self, ring: RingDesc) -> Snapshot:
-        """Return the snapshot of ``ring``, the next version of this ring, reusing the caches that are still valid."""
+        """Return a snapshot of the ring's next version, given in ``ring``. Caches that are still valid are reused."""
         change = self.ring.compare(ring)
         if change is Change.EQUAL:
             return self
@@ -89,7 +89,7 @@ class Snapshot:
         return successor
 
     def _followed_by(self, ring: RingDesc) -> Snapshot:
-        """Return the snapshot of ``ring``, which must have the same instances and tokens as this snapshot."""
+        """Return a snapshot of ``ring``, which must have the same instances and tokens as the current snapshot."""
         successor = Snapshot(ring, self.rules, self.topology)
         successor._shards = self._shards.copy()
         if all(was.state is now.state for was, now in zip(self.instances, successor.instances, strict=True)):
@@ -150,7 +150,7 @@ class Snapshot:
         return fresh & self._in_state(operation)
 
     def steady_until(self, now_ms: int) -> int:
-        """Return the time until which no instance's health changes from its value at ``now_ms``, assuming no new
+        """Return the time until which every instance's health stays as it is at ``now_ms``, assuming no new
         heartbeats.
         """
         last = self._heartbeats + self.rules.heartbeat_timeout_ms  # [N], when each heartbeat expires

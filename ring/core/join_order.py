@@ -12,7 +12,10 @@ from ring.core.spread_tokens import instance_number
 
 
 def predecessor(instance_id: str) -> str:
-    """Return the id of the previous instance, or "" for number 0. Raises ValueError if the id has no number."""
+    """Return the id of the instance with the next lower number, or "" if this instance has the number 0.
+
+    Raises ValueError if the id has no number.
+    """
     number = instance_number(instance_id)
     return f"{instance_id.rpartition('-')[0]}-{number - 1}" if number else ""
 

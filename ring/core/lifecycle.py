@@ -71,7 +71,7 @@ class View:
 
 @dataclass(frozen=True, slots=True)
 class Membership:
-    """State of an instance. ``entry`` is the ring entry that it last wrote or read."""
+    """The state of one instance's ring membership. ``entry`` is the ring entry that the instance last wrote or read."""
 
     plan: InstancePlan
     entry: Instance
@@ -97,7 +97,8 @@ class Publish:
     """An instruction to write the instance's ring entry with compare-and-swap.
 
     The write happens only if the stored entry still equals ``expected``. If ``revision`` is given, the ring must also
-    still be at that revision. Otherwise the step is discarded and the event is retried. The store sets the heartbeat.
+    still be at that revision. If either condition fails, the step is discarded and the event is retried. The store sets
+    the heartbeat.
     """
 
     entry: Instance
@@ -178,8 +179,8 @@ def start(plan: InstancePlan, view: View, file_tokens: tuple[int, ...], clock_ms
 def look(membership: Membership, view: View, clock_ms: int, rng: random.Random) -> Step:
     """Handle a timer event.
 
-    The instance joins the ring once the join delay is over. It becomes active after the observation period, if none of
-    its tokens had a conflict.
+    The instance joins the ring once the join delay is over. The instance becomes active after the observation period,
+    unless another instance has claimed one of its tokens.
     """
     found = view.ring.get(membership.plan.id)
     if found is None:
@@ -239,7 +240,10 @@ def forget_silent(membership: Membership, view: View) -> Step:
 
 
 def leave(membership: Membership, found: Instance | None, ring_ms: int) -> Step:
-    """Start leaving the ring, which stops new writes. If the instance never became active, its entry is not updated."""
+    """Start leaving the ring, so that the instance receives no new writes.
+
+    If the instance never became active, its entry is not updated.
+    """
     if membership.state in (InstanceState.PENDING, InstanceState.JOINING):
         return Step(replace(membership, join_at_ms=None, join_by_ms=None, observe_until_ms=None))
     state = step(membership.state, InstanceState.LEAVING)
@@ -297,7 +301,10 @@ def _join(membership: Membership, found: Instance, view: View, clock_ms: int, rn
 
 
 def _end_observation(membership: Membership, found: Instance, view: View, clock_ms: int, rng: random.Random) -> Step:
-    """Become active if no token had a conflict. Otherwise replace the lost tokens and observe for another period."""
+    """End the observation period, and become active if no other instance has claimed any of the tokens.
+
+    If tokens were lost in a conflict, replace them and observe for another period.
+    """
     plan = membership.plan
     owned = attributed_tokens(view.ring, plan.id)
     if owned and len(owned) == len(found.tokens):

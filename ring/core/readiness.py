@@ -9,9 +9,9 @@ from ring.core.states import InstanceState
 def why_not_ready(
     ring: RingDesc, instance_id: str, now_ms: int, heartbeat_timeout_ms: int, check_ring: bool
 ) -> str | None:
-    """Return why the instance is not ready, or None if it is.
+    """Return the reason why the instance is not ready, or None if the instance is ready.
 
-    With ``check_ring``, all other instances must be active and healthy too, so that a rolling restart stops at the
+    If ``check_ring`` is set, all other instances must be active and healthy too, so that a rolling restart stops at the
     first instance that does not come back.
     """
     own = ring.get(instance_id)

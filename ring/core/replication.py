@@ -73,9 +73,9 @@ def quorum_set(
 ) -> ReplicaSet | RingRejection:
     """Return the replica set of the healthy instances in ``walked``, or a rejection if there are too few for a quorum.
 
-    ``walked`` contains the instances that were found by walking the ring from the key. For an instance that is not
-    ACTIVE, the walk has added a substitute, so that instance is left out of the replica set. An ACTIVE instance without
-    a recent heartbeat gets no substitute, and still owns the key.
+    ``walked`` contains the instances that were found by walking the ring from the key. An instance that is not ACTIVE
+    is left out of the replica set, because the walk has already added a substitute for it. An ACTIVE instance without a
+    recent heartbeat gets no substitute, and still owns the key.
     """
     needed = min_success(replication_factor, len(walked))
     if all(healthy) and len(walked) == len(healthy) >= needed:  # fast path; a third of the cost of a lookup

@@ -1,7 +1,7 @@
 """The history of a tenant's shard size. Writers and readers use the history to decide which size applies.
 
 Growing a tenant's shard only adds instances. To find every instance that received writes since time T, a reader
-therefore uses the largest size that was in effect since T, with a lookback to T.
+therefore uses the largest size that was in effect since T, and includes ring changes back to T.
 """
 
 from __future__ import annotations

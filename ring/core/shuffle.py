@@ -41,7 +41,9 @@ def draws(seed: int) -> Iterator[int]:
 
 
 def instances_a_zone(size: int, zones: int) -> int:
-    """Return how many instances each zone contributes to a shard: ``size`` divided by ``zones``, rounded up."""
+    """Return how many instances each zone contributes to a shard: the shard size divided by the zone count,
+    rounded up.
+    """
     return -(-size // zones) if zones else size
 
 
@@ -68,9 +70,9 @@ def shard_indexes(
 
     ``instances`` must be in the order of ``topology``. A ``size`` of 0 or less selects the whole ring.
 
-    Without ``lookback_from_ms``, the result is the write shard, which excludes read-only instances. With it, the result
-    is the read shard, which also contains every instance that has owned the tenant's data since that time. A read shard
-    may be larger than ``size``, and uneven across zones.
+    If ``lookback_from_ms`` is not given, the result is the write shard, which excludes read-only instances. If it is
+    given, the result is the read shard, which also contains every instance that has owned the tenant's data since that
+    time. A read shard may be larger than ``size``, and uneven across zones.
     """
 
     def is_usable(index: int) -> bool:
@@ -114,7 +116,10 @@ def _choose(
     is_usable: Callable[[int], bool],
     extends: Callable[[int], bool],
 ) -> list[int]:
-    """Choose ``wanted`` instances from the ``members`` of one zone. Without zone awareness the ring is one zone."""
+    """Choose instances from the ``members`` of one zone. ``wanted`` is the number of instances to choose.
+
+    Without zone awareness, the whole ring is treated as one zone.
+    """
     if wanted >= len(members):
         return [index for index in members if is_usable(index)]
     # Indexing a memoryview is much faster than indexing a NumPy array.
@@ -137,8 +142,8 @@ def _take_one(
 ) -> bool:
     """Walk the ring from ``start``, and add the first usable instance to ``chosen``.
 
-    If that instance may lack some of the older data, keep adding the following instances, up to the first that has all
-    the data. Returns whether such an instance was found.
+    If that instance may lack some of the tenant's older data, the following instances are added too, up to and
+    including the first instance that has all the data. Returns whether an instance with all the data was found.
     """
     visited: set[int] = set()
     for step in range(len(owners)):

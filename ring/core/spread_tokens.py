@@ -37,8 +37,9 @@ def instance_number(instance_id: str) -> int:
 
 
 def zone_index(zone: str, zones: Sequence[str]) -> int:
-    """Return the index of ``zone`` in the sorted ``zones``. Raises ValueError if it is missing or the list
-    is invalid.
+    """Return the index of ``zone`` in the sorted ``zones``.
+
+    Raises ValueError if the zone is not in the list or the list is invalid.
     """
     if not 1 <= len(zones) <= MAX_ZONES:
         raise ValueError(f"the number of zones must be between 1 and {MAX_ZONES}, not {len(zones)}")

@@ -60,8 +60,8 @@ def step(current: InstanceState, target: InstanceState) -> InstanceState:
 class Operation:
     """Defines how a ring operation (read or write) treats each instance state.
 
-    It has two sets of states: those in which an instance can serve the operation, and those in which the replica set
-    gets an additional instance as a substitute.
+    An operation has two sets of states. The first set contains the states in which an instance can serve the operation.
+    The second contains the states in which the replica set gets an additional instance as a substitute.
     """
 
     name: str

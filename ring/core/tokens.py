@@ -40,7 +40,7 @@ def _tenant_prefix(tenant: str) -> int:
 def token_for(tenant: str, placement: str) -> int:
     """Return the ring position of a series.
 
-    ``placement`` is its label set as a string; equal label sets must give equal strings.
+    ``placement`` is the series' label set as a string; equal label sets must give equal strings.
     """
     return fnv1_32(placement.encode("utf-8", "surrogatepass"), _tenant_prefix(tenant))
 
@@ -63,8 +63,8 @@ def random_tokens(count: int, taken: Collection[int], rng: random.Random) -> tup
 def keeps_token(claimant: Instance, other: Instance) -> bool:
     """Return whether ``claimant`` wins when it claims the same token as ``other``.
 
-    An instance that is leaving loses to an instance that is not. Otherwise the lower id wins. Every reader of the ring
-    gets the same result.
+    An instance that is leaving loses to an instance that is not leaving. In all other cases, the lower id wins. Every
+    reader of the ring gets the same result.
     """
     leaving = claimant.state is InstanceState.LEAVING, other.state is InstanceState.LEAVING
     if leaving[0] != leaving[1]:

@@ -85,8 +85,8 @@ class Topology:
     def part(self, indexes: Sequence[int]) -> Topology:
         """Derive a topology that contains only the instances at ``indexes``, which must be in ascending order.
 
-        Do not use this if the ring has token conflicts. In the smaller ring, an instance may then own tokens that it
-        loses in the whole ring.
+        Do not use this method if the ring has token conflicts, because an instance could then own tokens in the smaller
+        ring that it loses in the whole ring.
         """
         positions, starts = self._positions
         held = [positions[starts[index] : starts[index + 1]] for index in indexes]
@@ -146,7 +146,7 @@ def build_topology(ring: RingDesc) -> Topology:
 
 
 def _sorted_tokens(instances: list[Instance]) -> tuple[U32, I32, bool]:
-    """Return all tokens in order with their owners, and whether some were claimed more than once."""
+    """Return all tokens in order, their owners, and whether any token was claimed more than once."""
     counts = [len(instance.tokens) for instance in instances]
     if not sum(counts):
         return np.zeros(0, np.uint32), np.zeros(0, np.int32), False

@@ -48,10 +48,11 @@ class Walks:
     )
 
     def __init__(self, topology: Topology, extends: Bools, zone_aware: bool, wanted: int) -> None:
-        """Prepare walks that find ``wanted`` instances. The ring must have tokens.
+        """Prepare the ring walks. ``wanted`` is the number of instances that each walk must find. The ring must have
+        tokens.
 
-        ``extends`` (bool[N]) marks the instances that need a substitute. With ``zone_aware``, each named zone supplies
-        one instance.
+        ``extends`` (bool[N]) marks the instances that need a substitute. If ``zone_aware`` is set, each named zone
+        supplies one instance.
         """
         self._topology = topology
         self._extends = extends
@@ -98,7 +99,7 @@ class Walks:
     # ------------------------------------------------------------------------------------------------ one by one
 
     def _one(self, start: int) -> tuple[int, ...]:
-        """Return the instances found from token ``start`` on, going around the ring at most once."""
+        """Walk the ring from the token at position ``start``, at most once around, and return the instances found."""
         topology, wanted = self._topology, self._wanted
         owners, zone_of = topology.owner.data, topology.zone_of
         supplied = [0] * len(topology.zones)

@@ -34,8 +34,9 @@ _EXIT_CHECK_TICKS = 10
 
 
 def can_sample(pid: int, with_children: bool) -> bool:
-    """Return whether this sampler supports a process's Python. With ``with_children``, all descendants are
-    checked too.
+    """Return whether this sampler supports a process's Python version.
+
+    If ``with_children`` is set, all descendants of the process are checked too.
     """
     if not has_scheduler_statistics():
         return False
@@ -65,7 +66,10 @@ class CpuSampler:
     def windows(
         self, seconds: int, stop: threading.Event, jitter: Callable[[float, float], float] = random.uniform
     ) -> Iterator[Window]:
-        """Yield a profile window every ``seconds``. The last window ends when the process exits or ``stop`` is set."""
+        """Yield a profile for each consecutive time window. ``seconds`` is the length of a window.
+
+        The last window ends when the process exits or ``stop`` is set.
+        """
         with suppress(OSError, ValueError):  # one file stays open per thread
             resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
         for pid in processes.family_of(self._pid) if self._with_children else [self._pid]:

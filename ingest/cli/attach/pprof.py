@@ -1,4 +1,4 @@
-"""Encodes a window as pprof, with the sample types that other agents use."""
+"""Encodes the samples of one time window as pprof, with the sample types that other agents use."""
 
 from __future__ import annotations
 

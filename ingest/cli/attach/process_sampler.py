@@ -142,7 +142,7 @@ class ProcessSampler:
             return {}
 
     def _find_state(self, tid: int, thread: _Thread, states: dict[int, int]) -> int:
-        """Return the address of the thread's ``PyThreadState``; 0 if it has none."""
+        """Return the address of the thread's ``PyThreadState``, or 0 if the thread has no Python state."""
         if thread.status is not None and thread.status.inner_tid in states:
             return states[thread.status.inner_tid]
         # After a fork, the state of the only thread may still have the thread id from the parent. That state is the

@@ -20,8 +20,9 @@ class CpuTimes:
 
 
 def command_of(pid: int) -> tuple[str, ...]:
-    """Return a process's command line, or its title if it has set one. The result is empty if the process
-    has exited.
+    """Return a process's command line, or the process title if the process has set a title.
+
+    The result is empty if the process has exited.
     """
     try:
         text = (_PROC / str(pid) / "cmdline").read_bytes().rstrip(b"\0")

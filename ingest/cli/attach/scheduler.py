@@ -66,7 +66,7 @@ def run_state(counters: ThreadCounters, status: ThreadStatus, previous: ThreadSt
 
 
 class ThreadProbe:
-    """Reads the files of one thread. Raises OSError once the thread has ended."""
+    """Reads the ``/proc`` files of one thread. Raises OSError once the thread has ended."""
 
     def __init__(self, pid: int, tid: int) -> None:
         self._folder = f"/proc/{pid}/task/{tid}"
@@ -93,8 +93,8 @@ class ThreadProbe:
     def left_core_at(self, switch_ms: float | None) -> bool:
         """Return whether this thread left its core at ``switch_ms``.
 
-        Pass the result of :func:`last_switch_ms` for the sampler's own thread. If the times match, this thread was
-        running until the sampler took over its core.
+        ``switch_ms`` should be the result of :func:`last_switch_ms` for the sampler's own thread. If the times match,
+        the probed thread was running until the sampler took over its core.
         """
         own_ms = None if switch_ms is None else last_switch_ms(self._folder)
         return switch_ms is not None and own_ms is not None and abs(switch_ms - own_ms) < _SWITCH_MS
@@ -124,8 +124,8 @@ def prompt_wakeups() -> Iterator[None]:
     """Give the calling thread real-time scheduling at the lowest priority. If that is not permitted, shorten its
     timeslice.
 
-    Either setting lets the sampler wake up on time. Without them, on a busy machine, the sampler tends to get a core
-    only when the profiled program pauses.
+    Either setting lets the sampler wake up on time. With normal scheduling on a busy machine, the sampler tends to get
+    a core only when the profiled program pauses.
     """
     policy, parameters = os.sched_getscheduler(0), os.sched_getparam(0)
     try:

@@ -12,7 +12,10 @@ TRUNCATED: Frame = ("(truncated)", "", 0)
 
 
 class ProfileAccumulator:
-    """The sum of profiles, or the latest snapshot of a gauge, with at most ``max_samples`` distinct samples."""
+    """Accumulates profiles by summing them or, for a gauge, by retaining the latest snapshot.
+
+    The result has at most ``max_samples`` distinct samples.
+    """
 
     def __init__(self, schema: ProfileSchema, max_samples: int) -> None:
         self._max_samples = max_samples
@@ -32,10 +35,11 @@ class ProfileAccumulator:
 
 
 def aligned(series: Sequence[tuple[LabelPairs, ProcessProfile]]) -> list[tuple[LabelPairs, ProcessProfile]]:
-    """Give all additive profiles with the same labels a common time range that covers them all.
+    """Give all additive profiles with the same labels a common time range that covers all of their ranges.
 
-    Their ranges can differ, because a process sends no profile of a type for a second without samples. The server
-    divides CPU time and queries by calls in each step, so these profiles must fall into the same step.
+    The original ranges can differ, because a process omits a profile type in any second in which that type has no
+    samples. The server divides CPU time and queries by the call count of the same time step, so these profiles must
+    fall into the same step.
     """
     starts: dict[LabelPairs, int] = {}
     ends: dict[LabelPairs, int] = {}

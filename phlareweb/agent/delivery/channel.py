@@ -1,4 +1,4 @@
-"""The sending side of delivery, which runs inside the profiled program. It holds no thread, lock or open file."""
+"""Sends profiles from the profiled program to the uploader process, without holding any thread, lock or open file."""
 
 from __future__ import annotations
 
@@ -27,7 +27,10 @@ _reported: set[str] = set()
 
 
 def report_once(text: str) -> None:
-    """Write a line to stderr only once. A line that the parent wrote before the fork is not repeated. Never raises."""
+    """Write a line to stderr unless it has been written before, by this process or by its parent before the fork.
+
+    Never raises.
+    """
     if text not in _reported:
         _reported.add(text)
         with suppress(OSError):
@@ -57,7 +60,7 @@ class Channel:
         self._send([], is_last=False)
 
     def submit(self, profiles: Iterable[ProcessProfile]) -> None:
-        """Hand over profiles without waiting for the network."""
+        """Send profiles to the uploader process, without waiting for the upload."""
         self._send(list(profiles), is_last=False)
 
     def close(self, profiles: Iterable[ProcessProfile] = ()) -> None:

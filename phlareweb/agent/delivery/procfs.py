@@ -24,9 +24,10 @@ def parent_pid(pid: int) -> int | None:
 
 
 def program_start_ns(pid: int) -> int:
-    """Return the Unix time at which a process's program started, or 0 if it is unknown. No code was loaded earlier.
+    """Return the Unix time at which a process's program started, or 0 if the time is unknown.
 
-    A fork inherits the modules of its parent, so for a fork this is the start time of the original process.
+    None of the process's code was loaded before that time. A forked process inherits its parent's modules, so the
+    result for a fork is the start time of the original process.
     """
     try:
         fields = _stat(pid)

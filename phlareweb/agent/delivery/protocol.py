@@ -89,7 +89,7 @@ def spawn_uploader(address: str, *arguments: str) -> int:
     detached.
 
     The address accepts connections when this function returns. Raises OSError; the error is EADDRINUSE if another
-    process has already started an uploader there.
+    process has already started an uploader at that address.
     """
     listener = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
     try:
@@ -107,8 +107,9 @@ def spawn_uploader(address: str, *arguments: str) -> int:
 
 
 def _interpreter() -> str:
-    """Return the path of the Python interpreter. In a program that embeds Python, ``sys.executable`` is
-    that program.
+    """Return the path of the Python interpreter.
+
+    ``sys.executable`` is not always usable, because in a program that embeds Python it points to that program.
     """
     if os.path.basename(sys.executable or "").startswith("python"):
         return sys.executable

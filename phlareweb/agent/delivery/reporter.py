@@ -46,7 +46,7 @@ def say(*lines: str) -> None:
 
 
 class Reporter:
-    """Reports each cause of upload failures once, and prints nothing else."""
+    """A reporter that prints only upload failures. Each distinct cause is reported once."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -155,8 +155,8 @@ class RunReporter(Reporter):
     def _run_link(self, profile: ProcessProfile) -> str:
         """Return a link to this run's profile.
 
-        The link selects the run by its host, process numbers and time range. That is unambiguous because concurrent
-        runs never share a process number.
+        The link selects the run by its host, process numbers and time range. This selection is unambiguous, because
+        concurrent runs never share a process number.
         """
         parameters = {
             "query": _selector(self._series),

@@ -78,7 +78,7 @@ class RunProfile:
 
 
 def _without_spans(profile: ProcessProfile) -> ProcessProfile:
-    """Merge the samples that differ only in their span, which would soon use up ``MAX_SAMPLES``."""
+    """Merge the samples that differ only in their span id, so that span ids do not use up the ``MAX_SAMPLES`` limit."""
     if not any(name == SPAN_ID for _, labels in profile.samples for name, _ in labels):
         return profile
     merged: Samples = {}
@@ -105,7 +105,7 @@ def top_functions(service: str, profile: ProcessProfile) -> list[str]:
 
 
 def cache_path(service: str, start_ns: int) -> Path:
-    """Return where the profile of a run is saved if no server stores it."""
+    """Return the path at which a run's profile is saved if it could not be uploaded."""
     name = re.sub(r"[^\w-]+", "_", service, flags=re.ASCII)[:64]
     started = time.strftime("%Y%m%d-%H%M%S", time.localtime(start_ns // 1_000_000_000))
     return user_cache_folder() / "profiles" / f"{name}-{started}-{os.getpid()}{_SUFFIX}"

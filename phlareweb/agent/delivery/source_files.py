@@ -50,10 +50,10 @@ class SourceFile:
         self.digest = hashlib.blake2b(content, digest_size=_DIGEST_BYTES).hexdigest()
 
     def excerpt(self, function: str, line: int) -> Excerpt | None:
-        """Return the source around a frame with the qualified name ``function``.
+        """Return the source text around a frame. ``function`` is the frame's qualified function name.
 
-        That is the function itself, or the enclosing function or statement for a lambda, a comprehension or a module.
-        Returns None if the file does not have that function at ``line``.
+        The text is normally the function itself. For a lambda, a comprehension or module-level code, it is the
+        enclosing function or statement. Returns None if the file does not have that function at ``line``.
         """
         lines, scopes = self._parsed
         name = function.rpartition(".")[2]
@@ -93,10 +93,10 @@ def _scopes(parent: ast.AST, is_top_level: bool) -> list[_Scope]:
 
 
 def read_source(request: SourceRequest, path: str) -> SourceFile | None:
-    """Return a Python file that a process has loaded.
+    """Read a Python source file that a process has loaded.
 
-    Returns None if the file is too large, if the process may not read it, or if it has changed since the process
-    started: the process may then run other code than the file contains.
+    Returns None if the file is too large or the process has no permission to read it. Also returns None if the file has
+    changed since the process started, because the process may then be running different code.
     """
     if not (os.path.isabs(path) and path.endswith(".py")):
         return None
@@ -115,10 +115,10 @@ def read_source(request: SourceRequest, path: str) -> SourceFile | None:
 
 @contextmanager
 def _file_permissions_of(uid: int, gid: int) -> Iterator[None]:
-    """Make this thread access files as the given user. Raises PermissionError if it cannot.
+    """Make this thread access files as the given user. Raises PermissionError if that is not possible.
 
-    The uploader of a server that starts as root also serves its unprivileged workers, and must not disclose other files
-    to them.
+    If a server starts as root, its uploader also serves the server's unprivileged workers. The uploader must not
+    disclose files that those workers cannot read themselves.
     """
     if uid in (0, os.geteuid()):
         yield
@@ -145,7 +145,8 @@ def _read(path: str, _uid: int, _inode: int, _changed_ns: int) -> SourceFile:
 def _redirected_ns(path: str, depth: int = 0) -> int:
     """Return the last time that a symlink or folder in ``path`` was replaced.
 
-    A rollback does this, and the files that it brings back have old timestamps.
+    Rolling back a deployment replaces such a symlink or folder. The restored files have old timestamps, so their own
+    timestamps do not reveal the change.
     """
     latest_ns = 0
     while (parent := os.path.dirname(path)) != path:

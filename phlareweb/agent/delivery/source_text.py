@@ -33,7 +33,7 @@ SystemNames = Mapping[Frame, str]
 
 
 def system_names(profile: ProcessProfile, read: Callable[[str], SourceFile | None]) -> SystemNames:
-    """Return the ``system_name`` of each frame whose file ``read`` returns."""
+    """Return the ``system_name`` value for each frame whose source file the function ``read`` can supply."""
     frames = {frame for stack, _ in profile.samples for frame in stack}
     files = {path: file for path in {path for _, path, _ in frames} if (file := read(path)) is not None}
     hot = _hot_functions(profile)
@@ -58,7 +58,7 @@ def system_names(profile: ProcessProfile, read: Callable[[str], SourceFile | Non
 def _hot_functions(profile: ProcessProfile) -> list[tuple[str, str]]:
     """Return the name and file of each hot function, hottest first.
 
-    Library functions are ranked by their self value only. Otherwise a framework's call chain would use up the size
+    Library functions are ranked by their self value only, so that a framework's call chain does not use up the size
     limit.
     """
     own: Counter[tuple[str, str]] = Counter()
@@ -81,7 +81,9 @@ class SourceReader:
         self._thread: threading.Thread | None = None
 
     def system_names(self, profiles: Sequence[tuple[ProcessProfile, SourceRequest]]) -> list[SystemNames]:
-        """Return the system names for each profile; they are empty if they were not ready in time."""
+        """Return the ``system_name`` values for each profile. The values are empty if the source files were not read in
+        time.
+        """
         found: list[SystemNames] = [{} for _ in profiles]
         read = cache(self._read)
 

@@ -21,7 +21,11 @@ class UploadQueue:
     """Sends requests in order. A retry is safe because the server identifies a profile by its content."""
 
     def __init__(self, push: Callable[[bytes], None], on_result: Callable[[PushError | None], None]) -> None:
-        """The sender thread calls ``on_result`` with None after a success, and with each error worth reporting."""
+        """Create the queue.
+
+        The sender thread calls ``on_result`` with None after each success, and with the error after each failure that
+        is worth reporting.
+        """
         self._push, self._on_result = push, on_result
         self._requests: deque[bytes] = deque()
         self._changed = threading.Condition()
@@ -49,7 +53,8 @@ class UploadQueue:
         """Retry immediately, and wait up to ``seconds`` for the queue to empty. If requests remain, return the reason.
 
         The wait ends early if the server is unreachable. Time that the current attempt has already taken counts towards
-        ``seconds``, so this method does not wait at all for a server that has been unresponsive for that long.
+        the timeout. If the server has already been unresponsive for longer than the timeout, this method therefore
+        returns immediately.
         """
         with self._changed:
             if not self._requests:

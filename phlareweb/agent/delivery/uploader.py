@@ -1,8 +1,8 @@
 """The uploader process, which merges the profiles of a program's processes and uploads them at intervals.
 
-An uploader runs until all its owner processes have exited. Under ``phlare run``, the only owner is the profiled
-command. Otherwise, every process that started a profiler is an owner. A process that outlives the uploader, such as a
-daemon, starts a new uploader.
+An uploader runs until all its *owner* processes have exited. Under ``phlare run``, the only owner is the profiled
+command. Without ``phlare run``, every process that started a profiler is an owner. A process that outlives the
+uploader, such as a daemon, starts a new uploader.
 """
 
 from __future__ import annotations

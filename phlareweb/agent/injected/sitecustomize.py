@@ -1,7 +1,7 @@
 """Starts the profiler in each Python process under ``phlare run``.
 
-This file shadows any other ``sitecustomize`` module, so it runs that module afterwards. Every interpreter that the
-program starts imports this file, so the syntax must also be valid in old versions of Python.
+This file shadows any other ``sitecustomize`` module, so it runs the shadowed module afterwards. Every interpreter that
+the program starts imports this file, so the syntax must also be valid in old versions of Python.
 """
 
 import os

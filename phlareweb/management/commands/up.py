@@ -243,9 +243,9 @@ def _why_database_is_damaged() -> str | None:
 def _must_migrate() -> bool:
     """Return whether ``migrate`` must run.
 
-    This is the case if the database's schema is older than the code, or its content is older than the bucket. It is
-    also the case if the database is unavailable, so that ``migrate`` reports the error. An S3 bucket is not checked
-    here but later by a worker, so that startup neither waits for S3 nor imports the S3 client.
+    Migration is needed if the database's schema is older than the code, or if its content is older than the bucket. The
+    result is also True if the database is unavailable, so that ``migrate`` reports the error. An S3 bucket is not
+    checked here but later by a worker, so that startup neither waits for S3 nor imports the S3 client.
     """
     try:
         executor = MigrationExecutor(connection)
@@ -291,10 +291,10 @@ def _lock(run_dir: Path) -> Iterator[None]:
 
 
 def _why_not_free(bind: str, port: int) -> str | None:
-    """Return why a port cannot be bound, or None if it is free.
+    """Return the reason why a port cannot be bound, or None if the port is free.
 
-    Ports are checked before startup because web processes bind the gRPC port in shared mode. A conflict with another
-    ``up`` would otherwise go unnoticed.
+    Web processes bind the gRPC port in shared mode, so binding does not fail if another ``up`` already uses the port.
+    Only this check before startup detects such a conflict.
     """
     try:
         family, kind, protocol, _, address = socket.getaddrinfo(bind, port, type=socket.SOCK_STREAM)[0]
