@@ -35,7 +35,11 @@ class AttemptLimiter:
     """
 
     def __init__(self, allowed: int, period_seconds: float, max_sources: int = MAX_SOURCES) -> None:
-        """Allow ``allowed`` failed or pending attempts within ``period_seconds`` of the first attempt."""
+        """Create the limiter.
+
+        ``allowed`` is the number of failed or pending attempts that a client may make within ``period_seconds`` of its
+        first attempt.
+        """
         self._allowed = allowed
         self._period_seconds = period_seconds
         self._max_sources = max_sources
@@ -57,10 +61,10 @@ class AttemptLimiter:
         return 0.0
 
     def succeeded(self, source: str) -> None:
-        """Remove a successful attempt from the source's count.
+        """Remove a successful attempt from the client's count.
 
-        Earlier failures still count. Otherwise a client that knows one password could reset its count and get unlimited
-        guesses at other passwords.
+        Earlier failures still count. If a success cleared them, a client that knows one password could reset its count
+        and get unlimited guesses at other passwords.
         """
         began, count = self._counts.get(source, (0.0, 0))
         if count > 1:
@@ -73,7 +77,7 @@ class LogThrottle:
     """Allows one log entry per client address and period, and limits the total number of entries per period."""
 
     def __init__(self, period_seconds: float, most: int, max_sources: int = MAX_SOURCES) -> None:
-        """Allow at most ``most`` entries per ``period_seconds`` across all sources."""
+        """Create the throttle. ``most`` is the maximum number of entries per ``period_seconds`` across all clients."""
         self._period_seconds = period_seconds
         self._most = most
         self._max_sources = max_sources
@@ -82,9 +86,10 @@ class LogThrottle:
         self._lines = 0
 
     def admit(self, source: str, now_seconds: float) -> int | None:
-        """Return None if this entry must be suppressed.
+        """Decide whether a client's log entry may be written.
 
-        Otherwise return the number of entries that were suppressed since the last entry logged for this source.
+        Returns None if the entry must be suppressed. If it may be written, returns the number of entries that were
+        suppressed since the last entry logged for this client.
         """
         logged_at, suppressed = self._last.get(source, (float("-inf"), 0))
         if now_seconds - self._began >= self._period_seconds:

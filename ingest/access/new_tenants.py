@@ -1,6 +1,6 @@
 """Detects new tenant names, so that the user can be warned.
 
-Tenants are created implicitly, so a misspelt name would otherwise create a tenant unnoticed.
+Tenants are created implicitly, so without a warning a misspelt name would create a tenant unnoticed.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class NewTenant:
 
 
 def find_new(name: str, known: Collection[str]) -> NewTenant | None:
-    """Return a NewTenant for `name`, or None if it is in `known`."""
+    """Return a NewTenant for `name`, or None if the name is among the `known` tenants."""
     if name in known:
         return None
     likeness = {other: _likeness(name, other) for other in sorted(known)}
@@ -43,7 +43,7 @@ def find_new(name: str, known: Collection[str]) -> NewTenant | None:
 
 
 def _likeness(name: str, other: str) -> float:
-    """Return the similarity of two names from 0 to 1. It is 0 unless the difference looks like a typo."""
+    """Return the similarity of two names, from 0 to 1. The similarity is 0 unless the difference looks like a typo."""
     words, others = (_WORD.findall(text.lower()) for text in (name, other))
     if "".join(words) == "".join(others):
         return 1.0

@@ -1,6 +1,6 @@
 """Determines the tenants of a request and checks the caller's permissions for those tenants.
 
-If the request names a tenant that the caller may not access, the request is denied. It never falls back to another
+If the request names a tenant that the caller may not access, the request is denied; there is no fallback to another
 tenant. This module never checks whether a tenant exists, so a rejection does not reveal which tenants exist.
 """
 

@@ -29,7 +29,7 @@ _PREFIX = re.compile(r"phl_[a-z2-7]{8}", re.ASCII)
 
 @dataclass(frozen=True, slots=True)
 class NewToken:
-    """A newly generated token. Its text is shown once and never stored."""
+    """A newly generated token. The token's secret text is shown once and never stored."""
 
     text: str
     prefix: str  #: ``phl_`` and the public identifier; safe to display

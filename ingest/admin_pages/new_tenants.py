@@ -1,4 +1,4 @@
-"""Confirmation before an admin form creates a tenant, since an unknown tenant id may be a typo."""
+"""Asks for confirmation before an admin form creates a tenant, since an unknown tenant id may be a typo."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class NewTenantConfirmationAdmin(ModelAdmin):
         return response
 
     def check_tenants(self, request: HttpRequest, names: Iterable[str]) -> None:
-        """Abort the save if any of these tenants is new and the user has not confirmed it."""
+        """Abort the save if any of these tenants is new and the user has not confirmed creating it."""
         if is_confirmed(request):
             return
         known = known_tenants()

@@ -34,8 +34,9 @@ MAX_ROWS = 10
 
 @dataclass(frozen=True, slots=True)
 class _Received:
-    """The pushes of the last day, counted as on the Limits page. Replicas are not counted, although they
-    are in blocks.
+    """The pushes of the last day, counted in the same way as on the Limits page.
+
+    Each profile is counted once, whereas the totals of blocks include replicas.
     """
 
     stored: Counter[str]  #: by tenant

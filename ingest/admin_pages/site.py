@@ -14,7 +14,7 @@ from unfold.sites import UnfoldAdminSite
 
 
 class UnrepeatedInput(TextInput):
-    """An input that is empty when its form is redisplayed, in case a password was typed into it."""
+    """A text input that is empty when its form is redisplayed, in case the user typed a password into the input."""
 
     def format_value(self, value: Any) -> None:
         """Never render the submitted value."""

@@ -92,7 +92,7 @@ class OperatorUserAdmin(NewTenantConfirmationAdmin, UserAdmin, EditableAdmin):
 
     @display(description="roles")
     def roles(self, user: Any) -> str:
-        """Return the roles, in one line."""
+        """Return a user's roles as one line of text."""
         return ", ".join(f"{membership.role} of {membership.tenant}" for membership in user.memberships.all())
 
     def get_readonly_fields(self, request: HttpRequest, obj: Any = None) -> tuple[str, ...]:

@@ -106,7 +106,7 @@ _OF_REDISES = {
 def causes_of(facts: HealthFacts, found: Mapping[str, Condition], lacks_copies: bool) -> Iterator[HealthCause]:
     """Yield the installation's problems. Problems that this process observes directly come first.
 
-    ``found`` holds the condition of each ingester that has a problem. ``lacks_copies`` is true if pushes get fewer
+    ``found`` maps each ingester that has a problem to its condition. ``lacks_copies`` is true if pushes get fewer
     replicas than configured.
     """
     for message in facts.unprepared:

@@ -55,7 +55,7 @@ class RedisFault:
 
 @dataclass(frozen=True, slots=True)
 class Shards:
-    """The tenant shard whose write availability is checked."""
+    """Specifies the tenant shard for which the health check tests whether writes are possible."""
 
     tenant: str = ""
     size: int = 0  #: number of ingesters in the shard; 0 means all
@@ -120,8 +120,8 @@ class HealthFacts:
 
 
 class Condition(StrEnum):
-    """Reasons why a ring member does not store pushes. Some of these conditions also prevent it from
-    serving queries.
+    """Reasons why a ring member does not store pushes. Some of these conditions also prevent the member from serving
+    queries.
     """
 
     STARTING = "starting"

@@ -60,7 +60,10 @@ class _Round:
 
 
 class HealthChecks:
-    """Runs each check in its own thread. A check that hangs is not started again, so it blocks only one thread."""
+    """Runs each health check in its own thread.
+
+    A check that hangs is not started again, so a hung check blocks only one thread.
+    """
 
     def __init__(
         self,
@@ -82,8 +85,9 @@ class HealthChecks:
         self._running: dict[tuple[str, str], _Round] = {}
 
     def components(self, more: Sequence[ComponentCheck] = ()) -> list[Component]:
-        """Run the checks and return their results in order. ``more`` has extra checks, for components that
-        come and go.
+        """Run the checks and return their results in order.
+
+        ``more`` contains additional checks for components that are not always present.
         """
         rounds = [self._begin(check) for check in (*self._checks, *more)]
         deadline = self._clock_seconds() + self._wait_seconds

@@ -84,7 +84,7 @@ class HealthStatus:
 
     @property
     def problems(self) -> list[str]:
-        """The same as `lines`, but empty if there are no problems."""
+        """The same text as `lines` if there are problems, and an empty list if there are none."""
         return list(self.lines) if self.causes else []
 
     def as_json(self) -> dict[str, Any]:
@@ -215,8 +215,9 @@ def _as_of(facts: HealthFacts, at_ms: int) -> HealthFacts:
 
 
 def _with_read_only(facts: HealthFacts, members: Collection[Instance], read_only: Collection[str]) -> HealthFacts:
-    """Return the health facts for a hypothetical ring of `members`, in which only those in ``read_only``
-    are read-only.
+    """Return the health facts for a hypothetical ring that consists of ``members``.
+
+    In that ring, exactly the members listed in ``read_only`` are read-only.
     """
     changed = [
         one if one.read_only == (one.id in read_only) else replace(one, read_only=not one.read_only) for one in members

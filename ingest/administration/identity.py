@@ -110,8 +110,8 @@ class IncidentError(Exception):
 class Pairing:
     """The identities of the database and the bucket.
 
-    Read the bucket's identity before the database's identity. Otherwise a concurrent update could make the database
-    appear outdated.
+    The bucket's identity must be read before the database's identity. In the opposite order, a concurrent update could
+    make the database appear outdated.
     """
 
     database: DatabaseIdentity = DatabaseIdentity()

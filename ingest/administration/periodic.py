@@ -43,18 +43,20 @@ class PeriodicRunner:
 class BackgroundRunner:
     """Runs one periodic task on its own daemon thread. The thread ends with the process, even in the middle of a run.
 
-    Periodic tasks do not use the worker's task threads, because there are only a few of them. Two periodic tasks that
-    wait for block reads could occupy all task threads, and leave none to execute those reads.
+    Periodic tasks do not use the worker's task threads, because the worker has only a few such threads. Two periodic
+    tasks that wait for block reads could occupy all task threads, and leave no thread to execute those reads.
     """
 
     def __init__(self, name: str, work: Callable[[], float | None]) -> None:
-        """Create the runner. If ``work`` returns a delay in seconds, it is run again automatically after that delay."""
+        """Create the runner. If ``work`` returns a delay in seconds, the runner calls ``work`` again after
+        that delay.
+        """
         self._work = work
         self._wanted = threading.Event()
         threading.Thread(target=self._run, name=name, daemon=True).start()
 
     def start_round(self) -> None:
-        """Trigger a run now. If a run is in progress, the new run starts after it."""
+        """Trigger a run now. If a run is in progress, the new run starts when the current run ends."""
         self._wanted.set()
 
     def _run(self) -> None:

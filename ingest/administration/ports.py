@@ -21,16 +21,16 @@ class RingEntries(Protocol):
     """The authoritative ring, not a cached view. All methods raise ServiceUnreachableError if Redis is unavailable."""
 
     def find(self, instance: str) -> RingEntry | None:
-        """Return an instance's entry, or None if it has none."""
+        """Return an instance's ring entry, or None if there is no entry."""
 
     def is_registered(self, instance: str) -> bool:
-        """Return whether the ring has an entry for the instance, readable or not."""
+        """Return whether the ring has an entry for the instance, even if the entry is unreadable."""
 
     def set_read_only(self, instance: str, read_only: bool, reason: str) -> bool:
         """Set the read-only flag. Return False if the instance is not in the ring."""
 
     def remove(self, instance: str, reason: str) -> bool:
-        """Delete the entry, readable or not. Return False if there was none."""
+        """Delete an instance's ring entry, even if the entry is unreadable. Return False if there was no entry."""
 
 
 class Ingesters(Protocol):

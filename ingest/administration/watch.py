@@ -33,10 +33,12 @@ class HealthWatch:
         period_seconds: float = PERIOD_SECONDS,
         cpu_seconds: Callable[[], float] = time.thread_time,
     ) -> None:
-        """Create the watcher. ``look`` collects the health facts, and ``first`` is used until ``look`` first returns.
+        """Create the watcher.
 
-        ``speaks`` returns whether this process should log changes, so that processes that share a log do not write
-        duplicate entries. ``prepare`` is called once on the background thread, before the first check.
+        ``look`` is the function that collects the health facts. ``first`` is the initial set of facts, which is used
+        until that function returns for the first time. ``speaks`` returns whether this process should log changes, so
+        that processes that share a log do not write duplicate entries. ``prepare`` is called once on the background
+        thread, before the first check.
         """
         self._look = look
         self._period_seconds = period_seconds

@@ -62,7 +62,7 @@ BLANK: Final = AlertmanagerConfig(
 
 
 class _ConfigComposer(BoundedComposer):
-    """Leaves YAML scalars unconverted, as the user wrote them. Otherwise 09:00, for example, would be read
+    """A YAML composer that leaves scalars as the user wrote them, so that 09:00, for example, is not read
     as a number.
     """
 

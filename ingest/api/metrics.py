@@ -69,8 +69,8 @@ def observe_push(tenant: str, result: PushResult) -> None:
 def observe_rejected(tenant: str, reason: Reason, profiles: int, size_bytes: int) -> None:
     """Update the metrics for a push that was rejected as a whole.
 
-    Its profiles are counted as discarded. If the reason is the rate limit, they are also added to the counter of pushed
-    profiles, with the outcome "rejected".
+    The push's profiles are counted as discarded. If the reason is the rate limit, the profiles are also added to the
+    counter of pushed profiles, with the outcome "rejected".
     """
     observe_discarded(tenant, reason, profiles, size_bytes)
     if reason is Reason.RATE_LIMITED:
@@ -95,7 +95,8 @@ def observe_discarded(tenant: str, reason: Reason, profiles: int, size_bytes: in
 def exposition(accept: str) -> tuple[bytes, str]:
     """Return the metrics page and its content type.
 
-    In multiprocess mode the page covers all processes. Otherwise it covers only this process.
+    In the Prometheus client's multiprocess mode, the page covers all processes. In single-process mode, it covers only
+    this process.
     """
     families = collected()
     page = CollectorRegistry()

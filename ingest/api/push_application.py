@@ -24,7 +24,7 @@ Application = Callable[[dict[str, Any], Callable[..., object]], Iterable[bytes]]
 
 
 class PlainRequest:
-    """The parts of a request that Connect methods need.
+    """A minimal request object with only the attributes that Connect methods need.
 
     A full Django request is not used, because building it would take a tenth of the time of a push.
     """

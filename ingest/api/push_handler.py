@@ -76,7 +76,10 @@ def store_samples(origin: PushOrigin, message: bytes, read: Callable[[bytes], Se
 
 
 def _new_push_id() -> str:
-    """Return an id by which a push is found in logs. It is no secret, and ``os.urandom`` would release the GIL."""
+    """Return an id by which a push can be found in logs.
+
+    The id is not secret, so it comes from ``random``. Calling ``os.urandom`` would release the GIL.
+    """
     return random.randbytes(16).hex()
 
 

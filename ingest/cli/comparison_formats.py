@@ -27,8 +27,10 @@ class Limit:
     points: float  #: percentage points
 
     def exceeded(self, result: Mapping[str, Any]) -> list[dict[str, Any]]:
-        """Return the routes, tasks and functions whose change is significant and, at equal load, reaches
-        the threshold.
+        """Return the routes, tasks and functions that exceed the threshold.
+
+        Only significant changes count, and the effect of a change in load is removed before the comparison with the
+        threshold.
         """
         if result["verdict"] in ("equal", "load"):
             return []
@@ -103,9 +105,9 @@ def _costs(one: Mapping[str, Any]) -> list[str]:
 
 
 def _code_points(one: Mapping[str, Any]) -> float:
-    """Return a function's change in percentage points, without the part that is due to a change of load.
+    """Return a function's change in percentage points, excluding the part that is due to a change of load.
 
-    Older servers do not report the part that is due to load, so the whole change is returned for them.
+    If the result comes from an older server that does not report the load's part, the whole change is returned.
     """
     return float(one["points"] - one.get("load_points", 0.0))
 
@@ -137,7 +139,7 @@ def _marked_sentence(result: Mapping[str, Any]) -> str:
 
 
 def _code(text: str) -> str:
-    """Return ``text`` as a Markdown code span, escaped so that it cannot end the span or a table cell."""
+    """Return ``text`` as a Markdown code span, escaped so that the text cannot end the span or a table cell."""
     shown = printable(text).replace("|", "\\|") or " "
     fence = "`" * (1 + max(map(len, re.findall("`+", shown)), default=0))
     pad = " " if shown.startswith("`") or shown.endswith("`") else ""

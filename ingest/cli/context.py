@@ -72,7 +72,7 @@ def found_url() -> str:
 
 
 def server_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the shared options to a command, which receives their values as ``context``."""
+    """Add the shared options to a command. The command receives the options' values in its ``context`` parameter."""
 
     @wraps(command)
     def run(url: str, token: str, tenant: str, as_json: bool, **more: Any) -> Any:

@@ -203,7 +203,7 @@ def _ready(server: Server) -> CheckResult:
 
 
 def _advice(server: Server, error: RejectedError | ServerUnreachableError, hop: str) -> str:
-    """Return advice for a failed check, from the error's reason and the server's readiness message."""
+    """Return advice for a failed check, based on the error's reason and the server's readiness message."""
     if not isinstance(error, RejectedError):
         return ""
     # Queries use this reason for any unavailable component, including the database. Their message names it.
@@ -262,7 +262,10 @@ def _push(server: Server, profile: _TestProfile) -> CheckResult:
 
 
 def _push_as_agents(server: Server, profile: _TestProfile) -> CheckResult:
-    """Push the test profile again, through the endpoint that agents use. The server must accept and deduplicate it."""
+    """Push the test profile again, through the endpoint that agents use.
+
+    The server must accept the push and deduplicate the profile.
+    """
     labels = [
         types_pb2.LabelPair(name="__name__", value="process_cpu"),
         types_pb2.LabelPair(name="service_name", value=SERVICE),

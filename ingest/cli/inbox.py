@@ -63,7 +63,7 @@ def limits(context: Context) -> None:
 
 
 def used(row: dict[str, Any]) -> str:
-    """Format the current usage of a limit, or return ``-`` if it is not tracked."""
+    """Format the current usage of a limit, or return ``-`` if usage of that limit is not tracked."""
     return "-" if row["used"] is None else amount(row["used"], row["unit"])
 
 

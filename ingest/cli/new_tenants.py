@@ -1,4 +1,4 @@
-"""Confirmation before a command creates a tenant, since an unknown tenant id may be a typo."""
+"""Asks for confirmation before a command creates a tenant, since an unknown tenant id may be a typo."""
 
 from __future__ import annotations
 

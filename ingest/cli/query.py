@@ -38,7 +38,10 @@ class QueryOptions:
     until: str
 
     def parameters(self, server: Server) -> list[tuple[str, str]]:
-        """Return the query parameters. The profile type defaults to CPU, or else to the only type that has data."""
+        """Return the query parameters.
+
+        If no profile type was given, CPU is used. If there are no CPU profiles, the only type that has data is used.
+        """
         profile_type = self.profile_type
         if not profile_type and ":" not in self.selector.partition("{")[0]:
             profile_type = _type_of(server, self)
@@ -56,7 +59,9 @@ def range_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def selection_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the options that select profiles to a command, which receives their values as ``chosen``."""
+    """Add the options that select profiles to a command. The command receives their values in its
+    ``chosen`` parameter.
+    """
 
     @wraps(command)
     def run(selector: str, profile_type: str, start: str, until: str, **more: Any) -> Any:
@@ -206,7 +211,7 @@ def export(context: Context, chosen: QueryOptions, format_name: str, output: Pat
 
 
 def call_tree(graph: dict[str, Any], depth: int, least: float) -> list[str]:
-    """Render a flame graph as an indented call tree. Nodes below the fraction ``least`` of the total are omitted."""
+    """Render a flame graph as an indented call tree. ``least`` is the smallest fraction of the total that is shown."""
     names, whole, unit = graph["names"], graph["total"], graph["unit"]
     starts: dict[int, list[tuple[int, int, int, int]]] = {}
     for level, numbers in enumerate(graph["levels"]):
@@ -227,7 +232,7 @@ def call_tree(graph: dict[str, Any], depth: int, least: float) -> list[str]:
 
 
 def earlier(time_text: str, by: str) -> str:
-    """Shift a command-line time back by the duration ``by``. A relative time stays relative.
+    """Shift a command-line time into the past. ``by`` is the duration of the shift. A relative time stays relative.
 
     Raises ``click.UsageError`` if the time or the duration is invalid.
     """

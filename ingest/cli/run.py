@@ -1,4 +1,4 @@
-"""``phlare run``: starts an uploader, then replaces itself with the program.
+"""``phlare run``: starts an uploader, then replaces its own process with the profiled program.
 
 The program therefore has the pid, the signals and the exit status that it would have without the profiler. This command
 uses the standard library only, so that it starts quickly and works in any environment.
@@ -142,7 +142,10 @@ def _local_url() -> str:
 
 
 def _writable_path(output: str) -> str:
-    """Return the absolute output path. Raises ValueError if it is not writable, so that a long run is not wasted."""
+    """Return the absolute output path.
+
+    Raises ValueError if the path is not writable, so that the problem is found before a long run and not after it.
+    """
     path = os.path.abspath(output)
     if os.path.isdir(path) or not os.access(path if os.path.exists(path) else os.path.dirname(path), os.W_OK):
         raise ValueError(f"cannot write to {output}")

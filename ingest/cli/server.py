@@ -156,7 +156,7 @@ def repeated(request: Callable[[], ServerResponse]) -> ServerResponse:
 
 
 def pause_seconds(response: ServerResponse) -> float:
-    """Return the Retry-After delay of a response, or one second if it is missing or invalid."""
+    """Return the delay in a response's Retry-After header, or one second if the header is missing or invalid."""
     retry_after = response.headers.get("retry-after", "")
     return float(retry_after) if retry_after.isascii() and retry_after.isdigit() and len(retry_after) < 6 else 1.0
 

@@ -209,7 +209,7 @@ def _may_share_rows(
 
 
 def _at_work(inside: Iterable[CompactionCandidate], level: int) -> set[str]:
-    """Return the blocks that a job of the given ``level`` could use as source blocks."""
+    """Return the blocks that a job for the given compaction level could use as source blocks."""
     return {block.ulid for block in inside if block.level in (level - 1, level)}
 
 
@@ -261,8 +261,8 @@ def _size(blocks: Iterable[CompactionCandidate]) -> int:
 def turn_ns(now_ns: int, place: int, size_bytes: int) -> int:
     """Return a job's scheduling priority, expressed as a timestamp. Lower values run first.
 
-    ``place`` is the job's position in its tenant's plan. Each position adds a minute, so that the jobs of different
-    tenants alternate. Each MiB of input adds a second, so that small jobs run first but cannot delay a large job
-    forever.
+    ``place`` is the job's position in its tenant's plan. Each position adds a minute to the timestamp, so that the jobs
+    of different tenants alternate. Each MiB of input adds a second, so that small jobs run first but cannot delay a
+    large job forever.
     """
     return now_ns + place * 60 * 10**9 + size_bytes * 10**9 // (1 << 20)

@@ -1,7 +1,8 @@
 """One planning run over all tenants: recovers lost jobs, plans new jobs, and picks the jobs to start.
 
-Runs need no lock. Concurrent runs plan the same windows, and the database stores only one job per window. If a
-redundant job is stored anyway, the worker drops the job on finding that its sources have been replaced.
+Planning runs need no lock. Concurrent runs plan the same time windows, and the database stores only one job per window.
+If a redundant job is stored anyway, the worker drops the job when it finds that the job's source blocks have been
+replaced.
 """
 
 from __future__ import annotations

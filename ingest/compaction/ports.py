@@ -136,7 +136,7 @@ class CompactionCatalogue(Protocol):
         """Store new jobs, skipping any job whose window already has a job."""
 
     def next(self, most_at_once: int) -> Sequence[int]:
-        """Mark the next jobs as SENT and return them. At most ``most_at_once`` jobs are active at the same time."""
+        """Mark the next jobs as SENT and return them. ``most_at_once`` is the maximum number of active jobs."""
 
     def running(self) -> Collection[tuple[int, int]]:
         """Return the job id and fencing token of each running job."""
@@ -153,8 +153,9 @@ class CompactionCatalogue(Protocol):
         """
 
     def let_go(self, claim: Claim, untouched: Sequence[str]) -> Claim:
-        """Record that no deletion affects the source blocks in ``untouched``, and return the claim without those
-        blocks.
+        """Record that no deletion affects the source blocks listed in ``untouched``.
+
+        Returns a copy of the claim without those blocks.
         """
 
     def register(self, claim: Claim, outputs: Sequence[BlockMeta], prefix: str) -> None:
@@ -171,7 +172,7 @@ class CompactionCatalogue(Protocol):
         """Schedule the deletion of the job's output blocks that are still PENDING."""
 
     def drop(self, claim: Claim) -> None:
-        """Remove a stale job. Those of its source blocks that still exist are planned again."""
+        """Remove a stale job. Any of the job's source blocks that still exist will be planned again."""
 
     def fail(self, claim: Claim, reason: str, damaged: str | None) -> JobState:
         """Record a failure and return the job's new state. ``damaged`` is the source block that caused the failure, if

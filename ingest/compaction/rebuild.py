@@ -60,8 +60,8 @@ def _overlapping(blocks: Iterable[RolledUpBlock]) -> Iterator[list[RolledUpBlock
 def _jobs_for(group: list[RolledUpBlock], bounds: PlanLimits) -> list[list[CompactionCandidate]]:
     """Split a group of overlapping blocks into jobs, and return the source blocks of each job.
 
-    The whole group becomes one job if it fits within the job size limit, unless all its blocks were committed together.
-    Otherwise each block with an outdated roll-up gets its own job.
+    The whole group becomes one job if it fits within the job size limit and its blocks were not all committed together.
+    In all other cases, each block with an outdated roll-up gets its own job.
     """
     blocks = [one.block for one in group]
     fits = len(blocks) <= MAX_SOURCES and sum(block.size_bytes for block in blocks) <= bounds.job_bytes

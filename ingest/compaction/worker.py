@@ -42,7 +42,7 @@ SCRATCH_FACTOR = 3
 
 
 class InvalidOutputError(Exception):
-    """The output of a merge failed validation and must not replace its sources."""
+    """The output of a compaction failed validation and must not replace the source blocks."""
 
 
 class DiskFullError(Exception):
@@ -225,8 +225,8 @@ def check_outputs(
 ) -> None:
     """Raise InvalidOutputError unless the outputs' metadata is consistent with a deduplicated merge of the sources.
 
-    The outputs are allowed to omit deleted profiles. They may also omit up to ``duplicates`` rows, which are already
-    stored in other blocks.
+    The outputs are allowed to omit deleted profiles. They may also omit rows that are already stored in other blocks;
+    ``duplicates`` is the number of such rows.
     """
     window_ns = WINDOW_NS[claim.level]
     level_1 = {ulid for block in sources for ulid in block.sources}

@@ -117,7 +117,8 @@ def actor_of(request: Request, name: str) -> Actor:
 def audit_denial(request: Request, rejection: Rejection, name: str = "", tenant: str = "") -> None:
     """Count a denied request, and record it in the audit log if the request had credentials.
 
-    Requests without credentials are only counted, because every browser sends such a request before its user signs in.
+    Requests without credentials are counted but not logged, because every browser sends such a request before its user
+    signs in.
     """
     if name or request.META.get("HTTP_AUTHORIZATION"):
         note_denial(actor_of(request, name or UNKNOWN), tenant, rejection.reason.value, rejection.message)
@@ -193,7 +194,7 @@ def _by_session(request: Request) -> Principal | Rejection:
 
 
 def _unused_handler(_request: HttpRequest) -> HttpResponse:
-    """Placeholder for the next middleware; the check never calls it."""
+    """A placeholder for the next middleware, which Django's CSRF middleware requires but never calls here."""
     return HttpResponse()
 
 

@@ -20,8 +20,8 @@ def tenants_of(request: Request, scope: Scope) -> tuple[str, ...] | Rejection:
     several tenants; their ids are returned sorted.
 
     With multi-tenancy off, ``X-Scope-OrgID`` is ignored and the default tenant is used, so that a client configured for
-    a hosted service works unchanged. With access control on, the credentials determine the permissions. They also
-    determine the tenant if the header is missing.
+    a hosted service works unchanged. With access control on, the credentials determine the permissions. If the header
+    is missing, the credentials also determine the tenant.
     """
     if not settings.ACCESS_ENABLED:
         return _named(request, scope)

@@ -126,8 +126,8 @@ def _scope(name: str, held: DataStats) -> querier_pb2.QueryScope:
 
 
 def _with_type(matcher: Matcher) -> Matcher:
-    """If a ``__name__`` matcher's value contains a colon, it is a profile type: convert it into a profile
-    type matcher.
+    """Convert a ``__name__`` matcher into a profile type matcher if its value is a profile type, that is,
+    has a colon.
     """
     is_type = matcher.name == "__name__" and matcher.op == "=" and ":" in matcher.value
     return replace(matcher, name=LABEL_PROFILE_TYPE) if is_type else matcher

@@ -173,7 +173,7 @@ class SeriesBody:
         return b'{"labelsSet":[' + b",".join(found) + b"]}" if found else b"{}"
 
     def _each_once(self, write: Callable[[str, str], bytes]) -> Iterable[bytes]:
-        """Return the encoded labels of each distinct series, concatenated into one byte string per series."""
+        """Return one byte string per distinct series, containing the series' encoded labels."""
         written = _EncodedLabels(lambda name, value: write(name, value) if name in self.shown else b"")
         return dict.fromkeys(b"".join(map(written.__getitem__, labels)) for labels in self.series)
 

@@ -207,8 +207,8 @@ class _Handlers(grpc.GenericRpcHandler):
 def _handler(method: Callable[[_Context], Awaitable[bytes]]) -> grpc.RpcMethodHandler:
     """Return the handler of a unary method.
 
-    The handler is registered as streaming. Otherwise the gRPC library would wait for the request message before calling
-    the handler.
+    The handler is registered as a streaming handler, so that the gRPC library calls it without first waiting for the
+    request message.
     """
 
     async def handle(_messages: object, context: _Context) -> bytes:

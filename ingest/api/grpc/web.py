@@ -77,7 +77,7 @@ def web_error_response(kind: WebType, error: ConnectError) -> HttpResponse:
 
 
 def grpc_error_response() -> HttpResponse:
-    """Return an error for a native gRPC client that connected to the HTTP port. The error is in gRPC's format."""
+    """Return an error in gRPC's format for a native gRPC client that connected to the HTTP port."""
     port = settings.GRPC_PORT
     where = f"on port {port}" if port else "nowhere: PHLARE_GRPC_PORT is 0"
     message = f"This port serves Connect and gRPC-Web; gRPC is served {where}."

@@ -24,7 +24,7 @@ _is_length = re.compile(r"[0-9]{1,18}", re.ASCII).fullmatch
 
 
 def content_length(environ: Mapping[str, Any]) -> int:
-    """Return the Content-Length, or 0 if it is missing or invalid."""
+    """Return the value of the Content-Length header, or 0 if the header is missing or invalid."""
     announced = environ.get("CONTENT_LENGTH") or ""
     return int(announced) if _is_length(announced) else 0
 

@@ -153,7 +153,7 @@ def selection_of(caller: Caller, args: ProfileArguments) -> Selection:
 
 
 def untyped(caller: Caller, args: ProfileArguments) -> Selection:
-    """Return the selection for a tool's arguments, without a profile type. It may match nothing."""
+    """Return the selection for a tool's arguments, without a profile type. The selection may match no profiles."""
     start_ms, end_ms = range_ms(args.start, args.until, caller.now_ns)
     return Selection(caller.tenants, matchers_of(args.service), None, start_ms, end_ms)
 
@@ -161,7 +161,7 @@ def untyped(caller: Caller, args: ProfileArguments) -> Selection:
 def typed(selection: Selection, wanted: str) -> Selection:
     """Return the selection with a profile type added.
 
-    The type is chosen among the stored profile types whose id contains ``wanted``. If there are several,
+    The type is chosen among the stored profile types whose id contains the text ``wanted``. If several types match,
     :func:`_type_priority` decides.
     """
     ids = complete(processes.get_querier().label_values(selection, LABEL_PROFILE_TYPE))

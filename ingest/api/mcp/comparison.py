@@ -76,8 +76,9 @@ def compare(caller: Caller, args: Compare) -> TextBuilder:
 
 
 def _base_of(caller: Caller, args: Compare, after: Selection) -> Selection:
-    """Return the selection for the baseline. Whatever the arguments do not specify is derived from the selection
-    ``after``.
+    """Return the selection for the baseline.
+
+    ``after`` is the selection that is compared with the baseline. It supplies any values that the arguments omit.
     """
     matchers = matchers_of(args.base) or after.matchers
     if not any(one.name == LABEL_SERVICE_NAME for one in matchers):

@@ -135,6 +135,9 @@ class ActiveSeriesView(_CountView):
 
 
 def _entries(counts: Mapping[str, int], top: int, name: str, value: str) -> list[dict[str, Any]]:
-    """Return the ``top`` largest counts as objects with the keys ``name`` and ``value``. Ties are sorted by name."""
+    """Return the largest counts as a list of objects. Ties are sorted by name.
+
+    ``top`` is the number of entries. ``name`` and ``value`` are the keys to use in each object.
+    """
     ordered = sorted(counts.items(), key=lambda one: (-one[1], one[0]))
     return [{name: key, value: count} for key, count in ordered[:top]]

@@ -42,7 +42,7 @@ _STATUS = {Reason.BODY_TOO_LARGE: 413, Reason.UNSUPPORTED_ENCODING: 415}
 class _WriteCounts(NamedTuple):
     """The counts for the ``X-Prometheus-Remote-Write-*-Written`` response headers.
 
-    They include all items that the client does not have to send again.
+    An item counts as written if the client does not have to send it again.
     """
 
     samples: int = 0

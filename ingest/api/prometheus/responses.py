@@ -53,7 +53,7 @@ def failure(status: int, kind: str, message: str, **fields: Any) -> HttpResponse
 def instant(value: Value | Series, time_ms: int, *, are_ordered: bool = False) -> dict[str, Any]:
     """Encode the result of an instant query. Series are sorted by labels unless ``are_ordered`` is set.
 
-    Without sorting, table rows and colours would depend on which ingesters responded.
+    Without sorting, the order of table rows and the colours of series would depend on which ingesters responded.
     """
     time = time_ms / MS_PER_SECOND
     if isinstance(value, str):
@@ -182,7 +182,7 @@ def exemplars(series: Labels, found: Sequence[tuple[int, float, Mapping[str, str
 def _pairs(times: Iterable[bytes], numbers: Iterable[bytes]) -> msgspec.Raw:
     """Join timestamps and values into raw JSON text.
 
-    This avoids creating a Python object for each point, of which a response may have a million.
+    A response may have a million points, so this function avoids creating a Python object for each point.
     """
     return msgspec.Raw(b"[[" + b'"],['.join(map(b',"'.join, zip(times, numbers, strict=True))) + b'"]]')
 

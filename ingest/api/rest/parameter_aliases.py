@@ -1,4 +1,6 @@
-"""Lets uploads use the parameter names of ``/ingest`` as aliases. Otherwise those parameters would become labels."""
+"""Lets uploads use the parameter names of ``/ingest`` as aliases, so that these parameters are not mistaken
+for labels.
+"""
 
 from __future__ import annotations
 

@@ -77,8 +77,8 @@ def values_of(parameters: Parameters, fields: Mapping[str, serializers.Field]) -
     """Return parameter values by field name.
 
     If a parameter is repeated, a ListField gets the values as a list, and a WordsField gets them joined with commas.
-    For any other field, different values raise ValidationError. This also applies to values that were given under
-    different aliases of the field.
+    For any other field, conflicting values raise ValidationError, even if the values were given under different aliases
+    of the field.
     """
     given: dict[str, list[tuple[str, str]]] = {}
     for written in parameters:

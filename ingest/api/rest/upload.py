@@ -379,7 +379,10 @@ class TimeOrderView(_FileView):
 
 
 def _fields(value: ThreadChart | FlameChart) -> dict[str, Any]:
-    """Return the fields by name; ``asdict`` would copy each of a million numbers."""
+    """Return a dataclass's fields by name, without copying.
+
+    ``asdict`` is not used, because it would copy each of up to a million numbers.
+    """
     return {name: getattr(value, name) for name in value.__slots__}
 
 

@@ -33,9 +33,9 @@ def upload_clock(
 ) -> UploadClock:
     """Return the timestamp that an upload uses as "now".
 
-    This is normally the time at which an upload with the same content, parameters and idempotency key first arrived. If
-    the upload has a `time` parameter and no idempotency key, it is the real current time, so an upload with `time=now`
-    always becomes a new profile.
+    Normally, the result is the time at which an upload with the same content, parameters and idempotency key first
+    arrived. If the upload has a `time` parameter and no idempotency key, the result is the real current time, so an
+    upload with `time=now` always becomes a new profile.
     """
     if parameters.get("time") and not idempotency_key:
         return UploadClock(now_ns)

@@ -1,7 +1,7 @@
 """Errors of the Connect protocol, which are always JSON regardless of the request's codec.
 
-If an error body is not in this format, the Go client infers the error code from the HTTP status. The client maps 400 to
-``internal``, and agents retry that code up to ten times.
+If an error body is not in Connect's JSON format, the Go client infers the error code from the HTTP status. The client
+maps 400 to ``internal``, and agents retry that code up to ten times.
 """
 
 from __future__ import annotations

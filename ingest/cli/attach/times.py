@@ -39,8 +39,9 @@ def processor_time(samples: Samples, spent: Mapping[int, CpuTimes], period_ns: i
 
 
 def wall_time(samples: Samples, lasting: Container[tuple[int, int]], elapsed_ns: int, period_ns: int) -> Counter[Stack]:
-    """Return the wall time that threads spent in each stack. The threads in ``lasting`` existed for the
-    whole window.
+    """Return the wall time that threads spent in each stack.
+
+    ``lasting`` lists the threads that existed for the whole sampling window.
     """
     times: Counter[Stack] = Counter()
     for thread, stacks in samples.items():

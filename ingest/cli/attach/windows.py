@@ -30,9 +30,9 @@ class Window:
 
 
 def windows(sampler: Sampler, seconds: int, stop: threading.Event) -> Iterator[Window]:
-    """Yield a profile window every ``seconds``. The last window ends when the process exits or ``stop`` is set.
+    """Yield a profile for each consecutive time window. ``seconds`` is the length of a window.
 
-    Raises SamplerError.
+    The last window ends when the process exits or ``stop`` is set. Raises SamplerError.
     """
     meter = Meter(lambda: family_of(sampler.pid) if sampler.with_children else [sampler.pid], spent_by)
     recording: Recording | None = Recording(sampler, seconds)
