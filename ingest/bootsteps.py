@@ -87,7 +87,9 @@ class IngesterStep(bootsteps.StartStopStep):
         log.info("ingester_serving", ingester=settings.INGEST.instance_id, zone=settings.INGEST.zone)
 
     def register_with_event_loop(self, parent: Any, hub: Any) -> None:
-        """Give Celery's event loop a file descriptor to wait on. Otherwise the loop would poll ten times per second."""
+        """Give Celery's event loop a file descriptor to wait on, so that the loop does not poll ten times
+        per second.
+        """
         hub.add_reader(_signals(), os.read, _signals(), _SIGNALS_AT_ONCE)
 
     def close(self, parent: Any) -> None:
@@ -142,9 +144,7 @@ class LegacyQueuesStep(bootsteps.StartStopStep):
 
 
 class StorageStep(bootsteps.StartStopStep):
-    """Checks at startup that the database matches the bucket. Retention and compaction do not run until this is
-    checked.
-    """
+    """Checks at startup that the database matches the bucket. Retention and compaction do not run before this check."""
 
     requires = ("celery.worker.components:Pool",)
 

@@ -62,7 +62,7 @@ class IngestConfig:
     """
 
     wal_segment_bytes: int = 32 * MIB
-    """Size at which a WAL segment is closed and a new one started."""
+    """Size at which a WAL segment is closed and a new segment is started."""
 
     wal_checkpoint_bytes: int = 256 * MIB
     """WAL size that triggers a checkpoint. A checkpoint copies the records that are still needed out of the oldest
@@ -113,7 +113,7 @@ class IngestConfig:
     """Currency shown after amounts of money."""
 
     query_hedge_seconds: float = 1.0
-    """The delay before a hedged request. 0 queries all ingesters at once.
+    """The delay before a hedged request. With a delay of 0, all ingesters are queried at once.
 
     A query is first sent to only as many ingesters as it needs. If the result is still incomplete after this delay, the
     query is sent to one more zone or ingester.

@@ -61,7 +61,7 @@ def next_number(backup: Path) -> int:
 
 
 def commit(backup: Path, generation: Generation, draft: Path) -> None:
-    """Make the folder ``draft`` a permanent generation. Its files must already be flushed to disk."""
+    """Turn the folder ``draft`` into a permanent generation. The folder's files must already be flushed to disk."""
     write_file_durably(draft / _INDEX_FILE, msgspec.json.encode(generation))
     (backup / GENERATIONS_FOLDER).mkdir(mode=0o700, exist_ok=True)
     rename_durably(draft, generation.path(backup))
@@ -70,8 +70,8 @@ def commit(backup: Path, generation: Generation, draft: Path) -> None:
 def retained(generations: Sequence[Generation]) -> list[Generation]:
     """Return the generations to retain. Both the argument and the result are ordered oldest first.
 
-    If the installation's database was replaced, the last generation with the old database never expires. It is retained
-    because no later generation has that database's tenants, tokens and rules.
+    If the installation's database was replaced, the last generation with the old database never expires, because no
+    later generation has that database's tenants, tokens and rules.
     """
     last_of_day = {datetime.fromisoformat(one.manifest.began_at).date(): one.number for one in generations}
     numbers = {

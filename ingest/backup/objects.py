@@ -77,7 +77,7 @@ class ObjectStore:
         return dict(zip(checksums, _run(find, list(checksums), progress), strict=True))
 
     def index_mirror(self, progress: Progress) -> ObjectIndex:
-        """Build the index of a backup's bucket mirror, if an earlier run did not leave one.
+        """Build the index of a backup's bucket mirror, if an earlier run did not write an index.
 
         Each object is verified with the checksums that its file format contains.
         """

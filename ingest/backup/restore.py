@@ -35,8 +35,9 @@ class TargetDatabase(Protocol):
         """Raise BackupError unless this installation can read the backup's copy of the database."""
 
     def quarantine(self, folder: Path) -> None:
-        """Save the database's current content in a new folder, even if it is damaged. Does nothing if there is no
-        content.
+        """Save the database's current content in a new folder, even if the database is damaged.
+
+        Does nothing if the database is empty.
         """
 
     def restore(self, source: Path) -> None:
@@ -99,7 +100,7 @@ def restore(
 def restore_database(
     folder: Path, target: RestoreTarget, bucket: BucketIdentity | None, aside: Path, number: int | None = None
 ) -> RestoreResult:
-    """Replace only the database and the keys. The current database is saved in ``aside``.
+    """Replace only the database and the keys. The current database is saved in the folder ``aside``.
 
     ``bucket`` is the identity of the target's bucket. Raises BackupError, BucketError and OSError.
     """

@@ -46,7 +46,9 @@ class SourceDatabase(Protocol):
         """Write a consistent snapshot to a new file, and check that it can be read."""
 
     def blocks(self) -> Mapping[str, bool]:
-        """Return the folder of every block in the catalogue, and whether queries may read it."""
+        """Return the folder of every block in the catalogue, each with a flag for whether queries may read
+        the block.
+        """
 
     def stored_profiles(self) -> int:
         """Return the number of profiles in the readable blocks. Replicas are counted separately until they are
@@ -156,8 +158,9 @@ def _check_not_emptied(folder: Path, contents: BackupContents, profiles: int) ->
 def _index_last_run(
     folder: Path, manifest: Manifest, identity: DatabaseIdentity, scratch: Path, progress: Progress
 ) -> Generation:
-    """Turn the last backup run into a generation, if it was made without one. It then expires like any other
-    generation.
+    """Turn the last backup run into a generation, if the run was made without creating a generation.
+
+    The new generation then expires like any other.
     """
     draft = scratch / "last-run"
     draft.mkdir(mode=0o700)

@@ -25,7 +25,8 @@ FindFrames = Callable[[bytes, list[tuple[int, bool]]], list[list[NativeFrame]] |
 class SymbolCache:
     """An LRU cache of symbolized addresses. Thread-safe.
 
-    If a lookup fails, the error is passed to ``trouble`` and the query continues with unsymbolized addresses.
+    If a lookup fails, the error is passed to the callback ``trouble``, and the query continues with unsymbolized
+    addresses.
     """
 
     def __init__(

@@ -83,5 +83,8 @@ def is_build_id(text: str) -> bool:
 
 
 def object_key(tenant: str, build_id: str, what: str) -> str:
-    """Return the bucket key of the uploaded ``file``, or of the ``symbols`` extracted from it."""
+    """Return the bucket key of an object for one binary.
+
+    ``what`` is ``file`` for the uploaded file, or ``symbols`` for the symbols extracted from that file.
+    """
     return f"{escape_component(tenant)}/debuginfo/{build_id}/{what}"

@@ -32,14 +32,14 @@ class DebugUploads:
     def __init__(
         self, files: DebugFiles, bucket: Bucket, now_ms: Callable[[], int], send: Callable[[str, str], None]
     ) -> None:
-        """``send`` queues a worker task that calls :meth:`read` for a tenant and a build ID."""
+        """Create the service. ``send`` queues a worker task that calls :meth:`read` for a tenant and a build ID."""
         self._files = files
         self._bucket = bucket
         self._now_ms = now_ms
         self._send = send
 
     def offer(self, tenant: str, build_id: str, name: str) -> Offer | Rejection:
-        """Return whether the agent should upload a file. If so, mark it as UPLOADING."""
+        """Return whether the agent should upload a file. If so, mark the file as UPLOADING."""
         build_id = build_id.lower()
         if not is_build_id(build_id):
             return _no_build_id(build_id)
@@ -89,7 +89,8 @@ class DebugUploads:
         return None
 
     def read(self, tenant: str, build_id: str, folder: Path, make: Callable[[bytes], bytes | Rejection]) -> None:
-        """Download an uploaded file to ``folder`` and extract its symbols by calling ``make`` with its path.
+        """Download an uploaded file to ``folder``, and extract its symbols by passing its path to the function
+        ``make``.
 
         Existing symbols are replaced only if the extraction succeeds.
         """
@@ -113,7 +114,9 @@ class DebugUploads:
         self._end_fetch(tenant, build_id, why, DebugState.MISSING)
 
     def postpone(self, tenant: str, build_id: str, why: str) -> None:
-        """Record that the debuginfod server failed. The binary stays wanted, and is retried after a delay."""
+        """Record that the debuginfod server failed. The binary is still needed, and its download is retried after a
+        delay.
+        """
         self._end_fetch(tenant, build_id, why, DebugState.WANTED)
 
     def _end_fetch(self, tenant: str, build_id: str, problem: str, state: DebugState) -> None:

@@ -54,7 +54,7 @@ class OpenMetricsFile:
         return digest.digest()
 
     def batches(self) -> Iterator[SampleBatch]:
-        """Yield the samples of all lines. Concatenated files are read as one."""
+        """Yield the samples of all lines. Several concatenated OpenMetrics files are read as a single file."""
         before, last = 0, ""
         with self._path.open("rb") as file:
             while data := file.read(_BYTES_AT_ONCE) + file.readline(_BYTES_AT_ONCE):

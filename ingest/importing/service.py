@@ -1,11 +1,12 @@
 """Imports samples of any age directly into the bucket, bypassing the ingesters.
 
 A source is read completely before its first block is uploaded, so nothing from a corrupt source is stored. Identical
-samples are deduplicated across blocks, so an interrupted import can simply be repeated. A receipt in the bucket marks a
-finished source, so that it is skipped next time.
+samples are deduplicated across blocks, so an interrupted import can simply be repeated. A receipt object in the bucket
+marks each finished source, so that the source is skipped next time.
 
-Heads are bypassed because they do not accept old samples. The compaction code merges the sorted runs, which bounds
-memory. TSDB blocks are read by this package, because no Python library reads them.
+The ingesters are bypassed because their heads do not accept old samples. Samples are written to disk in sorted runs and
+merged by the compaction code, which bounds memory use. This package has its own TSDB block reader, because no Python
+library reads that format.
 """
 
 from __future__ import annotations
@@ -66,7 +67,10 @@ class Importer:
             return None
 
     def run(self, source: ImportSource, advance: Callable[[float], object]) -> Receipt:
-        """Import a source. ``advance`` is called with progress increments that add up to its ``size_bytes``."""
+        """Import a source.
+
+        The callback ``advance`` is called with progress increments, which add up to the source's ``size_bytes``.
+        """
         name = self._name(source)
         admission = SampleAdmission(self.policy, source.labels)
         identity = BlockIdentity(name, self.tenant, COMPACTED, self.policy.now_ns, sources=(name,))
@@ -92,7 +96,7 @@ class Importer:
         self.publish(meta, prefix)
 
     def _name(self, source: ImportSource) -> str:
-        """Return a deterministic ULID for an import. It depends on the source and on the settings that filter its
+        """Return a deterministic ULID for an import, derived from the source and from the settings that filter its
         samples.
         """
         limits, periods = self.policy.limits, self.policy.periods

@@ -54,7 +54,7 @@ _TITLES = {
 
 
 class Note(NamedTuple):
-    """An observation about a sender, with advice for the case that the observed behaviour is not intended."""
+    """An observation about a sender, with advice that applies if the observed behaviour is unintended."""
 
     topic: Topic
     text: str
@@ -175,7 +175,7 @@ def _without_releases(sender: Sender, label: str) -> Note:
 
 
 def _if_busy(sender: Sender) -> str:
-    """Return the advice for a program whose profiles show no activity, for the case that the program is
+    """Return advice for a program whose profiles show no activity. The advice applies if the program is
     actually busy.
     """
     if sender.client in SEES_NO_FORKS:

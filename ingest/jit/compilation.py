@@ -74,16 +74,19 @@ def _lock(until: ExitStack, how: int) -> None:
 
 
 def progress() -> CompilationProgress | None:
-    """Return another process's progress in compiling the startup kernels, or None if there is nothing to wait for."""
+    """Return another process's progress in compiling the startup kernels.
+
+    Returns None if those kernels are already compiled or no process is compiling them.
+    """
     first = first_kernel_modules()
     missing = kernel_cache.missing(first)
     return CompilationProgress(len(first) - len(missing), len(first)) if missing and is_under_way() else None
 
 
 class OptionalKernels:
-    """Tracks whether an optional kernel module is available. Callers use a slower path until it is.
+    """Tracks whether an optional kernel module is available. Callers use a slower path until the module is compiled.
 
-    The object is true while another process has yet to compile the module.
+    The object is truthy while another process has yet to compile the module.
     """
 
     def __init__(self, module: str) -> None:

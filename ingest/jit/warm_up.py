@@ -1,4 +1,4 @@
-"""Loads the core kernels once per process. Forked children inherit them."""
+"""Loads the core Numba kernels once per process. Forked child processes inherit the loaded kernels."""
 
 from __future__ import annotations
 

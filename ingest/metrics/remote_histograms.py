@@ -83,7 +83,8 @@ def _floats(fields: Fields, number: int) -> tuple[I64, F64]:
 def _side(fields: Fields, number: int, is_float: Flags) -> tuple[BucketSide, Flags]:
     """Decode the positive or the negative buckets of each histogram.
 
-    Also returns a mask of the histograms whose spans do not match their bucket counts. These histograms get no buckets.
+    Also returns a mask of the histograms whose spans do not match their bucket counts. No buckets are returned for
+    those histograms.
     """
     count = len(is_float)
     differences, offsets = fields.repeated(number + 1).lists(count)

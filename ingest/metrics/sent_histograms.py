@@ -40,7 +40,7 @@ _TOLERANCE: Final = 1e-14
 
 
 class BucketSide(NamedTuple):
-    """The positive or the negative buckets, sorted by histogram and then by index."""
+    """The buckets on one side (positive or negative) of a set of histograms, sorted by histogram and then by index."""
 
     rows: I64  #: each bucket's histogram index
     indices: I64

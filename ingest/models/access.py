@@ -60,7 +60,7 @@ class ApiToken(models.Model):
         return self.expires_at is not None and self.expires_at <= datetime.now(UTC)
 
     def clean(self) -> None:
-        """Validate the token. It must have a scope and must not be expired.
+        """Validate the token, which must have a scope and must not be expired.
 
         A new token is also rejected if the tenant already has ``MAX_TOKENS`` tokens. The number is limited because
         every process caches all tokens.

@@ -1,4 +1,4 @@
-"""The findings shown on a tenant's home page, and which of them users have dismissed."""
+"""Tables for the findings on a tenant's home page, and for users' dismissals of these findings."""
 
 from __future__ import annotations
 

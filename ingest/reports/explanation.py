@@ -50,15 +50,17 @@ class Explanation:
 
     @property
     def functions(self) -> list[FunctionChange]:
-        """The functions that caused most of the change. If no cause was identified, the functions that changed most."""
+        """The functions that caused most of the change, or the functions that changed most if no cause was
+        identified.
+        """
         return ([one for one in self.found.findings if one.is_cause] or list(self.found.findings))[:_MOST_FUNCTIONS]
 
     def added_share(self, one: FunctionChange) -> float:
         """Return the cost that a function added at equal load, as a share of the new total.
 
-        This is more than the plain difference in shares. A function that grows from 10 % to 55 % has added 50 % of the
-        new total, not 45 %, because its old cost is only 5 % of the new total. The load is estimated from the code that
-        did not change.
+        The added cost is larger than the plain difference in shares. A function that grows from 10 % to 55 % has added
+        50 % of the new total, not 45 %, because its old cost is only 5 % of the new total. The load is estimated from
+        the code that did not change.
         """
         if one.within is not None:
             return one.right_share * (1 - _odds(one.within.left_share) / _odds(one.within.right_share))
@@ -73,7 +75,7 @@ class Explanation:
     def added_by_change(self) -> float | None:
         """The cost that the largest change added at equal load, as a share of the new total.
 
-        None if there is neither a function that caused a change nor a change in CPU time per call.
+        The value is None if no function caused a change and no route or task changed its CPU time per call.
         """
         if handler := next((one for one in self.found.handlers or () if one.cpu_sign), None):
             return (handler.right.cpu_ns - handler.left.cpu_ns) * handler.right.calls / self.found.right.total

@@ -86,7 +86,7 @@ class Tick(NamedTuple):
 
 
 def tick(part: float, text: str) -> Tick:
-    """Return a tick at the fraction ``part`` of the width."""
+    """Return an axis tick. ``part`` is the tick's position as a fraction of the chart's width."""
     return Tick(_percent(part), text, part > 0.5)
 
 
@@ -107,7 +107,9 @@ class Chart:
 
     @property
     def steps(self) -> int:
-        """The width in SVG user units, one per step. The height is 100."""
+        """The chart's width in SVG user units, which equals the number of time steps. The height is always
+        100 units.
+        """
         return len(self.line)
 
     @property
@@ -117,7 +119,7 @@ class Chart:
 
     @property
     def outline_before(self) -> str:
-        """The previous period as an SVG path, or an empty string if there is none."""
+        """The SVG path for the previous period, or an empty string if the chart has no previous period."""
         return "" if self.before is None else "M0 " + _stairs(self.before, self.top).removeprefix("V")
 
     @property

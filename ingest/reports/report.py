@@ -84,7 +84,7 @@ class Report:
 
     @property
     def cores_before(self) -> float | None:
-        """The average cores in the previous period, or None if it has too few profiles."""
+        """The average CPU usage in cores during the previous period, or None if that period has too few profiles."""
         return None if self.before is None else average(self.before)
 
     @property
@@ -162,10 +162,10 @@ class Reporter:
             yield Candidate(usage, None, left, right, average(usage.line[first : first + steps]), rise)
 
     def _of_release(self, usage: Usage, period: Period, release: Release) -> Candidate:
-        """Return a candidate that compares a release with the previous release.
+        """Return a :class:`Candidate` that compares a release with the previous release.
 
-        The new side covers the release's first day, or less if the release ran for less than a day. The baseline starts
-        the same length of time before the release, with a minimum of one hour.
+        The range for the new release is its first day, or its whole lifetime if that is shorter. The baseline range
+        extends the same length of time before the release, but at least one hour.
         """
         first = period.step_of(release.first_seen_ms)
         line = usage.by_release[release.value][first : first + max(1, _SIDE_MS // period.step_ms)]

@@ -298,7 +298,7 @@ def _chart(line: Steps, before: Steps | None, period: Period, marks: Sequence[Ti
 
 
 def _round_times(from_ms: int, until_ms: int, every_ms: int, zone: tzinfo) -> list[int]:
-    """Return the timestamps in a range at which the clocks of ``zone`` show a multiple of ``every_ms``."""
+    """Return the timestamps in a range whose local time in ``zone`` is a multiple of ``every_ms``."""
     first_ms, last_ms = (
         round(datetime.fromtimestamp(one / 1000, zone).replace(tzinfo=UTC).timestamp() * 1000)
         for one in (from_ms, until_ms)

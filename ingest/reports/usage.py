@@ -96,7 +96,7 @@ class Usage:
 
     @cached_property
     def line_before(self) -> Steps | None:
-        """Cores per step in the previous period, or None if it has too few profiles to compare."""
+        """The CPU usage in cores per step during the previous period, or None if that period has too few profiles."""
         return _to_compare(list(self.by_release_before.values()), self.line)
 
     @property
@@ -106,15 +106,13 @@ class Usage:
 
     @property
     def cores_before(self) -> float | None:
-        """The average cores over the previous period, or None if it has too few profiles."""
+        """The average CPU usage in cores during the previous period, or None if that period has too few profiles."""
         before = self.line_before
         return None if before is None else average(before)
 
     @property
     def release(self) -> str:
-        """The most recently seen release. If several were last seen in the same step, this is the one that started
-        last.
-        """
+        """The most recently seen release. If several releases were last seen in the same step, the newest is chosen."""
         seen = {value: np.flatnonzero(np.isfinite(line)) for value, line in self.by_release.items() if value}
         return max(seen, key=lambda value: (seen[value][-1], seen[value][0], value), default="")
 
@@ -174,8 +172,8 @@ class UsageReader:
     def read(self, requested: Period) -> CoreUsage:
         """Return the CPU usage of the services.
 
-        If the previous period has no profiles, the requested period is trimmed to the part that has profiles. Otherwise
-        the days before profiling began would make services look idle.
+        If the previous period has no profiles, the requested period is trimmed to the part that has profiles, so that
+        the days before profiling began do not make services look idle.
         """
         now, before = self._cores(requested), self._cores_before(requested)
         period = requested
@@ -192,7 +190,7 @@ class UsageReader:
         return whole(self.querier.label_values(self._selection(period, None), LABEL_SERVICE_NAME))
 
     def memory(self, period: Period) -> dict[str, float]:
-        """Return each service's bytes in use, averaged over the time for which it has profiles."""
+        """Return each service's memory in use in bytes, averaged over the time for which the service has profiles."""
         found: dict[str, float] = {}
         for one in self._types(period):
             if one.is_gauge and one.sample_unit == "bytes":
@@ -202,9 +200,10 @@ class UsageReader:
         return found
 
     def running(self, period: Period, services: Sequence[Usage]) -> dict[str, str]:
-        """Return the release of each service at the end of the period.
+        """Return the release that each service runs at the end of the period.
 
-        A step can contain both a release and its rollback, so the end of the period is read again by the minute.
+        A single step can contain both a release and its rollback, so the end of the period is read again in one-minute
+        steps.
         """
         found = {one.name: one.release for one in services}
         changed = [one for one in services if len(one.by_release) > 1]

@@ -48,8 +48,9 @@ class WeeklyReports:
     send: Callable[[Report], bool]  #: returns False if the delivery should be retried
 
     def look(self, tenant: str, now_ms: int) -> None:
-        """Send a tenant's report for last week, unless it was already sent or is empty. Errors of ``make``
-        propagate.
+        """Send a tenant's report for last week, unless the report was already sent or is empty.
+
+        Errors from building the report propagate.
         """
         end_ms = last_monday_ms(now_ms - DELAY_MS)
         if self.ledger.claim(tenant, end_ms, now_ms, now_ms + CLAIM_MS):

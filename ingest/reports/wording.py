@@ -28,12 +28,14 @@ class Style:
     zone: tzinfo = UTC
 
     def url(self, path: str) -> str:
-        """Return the URL for ``path``, which must already have a query string. Empty if links are disabled."""
+        """Return the URL for ``path``, or an empty string if links are disabled. ``path`` must include a
+        query string.
+        """
         tenant = f"&{urlencode({'tenant': self.tenant})}" if self.tenant else ""
         return f"{self.site}{path}{tenant}" if self.has_links else ""
 
     def service(self, name: str) -> str:
-        """Return the escaped service name, or a placeholder if it is empty."""
+        """Return the escaped service name, or a placeholder if the name is empty."""
         return self.escape(name) or "(no service name)"
 
     def money(self, cores: float, length_ms: int) -> str:
@@ -48,7 +50,9 @@ class Style:
         return f"{format_time(time_ms, zone=self.zone)} {self.escape(str(self.zone))}"
 
     def span(self, from_ms: int, until_ms: int) -> str:
-        """Format a time range with the name of the time zone. The date is not repeated."""
+        """Format a time range with the name of the time zone. If both ends have the same date, the date appears only
+        once.
+        """
         first, last = format_time(from_ms, zone=self.zone), self.time(until_ms)
         return f"{first} to {last.removeprefix(format_time(from_ms, '%a %Y-%m-%d ', self.zone))}"
 

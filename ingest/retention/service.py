@@ -75,8 +75,8 @@ class RetentionCatalogue(Protocol):
     ) -> Sequence[CatalogueBlock]:
         """Return the blocks that may be due for a state transition, with the most overdue first.
 
-        At most ``most`` blocks are returned for each state. A block's delay has passed if the block entered its state
-        at or before ``waited_since_ns[state]``.
+        ``most`` is the maximum number of blocks for each state. A block's delay has passed if the block entered its
+        state at or before ``waited_since_ns[state]``.
         """
 
     def move(self, blocks: Sequence[CatalogueBlock], to: BlockState, since_ns: int) -> int:
@@ -135,7 +135,7 @@ class Retention:
         self._wall_ns = wall_ns
 
     def round(self, budget_ns: int) -> RetentionResult:
-        """Process each tenant that has steps due, until the time budget is used up.
+        """Process each tenant that has state transitions due, until the time budget is used up.
 
         Raises RetentionDatabaseError and ClockSkewError, in which case the remaining work is left to the next run.
         """
@@ -157,7 +157,10 @@ class Retention:
         return done
 
     def _process_tenant(self, tenant: str, done: RetentionResult, is_over: Callable[[], bool]) -> None:
-        """Run the due steps of one tenant. Problems with its blocks are recorded and do not affect other tenants."""
+        """Run the state transitions that are due for one tenant.
+
+        Problems with this tenant's blocks are recorded and do not affect other tenants.
+        """
         now_ns = self._records.now_ns()
         periods = self._periods(tenant)
         if isinstance(periods, str):
@@ -234,10 +237,9 @@ class Retention:
         return True
 
     def _check(self, block: CatalogueBlock, cutoff: int) -> None:
-        """Verify against ``meta.json`` that the block matches its catalogue row and has expired.
+        """Raise CatalogueMismatchError unless ``meta.json`` confirms that the block matches its row and has expired.
 
-        Raises CatalogueMismatchError otherwise. If ``meta.json`` is missing, the check passes, so that the block's
-        remaining files are deleted.
+        If ``meta.json`` is missing, the check passes, so that the block's remaining files are deleted.
         """
         try:
             meta = BlockMeta.from_json(self._bucket.get(self._folder_of(block) + META_FILE), block.ulid)
@@ -255,9 +257,9 @@ class Retention:
             )
 
     def _delete_objects(self, block: CatalogueBlock) -> bool:
-        """Delete a block's objects, and return whether there were any.
+        """Delete a block's objects, and return whether any objects existed.
 
-        ``meta.json`` goes first, so that no reader mistakes the remaining objects for a block.
+        ``meta.json`` is deleted first, so that no reader mistakes the remaining objects for a block.
         """
         folder = self._folder_of(block)
         keys = sorted(self._bucket.list(folder), key=lambda key: key != folder + META_FILE)
@@ -276,7 +278,9 @@ class Retention:
             self._records.forget(block)
 
     def _folder_of(self, block: CatalogueBlock) -> str:
-        """Return the key prefix of a block. Raises CatalogueMismatchError if it is outside its tenant's folder."""
+        """Return the key prefix of a block. Raises CatalogueMismatchError if the prefix is outside the
+        tenant's folder.
+        """
         if block.prefix != self._folder_of_tenant(block.tenant):
             raise CatalogueMismatchError(
                 f"Block {block.ulid} was skipped because its catalogue row names the folder "

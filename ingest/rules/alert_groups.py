@@ -68,7 +68,9 @@ class ActiveAlert:
 
     @property
     def runbook_url(self) -> str:
-        """The annotation ``runbook_url`` or ``runbook`` if it is an HTTP or HTTPS URL, and otherwise empty."""
+        """The alert's ``runbook_url`` or ``runbook`` annotation, or an empty string if neither is an HTTP
+        or HTTPS URL.
+        """
         annotations = dict(self.alert.annotations)
         texts = (annotations.get(name, "").strip() for name in ("runbook_url", "runbook"))
         return next(filter(_WEB_URL.fullmatch, texts), "")

@@ -162,8 +162,9 @@ def last_evaluation_ms(group: Group, now_ms: int) -> int:
 
 
 def due(until_ms: int, last_ms: int, every_ms: int) -> Range | None:
-    """Return the due timestamps after ``until_ms``, or None if there are none. A new rule gets only the latest
-    timestamp.
+    """Return the evaluation timestamps after ``until_ms`` that are due, or None if no evaluation is due.
+
+    A rule that has never been evaluated gets only the latest timestamp.
     """
     if until_ms >= last_ms:
         return None
@@ -204,7 +205,7 @@ def _vector(value: Value) -> Vector:
 def _subjects(vector: Vector, step: int, around: Subject) -> list[Subject]:
     """Return the template data for each series at one step.
 
-    The labels and the value come from the series. All other fields are copied from ``around``.
+    The labels and the value come from the series. All other fields are copied from the :class:`Subject` in ``around``.
     """
     rows = np.flatnonzero(vector.present[:, step]).tolist()
     return [
@@ -281,7 +282,7 @@ def recorded(
 ) -> tuple[Series, tuple[Texts, ...]]:
     """Return the samples that a recording rule writes, and the series that are present at the last step.
 
-    ``before`` are the series of the previous evaluation. A series that disappears gets a staleness marker.
+    ``before`` lists the series of the previous evaluation. A series that disappears gets a staleness marker.
     """
     vector = vector.renamed(_named(labels, name, added) for labels in vector.labels)
     there = set(vector.labels)

@@ -59,9 +59,7 @@ class StateStore(Protocol):
 
 
 class PendingNotifications:
-    """The rule states from one evaluation of a group. They also record which notifications each receiver
-    has accepted.
-    """
+    """The rule states from one evaluation of a group, including which notifications each receiver has accepted."""
 
     def __init__(self, origin: AlertOrigin, states: States, now_ms: int, keeper: StateStore) -> None:
         self.keeper = keeper
@@ -105,8 +103,8 @@ class PendingNotifications:
 class Notifier:
     """Sends notifications to one receiver from a background thread.
 
-    If the receiver is unavailable, queued notifications are dropped. They are sent again after the next evaluation of
-    their group.
+    If the receiver is unavailable, queued notifications are dropped. Dropped notifications are sent again after the
+    next evaluation of their rule group.
     """
 
     def __init__(self, receiver: Receiver) -> None:

@@ -1,9 +1,9 @@
 """Shares reads between the rules of one evaluation cycle.
 
-Rules often form a family: they read the same metric over the same range, for different services or thresholds. One read
-with the family's common matchers serves them all, and each rule filters its series from the result. Families are
-learned from the rules' queries. Metrics that were small last time, such as recorded ones, are fetched together in one
-read.
+Rules often form a *family*: they read the same metric over the same range, for different services or thresholds. One
+read with the family's common matchers serves all of these rules, and each rule filters its series from the result.
+Families are learned from the rules' queries. Metrics that had few samples in the previous cycle, such as the output of
+recording rules, are fetched together in one read.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class _Key(NamedTuple):
 
 @dataclass(slots=True)
 class Family:
-    """A family of selectors: all those in a tenant's rules that read the same metric with the same range length."""
+    """A group of selectors in a tenant's rules that all read the same metric with the same range length."""
 
     common: frozenset[Matcher]
     selectors: set[frozenset[Matcher]] = field(default_factory=set)
@@ -63,7 +63,7 @@ Families = dict[tuple[str, int], dict[str, Family]]
 
 @dataclass(slots=True)
 class _Read:
-    """One cached read. ``series`` is None while it is in progress, or if it failed."""
+    """One cached read. ``series`` is None while the read is in progress, or if the read failed."""
 
     matchers: frozenset[Matcher]
     family: Family | None  #: None if the read is not shared
@@ -85,10 +85,10 @@ class SharedReads:
     """The read cache of one evaluation cycle. Thread-safe."""
 
     def __init__(self, source: Callable[[str], SeriesSource], computed: Collection[str], families: Families) -> None:
-        """``source`` returns the series source of a tenant.
+        """Create the cache. ``source`` returns the series source of a tenant.
 
-        Reads of ``computed`` metrics are not shared, because their series depend on the selector. ``families`` is
-        updated in place and should be reused for the next cycle.
+        Reads of the metrics listed in ``computed`` are not shared, because the series of those metrics depend on the
+        selector. ``families`` is updated in place and should be reused for the next cycle.
         """
         self._source = source
         self._computed = computed
@@ -164,7 +164,7 @@ class SharedReads:
             return reads[-1]
 
     def _beside(self, key: _Key) -> dict[str, Family]:
-        """Return the families with the same tenant and range length as ``key``."""
+        """Return the selector families that have the same tenant and range length as the family ``key``."""
         return self._families.setdefault((key.tenant, key.length_ms), {})
 
     def _series(self, key: _Key, read: _Read) -> Series:

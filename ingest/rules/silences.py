@@ -1,4 +1,4 @@
-"""Reads the silences of an Alertmanager, and finds the one that applies to an alert."""
+"""Reads the silences of an Alertmanager, and finds the silence that applies to an alert."""
 
 from __future__ import annotations
 

@@ -25,7 +25,10 @@ _MAX_DEPTH: Final = 50
 
 
 class TemplateSyntaxError(ValueError):
-    """The template is invalid or unsupported. The message has no final full stop, so that it can be embedded."""
+    """The template is invalid or unsupported.
+
+    The error message has no final full stop, so that it can be embedded in another message.
+    """
 
 
 @dataclass(frozen=True, slots=True)

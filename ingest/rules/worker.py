@@ -65,8 +65,9 @@ class RuleGroupStore(Protocol):
     """
 
     def take(self, busy: Collection[str]) -> StoredRuleGroup | None:
-        """Claim the next due group exclusively, or return None if no group is due. Groups of the tenants in ``busy``
-        have the lowest priority.
+        """Claim the next due rule group exclusively, or return None if no group is due.
+
+        Groups that belong to the tenants listed in ``busy`` have the lowest priority.
         """
 
     def until_due_ms(self) -> int | None:
@@ -171,7 +172,7 @@ class RuleWorker:
         return None if until_ms is None else max(until_ms, _SOONEST_MS) / 1000
 
     def _evaluate_all(self, first: StoredRuleGroup | None) -> None:
-        """Evaluate ``first``, if given, and then claim and evaluate groups until none is due."""
+        """Evaluate the rule group ``first``, if given. Then claim and evaluate further groups until no group is due."""
         stored = first or self.claims.take(self.records)
         while stored is not None:
             try:
@@ -219,10 +220,10 @@ class RuleWorker:
 
 
 def _backlog_ms(group: Group, states: States, now_ms: int) -> int:
-    """Return how long a group waits after a server start, so that clients can send the samples that they have buffered.
+    """Return how long a rule group waits after a server start, so that clients can send their buffered samples.
 
-    A group with the short default query offset for metrics always waits, because any of its evaluations could miss the
-    buffered samples. Any other group waits only if it has firing alerts and has missed an evaluation.
+    A group that uses the default query offset for metrics always waits, because that offset is short and any evaluation
+    could miss the buffered samples. Any other group waits only if it has firing alerts and has missed an evaluation.
     """
     late_ms = lag_ms(group, states, now_ms)
     if late_ms is None:

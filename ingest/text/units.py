@@ -208,8 +208,8 @@ def _rejection(
 ) -> str:
     """Return an error message that says why ``text`` was rejected and what to write instead.
 
-    Each function in ``ways`` proposes corrections of the text, and the message suggests those that ``parse`` accepts.
-    If there are none, the message lists the valid ``forms``.
+    Each function in ``ways`` proposes corrections of the text. The message suggests the corrections that ``parse``
+    accepts. If no correction is accepted, the message lists the valid formats, which are given in ``forms``.
     """
     text = trimmed(text)
     shown = repr(text[:_SHOWN_CHARS])
@@ -314,7 +314,7 @@ def format_bytes(size: int) -> str:
 
 
 def format_duration(seconds: float) -> str:
-    """Format ``seconds`` with the largest unit that divides it evenly. :func:`parse_duration` accepts the result."""
+    """Format a duration with the largest unit that divides it evenly. :func:`parse_duration` accepts the result."""
     for unit in ("d", "h", "m"):
         size_seconds = _UNIT_NS[unit] // NS_PER_SECOND
         if seconds and seconds % size_seconds == 0:

@@ -39,7 +39,7 @@ class ServerUrl:
     secrets: tuple[str, ...] = field(default=(), repr=False)
 
     def hidden_in(self, text: str) -> str:
-        """Redact this URL's secrets from ``text``, such as a server response that echoes them."""
+        """Redact this URL's secrets from ``text``, which may be a server response that echoes the secrets."""
         for secret in self.secrets:
             text = text.replace(secret, "(hidden)")
         return text
@@ -73,7 +73,7 @@ def _sign_in(parts: SplitResult) -> Mapping[str, str]:
 
 
 def _secrets(parts: SplitResult) -> tuple[str, ...]:
-    """Return the strings to redact, longest first, because one may contain another."""
+    """Return the strings to redact, longest first, because one secret may contain another secret."""
     words = [*parts.path.split("/"), *parts.query.replace("=", "&").split("&")]
     candidates = [one for one in words if not (one.isalpha() and len(one) <= _LONGEST_WORD)]
     candidates += [parts.username or "", parts.password or ""]

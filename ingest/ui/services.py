@@ -68,7 +68,10 @@ def _filled(page: FleetPage) -> dict[str, Any]:
 
 
 def _counting(page: FleetPage, from_ms: int, until_ms: int) -> Container[str] | None:
-    """Return the services that have call counts. Return None if counter metrics could supply counts for any service."""
+    """Return the services that have call counts.
+
+    Returns None if counter metrics are configured, because any service could then have counts.
+    """
     if processes.get_limits(page.tenants[0]).call_metrics:
         return None
     counts = Selection(page.tenants, (), CALLS, from_ms, until_ms)
@@ -119,7 +122,10 @@ def _selector(one: ServiceUsage, *more: Matcher) -> str:
 
 
 def _comparison(page: FleetPage, one: ServiceUsage, from_ms: int, until_ms: int, label: str) -> str:
-    """Return the URL of a diff between the older and the newer release, or else against the preceding period."""
+    """Return the URL of a diff between a service's older and newer release.
+
+    If there are no two releases to compare, the diff compares the range with the preceding period.
+    """
     before_ms = 2 * from_ms - until_ms
     older, newer = (one.release, one.rollback.withdrawn) if one.rollback else (one.previous_release, one.release)
     if older:

@@ -11,7 +11,7 @@ HEIGHT: Final = 32
 
 
 def line(values: Sequence[float | None], most: float) -> str:
-    """Return SVG path data for ``values``, scaled from 0 to ``most``. None values leave a gap."""
+    """Return SVG path data for ``values``. ``most`` is the value at the top of the chart. None values leave a gap."""
     step = WIDTH / max(1, len(values) - 1)
     commands, is_drawing = [], False
     for at, value in enumerate(values):

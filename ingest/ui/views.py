@@ -156,7 +156,7 @@ def _forget(request: HttpRequest) -> HttpResponse:
 
 
 def preferred(accept: str, kind: str) -> bool:
-    """Return whether ``accept`` lists the content type ``kind``, and lists it before HTML."""
+    """Return whether the Accept header lists the content type ``kind`` before HTML, or lists that type but not HTML."""
     kinds = [part.partition(";")[0].strip().lower() for part in accept.split(",")]
     kind_at = kinds.index(kind) if kind in kinds else len(kinds)
     html_at = kinds.index("text/html") if "text/html" in kinds else len(kinds)

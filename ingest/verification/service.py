@@ -53,9 +53,10 @@ class VerificationCatalogue(Protocol):
         """Return the catalogue rows of the given blocks. Blocks that are not in the catalogue are omitted."""
 
     def readable(self, after: str, most: int) -> Sequence[str]:
-        """Return the ULIDs of the blocks that queries may read, and that must therefore be complete in the bucket.
+        """Return one page of the ULIDs of the blocks that queries may read, in ascending order.
 
-        Returns at most ``most`` ULIDs greater than ``after``, in ascending order.
+        These blocks must be complete in the bucket. ``most`` is the page size, and ``after`` is the ULID after which
+        the page starts.
         """
 
 

@@ -50,7 +50,7 @@ def _new_token_table() -> TokenTable:
 def _renew_copy() -> None:
     """Update the copy of the tokens in Redis as soon as the transaction commits.
 
-    Otherwise, if the database failed before the next poll, a revoked token would work for the rest of the outage.
+    Without this update, a revoked token would work throughout a database outage that began before the next poll.
     """
     transaction.on_commit(lambda: _new_token_table().refresh())
 

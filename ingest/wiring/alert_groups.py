@@ -36,7 +36,10 @@ def get_alert_groups(tenants: Sequence[str]) -> GroupedAlerts:
 
 
 def _silences(tenants: Sequence[str]) -> Sequence[Silence]:
-    """Return the active silences. Raises UnavailableError, also if the tenant has no Alertmanager."""
+    """Return the active silences.
+
+    Raises UnavailableError if the silences cannot be read or the tenant has no Alertmanager.
+    """
     config = settings.INGEST
     if len(tenants) > 1:
         raise UnavailableError("Each tenant has its own silences. Select one tenant.")

@@ -38,7 +38,9 @@ def load_config(tenant: str, config: AlertmanagerConfig, actor: Actor) -> None:
 
 
 def address_of(tenant: str) -> str | None:
-    """Return the URL of a tenant's Alertmanager, or None if it has no configuration. Raises UnavailableError."""
+    """Return the URL of a tenant's Alertmanager, or None if the tenant has no configuration. Raises
+    UnavailableError.
+    """
     state = alertmanager_records.state_of(tenant)
     if state is not None and not state.address:
         raise UnavailableError(f"The tenant's Alertmanager is not running. {_IS_IT_RUN}")
@@ -46,6 +48,9 @@ def address_of(tenant: str) -> str | None:
 
 
 def proxy_request(tenant: str, method: str, path: str, body: bytes) -> AlertmanagerResponse | None:
-    """Send a request to a tenant's Alertmanager. Return None if it has no configuration. Raises UnavailableError."""
+    """Send a request to a tenant's Alertmanager.
+
+    Returns None if the tenant has no Alertmanager configuration. Raises UnavailableError.
+    """
     address = address_of(tenant)
     return None if address is None else alertmanager_client.request(address, method, path, body or None)

@@ -65,10 +65,10 @@ def backup_source(actor: Actor, folder: Path) -> BackupSource:
 
 
 def mark_copy_as_older() -> None:
-    """Advance the database's sequence number, so that the copy in the backup is recognized as outdated.
+    """Advance the database's sequence number, so that the database copy in the backup is recognized as outdated.
 
-    If that copy is restored, by any method, it is then brought up to date from the bucket. Raises BucketError and
-    django.db.DatabaseError.
+    If that copy is later restored, by any method, the server brings it up to date from the bucket. Raises BucketError
+    and django.db.DatabaseError.
     """
     bucket = blocks_bucket()
     if identity_records.is_migrated() and identity_records.read_pairing(bucket).is_consistent:
@@ -84,7 +84,7 @@ def flush(actor: Actor) -> None:
 
 
 def flush_running(actor: Actor) -> None:
-    """Flush the running ingesters. Raises BackupError unless enough of them succeed."""
+    """Flush the running ingesters. Raises BackupError if too many of the flushes fail."""
     try:
         flushed = flush_all(actor, wait=True)
     except NotReadyError as error:
@@ -146,8 +146,8 @@ def _checked_identity() -> DatabaseIdentity:
 def _server_settings(folder: Path) -> bytes:
     """Return the server's environment variables, as recorded by the ``up`` command.
 
-    If they were not recorded, return this shell's environment instead. The shell must then set every variable that the
-    server is known to use.
+    If no variables were recorded, return this shell's environment instead. The shell must then set every variable that
+    the server is known to use.
     """
     try:
         return Path(settings.DATA_DIR, "run", SETTINGS_FILE).read_bytes()

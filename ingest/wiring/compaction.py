@@ -100,7 +100,7 @@ def resume() -> None:
 
 
 def carry_out(job: int) -> None:
-    """Run a job, then dispatch the next one. Database errors are logged."""
+    """Run a compaction job, then dispatch the next job. Database errors are logged."""
     try:
         _note(_run(job))
         if settings.INGEST.compaction_enabled:

@@ -44,7 +44,7 @@ def get_uploads() -> DebugUploads:
 
 
 def read(tenant: str, build_id: str) -> None:
-    """Extract the symbols from an uploaded file. On error, log it; the client may then upload the file again."""
+    """Extract the symbols from an uploaded file. An error is logged, and the client may then upload the file again."""
     try:
         with tempfile.TemporaryDirectory(prefix="debuginfo-") as folder:
             get_uploads().read(

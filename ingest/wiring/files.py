@@ -1,4 +1,4 @@
-"""Parses uploaded files: small ones inline, large ones in a subprocess so that they do not block other requests."""
+"""Parses uploaded files. Large files are parsed in a subprocess, so that parsing does not block other requests."""
 
 from __future__ import annotations
 

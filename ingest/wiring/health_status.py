@@ -89,7 +89,10 @@ def has_started() -> bool:
 
 
 def forecast(ingester: str, leaves: bool) -> HealthStatus:
-    """Predict the health status if an ingester left the ring (`leaves`) or became read-only."""
+    """Predict the health status after a change to one ingester.
+
+    The ingester is assumed to leave the ring if `leaves` is true, and to become read-only if `leaves` is false.
+    """
     ring = processes.get_ring()  # the ring is newer than the monitor's facts and reflects recent operator actions
     facts = replace(get_health_watch().facts, ring=ring.snapshot, now_ms=ring.now_ms())
     return judge_without(facts, stopped=[ingester]) if leaves else judge_without(facts, read_only=[ingester])
@@ -138,7 +141,10 @@ def _storage_period_seconds(last: StorageFacts) -> float:
 
 
 def check_once() -> HealthStatus:
-    """Run every check once and return the health status. For commands: it starts no long-lived threads."""
+    """Run every check once and return the health status.
+
+    This function is meant for commands, so it starts no long-lived threads.
+    """
     storage = StorageMonitor(partial(read_storage_facts, processes.get_redis()), lambda _: None)
     down = [one.name for one in _service_checks().components() if one.health is Health.DOWN]
     outages: dict[Service, int | None] = dict.fromkeys(map(Service, down))

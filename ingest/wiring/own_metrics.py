@@ -23,7 +23,10 @@ log = structlog.get_logger(__name__)
 
 
 def collected() -> list[Metric]:
-    """Return the metrics of all processes that share the multiprocess folder, or of this process if there is none."""
+    """Return the metrics of all processes that share the Prometheus multiprocess folder.
+
+    If no such folder is configured, return only this process's metrics.
+    """
     if not os.environ.get("PROMETHEUS_MULTIPROC_DIR"):
         return list(SetGaugesCollector(REGISTRY).collect())
     registry = CollectorRegistry()

@@ -353,10 +353,11 @@ def _warm_up() -> bool:
 def freeze_loaded_objects() -> None:
     """Freeze all currently loaded objects, so that the garbage collector skips them.
 
-    Modules, models and compiled kernels are several hundred thousand objects that live as long as the process. Scanning
-    them paused all threads for 0.1 s and took a tenth of the CPU time of a push. After freezing, a full collection
-    costs 0.3 ms plus the garbage, so it can run often. That matters because each REST push leaves a reference cycle
-    (request, view and session), and a cycle that survives a young collection is only freed by a full one.
+    Modules, models and compiled kernels amount to several hundred thousand objects that live as long as the process.
+    Scanning them would pause all threads for 0.1 s and take a tenth of the CPU time of a push. After freezing, a full
+    collection costs 0.3 ms plus the time to free the garbage, so full collections can run often. They need to, because
+    each REST push leaves a reference cycle (request, view and session), and a cycle that survives a young-generation
+    collection is only freed by a full collection.
     """
     gc.collect()
     gc.freeze()

@@ -56,7 +56,7 @@ def endpoints(*kinds: ReceiverKind) -> Sequence[ReceiverEndpoint]:
 def endpoint_for(endpoint: ReceiverEndpoint, tenant: str) -> ReceiverEndpoint | None:
     """Return a receiver's endpoint for a tenant. Raises UnavailableError.
 
-    Returns None if the receiver is the tenant's own Alertmanager and the tenant has none.
+    Returns None if the receiver stands for the tenant's own Alertmanager and the tenant has no Alertmanager.
     """
     if endpoint is not OF_TENANT:
         return endpoint
@@ -103,8 +103,8 @@ def listed() -> Sequence[tuple[ReceiverInfo, ReceiverState]] | None:
 def listed_for(tenants: Sequence[str]) -> Sequence[tuple[ReceiverInfo, ReceiverState]] | None:
     """Like :func:`listed`, but return only the receivers that get the alerts of `tenants`. Raises UnavailableError.
 
-    If several of the tenants have their own Alertmanager, only one Alertmanager is listed: a failing one if there is
-    any.
+    If several of the tenants have their own Alertmanager, only one Alertmanager is listed. A failing Alertmanager is
+    preferred.
     """
     known = listed()
     if known is None:

@@ -27,7 +27,7 @@ def notify_releases(comparer: Comparer) -> None:
 
 
 class _WebhookUnavailableError(Exception):
-    """The webhook is down. Aborts the run, because every further message would block the worker."""
+    """The webhook is down. This error aborts the run, because every further message would block the worker."""
 
 
 def _notify(endpoint: ReceiverEndpoint, comparer: Comparer) -> None:

@@ -62,7 +62,10 @@ def get_explanation(left: Selection, right: Selection) -> Explanation:
 
 
 def get_style(escape: Escape, tenant: str, site: str | None) -> Style:
-    """Return the formatting options for a tenant's report. ``site`` is the base URL of links; None omits them."""
+    """Return the formatting options for a tenant's report.
+
+    ``site`` is the base URL for links. If it is None, the report has no links.
+    """
     named = tenant if settings.INGEST.multitenancy_enabled else ""
     return Style(escape, site or "", site is not None, named, settings.INGEST.core_hour_price, get_current_timezone())
 

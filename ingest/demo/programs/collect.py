@@ -1,9 +1,9 @@
-"""Copies the profilers' output into ``recordings/`` and describes it in ``recordings/index.json``.
+"""Copies the profilers' output into ``recordings/`` and describes the files in ``recordings/index.json``.
 
     python -m ingest.demo.programs.collect <folder>      from the project's root
 
-``<folder>`` has the subfolders that docs/recordings.md describes. If one is missing, its existing recordings stay.
-Profiles are changed only by :func:`_in_nanoseconds` and :func:`_simplify`.
+``<folder>`` has the subfolders that docs/recordings.md describes. If a subfolder is missing, the existing recordings of
+that program are left unchanged. Profiles are changed only by :func:`_in_nanoseconds` and :func:`_simplify`.
 """
 
 from __future__ import annotations
@@ -91,7 +91,9 @@ def _read(path: Path) -> profile_pb2.Profile:
 
 
 def _simplify(profile: profile_pb2.Profile, source: Source) -> None:
-    """Remove the count of CPU samples and all labels except ``route``, which would only add series to the demo."""
+    """Remove the CPU sample count and all labels except ``route``. The removed data would only add series
+    to the demo.
+    """
     types = 1 if source.name == "process_cpu" else len(profile.sample_type)
     del profile.sample_type[types:]
     for sample in profile.sample:
@@ -101,7 +103,7 @@ def _simplify(profile: profile_pb2.Profile, source: Source) -> None:
 
 
 def _in_nanoseconds(profile: profile_pb2.Profile) -> None:
-    """Correct a profile of jfrconv, which labels sample counts as nanoseconds and has no period."""
+    """Correct a profile written by jfrconv, which labels sample counts as nanoseconds and omits the sampling period."""
     for sample in profile.sample:
         sample.value[0] *= JAVA_PERIOD_NS
     profile.period = JAVA_PERIOD_NS

@@ -212,7 +212,7 @@ def _verdict() -> HealthStatus:
 
 
 def _last_status(client: redis.Redis, instance: str) -> Mapping[str, Any]:
-    """Return an ingester's last published status, which is empty if it is more than a minute old."""
+    """Return an ingester's last published status. The result is empty if that status is more than a minute old."""
     raw: Any = client.get(ingester_status_key(instance))
     return parsed(raw)
 

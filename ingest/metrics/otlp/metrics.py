@@ -198,8 +198,9 @@ class _Conversion:
         return found, points.message
 
     def _add(self, points: _Points, rows: I64, values: F64, ending: str = "", more: Sequence[bytes] = ()) -> None:
-        """For each of ``rows``, add a series with a single float sample. ``more`` optionally has one extra label per
-        row.
+        """For each of ``rows``, add a series with a single float sample.
+
+        If ``more`` is given, it contains one extra label per row.
         """
         self._add_series(points, rows, ending, more)
         self._times_ms.append(points.times_ms[rows])
@@ -383,9 +384,9 @@ def _labels_of(key: bytes) -> Labels:
 
 
 def _attributes(data: bytes, wanted: int) -> Iterator[tuple[str, Any]]:
-    """Yield the attributes stored in field number ``wanted``. Raises MalformedMessageError.
+    """Yield the attributes in a protobuf field. ``wanted`` is the field number. Raises MalformedMessageError.
 
-    The input may be a whole message or a slice of its fields.
+    ``data`` may be a whole message or a slice of a message's fields.
     """
     for field, kind, start, end in walk(data, 0, len(data)):
         if (field, kind) == (wanted, BYTES):
