@@ -51,8 +51,9 @@ _MAX_MISSED_POLLS = 4
 
 @dataclass(frozen=True, slots=True)
 class _CachedRing:
-    """The result of one successful read of the ring. The client swaps the whole object atomically, so readers need no
-    lock.
+    """The result of one successful read of the ring.
+
+    The client swaps the whole object atomically, so readers need no lock.
     """
 
     snapshot: Snapshot
@@ -79,8 +80,9 @@ class RingClient:
         clock_seconds: Callable[[], float] = time.monotonic,
         settled_seconds: float = SETTLED_SECONDS,
     ) -> None:
-        """Create the ring client. The Redis ``client`` must have a socket timeout, so that a hung server is
-        detected.
+        """Create the ring client.
+
+        The Redis ``client`` must have a socket timeout, so that a hung server is detected.
         """
         self.config = config
         self.store = RedisRingStore(client, config.name)

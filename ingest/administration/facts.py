@@ -120,8 +120,9 @@ class HealthFacts:
 
 
 class Condition(StrEnum):
-    """Reasons why a ring member does not store pushes. Some of these conditions also prevent the member from serving
-    queries.
+    """Reasons why a ring member does not store pushes.
+
+    Some of these conditions also prevent the member from serving queries.
     """
 
     STARTING = "starting"

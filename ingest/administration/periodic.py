@@ -48,8 +48,9 @@ class BackgroundRunner:
     """
 
     def __init__(self, name: str, work: Callable[[], float | None]) -> None:
-        """Create the runner. If ``work`` returns a delay in seconds, the runner calls ``work`` again after
-        that delay.
+        """Create the runner.
+
+        If ``work`` returns a delay in seconds, the runner calls ``work`` again after that delay.
         """
         self._work = work
         self._wanted = threading.Event()

@@ -63,8 +63,9 @@ def _text(name: str, alerts: Sequence[Alert]) -> str:
 
 
 def _details(alerts: Sequence[Alert]) -> tuple[str, ...]:
-    """Return the labels of the only alert. If there are several alerts, return for each the labels that
-    distinguish it.
+    """Return the labels of the only alert.
+
+    If there are several alerts, return for each the labels that distinguish it.
     """
     if len(alerts) == 1:
         return tuple(f"{name}={text}" for name, text in alerts[0].labels if name not in ("alertname", "severity"))

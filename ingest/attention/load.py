@@ -106,8 +106,9 @@ def _to_read(profiles: HourlyProfiles, one: ProfileType, cores: Mapping[str, Hou
 
 
 def _finding(profiles: HourlyProfiles, one: ProfileType, service: str, weeks: Hours, found: UnusualLoad) -> Finding:
-    """Build a finding about unusual load. If last week's profiles still exist, it names the functions that
-    have grown.
+    """Build a finding about unusual load.
+
+    If last week's profiles still exist, it names the functions that have grown.
     """
     matchers = (Matcher(LABEL_SERVICE_NAME, "=", service),)
     before = profiles.selection(one, matchers, HOURS_OF_WEEK + found.hours, HOURS_OF_WEEK)

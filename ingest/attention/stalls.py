@@ -233,8 +233,9 @@ class StallCheck:
 
 
 def _summed(release: _Release, series: Mapping[Labels, F64]) -> _Stalls:
-    """Add up the stalls of several series. Each array has two rows: stall counts, and stall durations in
-    nanoseconds.
+    """Add up the stalls of several series.
+
+    Each array has two rows: stall counts, and stall durations in nanoseconds.
     """
     handlers: Counter[Handler | None] = Counter()
     for labels, (_, time_ns) in series.items():

@@ -59,8 +59,9 @@ def range_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def selection_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the options that select profiles to a command. The command receives their values in its
-    ``chosen`` parameter.
+    """Add the options that select profiles to a command.
+
+    The command receives their values in its ``chosen`` parameter.
     """
 
     @wraps(command)

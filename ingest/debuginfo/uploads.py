@@ -114,8 +114,9 @@ class DebugUploads:
         self._end_fetch(tenant, build_id, why, DebugState.MISSING)
 
     def postpone(self, tenant: str, build_id: str, why: str) -> None:
-        """Record that the debuginfod server failed. The binary is still needed, and its download is retried after a
-        delay.
+        """Record that the debuginfod server failed.
+
+        The binary is still needed, and its download is retried after a delay.
         """
         self._end_fetch(tenant, build_id, why, DebugState.WANTED)
 

@@ -1,5 +1,6 @@
-"""The demo's HTTP push client. Like an agent, it retries after transient errors and reports other errors
-immediately.
+"""The demo's HTTP push client.
+
+Like an agent, it retries after transient errors and reports other errors immediately.
 """
 
 from __future__ import annotations

@@ -60,8 +60,9 @@ class Queues(Protocol):
         ...
 
     def drop_reads(self, instance: str) -> int:
-        """Delete an ingester's read queue, and return the number of deleted messages. Their senders have already timed
-        out.
+        """Delete an ingester's read queue, and return the number of deleted messages.
+
+        Their senders have already timed out.
         """
         ...
 
@@ -238,8 +239,9 @@ class AbsenceWatch:
         return [one for since, one in waited if now_seconds - since > self._patience_seconds]
 
     def forget(self) -> None:
-        """Reset all absence timers. Call this while the ring is unreadable, because absences cannot be
-        observed then.
+        """Reset all absence timers.
+
+        Call this while the ring is unreadable, because absences cannot be observed then.
         """
         self._absent_since.clear()
 

@@ -175,8 +175,9 @@ def _without_releases(sender: Sender, label: str) -> Note:
 
 
 def _if_busy(sender: Sender) -> str:
-    """Return advice for a program whose profiles show no activity. The advice applies if the program is
-    actually busy.
+    """Return advice for a program whose profiles show no activity.
+
+    The advice applies if the program is actually busy.
     """
     if sender.client in SEES_NO_FORKS:
         return (

@@ -57,8 +57,9 @@ def batches(blocks: Sequence[T], size_bytes: Callable[[T], int]) -> Iterator[lis
 
 
 class BlockThreadPool:
-    """A :class:`BlockExecutor` with a deadline. Its threads are long-lived, so that they can reuse their
-    connections.
+    """A :class:`BlockExecutor` with a deadline.
+
+    Its threads are long-lived, so that they can reuse their connections.
     """
 
     def __init__(self, now_seconds: Callable[[], float] = time.monotonic) -> None:

@@ -1,5 +1,6 @@
-"""Ensures that only one process uses a data directory. Two ingesters sharing a WAL would delete each
-other's segments.
+"""Ensures that only one process uses a data directory.
+
+Two ingesters sharing a WAL would delete each other's segments.
 """
 
 from __future__ import annotations

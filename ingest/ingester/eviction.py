@@ -15,11 +15,10 @@ ROOM_FACTOR = 2
 def make_room(
     uploaded: Sequence[str], free_bytes: Callable[[], int], wanted_bytes: int, evict: Callable[[str], None]
 ) -> int:
-    """Evict already uploaded blocks, oldest first, until ``wanted_bytes`` are free. Return the number of evicted
-    blocks.
+    """Evict already uploaded blocks, oldest first, until ``wanted_bytes`` are free.
 
-    Stops early if an eviction frees no space. In that case a file system snapshot or a running query is holding the
-    space, and more evictions would not help.
+    Return the number of evicted blocks. Stops early if an eviction frees no space. In that case a file system snapshot
+    or a running query is holding the space, and more evictions would not help.
     """
     evicted = 0
     free = free_bytes()

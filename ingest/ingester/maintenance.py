@@ -173,8 +173,9 @@ class Maintenance:
         self.is_upload_failing = False
 
     def _ship_batch(self, batch: Sequence[Block]) -> None:
-        """Upload a batch of blocks. Each successfully uploaded block is added to the catalogue, even if other uploads
-        fail.
+        """Upload a batch of blocks.
+
+        Each successfully uploaded block is added to the catalogue, even if other uploads fail.
         """
         visible: list[tuple[Meta, str]] = []
         arrived: list[tuple[Block, UploadStats]] = []

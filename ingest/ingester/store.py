@@ -248,8 +248,9 @@ class IngesterStore:
                 self.blocks.evict([ulid])
 
     def trim_memory(self, tenant: str) -> None:
-        """Clear the caches of local blocks if the caches have become too large. Called after each read for
-        ``tenant``.
+        """Clear the caches of local blocks if the caches have become too large.
+
+        Called after each read for ``tenant``.
         """
         with self._lock:
             self.blocks.trim_memory(tenant)

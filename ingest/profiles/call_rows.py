@@ -18,8 +18,9 @@ UNKNOWN: Final = "\N{EN DASH}"
 
 @dataclass(frozen=True, slots=True)
 class PerCall:
-    """The average costs of one call. A value is None unless some process reported both that cost and its
-    call counts.
+    """The average costs of one call.
+
+    A value is None unless some process reported both that cost and its call counts.
     """
 
     calls: float

@@ -149,8 +149,9 @@ class Limits:
     """The name of the label that identifies a release; empty if the tenant does not track releases."""
 
     call_metrics: str = ""
-    """Selectors of counter metrics that count calls, one per line. Used for services whose profiler does not count
-    calls.
+    """Selectors of counter metrics that count calls, one per line.
+
+    Used for services whose profiler does not count calls.
     """
 
 

@@ -75,8 +75,9 @@ class Members:
         self.high: I64 = before[cells[None, :] + starts[1:, None]]
 
     def result(self, values: F64) -> Vector:
-        """Build a vector from the per-group ``values``. A group has a value only at steps where a member series has a
-        value.
+        """Build a vector from the per-group ``values``.
+
+        A group has a value only at steps where a member series has a value.
         """
         return Vector(self.labels, values, self.high > self.low)
 

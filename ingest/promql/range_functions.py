@@ -161,8 +161,9 @@ def quantile_over_time(part: Scalar, windows: Windows) -> Vector:
 
 
 def predict_linear(windows: Windows, seconds: Scalar) -> Vector:
-    """Extrapolate each window's linear regression into the future. ``seconds`` is the offset from the
-    evaluation time.
+    """Extrapolate each window's linear regression into the future.
+
+    ``seconds`` is the offset from the evaluation time.
     """
     origins = np.broadcast_to(windows.steps_ms, windows.low.shape).astype(np.int64, order="C")
     slopes, intercepts, present = _regression(windows, origins)

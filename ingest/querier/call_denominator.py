@@ -75,8 +75,9 @@ def denominator_of(counted: CountedCalls, sel: Selection) -> Denominator:
 def _handler_matchers(
     label: str, called: Collection[Handler], every: Collection[Handler]
 ) -> Iterator[Matcher | Rejection]:
-    """Yield matchers that select the samples of the handlers in ``called``. ``label`` is the label that names these
-    handlers.
+    """Yield matchers that select the samples of the handlers in ``called``.
+
+    ``label`` is the label that names these handlers.
     """
     if len(called) == 1:
         yield from next(iter(called)).matchers

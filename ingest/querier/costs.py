@@ -107,10 +107,10 @@ def cost_report(querier: Querier, query: CostQuery) -> QueryResult[CostReport]:
 
 
 def averaging_start(start_ms: int, end_ms: int, first_ms: int) -> int:
-    """Return the start of the period over which CPU usage is averaged. ``first_ms`` is the time of the range's first
-    profile.
+    """Return the start of the period over which CPU usage is averaged.
 
-    Time before the first profile is excluded, so that a new installation does not seem almost idle over a long range.
+    ``first_ms`` is the time of the range's first profile. Time before the first profile is excluded, so that a new
+    installation does not seem almost idle over a long range.
     """
     return max(start_ms, min(first_ms, end_ms - _LEAST_MS))
 

@@ -59,8 +59,9 @@ class PartDigest:
 
 @dataclass(frozen=True, slots=True)
 class PartIdentities:
-    """The row ids of one head or block, for the *disputed* series only. A series is disputed if its replicas may
-    differ.
+    """The row ids of one head or block, for the *disputed* series only.
+
+    A series is disputed if its replicas may differ.
     """
 
     source: str

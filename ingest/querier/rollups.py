@@ -89,8 +89,9 @@ class RollupResult:
     is_approximate: bool = False
 
     def report(self, others: SourceReport) -> SourceReport:
-        """Return a copy of a source report that also lists the roll-ups that were read. ``others`` is the original
-        report.
+        """Return a copy of a source report that also lists the roll-ups that were read.
+
+        ``others`` is the original report.
         """
         if not (self.replies or self.missing or self.is_approximate):
             return others

@@ -225,8 +225,9 @@ class _Reader:
         )
 
     def _series_digests(self, part: Part) -> SeriesDigest:
-        """Compute a digest per series. If all rows of a series match, a block's stored digest is used without reading
-        the rows.
+        """Compute a digest per series.
+
+        If all rows of a series match, a block's stored digest is used without reading the rows.
         """
         request = self._request
         is_inside = self._start_ns <= part.min_time_ns and part.max_time_ns < self._end_ns

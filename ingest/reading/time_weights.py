@@ -149,8 +149,9 @@ class IntegralTimeline:
 
 
 def _batches(count: I64) -> Iterator[slice]:
-    """Divide rows into batches that each span about ``_MAX_CELLS`` steps in total. ``count`` is each row's number of
-    steps.
+    """Divide rows into batches that each span about ``_MAX_CELLS`` steps in total.
+
+    ``count`` is each row's number of steps.
     """
     ends = np.cumsum(count)
     first = 0

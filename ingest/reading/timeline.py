@@ -43,8 +43,9 @@ class Timeline:
     """Accumulates observations by label group and cell. Not thread-safe."""
 
     def __init__(self, group_by: tuple[str, ...], with_exemplars: bool) -> None:
-        """Create an empty timeline that is grouped by the labels in ``group_by``. Exemplars carry the
-        remaining labels.
+        """Create an empty timeline that is grouped by the labels in ``group_by``.
+
+        Exemplars carry the remaining labels.
         """
         self._group_by = group_by
         self._groups: dict[Labels, int] = {}

@@ -107,8 +107,9 @@ class Chart:
 
     @property
     def steps(self) -> int:
-        """The chart's width in SVG user units, which equals the number of time steps. The height is always
-        100 units.
+        """The chart's width in SVG user units, which equals the number of time steps.
+
+        The height is always 100 units.
         """
         return len(self.line)
 

@@ -28,8 +28,9 @@ class Style:
     zone: tzinfo = UTC
 
     def url(self, path: str) -> str:
-        """Return the URL for ``path``, or an empty string if links are disabled. ``path`` must include a
-        query string.
+        """Return the URL for ``path``, or an empty string if links are disabled.
+
+        ``path`` must include a query string.
         """
         tenant = f"&{urlencode({'tenant': self.tenant})}" if self.tenant else ""
         return f"{self.site}{path}{tenant}" if self.has_links else ""
@@ -50,8 +51,9 @@ class Style:
         return f"{format_time(time_ms, zone=self.zone)} {self.escape(str(self.zone))}"
 
     def span(self, from_ms: int, until_ms: int) -> str:
-        """Format a time range with the name of the time zone. If both ends have the same date, the date appears only
-        once.
+        """Format a time range with the name of the time zone.
+
+        If both ends have the same date, the date appears only once.
         """
         first, last = format_time(from_ms, zone=self.zone), self.time(until_ms)
         return f"{first} to {last.removeprefix(format_time(from_ms, '%a %Y-%m-%d ', self.zone))}"

@@ -278,8 +278,9 @@ class Retention:
             self._records.forget(block)
 
     def _folder_of(self, block: CatalogueBlock) -> str:
-        """Return the key prefix of a block. Raises CatalogueMismatchError if the prefix is outside the
-        tenant's folder.
+        """Return the key prefix of a block.
+
+        Raises CatalogueMismatchError if the prefix is outside the tenant's folder.
         """
         if block.prefix != self._folder_of_tenant(block.tenant):
             raise CatalogueMismatchError(

@@ -38,8 +38,9 @@ def load_config(tenant: str, config: AlertmanagerConfig, actor: Actor) -> None:
 
 
 def address_of(tenant: str) -> str | None:
-    """Return the URL of a tenant's Alertmanager, or None if the tenant has no configuration. Raises
-    UnavailableError.
+    """Return the URL of a tenant's Alertmanager, or None if the tenant has no configuration.
+
+    Raises UnavailableError.
     """
     state = alertmanager_records.state_of(tenant)
     if state is not None and not state.address:

@@ -60,8 +60,9 @@ def start() -> bool:
 
 
 def profile_program(application: str = "", url: str = "") -> bool:
-    """Install and start the profiler, and return whether it is running. Errors are reported on stderr and
-    never raised.
+    """Install and start the profiler, and return whether it is running.
+
+    Errors are reported on stderr and never raised.
     """
     try:
         if sys.platform != "linux":

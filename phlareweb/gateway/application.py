@@ -159,8 +159,9 @@ def load_gateway(module: str, settings: WebServer) -> Gateway:
 
 
 def _announced_length(environ: dict[str, Any]) -> int | None:
-    """Return the length of the body, or None if the length is unknown. The web server has already validated the
-    headers.
+    """Return the length of the body, or None if the length is unknown.
+
+    The web server has already validated the headers.
     """
     if "HTTP_TRANSFER_ENCODING" in environ:
         environ.pop("CONTENT_LENGTH", None)

@@ -80,8 +80,9 @@ class ConnectionPool:
             one.close()
 
     def _reserve(self) -> Connection | None:
-        """Wait for a free slot in the pool and reserve the slot. Return an idle connection, or None if
-        there is none.
+        """Wait for a free slot in the pool and reserve the slot.
+
+        Return an idle connection, or None if there is none.
         """
         deadline = self._clock_seconds() + self._wait_seconds
         with self._lock:

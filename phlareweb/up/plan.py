@@ -208,8 +208,9 @@ def _celery_worker(name: str, queues: str, *pool: str) -> tuple[str, ...]:
 
 
 def _ingester(number: int, options: Options) -> Process:
-    """Define an ingester process. It uses Celery's solo pool, because all heads must be in the memory of
-    one process.
+    """Define an ingester process.
+
+    It uses Celery's solo pool, because all heads must be in the memory of one process.
     """
     name = f"ingester-{number}"
     timeout = options.leave_timeout_seconds + INGESTER_STOP_MARGIN_SECONDS

@@ -23,8 +23,9 @@ class ShardReport:
 
 
 def shard_report(snapshot: Snapshot, tenant: str, configured_size: int) -> ShardReport:
-    """Return a report on the write shard of ``tenant``. The shard is computed in the same way as in the
-    distributors.
+    """Return a report on the write shard of ``tenant``.
+
+    The shard is computed in the same way as in the distributors.
     """
     size = lifted(configured_size, snapshot.rules.replication_factor)
     members = tuple([one.id for one in write_shard(snapshot, tenant, configured_size).instances])

@@ -48,11 +48,10 @@ class Walks:
     )
 
     def __init__(self, topology: Topology, extends: Bools, zone_aware: bool, wanted: int) -> None:
-        """Prepare the ring walks. ``wanted`` is the number of instances that each walk must find. The ring must have
-        tokens.
+        """Prepare the ring walks.
 
-        ``extends`` (bool[N]) marks the instances that need a substitute. If ``zone_aware`` is set, each named zone
-        supplies one instance.
+        ``wanted`` is the number of instances that each walk must find. The ring must have tokens. ``extends`` (bool[N])
+        marks the instances that need a substitute. If ``zone_aware`` is set, each named zone supplies one instance.
         """
         self._topology = topology
         self._extends = extends

@@ -169,8 +169,9 @@ class OrmCompaction:
             CompactionJob.objects.bulk_create(rows, ignore_conflicts=True)
 
     def next(self, most_at_once: int) -> Sequence[int]:
-        """Mark the next waiting jobs as SENT and return their ids. `most_at_once` is the maximum number of
-        active jobs.
+        """Mark the next waiting jobs as SENT and return their ids.
+
+        `most_at_once` is the maximum number of active jobs.
         """
         now_ms = self.now_ns() // NS_PER_MS
         with database(CompactionDatabaseError):

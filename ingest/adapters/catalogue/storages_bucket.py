@@ -134,8 +134,9 @@ class StorageBucket:
         return str(self._call(key, lambda: self._storage.save(key, content), missing_is_not_found=False))
 
     def _read(self, key: str, read: Callable[[File], T]) -> T:
-        """Open an object and pass the open file to the function ``read``. On object stores, opening fetches only
-        metadata.
+        """Open an object and pass the open file to the function ``read``.
+
+        On object stores, opening fetches only metadata.
         """
         check_key(key)
 

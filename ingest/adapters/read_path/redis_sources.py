@@ -82,8 +82,9 @@ class _Round:
         self.unsent.append(("SET", payload_key(name), encode_request(request), "EX", self.ttl_seconds))
 
     def take_back(self) -> None:
-        """Withdraw the requests that have no reply yet. A reply that arrives later is never read, and its Redis key
-        expires.
+        """Withdraw the requests that have no reply yet.
+
+        A reply that arrives later is never read, and its Redis key expires.
         """
         if self.unanswered:
             self.line.ask(("UNLINK", reply_key(self.query), *map(payload_key, self.unanswered.values())))

@@ -92,8 +92,9 @@ class _ServerCheckMixin:
         super().send_packed_command(command, check_health)  # type: ignore[misc]
 
     def read_response(self, *args: Any, **options: Any) -> Any:
-        """Read a response. If the response shows that the server is a replica, disconnect and raise
-        UnusableServerError.
+        """Read a response.
+
+        If the response shows that the server is a replica, disconnect and raise UnusableServerError.
         """
         try:
             return super().read_response(*args, **options)  # type: ignore[misc]

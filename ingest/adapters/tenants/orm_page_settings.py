@@ -23,8 +23,9 @@ class OrmPageSettings:
             return tuple(Setting(row.name, row.value, row.modified_at_ms) for row in rows)
 
     def put(self, tenant: str, setting: Setting) -> SaveResult:
-        """Store a setting, unless the stored value has a later modification time. If the times are equal, the new value
-        wins.
+        """Store a setting, unless the stored value has a later modification time.
+
+        If the times are equal, the new value wins.
         """
         with database(UnavailableError):
             for _ in range(_ATTEMPTS - 1):

@@ -43,8 +43,9 @@ class CpuLedger:
         self._last[thread] = stack
 
     def end(self, thread: Hashable) -> None:
-        """Record that a thread has ended. The CPU time that the thread used since the last reading is no longer
-        available.
+        """Record that a thread has ended.
+
+        The CPU time that the thread used since the last reading is no longer available.
         """
         if (stack := self._last.pop(thread, None)) is not None:
             self._ended[stack] += 1

@@ -121,11 +121,10 @@ def last_switch_ms(folder: str = "/proc/thread-self") -> float | None:
 
 @contextmanager
 def prompt_wakeups() -> Iterator[None]:
-    """Give the calling thread real-time scheduling at the lowest priority. If that is not permitted, shorten its
-    timeslice.
+    """Give the calling thread real-time scheduling at the lowest priority.
 
-    Either setting lets the sampler wake up on time. With normal scheduling on a busy machine, the sampler tends to get
-    a core only when the profiled program pauses.
+    If that is not permitted, shorten its timeslice. Either setting lets the sampler wake up on time. With normal
+    scheduling on a busy machine, the sampler tends to get a core only when the profiled program pauses.
     """
     policy, parameters = os.sched_getscheduler(0), os.sched_getparam(0)
     try:

@@ -91,8 +91,9 @@ def _read(path: Path) -> profile_pb2.Profile:
 
 
 def _simplify(profile: profile_pb2.Profile, source: Source) -> None:
-    """Remove the CPU sample count and all labels except ``route``. The removed data would only add series
-    to the demo.
+    """Remove the CPU sample count and all labels except ``route``.
+
+    The removed data would only add series to the demo.
     """
     types = 1 if source.name == "process_cpu" else len(profile.sample_type)
     del profile.sample_type[types:]

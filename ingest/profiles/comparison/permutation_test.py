@@ -39,8 +39,9 @@ class Ratios:
 
     @property
     def overall(self) -> F64:
-        """The value of each ratio over all observations together, as float64[m]. The value is 0 if the denominator is
-        0.
+        """The value of each ratio over all observations together, as float64[m].
+
+        The value is 0 if the denominator is 0.
         """
         ratios: F64 = np.nan_to_num(self.merged(1).each[0])
         return ratios

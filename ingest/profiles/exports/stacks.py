@@ -44,8 +44,9 @@ def spell(profile: StackProfile) -> ExpandedStacks | Rejection:
 
 
 def too_large(size: str, most: str) -> Rejection:
-    """Return the rejection for an export that is too large. ``size`` is the export's size, and ``most`` is
-    the limit.
+    """Return the rejection for an export that is too large.
+
+    ``size`` is the export's size, and ``most`` is the limit.
     """
     return Rejection(
         Reason.QUERY_LIMIT,

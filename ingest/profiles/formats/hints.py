@@ -17,14 +17,16 @@ class ImportHints:
     now_ns: int = 0  #: fallback for profiles without a timestamp
 
     def counted(self, kind: str = "cpu") -> Meaning:
-        """Return the profile kind under which to store sample counts. ``kind`` is the default if the hints specify
-        none.
+        """Return the profile kind under which to store sample counts.
+
+        ``kind`` is the default if the hints specify none.
         """
         return meaning_of(f".{self.kind or kind}", self.sample_rate)
 
     def timed(self, kind: str, period_ns: int = 0) -> Meaning:
-        """Return the profile kind under which to store nanosecond values. ``kind`` is the default if the hints specify
-        none.
+        """Return the profile kind under which to store nanosecond values.
+
+        ``kind`` is the default if the hints specify none.
         """
         return time_meaning_of(f".{self.kind or kind}", period_ns)
 

@@ -107,8 +107,9 @@ def convert_speedscope(data: bytes, app: str, sample_rate: int, from_ns: int, li
 def convert_speedscope_file(
     data: bytes, hints: ImportHints, limits: Limits, tracks: Tracks | None = None
 ) -> list[ConvertedProfile]:
-    """Convert an imported file. Each profile's type is derived from its name, from the user's hints or from
-    its unit.
+    """Convert an imported file.
+
+    Each profile's type is derived from its name, from the user's hints or from its unit.
     """
 
     def meaning(unit: str) -> Meaning:

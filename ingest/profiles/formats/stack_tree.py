@@ -67,8 +67,9 @@ class StackTree:
         self._frame_keys = [(*read(name), 0) for name, _, _, _ in self._frame_keys]
 
     def child(self, node: int, frame: int) -> int:
-        """Return the child of ``node`` for ``frame``. If ``node`` is already at the depth limit, return ``node``
-        itself.
+        """Return the child of ``node`` for ``frame``.
+
+        If ``node`` is already at the depth limit, return ``node`` itself.
         """
         key = node << 32 | frame
         found = self._children.get(key)

@@ -62,8 +62,9 @@ def call_sites(profile: StackProfile) -> Counter[CallSite]:
 
 
 def _roots(target: I64) -> I64:
-    """Return, for each node, the node at the end of its chain of ``target`` pointers. That final node
-    points to itself.
+    """Return, for each node, the node at the end of its chain of ``target`` pointers.
+
+    That final node points to itself.
     """
     while not np.array_equal(further := target[target], target):
         target = further

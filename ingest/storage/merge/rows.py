@@ -59,8 +59,9 @@ class Piece:
 
 
 def windows_of(sources: Sequence[Source], window_ns: int) -> list[int]:
-    """Return the numbers of the time windows that contain rows, in ascending order. Window n starts at ``n *
-    window_ns``.
+    """Return the numbers of the time windows that contain rows, in ascending order.
+
+    Window n starts at ``n * window_ns``.
     """
     found: set[int] = set()
     for source in sources:

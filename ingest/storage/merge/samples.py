@@ -131,10 +131,10 @@ class _Reader:
         return True
 
     def reach(self, samples: int) -> Place:
-        """Return the sort key of the last buffered series that fits into a batch. ``samples`` is the batch's sample
-        limit.
+        """Return the sort key of the last buffered series that fits into a batch.
 
-        If the first buffered series alone exceeds the limit, return the sort key of that series.
+        ``samples`` is the batch's sample limit. If the first buffered series alone exceeds the limit, return the sort
+        key of that series.
         """
         whole = int(np.searchsorted(self._next.weights, samples, side="right")) - 1
         return self._places[max(0, whole - 1)]

@@ -58,11 +58,11 @@ def last_replaced(finished: list[int]) -> int | None:
 def write_checkpoint(
     directory: Path, number: int, records: Iterable[tuple[int, Buffer]], segment_bytes: int, files: Files
 ) -> None:
-    """Write a checkpoint that replaces the segments up to ``number``. ``records`` are (kind, payload) pairs in WAL
-    order.
+    """Write a checkpoint that replaces the segments up to ``number``.
 
-    No segment is deleted. If WalError or OSError is raised, normally no checkpoint has been created. The exception is a
-    failure of the final fsync, which leaves a complete and harmless checkpoint.
+    ``records`` are (kind, payload) pairs in WAL order. No segment is deleted. If WalError or OSError is raised,
+    normally no checkpoint has been created. The exception is a failure of the final fsync, which leaves a complete and
+    harmless checkpoint.
     """
     final = directory / checkpoint_name(number)
     temporary = final.with_name(final.name + TMP_SUFFIX)

@@ -74,8 +74,9 @@ class WalRecord:
 
 @dataclass(frozen=True, slots=True)
 class WalDamage:
-    """A byte range of a WAL segment in which no valid record was found. Several records may have been lost in this
-    range.
+    """A byte range of a WAL segment in which no valid record was found.
+
+    Several records may have been lost in this range.
     """
 
     segment: int

@@ -155,10 +155,10 @@ class WalWriter:
             raise self._error("flush of the log failed", lost) from lost
 
     def cut(self) -> int:
-        """Finish the current segment, and return the next segment's number. Later records have at least that segment
-        number.
+        """Finish the current segment, and return the next segment's number.
 
-        If the fsync of the finished segment fails, the next call of ``sync`` raises the error.
+        Later records have at least that segment number. If the fsync of the finished segment fails, the next call of
+        ``sync`` raises the error.
         """
         self._retire()
         return self._next
@@ -182,8 +182,9 @@ class WalWriter:
         return len(doomed)
 
     def close(self) -> None:
-        """Fsync and close the current segment. Raises the same errors as ``sync``. A later append starts a
-        new segment.
+        """Fsync and close the current segment.
+
+        Raises the same errors as ``sync``. A later append starts a new segment.
         """
         self._retire()
         self.sync()

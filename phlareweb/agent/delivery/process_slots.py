@@ -25,8 +25,9 @@ class ProcessSlots:
         self._reserved: dict[str, dict[int, socket.socket]] = {}
 
     def acquire(self, service: str, in_use: Collection[int]) -> int:
-        """Return the lowest reserved number that is not in ``in_use``. If all reserved numbers are in use, reserve
-        another.
+        """Return the lowest reserved number that is not in ``in_use``.
+
+        If all reserved numbers are in use, reserve another.
         """
         reserved = self._reserved.setdefault(service, {})
         if free := reserved.keys() - in_use:

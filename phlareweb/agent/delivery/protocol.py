@@ -85,11 +85,11 @@ def peer_ids(connection: _socket.socket) -> tuple[int, int]:
 
 
 def spawn_uploader(address: str, *arguments: str) -> int:
-    """Start an uploader at ``address``. Return the pid of an intermediate child, which exits once the uploader is
-    detached.
+    """Start an uploader at ``address``.
 
-    The address accepts connections when this function returns. Raises OSError; the error is EADDRINUSE if another
-    process has already started an uploader at that address.
+    Return the pid of an intermediate child, which exits once the uploader is detached. The address accepts connections
+    when this function returns. Raises OSError; the error is EADDRINUSE if another process has already started an
+    uploader at that address.
     """
     listener = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
     try:

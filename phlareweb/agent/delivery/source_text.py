@@ -81,8 +81,9 @@ class SourceReader:
         self._thread: threading.Thread | None = None
 
     def system_names(self, profiles: Sequence[tuple[ProcessProfile, SourceRequest]]) -> list[SystemNames]:
-        """Return the ``system_name`` values for each profile. The values are empty if the source files were not read in
-        time.
+        """Return the ``system_name`` values for each profile.
+
+        The values are empty if the source files were not read in time.
         """
         found: list[SystemNames] = [{} for _ in profiles]
         read = cache(self._read)

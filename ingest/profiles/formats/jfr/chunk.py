@@ -46,8 +46,9 @@ class ConstantPool:
     """One JFR constant pool, stored as two value columns that are looked up by key."""
 
     def __init__(self, rows: I64) -> None:
-        """Index the rows of one pool, given as int64[n, CONSTANT_COLUMNS]. If several rows share a key, the last row
-        wins.
+        """Index the rows of one pool, given as int64[n, CONSTANT_COLUMNS].
+
+        If several rows share a key, the last row wins.
         """
         order = np.argsort(rows[:, 1], kind="stable")
         self._keys = rows[order, 1]

@@ -183,8 +183,9 @@ def _dictionary(data: bytes, tables: Fields) -> Dictionary:
 
 
 class _Table(NamedTuple):
-    """The byte ranges of the rows of one dictionary table. Storing ranges takes less memory than storing
-    parsed fields.
+    """The byte ranges of the rows of one dictionary table.
+
+    Storing ranges takes less memory than storing parsed fields.
     """
 
     raw: U8
@@ -192,8 +193,9 @@ class _Table(NamedTuple):
 
     @classmethod
     def of(cls, sent: Fields, number: int, name: str, most: int) -> _Table:
-        """Select the messages with this field number. Raises ConversionError if their count exceeds the
-        limit ``most``.
+        """Select the messages with this field number.
+
+        Raises ConversionError if their count exceeds the limit ``most``.
         """
         positions = sent.places(number)
         if len(positions) > most:
