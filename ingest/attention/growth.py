@@ -1,9 +1,11 @@
 """Decides whether the memory of one process grows steadily up to its last profile.
 
-Windows of decreasing length are examined, all ending at the last point. Each is reduced to two dozen blocks, which
-removes most of the sawtooth of garbage collection, and is then passed to :mod:`ingest.attention.shapes`.
-A rise counts only in a window that shows how it began or in the whole series, because the tail of any curve
-looks straight by itself.
+The check examines time windows of decreasing length, which all end at the last point of the series. Each window is
+divided into two dozen *blocks*, and each block is reduced to one value, its *level*. This removes most of the sawtooth
+of garbage collection. :mod:`ingest.attention.shapes` then looks for a rise in the levels.
+
+The tail of any curve looks straight by itself. A rise therefore counts only if the window also shows how the rise
+began, or if the window is the whole series.
 """
 
 from __future__ import annotations
@@ -34,17 +36,19 @@ Load = Callable[[I64], F64 | None]
 
 _BLOCKS: Final = 24
 _LEAST_BLOCKS: Final = 6
-#: Each window is this fraction of the previous one.
+#: Each window is this fraction of the previous window.
 _WINDOW_RATIO: Final = 0.6
-#: The fraction of a window that a rise must take up. It may fill only the longest window, which is the whole series.
+#: The minimum and maximum fraction of a window that a rise takes up. The maximum does not apply to the longest window,
+#: which is the whole series.
 _LEAST_PART, _MOST_PART = 0.3, 0.8
 #: The fraction of a series that may be a warm-up.
 _WARM_UP: Final = 0.2
-#: A series of this duration shows a daily cycle.
+#: A series of this duration is long enough to reveal a daily cycle.
 _CYCLE_MS: Final = 22 * MS_PER_HOUR
-#: In a shorter one, a regression is not trusted to separate a rise from load that correlates this strongly with it.
+#: In a series shorter than ``_CYCLE_MS``, the regression is not trusted to separate a rise from the load if their
+#: correlation exceeds this value.
 _MOST_CORRELATION: Final = 0.5
-#: Without CPU profiles, a shorter series must double, or grow by this fraction per hour.
+#: Without CPU profiles, a series shorter than ``_CYCLE_MS`` must double, or grow by this fraction per hour.
 _FASTER_THAN_CYCLE: Final = 0.25
 
 
@@ -58,7 +62,7 @@ class Growth(NamedTuple):
 
     @property
     def added(self) -> float:
-        """The added bytes."""
+        """The number of bytes by which memory grew."""
         return self.after - self.before
 
     @property
@@ -85,17 +89,26 @@ class _Window:
 
     @cached_property
     def levels(self) -> F64:
-        """The means of the blocks, which suppress a sawtooth, or their minima, which ignore spikes: the smoother."""
+        """One value per block: all the means or all the minima, whichever give the smoother curve.
+
+        Means suppress a sawtooth, and minima ignore spikes.
+        """
         kinds = self.means(self.series.values), np.minimum.reduceat(self.series.values, self.bounds[:-1])
         return min(kinds, key=lambda levels: float(np.square(np.diff(levels, 2)).sum()))
 
     def rise(self, cores: F64 | None, first: int = 0) -> Rise | None:
-        """Return the ongoing rise of the blocks from index ``first``. ``cores`` has a value per point of the series."""
+        """Return the ongoing rise in the blocks from index ``first`` onward.
+
+        ``cores`` has one value per point of the series.
+        """
         load = None if cores is None else self.means(cores)[first:]
         return ongoing_rise(self.times_ms[first:], self.levels[first:], load)
 
     def growth(self, rise: Rise) -> Growth:
-        """Return the points of the rise's first and last block that are closest to those blocks' levels."""
+        """Return the measured growth between the first and the last block of ``rise``.
+
+        Each block is represented by the point that is closest to the block's level.
+        """
         times_ms, values = self.series.times_ms, self.series.values
         start, end = (
             self.bounds[at] + np.abs(values[self.bounds[at] : self.bounds[at + 1]] - self.levels[at]).argmin()
@@ -156,7 +169,7 @@ def _growth_in(series: StepSeries, length_ms: int, load: Load) -> Growth | None:
         return None
     if length_ms >= _CYCLE_MS and growth.length_ms >= _CYCLE_MS * 2 / 3:
         return growth
-    # The process may have started with the series, so the rise must also show without its warm-up.
+    # The series may begin with the start of the process, so the rise must also be visible without the warm-up.
     warm = round(len(levels) * _WARM_UP)
     if rise.start < warm:
         later = window.rise(cores, warm)
@@ -172,9 +185,9 @@ def _least_growth(before: float, length_ms: int) -> float:
 
 
 def _is_new_high(window: _Window, rise: Rise, added: float, cores: F64 | None) -> bool:
-    """Return whether a rise of ``added`` bytes leads clearly above the earlier peak, and above what load explains.
+    """Return whether a rise of ``added`` bytes ends clearly above the earlier peak, and above what load explains.
 
-    One tooth of a slow sawtooth, a nightly job and the rising half of a daily cycle are steady too, but do not.
+    This excludes other steady rises: one tooth of a slow sawtooth, a nightly job, or the rising half of a daily cycle.
     """
     series, before = window.series, window.levels[rise.start]
     split = window.bounds[rise.start + 1]
@@ -183,7 +196,7 @@ def _is_new_high(window: _Window, rise: Rise, added: float, cores: F64 | None) -
         hours = (series.last_ms - series.times_ms[split]) / MS_PER_HOUR
         peak += before * min(1, _FASTER_THAN_CYCLE * hours)
     elif cores is not None and rise.load_correlation > _MOST_CORRELATION:
-        # Memory that follows the load grows at most in proportion to it.
+        # Memory that follows the load grows at most in proportion to the load.
         earlier, later = (np.quantile(part, 0.9) for part in np.split(cores, [split]))
         if window.levels[-1] < before * later / earlier + added / 8:
             return False

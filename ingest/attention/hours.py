@@ -39,7 +39,7 @@ class HourlyProfiles:
 
     def recent(self, one: ProfileType, hours: int) -> dict[str, Hours]:
         """Return each service's hourly cores, with NaN for hours without profiles."""
-        # A point covers the hour that ends at it, so the range starts at the end of the first hour.
+        # A point covers the hour before its timestamp, so the range starts at the end of the first hour.
         selection = self.selection(one, (), hours - 1)
         found = {}
         by = (LABEL_SERVICE_NAME,)

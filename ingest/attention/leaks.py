@@ -31,7 +31,8 @@ from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
 #: Like :data:`~ingest.attention.growth.Load`, for the process with the given labels.
 ProcessLoad = Callable[[Labels, I64], F64 | None]
 
-#: A process counts as running, and as the successor of another, within this time or two of its profile intervals.
+#: The longest gap after which a process still counts as running, or as the successor of another process. The gap may be
+#: two profile intervals if that is longer.
 _GAP_MS: Final = 25 * MS_PER_MINUTE
 #: The shortest run that can be part of a restart loop.
 _SHORTEST_RUN_MS: Final = 10 * MS_PER_MINUTE
@@ -39,9 +40,9 @@ _SHORTEST_RUN_MS: Final = 10 * MS_PER_MINUTE
 #: hours, or 300 % in one. A garbage collector does not wait that long.
 _BUILD_UP_MS: Final = 3 * MS_PER_HOUR
 _SHORTEST_BUILD_UP_MS: Final = MS_PER_HOUR // 2
-#: It also does if the memory doubled and grew by this many bytes.
+#: A drop also counts as a restart if memory had both doubled and grown by this many bytes.
 _BUILD_UP_BYTES: Final = 512 << 20
-#: And it does if profiles are missing at the drop for this many of their usual intervals.
+#: A drop also counts as a restart if profiles are missing at that time for this many of their usual intervals.
 _DOWNTIME_INTERVALS: Final = 3
 #: A drop must be at least this many times the median difference between adjacent points.
 _TIMES_JITTER: Final = 5
@@ -53,7 +54,7 @@ _TIMES_TREND_ERROR: Final = 3
 class Leak:
     """Steady growth in a running process, or in the runs that preceded it."""
 
-    labels: Labels  #: of the process in which ``growth`` was measured
+    labels: Labels  #: identifies the process in which ``growth`` was measured
     growth: Growth
     running: StepSeries  #: the whole series of the running process
     earlier: tuple[StepSeries, ...] = ()  #: the runs that leaked until they were restarted, newest first
@@ -64,16 +65,16 @@ class _Run:
     series: StepSeries
     follows_drop: bool = False  #: if so, an earlier run has the same labels
     ends_in_drop: bool = False  #: if so, a later run has the same labels
-    has_downtime: bool = False  #: profiles are missing at that drop
+    has_downtime: bool = False  #: whether profiles are missing at the drop that ends the run
 
     @cached_property
     def gap_ms(self) -> int:
-        """The longest time without a point after which the run, or its successor, may still send one."""
+        """The longest expected time without a point from this run or its successor."""
         return max(_GAP_MS, 2 * min(np.diff(self.series.times_ms[-3:]).tolist(), default=0))
 
     @cached_property
     def growth(self) -> Growth | None:
-        """The growth up to a restart that ended the run, if the load was constant."""
+        """The growth up to the restart that ended the run, assuming constant load."""
         is_doubtful = self.ends_in_drop and not self.has_downtime
         if self.series.last_ms - self.series.first_ms < (_SHORTEST_BUILD_UP_MS if is_doubtful else _SHORTEST_RUN_MS):
             return None
@@ -110,7 +111,10 @@ class _Restarts:
         return found
 
     def _predecessor(self, run: _Run) -> _Run | None:
-        """Return the run that ended closest to the start of ``run``, preferring its own process, then its host."""
+        """Return the run that ended closest to the start of ``run``.
+
+        Runs of the same process are preferred, then runs on the same host.
+        """
         own = run.series
         # In a rolling restart, the old process ends after the new one has started.
         first, end = self.ends_ms.searchsorted((own.first_ms - run.gap_ms, own.first_ms + _GAP_MS + 1))
@@ -134,7 +138,8 @@ def _runs(process: StepSeries) -> list[_Run]:
     values, times_ms = process.values, process.times_ms
     if len(values) < 4:
         return [_Run(process)]
-    # Two points on each side, so that a spike is no drop. The point in between may be an average of both runs.
+    # Compare two points on each side, so that a spike does not count as a drop. The point in between may be an average
+    # of both runs.
     padded = np.concatenate((values, values[-1:], values[-1:]))
     before, after = np.minimum(padded[:-4], padded[1:-3]), np.maximum(padded[3:-1], padded[4:])
     least = max(LEAST_GROWN_BYTES, _TIMES_JITTER * float(np.median(np.abs(np.diff(values)))))
@@ -158,7 +163,8 @@ def _runs(process: StepSeries) -> list[_Run]:
 def _across_restarts(process: StepSeries, run: _Run, restarts: _Restarts, load: ProcessLoad) -> Leak | None:
     """Return the leak of the runs before ``run``, unless ``run`` shows that the leak is gone.
 
-    One earlier run is enough if ``run`` grows again. A loop of several is reported until ``run`` stops growing.
+    A single earlier leaking run is reported only if ``run`` grows again. Several consecutive leaking runs are reported
+    until ``run`` stops growing.
     """
     earlier = restarts.leaking_predecessors(run)
     if not earlier or (growth := earlier[0].growth) is None:
@@ -189,7 +195,7 @@ def _recent_trend(series: StepSeries) -> tuple[float, float]:
 
 
 def _within(process: StepSeries, processes: Sequence[StepSeries], load: ProcessLoad) -> Leak | None:
-    """Return the leak of a process by its own series, unless it may be a warm-up."""
+    """Return the leak that the series of ``process`` shows by itself, unless the growth may be a warm-up."""
     growth = steady_growth(process, partial(load, process.labels))
     if growth is None:
         return None

@@ -27,14 +27,14 @@ from ingest.querier.types import QueryResult, Selection, whole
 from ingest.text.units import counted, quantity
 from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, NS_PER_MS
 
-#: The last three hours are read in fine steps, and the time before in coarse ones.
+#: The last three hours are read in fine steps, and earlier data in coarse steps.
 _FINE_MS: Final = 3 * MS_PER_HOUR
 _FINE_STEP_MS: Final = MS_PER_MINUTE
 _COARSE_STEP_MS: Final = 10 * MS_PER_MINUTE
 #: CPU profiles have no session ID, so the load of a process is that of its instance.
 _LOAD_LABELS: Final = (LABEL_SERVICE_NAME, *INSTANCE_LABELS)
 _CHART_POINTS: Final = 96
-#: Maximum number of findings that name a function, which takes two more queries each.
+#: Maximum number of findings that name a function. Finding the function takes two more queries.
 _MOST_EXPLAINED: Final = 20
 
 _Read = Callable[[Selection, int], QueryResult[tuple[StepSeries, ...]]]
@@ -78,7 +78,7 @@ class MemoryCheck:
             ranges.insert(0, (start_ms, border_ms, _COARSE_STEP_MS))
         found: dict[Labels, StepSeries] = {}
         for first_ms, last_ms, step_ms in ranges:
-            # A point covers the step that ends at it.
+            # A point covers the step before its timestamp.
             selection = Selection((self.tenant,), (), one, first_ms + step_ms, last_ms)
             for line in whole(read(selection, step_ms)):
                 found[line.labels] = found[line.labels].followed_by(line) if line.labels in found else line
@@ -86,7 +86,7 @@ class MemoryCheck:
 
     @cached_property
     def _cores(self) -> dict[Labels, StepSeries]:
-        """The cores of each instance. They are read only if some process's memory has grown."""
+        """The cores that each instance used. They are read only if some process's memory has grown."""
         found: dict[Labels, StepSeries] = {}
         for one in self.cpu_types:
             for labels, line in self._read(one, partial(self.querier.step_series, group_by=_LOAD_LABELS)).items():

@@ -48,9 +48,10 @@ def judge_rollbacks(
 def replacing(
     rollbacks: Sequence[Finding], releases: Mapping[str, ReleaseAssessment], listed: Sequence[Finding]
 ) -> tuple[Finding, ...]:
-    """Return the rollbacks that replace a finding of the previous check, which had ``releases`` and ``listed``.
+    """Return the rollbacks that replace a finding of the previous check.
 
-    A rollback or a withdrawn canary needs no attention by itself. It is listed to explain why a finding has gone.
+    ``releases`` and ``listed`` are the release assessments and the rollbacks of that check. A rollback or a withdrawn
+    canary needs no attention by itself. It is listed only to explain why a finding has disappeared.
     """
     shown = {key for key, one in releases.items() if one.finding and not one.is_withdrawn}
     shown |= {one.subject for one in listed}
@@ -58,7 +59,7 @@ def replacing(
 
 
 def withdraw(releases: Mapping[str, ReleaseAssessment], rollbacks: Sequence[Finding]) -> dict[str, ReleaseAssessment]:
-    """Mark the releases that were rolled back as withdrawn, without waiting for their profiles to stay away."""
+    """Mark the releases that were rolled back as withdrawn, without waiting for their profiles to stop."""
     withdrawn = {one.subject for one in rollbacks}
     return {
         key: msgspec.structs.replace(one, is_withdrawn=True) if key in withdrawn else one

@@ -1,8 +1,10 @@
-"""Tells a rise that continues from one that has ended, by least-squares fits to a few dozen memory levels.
+"""Distinguishes a continuing rise in memory from a rise that has ended.
 
-Each model is ``constant + size * shape + per_core * load``, with ``size`` and ``per_core`` at least 0. The shape of a
-leak is flat and then rises in proportion to the time or to the work done. The other shapes are bounded: a step, a ramp
-that ends in a plateau, and an exponential approach to a limit.
+Several models are fitted by least squares to a few dozen memory values, called *levels*. Each model is ``constant +
+size * shape + per_core * load``, where ``shape`` is a curve over time, and ``size`` and ``per_core`` are at least 0.
+
+The shape of a leak is flat at first, and then rises in proportion to the time or to the work done. The other shapes are
+*bounded*: a step, a ramp that ends in a plateau, and an exponential approach to a limit.
 """
 
 from __future__ import annotations
@@ -19,11 +21,11 @@ F64 = NDArray[np.float64]
 
 #: A ramp has ended if its plateau takes this fraction of the time since the ramp began.
 _PLATEAU: Final = 0.2
-#: Numbers of time constants for which an exponential approach has lasted. After two, 86 % of it is done.
+#: Durations of the exponential shapes, in time constants. After two time constants, 86 % of the rise is complete.
 _TIME_CONSTANTS: Final = (2.0, 3.0, 5.0, 8.0)
 #: A bounded shape has more parameters than a leak, so it must lower the squared error by this many noise variances.
 _PENALTY: Final = 6.0
-#: The same for slow drift, which healthy processes have too, as a fraction of the mean level.
+#: An additional margin for slow drift, which healthy processes have too, as a fraction of the mean level.
 _DRIFT: Final = 0.004
 #: The number of jumps that count as single events. More of them may be a leak that grows in steps.
 _MOST_JUMPS: Final = 2
@@ -38,8 +40,8 @@ _PARAMETERS: Final = 4
 class Rise(NamedTuple):
     """A steady rise that lasts until the last level."""
 
-    start: int  #: index of the level at which it begins
-    added: float  #: its size, without jumps and the effect of load
+    start: int  #: index of the level at which the rise begins
+    added: float  #: the size of the rise, excluding jumps and the effect of load
     load_correlation: float  #: 0 if the load is constant or unknown
 
 
@@ -68,13 +70,16 @@ def ongoing_rise(times: F64, levels: F64, cores: F64 | None) -> Rise | None:
 
 
 def _rises(clock: F64) -> F64:
-    """Return one shape per start. It is 0 until the start, and then follows the ascending ``clock`` to 1."""
+    """Return one leak shape for each possible start.
+
+    A shape is 0 until its start, and then rises to 1 in proportion to ``clock``, which must be ascending.
+    """
     shapes: F64 = np.maximum(clock - clock[:-1, None], 0) / (clock[-1] - clock[:-1, None])
     return shapes
 
 
 def _bounded(leaks: F64) -> F64:
-    """Return the bounded shapes for each start of ``leaks``."""
+    """Return the bounded shapes that begin at the same times as the shapes in ``leaks``."""
     starts, ends = np.nonzero((leaks > 0) & (leaks <= 1 - _PLATEAU))
     ramps = np.minimum(leaks[starts] / leaks[starts, ends, None], 1)
     return np.concatenate((ramps, *(1 - np.exp(-count * leaks) for count in _TIME_CONSTANTS)))
@@ -86,7 +91,8 @@ def _fit(shapes: F64, values: F64, load: F64) -> tuple[F64, F64]:
     errors, sizes = _fit_alone(shapes, values)
     if not np.ptp(load):
         return errors, sizes
-    # A regression on both equals one on what the load leaves unexplained of the shapes and of the values.
+    # A joint regression on shape and load equals a regression on the residuals that remain after the effect of load is
+    # removed from the shapes and from the values.
     of_shapes, of_values = shapes @ load / (load @ load), values @ load / (load @ load)
     joint_errors, joint_sizes = _fit_alone(shapes - of_shapes[:, None] * load, values - of_values * load)
     is_valid = of_values >= joint_sizes * of_shapes
@@ -106,7 +112,7 @@ def _without_jumps(times: F64, levels: F64) -> F64:
     least = _TIMES_JITTER * np.median(np.abs(np.diff(changes)))
     for _ in range(_MOST_JUMPS):
         at = int(excess.argmax())
-        # The level in which a jump happens lies between the old and the new one, and a spike has no net effect.
+        # The level that contains a jump lies between the old and the new level. A spike has no net effect.
         around = slice(max(at - 1, 0), at + 2)
         if excess[around].sum() > least:
             changes[around] -= excess[around]

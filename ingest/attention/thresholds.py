@@ -39,10 +39,10 @@ LAST_RELEASE_MINUTES: Final = 180
 #: Minimum growth of a function's share, in percentage points.
 LEAST_POINTS: Final = 2.0
 
-#: Consecutive hours in which a service must have sent profiles, and for how many hours its stop is then reported.
+#: For how many consecutive hours a service must have sent profiles, and for how many hours its silence is reported.
 SENT_HOURS: Final = 12
 STOPPED_HOURS: Final = 36
-#: Minimum fraction of a sender's profiles that are rejected, and how long after the last rejection that is reported.
+#: Minimum fraction of a sender's profiles that are rejected, and how long the finding stays after the last rejection.
 REJECTED_SHARE: Final = 0.01
 REJECTED_MINUTES: Final = 60
 #: A problem counts as fixed if profiles arrive this long after the last rejection or stall.

@@ -43,7 +43,7 @@ class AttentionState(msgspec.Struct, frozen=True, omit_defaults=True):
     took_ms: int = 0
     problem: str = ""  #: error message if the last check failed
     hourly: tuple[Finding, ...] = ()  #: about load, memory and silent services
-    #: Separate from ``hourly``, which earlier versions could not decode with this kind of finding in it.
+    #: Separate from ``hourly``, because earlier versions could not decode ``hourly`` if it held stall findings.
     stalls: tuple[Finding, ...] = ()
     rollbacks: tuple[Finding, ...] = ()  #: separate for the same reason
     releases: dict[str, ReleaseAssessment] = {}
@@ -52,8 +52,8 @@ class AttentionState(msgspec.Struct, frozen=True, omit_defaults=True):
     def is_due(self, last_push_ms: int, now_ms: int, pause_ms: int) -> bool:
         """Return whether another check is due.
 
-        A check is due if enough time has passed since the last attempt, and either new profiles have arrived or an hour
-        has ended, or a rollback is no longer recent.
+        Enough time must have passed since the last attempt. In addition, new profiles must have arrived, an hour must
+        have ended, or a listed rollback must have expired.
         """
         is_new = last_push_ms > self.judged_ms - pause_ms or _last_hour(now_ms) > _last_hour(self.judged_ms)
         is_new |= any(now_ms - one.since_ms >= REPORTED_MS for one in self.rollbacks)
@@ -137,9 +137,9 @@ def _merge_into(known: dict[str, Hours], cores: Mapping[str, Hours]) -> None:
 
 
 def _continued(found: Iterable[Finding], known: Iterable[Finding]) -> tuple[Finding, ...]:
-    """Return the distinct findings, with the original start time of those that are ongoing.
+    """Return the distinct findings. A finding that is also in ``known`` keeps its original start time.
 
-    If several profile types produce the same finding, the most severe one is returned.
+    If several profile types produce the same finding, the most severe version is returned.
     """
     since_ms = {one.id: one.since_ms for one in known}
     distinct = {one.id: one for one in sorted(found, key=lambda one: one.size)}
