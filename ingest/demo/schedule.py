@@ -34,9 +34,9 @@ class Stream:
     kinds: tuple[str, ...]  #: kinds of recordings; if there are two, they are releases that alternate
     labels: tuple[tuple[str, str], ...]
     day_shift: float = 0.0  #: the offset of the load cycle, in simulated days
-    #: If set, each rollout is a new version with this prefix. Otherwise the recordings name their version.
+    #: If set, each rollout gets a new version with this prefix. If empty, the version comes from the recordings.
     version_prefix: str = ""
-    delay_seconds: int = 0  #: how much later than in the first region a release arrives
+    delay_seconds: int = 0  #: how long after the first region this stream gets a release
 
 
 EU = (("region", "eu-west"), ("namespace", "shop"))
@@ -53,7 +53,7 @@ STREAMS = (
     Stream(("node_wall",), US, 0.3),
     Stream(("node_heap",), EU),
     Stream(("java_cpu",), EU, 0.5),
-    # A release is still running in the second region when its successor is old enough to be compared.
+    # The delay keeps a release running in the second region until its successor is old enough to be compared.
     Stream(("fastapi_orders", "fastapi_depots"), EU, version_prefix="2."),
     Stream(("fastapi_orders", "fastapi_depots"), US, 0.3, "2.", delay_seconds=ROLLOUT_SECONDS // 2),
 )

@@ -222,8 +222,9 @@ class Batcher:
         return True
 
     def wait(self, wait: PushWait, timeout_seconds: float) -> bool:
-        """Wait until all writes of a push are resolved, or until another thread wakes this thread. Return False on
-        timeout.
+        """Wait until all writes of a push are resolved, or until another thread wakes this thread.
+
+        Returns False on timeout.
         """
         until_seconds = time.monotonic() + timeout_seconds
         while wait.open:
@@ -257,9 +258,7 @@ class Batcher:
         self._send()
 
     def _send(self) -> None:
-        """Send the queued writes, unless they must wait for an unresolved batch or another thread is
-        already sending.
-        """
+        """Send the queued writes, unless an unresolved batch blocks them or another thread is already sending."""
         while True:
             with self._lock:
                 now_seconds = self._clock_seconds()
@@ -281,8 +280,9 @@ class Batcher:
                 return  # the remaining writes are sent by the threads that wait for them
 
     def _is_blocked(self, now_seconds: float) -> bool:
-        """Return whether the next batch must wait for an unresolved batch. The wait is at most
-        ``MAX_LINGER_SECONDS``.
+        """Return whether the next batch must wait for an unresolved batch.
+
+        The wait lasts at most ``MAX_LINGER_SECONDS``.
         """
         if len(self._unresolved) < self._max_unresolved_batches:
             return False
@@ -402,9 +402,7 @@ class Batcher:
             self._remove(batch_id)
 
     def _forget_resolved(self) -> None:
-        """Free capacity by dropping the oldest batches that have reached their quorum and only await
-        further replicas.
-        """
+        """Free capacity by dropping the oldest batches that have already reached their quorum."""
         self._forget_old()
         for batch_id in [batch_id for batch_id, sent in self._sent.items() if not sent.undecided]:
             self._remove(batch_id)

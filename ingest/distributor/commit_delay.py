@@ -20,10 +20,10 @@ MAX_DELAY_SECONDS = 0.05
 class CommitDelay:
     """Decides when the queued pushes of one process are prepared and sent.
 
-    The next batch waits for as many pushes as were recently in progress at once. It waits at most twice as long as a
-    batch takes, counted from the start of the previous batch.
+    The next batch waits until as many pushes are queued as were recently in progress at once. The delay lasts at most
+    twice the duration of a batch, counted from the start of the previous batch.
 
-    Threads call this without a lock. A lost update only changes the size of one batch.
+    Threads call these methods without a lock. A lost update only changes the size of one batch.
     """
 
     def __init__(self) -> None:
@@ -47,5 +47,5 @@ class CommitDelay:
         self._until_seconds = now_seconds + min(2 * self._batch_seconds, MAX_DELAY_SECONDS)
 
     def remaining_seconds(self, queued_pushes: int, now_seconds: float) -> float:
-        """Return how much longer the queued pushes wait if no other push arrives, or 0 if they are due."""
+        """Return how much longer the queued pushes must wait if no other push arrives, or 0 if they are due."""
         return 0.0 if queued_pushes >= self._wanted_pushes else max(0.0, self._until_seconds - now_seconds)

@@ -264,7 +264,8 @@ class Distributor:
                     delay.start_batch(now_seconds)
                     self._submit(self._prepare_queued())
                     continue
-                # The oldest push's thread wakes when the delay ends. The others wake only in case it has given up.
+                # The thread of the oldest push wakes when the delay ends. The other threads wake only in case that
+                # thread has given up.
                 is_timer = delay_seconds and self._oldest_job() is own
                 pause_seconds = min(pause_seconds, delay_seconds if is_timer else MAX_DELAY_SECONDS)
             self._batcher.wait(own.wait, pause_seconds)
@@ -272,7 +273,10 @@ class Distributor:
             delay.observe_duration(time.monotonic() - started_seconds)
 
     def _prepare_queued(self) -> list[_Job]:
-        """Prepare one batch of the queued pushes and return them. Releases the lock, which the caller has acquired."""
+        """Prepare one batch of the queued pushes and return those pushes.
+
+        The caller must have acquired the preparation lock. This method releases it.
+        """
         prepared: list[_Job] = []
         try:
             while self._jobs and len(prepared) < MAX_JOBS_A_TURN:
@@ -374,8 +378,9 @@ class Distributor:
         return False
 
     def _admit_series(self, job: _Job) -> None:
-        """Register the new series of a push. Assign the sample groups that are within the series limit to
-        replica sets.
+        """Register the new series of a push.
+
+        The sample groups that are within the series limit are then assigned to replica sets.
         """
         assert self._series is not None
         items, job.new_items = job.new_items, []
@@ -429,8 +434,9 @@ def _read(blank: ItemResult, data: bytes | Rejection, known: CachedSeries, now_n
 
 
 def _placeable(blank: ItemResult, prepared: FastPathProfile | PreparedProfile) -> _Item:
-    """Build the item for a prepared profile. The item's initial result assumes that all of its groups will
-    be stored.
+    """Build the item for a prepared profile.
+
+    The item's initial result assumes that all of the profile's groups will be stored.
     """
     groups = prepared.groups
     result = ItemResult(

@@ -29,7 +29,7 @@ UPLOADED_MARK = "uploaded"
 DAMAGED_SUFFIX = ".damaged"
 #: Limit on the symbols and row columns that all local blocks together cache between reads.
 MAX_READ_MEMORY_BYTES = 64 << 20
-#: Limit on their decoded samples. This is about the content of one full head.
+#: Limit on the decoded samples that all local blocks together cache. This is about the content of one full head.
 MAX_SAMPLE_CACHE_BYTES = 64 << 20
 
 #: Size limit for the damaged blocks that are retained for manual recovery. Above the limit, the oldest blocks are

@@ -43,7 +43,8 @@ def denominator_of(counted: CountedCalls, sel: Selection) -> Denominator:
     handlers = {one.handler for one in counted.series if one.handler is not None}
     label = min((one.label for one in handlers), key=lambda name: (name == LABEL_TASK, name), default="")
     series = [one for one in counted.series if one.handler is not None and one.handler.label == label]
-    # The profiler that counts calls also counts queries and stalls, and sends no profile of them if there are none.
+    # The profiler that counts calls also counts queries and stalls. It sends no query or stall profile if the count is
+    # 0.
     is_complete = counted.source is CallSource.PROFILE and kind.name in COUNT_NAMES
     first, end = (0, counted.steps) if is_complete else longest_run(~uncovered_steps(series, kind, counted.steps))
     calls: dict[Handler, float] = defaultdict(float)

@@ -19,9 +19,9 @@ from ingest.querier.service import Querier
 from ingest.querier.types import QueryResult, Selection
 from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
-#: How far back the releases are read. A return to a release that last ran before that is not seen as a rollback.
+#: How far back releases are read. A return to a release that last ran even earlier is not detected as a rollback.
 LOOK_BACK_MS: Final = 3 * MS_PER_HOUR
-#: A release that returns has started again if it was absent for this long, and for this many push intervals.
+#: A release that reappears counts as restarted if it was absent for both this time and this many push intervals.
 _ABSENT_MS, _ABSENT_INTERVALS = 5 * MS_PER_MINUTE, 3
 
 
@@ -30,7 +30,7 @@ class Rollback:
     """A return from a newer release to an older one."""
 
     withdrawn: str  #: the newer release
-    at_ms: int  #: when the older release returned or, if it never stopped, when the newer one ended
+    at_ms: int  #: when the older release returned or, if it never stopped, when the newer release ended
 
 
 @dataclass(frozen=True, slots=True)

@@ -48,7 +48,8 @@ def with_memory_change(
 def _processes(querier: _Queries, sel: Selection) -> QueryResult[tuple[StepSeries, ...]]:
     start_ms, end_ms = querier.bounds(sel)
     step_ms = (end_ms - start_ms) // _STEPS
-    # A point covers the step that ends at it. The steps end with the range, and none begins before it.
+    # A point covers the step before its timestamp. The last step ends with the range, and no step begins before the
+    # range.
     first_ms = end_ms - (_STEPS - 1) * step_ms
     return querier.process_series(replace(sel, start_ms=first_ms, end_ms=end_ms), max(step_ms, 1))
 

@@ -30,11 +30,11 @@ _PART_OF_ALL: Final = 0.02
 #: Number of steps per range, used to find how much of the range has CPU profiles. For a one-day range, each step is one
 #: hour.
 _STEPS: Final = 24
-#: The first profile is located to within a second, or to within a step divided by this number if that is longer.
+#: The time of the first profile is found to within a second, or a step divided by this number if that is longer.
 _FINE_STEPS: Final = 10_000
-#: The services' averages add up to the total memory if it is at least this fraction of their sum.
+#: The total memory is shown only if it is at least this fraction of the sum of the services' averages.
 _ADDS_UP: Final = 0.95
-#: A release that returns has been deployed again if it was absent from more than this many steps.
+#: A release that reappears counts as deployed again if it was absent for more than this many steps.
 _MISSED_STEPS: Final = 2
 #: With more services than this, selecting all is cheaper than listing them in a regular expression.
 _MOST_LISTED: Final = 20
@@ -72,7 +72,7 @@ class ServiceUsage:
     cores: Amount = Amount()
     cpu_type: str = ""  #: id of the profile type that the cores are from
     memory: Amount = Amount()  #: bytes in use by all its processes
-    memory_contribution: float = 0.0  #: its part of the memory of all services
+    memory_contribution: float = 0.0  #: this service's contribution to the memory of all services
     memory_type: str = ""
     release: str = ""  #: newest release that is still running; empty if the service has no release label
     previous_release: str = ""  #: set only if the newest release started within the range

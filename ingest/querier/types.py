@@ -100,7 +100,7 @@ class GaugeAverage:
     labels: Labels
     value: float
     covered_ms: int
-    #: Its part of the average of all groups together. Less than ``value`` if other groups cover more time.
+    #: The group's contribution to the average of all groups. Less than ``value`` if other groups cover more time.
     contribution: float
 
 

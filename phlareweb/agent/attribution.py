@@ -115,7 +115,7 @@ class CpuAttribution:
 
     def __init__(self) -> None:
         self._threads: defaultdict[tuple[int, LabelPairs], _Account] = defaultdict(_Account)
-        #: By thread name and meter: the accounts that have too few samples in a single thread.
+        #: Combined accounts by thread name and meter, for work that has too few samples in any single thread.
         self._pools: defaultdict[tuple[str | None, LabelPairs], _Account] = defaultdict(_Account)
 
     def add_sample(self, thread: int, key: SampleKey, weight: int, meter: LabelPairs = ()) -> None:

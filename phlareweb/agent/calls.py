@@ -14,7 +14,7 @@ from phlareweb.agent.schemas import SampleKey, add_sample
 Durations = list[int]
 #: See ``StackSampler.switch_meter``.
 MeterSwitch = Callable[[ActiveLabels | None], None]
-#: The labels to restore, the list that receives the duration, the start time, and what stops the CPU meter.
+#: The labels to restore, the list that receives the duration, the start time, and the function that stops the meter.
 RunningCall = tuple[ActiveLabels, Durations, int, MeterSwitch]
 
 #: The partial hides the clock from freezegun, which replaces it in the globals of every module.

@@ -109,7 +109,8 @@ def _replica_sets(
     found = write_shard(snapshot, tenant, size).replica_sets(tokens, WRITE, now_ms)
     # Keys with the same replica set share one object, and the converted sets must be shared in the same way.
     made = {id(one): one for one in found}
-    # So must sets that differ only in order, or the profile's symbols would be sent and stored once for each order.
+    # Sets that differ only in order must share one object too. If they did not, the profile's symbols would be sent and
+    # stored once for each order.
     distinct: dict[Hashable, ReplicaSet | NoReplicaSet] = {}
     ports = {key: _as_port(one) for key, one in made.items()}
     sets = {key: distinct.setdefault(_unordered(one), one) for key, one in ports.items()}

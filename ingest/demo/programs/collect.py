@@ -36,7 +36,7 @@ class Source:
     name: str  #: ``__name__``
     labels: tuple[tuple[str, str], ...] = ()
     first: int = 1  #: the number of the first file that covers a whole interval
-    sent_with: str = ""  #: the kind of the CPU profiles that were pushed together with these
+    sent_with: str = ""  #: the kind of CPU profile that was pushed together with these profiles
 
 
 def _tracking(slow_route: str) -> list[Source]:

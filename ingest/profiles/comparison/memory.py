@@ -25,7 +25,7 @@ _LEAST_FRACTION: Final = 0.1
 _LEAST_BYTES: Final = 8 << 20
 #: A change must be at least this many times the noise between adjacent intervals.
 _TIMES_NOISE: Final = 3.0
-#: A process needs this many points on a side. They are averaged into at most ``_INTERVALS`` intervals.
+#: The minimum number of points of a process on one side. The points are averaged into at most ``_INTERVALS`` intervals.
 _LEAST_POINTS: Final = 3
 _INTERVALS: Final = 12
 #: The median absolute second difference of normally distributed noise, in standard deviations.
@@ -36,7 +36,7 @@ _SECOND_DIFFERENCE: Final = 0.6745 * 6**0.5
 class MemoryChange:
     """The process whose memory changed most. Growth takes precedence over shrinkage."""
 
-    process: str  #: its name; empty for a lone process without a host label
+    process: str  #: the process's name; empty if it is the only process and has no host label
     labels: Labels
     baseline: Labels  #: the labels of the process on the left side that it is compared with
     left_bytes: int  #: the baseline's average
@@ -93,8 +93,7 @@ def differs(left_bytes: float, right_bytes: float, noise: float = 0.0) -> bool:
 
 
 def responsible_function(left: StackProfile, left_bytes: float, right: StackProfile, right_bytes: float) -> str:
-    """Return the function whose self memory accounts for more than half of a change, or an empty string if there is
-    none.
+    """Return the function whose self memory accounts for more than half of a change, or else an empty string.
 
     The profiles are scaled to ``left_bytes`` and ``right_bytes``, so each may be an average over any period and any
     number of processes.

@@ -24,13 +24,14 @@ from ingest.profiles.stacks.columns import I64
 #: The smallest change in a handler's CPU time per call, relative to the other handlers. At least half of it must also
 #: show in the handler's plain cost.
 LEAST_CHANGE: Final = 0.1
-#: The smallest change in the CPU time per call that most handlers share. A change of all handlers together must also
-#: exceed the variation between intervals and instances by this many standard deviations.
+#: The smallest reported change in CPU time per call if most handlers change together. Such a common change must also
+#: exceed the variation between intervals and instances by ``_COMMON_DEVIATIONS`` standard deviations.
 LEAST_COMMON_CHANGE: Final = 0.3
 _COMMON_DEVIATIONS: Final = 3.0
-#: Handlers with at least this share of the CPU time have equal votes on the machine's speed; smaller ones are noisier.
+#: Handlers with at least this share of the CPU time have equal weight in the estimate of the machine's speed. Smaller
+#: handlers are noisier and weigh less.
 _FULL_VOTE: Final = 0.05
-#: The quantiles of the votes between which no side has a clear majority.
+#: The common change is the value closest to 0 between these weighted quantiles of the handlers' changes.
 _UNDECIDED: Final = (0.4, 0.6)
 #: The smallest change in the queries per call, as a factor and as a number.
 LEAST_QUERY_FACTOR: Final = 1.5
@@ -50,8 +51,9 @@ class CallTotals(NamedTuple):
     queries: F64
 
     def of(self, handlers: NDArray[np.bool_]) -> CallTotals:
-        """Return the totals of the given handlers, omitting observations in which none of them has calls or
-        CPU time.
+        """Return the totals of the given handlers.
+
+        Observations in which none of these handlers has calls or CPU time are omitted.
         """
         rows = (self.calls[:, handlers] + self.cpu_ns[:, handlers]).any(axis=1)
         return CallTotals(*(one[rows][:, handlers] for one in self))
@@ -164,7 +166,8 @@ def _cpu_signs(sides: Sequence[CallSide], cpu_ns: F64, calls: F64) -> I64:
     # A single step may have too few calls of the other handlers to show the machine's speed.
     left, right = (Observed(relative(side.steps.merged(_INTERVALS)), relative(side.instances)) for side in sides)
     signs = significant_signs(left, right, _INTERVALS, np.full(len(usual), LEAST_CHANGE / 2), 0.0)
-    # When one handler changes, the others change relative to it. The factor that most of them share tells these apart.
+    # When one handler changes, the others appear to change relative to it. The change that most handlers have in common
+    # shows which handler really changed.
     before, after = np.maximum(cpu_ns / calls, 1.0)
     changes = np.log(after / before)
     shared = _shared_change(changes, cpu_ns[0])
@@ -193,9 +196,7 @@ def _query_signs(sides: Sequence[CallSide], per_call: F64) -> I64:
 
 
 def _common_sign(sides: Sequence[CallSide], handlers: NDArray[np.bool_]) -> int:
-    """Test whether the combined CPU time per call of ``handlers`` changed, correcting for changes in the
-    mix of calls.
-    """
+    """Test whether the combined CPU time per call of ``handlers`` changed, corrected for the mix of calls."""
     steps, instances = ([one.of(handlers) for one in both] for both in zip(*(side[:2] for side in sides), strict=True))
     usual = steps[0].cpu_ns.sum(axis=0) / steps[0].calls.sum(axis=0)
 

@@ -17,7 +17,7 @@ from ingest.profiles.stacks.columns import StackProfile
 from ingest.profiles.stacks.function_lines import FunctionFrames
 
 MAX_LISTINGS: Final = 20
-#: The limit for the text of one listing. The agent stays far below it, but any client can write the field.
+#: The limit for the text of one listing. The agent stays far below this limit, but any client can send source text.
 MAX_TEXT_LINES: Final = 1000
 _SOURCE: Final = re.compile(r"source:([0-9a-f]{16})(?::([1-9][0-9]{0,8})\n(.*))?", re.DOTALL)
 

@@ -33,7 +33,7 @@ def program_start_ns(pid: int) -> int:
         fields = _stat(pid)
         while int(fields[6]) & _FORKED_WITHOUT_EXEC and _runs_same_program(pid, parent := int(fields[1])):
             pid, fields = parent, _stat(parent)
-        # Rounded up to the next clock tick; no interpreter starts within one.
+        # Rounded up to the next clock tick. An interpreter takes longer than one tick to start.
         since_boot_ns = (int(fields[19]) + 1) * 10**9 // os.sysconf("SC_CLK_TCK")
     except (OSError, IndexError):
         return 0

@@ -31,13 +31,13 @@ class Excerpt(NamedTuple):
 class SourceRequest(NamedTuple):
     """Identifies the process whose source files are to be read."""
 
-    loaded_after_ns: int  #: the Unix time after which it loaded its code; 0 if it sends no source text
+    loaded_after_ns: int  #: the Unix time after which the process loaded its code; 0 if it sends no source text
     uid: int
     gid: int
 
 
 class _Scope(NamedTuple):
-    name: str  #: of a function; empty for another statement at the top level or in a class
+    name: str  #: the function's name; empty for any other statement at the top level or in a class
     first_line: int
     last_line: int
 
@@ -70,7 +70,7 @@ class SourceFile:
     def _parsed(self) -> tuple[list[str], list[_Scope]]:
         """The file's lines and its scopes, outermost first. Both are empty if the file is not valid Python."""
         try:
-            with warnings.catch_warnings(action="ignore"):  # they would go to the program's stderr
+            with warnings.catch_warnings(action="ignore"):  # warnings would go to the program's stderr
                 text = decode_source(self._content)
                 module = ast.parse(text)
         except (SyntaxError, ValueError, RecursionError, MemoryError):
@@ -128,7 +128,7 @@ def _file_permissions_of(uid: int, gid: int) -> Iterator[None]:
     libc = ctypes.CDLL(None)
     previous_gid, previous_uid = libc.setfsgid(gid), libc.setfsuid(uid)
     try:
-        if libc.setfsuid(-1) != uid:  # reports no errors, but an invalid id returns the current one
+        if libc.setfsuid(-1) != uid:  # setfsuid reports no errors, but returns the current id for an invalid one
             raise PermissionError(f"cannot access files as user {uid}")
         yield
     finally:
@@ -154,7 +154,7 @@ def _redirected_ns(path: str, depth: int = 0) -> int:
         if stat.S_ISLNK(status.st_mode) and depth < _MAX_LINK_DEPTH:
             target_ns = _redirected_ns(os.path.join(parent, os.readlink(path)), depth + 1)
             latest_ns = max(latest_ns, status.st_ctime_ns, target_ns)
-        elif status.st_ctime_ns != status.st_mtime_ns:  # a new entry in a folder sets both times, a rename only one
+        elif status.st_ctime_ns != status.st_mtime_ns:  # a new entry sets both of a folder's times, a rename only ctime
             latest_ns = max(latest_ns, status.st_ctime_ns)
         path = parent
     return latest_ns

@@ -50,7 +50,8 @@ class _Stream:
     queue: UploadQueue
     due: float = 0.0  #: monotonic time of the next upload; the first profile is uploaded at once
     window: dict[tuple[LabelPairs, ProfileSchema], ProfileAccumulator] = field(default_factory=dict)
-    #: For each series in the window, the request of its oldest process. A restarted process may continue a series.
+    #: For each series in the window, the source request of its oldest process. A series can have several processes,
+    #: because a restarted process may continue it.
     source_requests: dict[LabelPairs, SourceRequest] = field(default_factory=dict)
 
 
