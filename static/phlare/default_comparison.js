@@ -2,7 +2,7 @@
 // as on the explore page.
 import { pointsAfter, preferredType, queryOf, serviceOf, servicesOf, typesOf } from './explore_data.js';
 import { getPartial } from './page.js';
-import { moment, rangeText, resolve } from './time_range.js';
+import { parseTime, rangeText, resolve } from './time_range.js';
 
 /** Time ranges to search for profiles, in this order. */
 const WINDOWS = [['1h', 'the last hour'], ['24h', 'the last 24 hours']];
@@ -60,7 +60,7 @@ export async function comparisonIn({ query, type, from, until }, nowMs, signal) 
  */
 export async function defaultComparison(nowMs, signal) {
   for (const [back, period] of WINDOWS) {
-    const range = { from: moment(`now-${back}`, nowMs), until: nowMs };
+    const range = { from: parseTime(`now-${back}`, nowMs), until: nowMs };
     const { series } = await getPartial('/api/v1/series', { ...range, labels: 'service_name,__profile_type__' }, signal);
     const services = servicesOf(series);
     for (const service of [...services.keys()].slice(0, MAX_SERVICES)) {

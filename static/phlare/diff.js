@@ -20,7 +20,7 @@ import { listTypes } from './profile_types.js';
 import { shares } from './share.js';
 import { offerSkipLink } from './skip_link.js';
 import { PageState } from './state.js';
-import { clock, moment as momentMs, noTime } from './time_range.js';
+import { clock, parseTime, noTime } from './time_range.js';
 
 const FIRST_NODES = 16384;
 const ALL_NODES = 1048576;
@@ -118,7 +118,7 @@ const before = (button) => PRESETS[button.dataset.preset](state.values, Date.now
 /** Do not offer presets that exceed the tenant's maximum lookback. */
 function offerPresets({ lookback }) {
   const now = Date.now();
-  for (const button of presets) button.hidden = momentMs(before(button).left_from, now) < now - lookback;
+  for (const button of presets) button.hidden = parseTime(before(button).left_from, now) < now - lookback;
 }
 
 /** Load all data of the current state. */

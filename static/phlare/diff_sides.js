@@ -3,7 +3,7 @@
 
 import { originsOf } from './origins.js';
 import { formatSelector, including, parseSelector } from './selector.js';
-import { UNITS, localMoment, moment as momentMs, moves, noTime, toField } from './time_range.js';
+import { UNITS, parsePageTime, parseTime, moves, noTime, toField } from './time_range.js';
 
 export const SIDES = ['left', 'right'];
 export const NAME_OF = { left: 'A', right: 'B' };
@@ -17,7 +17,7 @@ const SPLIT_MIN_MS = 1000;
 /** Convert user input to an API time; dates are in the page's time zone. Empty if the input is invalid. */
 export function readMoment(text) {
   if (moves(text)) return text.trim();
-  const ms = localMoment(text, Date.now());
+  const ms = parsePageTime(text, Date.now());
   return Number.isNaN(ms) ? '' : String(ms);
 }
 
@@ -34,13 +34,13 @@ export function ago(milliseconds) {
 
 /** Subtract `milliseconds` from a time. A relative time stays relative. */
 export function earlier(text, milliseconds, nowMs) {
-  const ms = momentMs(text, nowMs);
+  const ms = parseTime(text, nowMs);
   return moves(text) ? ago(nowMs - ms + milliseconds) : String(ms - milliseconds);
 }
 
 /** Length of B's range, at least a second. */
 function lengthMs(state, nowMs) {
-  return Math.max(SPLIT_MIN_MS, momentMs(state.right_until, nowMs) - momentMs(state.right_from, nowMs));
+  return Math.max(SPLIT_MIN_MS, parseTime(state.right_until, nowMs) - parseTime(state.right_from, nowMs));
 }
 
 /** The state change that sets A to B shifted back by `distanceMs`; `from` and `until` are set to cover both sides. */
@@ -57,7 +57,7 @@ export const PRESETS = {
 
 /** The state change that compares the time before and after `cutMs`. */
 export function splitAt(state, cutMs, nowMs) {
-  const from = momentMs(state.from, nowMs), until = momentMs(state.until, nowMs);
+  const from = parseTime(state.from, nowMs), until = parseTime(state.until, nowMs);
   const at = Math.round(Math.min(until - SPLIT_MIN_MS, Math.max(from + SPLIT_MIN_MS, cutMs)));
   return { left_query: state.right_query, left_from: state.from, left_until: String(at), right_from: String(at + 1), right_until: state.until };
 }
@@ -90,8 +90,8 @@ export function linked(state, changes, nowMs) {
   if (`${side}_query` in changes) carried[`${other}_query`] = changes[`${side}_query`];
   if (`${side}_from` in changes || `${side}_until` in changes) {
     const after = { ...state, ...changes };
-    const [from, until] = ['from', 'until'].map((edge) => momentMs(after[`${side}_${edge}`], nowMs));
-    const distance = momentMs(state[`${side}_from`], nowMs) - momentMs(state[`${other}_from`], nowMs);
+    const [from, until] = ['from', 'until'].map((edge) => parseTime(after[`${side}_${edge}`], nowMs));
+    const distance = parseTime(state[`${side}_from`], nowMs) - parseTime(state[`${other}_from`], nowMs);
     if (Number.isNaN(from + until + distance)) return carried;
     carried[`${other}_from`] = earlier(after[`${side}_from`], distance, nowMs);
     carried[`${other}_until`] = earlier(after[`${side}_until`], distance, nowMs);
@@ -101,7 +101,7 @@ export function linked(state, changes, nowMs) {
 
 /** The state with all times resolved, so that several requests use the same "now". */
 export function fixed(state, nowMs) {
-  return { ...state, ...Object.fromEntries(TIMES.map((name) => [name, String(momentMs(state[name], nowMs))])) };
+  return { ...state, ...Object.fromEntries(TIMES.map((name) => [name, String(parseTime(state[name], nowMs))])) };
 }
 
 /** Parameters of the API for both sides. */
@@ -114,14 +114,14 @@ export const exploreParameters = (state, side) => ({
 
 /** The explore page state for a comparison: B's query, over a range that covers both sides. */
 export function comparedAs({ type, ...state }, nowMs) {
-  const times = TIMES.map((name) => state[name]).sort((a, b) => momentMs(a, nowMs) - momentMs(b, nowMs));
+  const times = TIMES.map((name) => state[name]).sort((a, b) => parseTime(a, nowMs) - parseTime(b, nowMs));
   return { query: state.right_query, type, from: times[0], until: times.at(-1) };
 }
 
 /** The error message for an invalid time range; empty if both ranges are valid. */
 export function rangeError(state, nowMs) {
   for (const side of SIDES) {
-    const [from, until] = ['from', 'until'].map((edge) => momentMs(state[`${side}_${edge}`], nowMs));
+    const [from, until] = ['from', 'until'].map((edge) => parseTime(state[`${side}_${edge}`], nowMs));
     if (Number.isNaN(from)) return noTime(state[`${side}_from`], `start of ${NAME_OF[side]}`);
     if (Number.isNaN(until)) return noTime(state[`${side}_until`], `end of ${NAME_OF[side]}`);
     if (from > until) return `The end time of ${NAME_OF[side]} is before its start time.`;

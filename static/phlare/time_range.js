@@ -64,7 +64,7 @@ function isoMs(text, zoned) {
 }
 
 /** Parse a time to milliseconds; NaN if it is invalid. A date without a time zone is UTC, as in all URLs. */
-export function moment(text, nowMs, zoned = (ms) => ms) {
+export function parseTime(text, nowMs, zoned = (ms) => ms) {
   const clean = trimmed(text);
   if (clean.length > MOST_CHARS) return NaN;
   if (clean.toLowerCase() === 'now') return nowMs;
@@ -79,7 +79,7 @@ export function moment(text, nowMs, zoned = (ms) => ms) {
 }
 
 /** Parse a time from a form, where a date without a time zone is in the page's zone. */
-export const localMoment = (text, nowMs) => moment(text, nowMs, fromWallClock);
+export const parsePageTime = (text, nowMs) => parseTime(text, nowMs, fromWallClock);
 
 /** All possible ISO readings of a date such as 01/02/2027 or 31.1.27. */
 function days(text) {
@@ -92,26 +92,26 @@ function days(text) {
 /** The error message for an invalid time, with suggestions; `where` is the name of the field. */
 export function noTime(text, where) {
   const clean = trimmed(text), shown = `"${clean.slice(0, 40)}" (${where})`;
-  const meant = clean.length > MOST_CHARS ? [] : [readings, days].map((ways) => ways(clean).filter((one) => !Number.isNaN(moment(one, LAST_MS)))).find((ways) => ways.length) ?? [];
+  const meant = clean.length > MOST_CHARS ? [] : [readings, days].map((ways) => ways(clean).filter((one) => !Number.isNaN(parseTime(one, LAST_MS)))).find((ways) => ways.length) ?? [];
   if (meant.length > 1) return `${shown} is ambiguous: write ${meant.join(' or ')}.`;
   return `${shown} is not a valid time. Use ${meant[0] ?? `a format such as ${TIME_FORMS}`}.`;
 }
 
 /** Both ends of a range in milliseconds; the last hour if {@link rangeError} finds an error. */
 export function resolve({ from, until }, nowMs) {
-  const range = { from: moment(from, nowMs), until: moment(until, nowMs) };
+  const range = { from: parseTime(from, nowMs), until: parseTime(until, nowMs) };
   return range.from < range.until ? range : { from: nowMs - UNITS.h, until: nowMs };
 }
 
 /** The error message for an invalid time range; empty if the range is valid. */
 export function rangeError(range, nowMs) {
-  const wrong = ['from', 'until'].find((edge) => Number.isNaN(moment(range[edge], nowMs)));
+  const wrong = ['from', 'until'].find((edge) => Number.isNaN(parseTime(range[edge], nowMs)));
   if (wrong) return noTime(range[wrong], wrong);
-  return moment(range.from, nowMs) < moment(range.until, nowMs) ? '' : 'The start time must be before the end time.';
+  return parseTime(range.from, nowMs) < parseTime(range.until, nowMs) ? '' : 'The start time must be before the end time.';
 }
 
 /** Whether a time, or a range, is relative to now. */
-export const moves = (text) => moment(text, LAST_MS) - moment(text, LAST_MS - 1) === 1;
+export const moves = (text) => parseTime(text, LAST_MS) - parseTime(text, LAST_MS - 1) === 1;
 export const isRelative = ({ from, until }) => moves(from) || moves(until);
 
 /** A selection from the URL ("from-until" in milliseconds); null for none. */

@@ -2,14 +2,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { readFileSync } from 'node:fs';
-import { fromField, innerRange, isRelative, moment, moves, noTime, rangeError, rangeText, resolve, toField } from '../phlare/time_range.js';
+import { fromField, innerRange, isRelative, parseTime, moves, noTime, rangeError, rangeText, resolve, toField } from '../phlare/time_range.js';
 import { noCount, readings } from '../phlare/written_numbers.js';
 
 const { now_ms: NOW, times, no_times: noTimes, proposals, numbers } = JSON.parse(readFileSync(new URL('written_times.json', import.meta.url), 'utf-8'));
-for (const [text, ms] of times) test(`${JSON.stringify(text)} is read as the server reads it`, () => assert.equal(moment(text, NOW), ms));
-for (const text of noTimes) test(`${JSON.stringify(text)} is no moment`, () => assert.ok(Number.isNaN(moment(text, NOW))));
+for (const [text, ms] of times) test(`${JSON.stringify(text)} is read as the server reads it`, () => assert.equal(parseTime(text, NOW), ms));
+for (const text of noTimes) test(`${JSON.stringify(text)} is no timestamp`, () => assert.ok(Number.isNaN(parseTime(text, NOW))));
 for (const [text, ways] of numbers) test(`the numbers of ${JSON.stringify(text)} are read as the server reads them`, () => assert.deepEqual(readings(text), ways));
-for (const [text, meant] of Object.entries(proposals)) test(`${JSON.stringify(text)} is refused with what it can mean`, () => assert.ok(Number.isNaN(moment(text, NOW)) && noTime(text, 'from').includes(meant.join(' or '))));
+for (const [text, meant] of Object.entries(proposals)) test(`${JSON.stringify(text)} is refused with what it can mean`, () => assert.ok(Number.isNaN(parseTime(text, NOW)) && noTime(text, 'from').includes(meant.join(' or '))));
 
 test('a number in a form has one reading, or is refused with both', () => {
   assert.deepEqual(['', ' 100 ', "1'000"].map(noCount), ['', '', '']);
@@ -50,7 +50,7 @@ test('an inner range is kept as far as it lies in the outer one', () => {
   for (const text of ['', '300-400', '150-120', 'x', '150-150']) assert.equal(innerRange(text, outer), null);
 });
 
-test('a field of a form takes a moment and gives it back', () => {
+test('a field of a form takes a timestamp and gives it back', () => {
   assert.equal(fromField(toField(NOW)), NOW);
   assert.ok(Number.isNaN(fromField('')));
 });

@@ -1,7 +1,7 @@
 // Times in the page's time zone, which need not be that of the browser.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { clock, dateTime, fromField, inPageZone, localMoment, rangeText, toField } from '../phlare/time_range.js';
+import { clock, dateTime, fromField, inPageZone, parsePageTime, rangeText, toField } from '../phlare/time_range.js';
 import { tickText, timeTicks } from '../phlare/time_ticks.js';
 
 const HOUR = 3_600_000, DAY = 24 * HOUR;
@@ -19,8 +19,8 @@ for (const [zone, day, time] of [['UTC', '07-31', '20:15:00'], ['Asia/Kathmandu'
     for (const text of [clock(ms), dateTime(ms), rangeText({ from: ms, until: ms + HOUR }), tickText(ms, 1000)]) assert.ok(text.includes(time), text);
     assert.equal(toField(ms), written.replace(' ', 'T'));
     assert.equal(inPageZone('Since 2026-07-31 20:15:00 UTC.'), `Since ${written} ${zone}.`);
-    assert.deepEqual([fromField(toField(ms)), localMoment(written, 0), localMoment('2026-07-31 20:15Z', 0)], [ms, ms, ms]);
-    assert.ok(Number.isNaN(localMoment('2026-02-30 08:00', 0)));
+    assert.deepEqual([fromField(toField(ms)), parsePageTime(written, 0), parsePageTime('2026-07-31 20:15Z', 0)], [ms, ms, ms]);
+    assert.ok(Number.isNaN(parsePageTime('2026-02-30 08:00', 0)));
   }));
 }
 

@@ -50,8 +50,8 @@ def test_rare_and_old_rejections_are_not_reported() -> None:
     few = [row(PushStatus.REJECTED, 1, **REJECTED), row(PushStatus.ACCEPTED, 1000)]
     old = [row(PushStatus.REJECTED, 50, NOW_MS - 90 * MINUTE_MS, **REJECTED)]
     ours = [row(PushStatus.FAILED, 50, reason="unknown")]
-    mended = [row(PushStatus.REJECTED, 50, NOW_MS - 11 * MINUTE_MS, **REJECTED), row(PushStatus.ACCEPTED, 9)]
-    assert [list(of_inbox(rows, [], NOW_MS)) for rows in (few, old, ours, mended)] == [[]] * 4
+    recovered = [row(PushStatus.REJECTED, 50, NOW_MS - 11 * MINUTE_MS, **REJECTED), row(PushStatus.ACCEPTED, 9)]
+    assert [list(of_inbox(rows, [], NOW_MS)) for rows in (few, old, ours, recovered)] == [[]] * 4
 
 
 def test_rejections_are_reported_until_the_next_one_is_overdue() -> None:

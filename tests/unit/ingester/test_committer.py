@@ -50,7 +50,7 @@ def committer(log: Log) -> Committer:
 
 
 def message(number: int) -> WriteMessage:
-    return WriteMessage(f"batch{number}", f"asker{number}", {f"payload{number}": str(number).encode()})
+    return WriteMessage(f"batch{number}", f"distributor{number}", {f"payload{number}": str(number).encode()})
 
 
 def test_no_ack_is_sent_and_nothing_is_written_during_a_flush(tmp_path: Path) -> None:
@@ -82,7 +82,7 @@ def test_no_ack_is_sent_and_nothing_is_written_during_a_flush(tmp_path: Path) ->
 def test_concurrent_messages_share_a_flush_and_each_gets_its_own_ack(committer: Committer, log: Log) -> None:
     acks: list[AddressedAck] = committer.commit([message(1), message(2)])
     assert log.commits == [[b"1", b"2"]]
-    assert acks == [(f"asker{one}", Ack(f"batch{one}", "a", {f"payload{one}": STORED})) for one in (1, 2)]
+    assert acks == [(f"distributor{one}", Ack(f"batch{one}", "a", {f"payload{one}": STORED})) for one in (1, 2)]
 
 
 def test_an_expired_payload_is_acknowledged_as_gone_and_does_not_block_the_others(

@@ -51,7 +51,7 @@ class Run:
         step = self.tracker.started(now)
         while True:
             for source in step.ask:
-                assert source not in self.queried_at, "nobody is asked twice"
+                assert source not in self.queried_at, "no source is queried twice"
                 self.queried_at[source] = now
                 pending[source] = now + self.delays.get(source, self.delays.get(source[0], 0.01))
             if step.done:

@@ -26,7 +26,7 @@ ABOUT = AlertOrigin("https://shop.example", "", MINUTE_MS)
 LABELS = (("alertname", "Busy"),)
 FIRING = Alert(LABELS, (), 3.0, 1, state=AlertState.FIRING, fired_ms=1)
 RESOLVED = Alert(LABELS, (), 3.0, 1, state=AlertState.RESOLVED, fired_ms=1, resolved_ms=2)
-NOBODY_WAITS_LONGER_SECONDS = 20
+TIMEOUT_SECONDS = 20
 
 
 @dataclass
@@ -104,7 +104,7 @@ def test_hanging_receiver_blocks_no_other_and_its_notifications_are_retried() ->
 
     def hang() -> bool:
         began.set()
-        assert end.wait(NOBODY_WAITS_LONGER_SECONDS)
+        assert end.wait(TIMEOUT_SECONDS)
         return False
 
     hanging, well = Chat(is_there=hang), Chat()
@@ -117,17 +117,17 @@ def test_hanging_receiver_blocks_no_other_and_its_notifications_are_retried() ->
             messenger.take(number, news)
 
     notify(0)
-    assert began.wait(NOBODY_WAITS_LONGER_SECONDS)
+    assert began.wait(TIMEOUT_SECONDS)
     notify(1)
     notify(2)
     for store in groups:
-        assert store.saved.wait(NOBODY_WAITS_LONGER_SECONDS)
+        assert store.saved.wait(TIMEOUT_SECONDS)
         assert set(store.states["rule"].alerts[0].told) == {"b"}
     end.set()
     for store in groups:
-        assert store.tries.acquire(timeout=NOBODY_WAITS_LONGER_SECONDS)
+        assert store.tries.acquire(timeout=TIMEOUT_SECONDS)
     hanging.is_there = lambda: True
     groups[1].saved.clear()
     notify(1)
-    assert groups[1].saved.wait(NOBODY_WAITS_LONGER_SECONDS)
+    assert groups[1].saved.wait(TIMEOUT_SECONDS)
     assert hanging.received == ["f"]

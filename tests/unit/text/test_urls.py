@@ -87,6 +87,6 @@ def test_every_client_authenticates_and_never_prints_the_password(call: Callable
         call(url)
     ((_, headers, _),) = server.requests
     assert headers["Authorization"] == f"Basic {base64.b64encode(b'root:p@ssword').decode()}"
-    message = str(call(url))  # nobody is there any more
+    message = str(call(url))  # the server has stopped
     assert "refused" in message or "does not respond" in message
     assert "ssword" not in message

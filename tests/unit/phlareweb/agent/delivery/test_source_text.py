@@ -34,7 +34,7 @@ class Cart:
 """
 LINES = SHOP.decode().split("\n")
 FAR_FUTURE_NS = 2**62
-NOBODY = 65534
+UNPRIVILEGED_ID = 65534
 
 
 def profile_of(stacks: Mapping[Stack, int]) -> ProcessProfile:
@@ -147,7 +147,7 @@ def test_only_regular_python_files_of_limited_size_are_read(tmp_path: Path) -> N
 
 
 def test_a_process_of_another_user_gets_only_files_that_it_may_read() -> None:
-    own, other = own_request(FAR_FUTURE_NS), SourceRequest(FAR_FUTURE_NS, NOBODY, NOBODY)
+    own, other = own_request(FAR_FUTURE_NS), SourceRequest(FAR_FUTURE_NS, UNPRIVILEGED_ID, UNPRIVILEGED_ID)
     with tempfile.NamedTemporaryFile(suffix=".py", dir="/tmp") as file:  # readable only by its owner
         assert [read_source(request, file.name) is None for request in (own, other, own)] == [False, True, False]
         os.chmod(file.name, 0o644)
