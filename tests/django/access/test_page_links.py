@@ -13,7 +13,7 @@ STAFF_PAGES = {"/ring", "/status", "/admin/"}
 
 def client_of(**user: object) -> Client:
     client = Client()
-    client.force_login(User.objects.create_user("member", password="right", **user))
+    client.force_login(User.objects.create_user("visitor", password="right", **user))
     return client
 
 
@@ -39,7 +39,7 @@ def test_staff_has_all_links() -> None:
 @pytest.mark.usefixtures("site")
 def test_the_admin_explains_a_repeated_sign_in_only_to_a_member() -> None:
     response = client_of().get("/admin/", follow=True)
-    assert "member is not a staff user" in response.content.decode()
+    assert "visitor is not a staff user" in response.content.decode()
     assert "not a staff user" not in Client().get("/admin/login/", follow=True).content.decode()
 
 
