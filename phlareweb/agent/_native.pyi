@@ -25,8 +25,11 @@ def drain() -> bytes:
 def register_thread() -> bool:
     """Start the calling thread's timer and record its CPU time when it ends. Return whether this process records."""
 
-def switch_meter(labels: ActiveLabels | None, /) -> None:
-    """Measure the calling thread's CPU time for these labels from now on. None stops the measurement."""
+def enter_call(labels: ActiveLabels, /) -> object:
+    """Set the current labels, and measure the calling thread's CPU time for them. No sample falls between the steps."""
+
+def leave_call(labels: ActiveLabels, /) -> object:
+    """Set the current labels, and stop the measurement. No sample falls between the steps."""
 
 def run_metered(labels: ActiveLabels, function: Callable[[], Any], /) -> Any:
     """Call a function and measure its CPU time for these labels. Unlike a Python wrapper, this adds no frame."""

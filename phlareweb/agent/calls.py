@@ -7,15 +7,15 @@ from collections.abc import Callable
 from functools import partial
 
 from phlareweb.agent.delivery.profiles import LabelPairs, Samples
-from phlareweb.agent.labels import MAX_CALL_LABEL_SETS, ActiveLabels, current
+from phlareweb.agent.labels import MAX_CALL_LABEL_SETS, ActiveLabels
 from phlareweb.agent.schemas import SampleKey, add_sample
 
 #: The nanoseconds that each completed operation took. ``append`` is atomic, so threads need no lock.
 Durations = list[int]
-#: See ``StackSampler.switch_meter``.
-MeterSwitch = Callable[[ActiveLabels | None], None]
-#: The labels to restore, the list that receives the duration, the start time, and the function that stops the meter.
-RunningCall = tuple[ActiveLabels, Durations, int, MeterSwitch]
+#: ``StackSampler.enter_call`` or ``StackSampler.leave_call``.
+LabelSwitch = Callable[[ActiveLabels], object]
+#: The labels to restore, the list that receives the duration, the start time, and the function that restores labels.
+RunningCall = tuple[ActiveLabels, Durations, int, LabelSwitch]
 
 #: The partial hides the clock from freezegun, which replaces it in the globals of every module.
 now_ns = partial(time.monotonic_ns)
@@ -25,10 +25,9 @@ def end_call(call: RunningCall) -> None:
     """Count a call that ``ProcessProfiler.begin_call`` began, and restore the labels that were active
     before the call.
     """
-    outer, durations, start_ns, switch_meter = call
-    switch_meter(None)
+    outer, durations, start_ns, leave_call = call
+    leave_call(outer)
     durations.append(now_ns() - start_ns)
-    current.set(outer)
 
 
 def move_durations(durations: Durations, samples: Samples, key: SampleKey) -> None:

@@ -17,7 +17,9 @@ _FUNCTION = 2  #: follows its name, file and line table as texts; value: id, cou
 #: value: nanoseconds since the last such event; labels: the meter, or 0; detail: the thread has ended.
 #: Thread 0 stands for unknown threads.
 CPU_TIME = 3
-CPU = 4  #: value: the meter, or 0; count: nanoseconds that the sample represents; detail: the garbage collector ran
+#: value: the meter, or 0; count: nanoseconds that the sample represents, 0 if it is void; detail: the garbage collector
+#: ran
+CPU = 4
 CALLER = 5  #: precedes NATIVE; value: nanoseconds since the thread last ran; detail: its `CallerState`
 NATIVE = 6  #: a CPU sample of a thread without Python code; value: CALLER events that belong to it; count: as CPU
 WALL = 7  #: value: nanoseconds; count: samples

@@ -49,10 +49,9 @@ def AgentMiddleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[Htt
         try:
             return get_response(request)
         finally:
-            current.set(outer)
             if call := request.__dict__.pop(_CALL, None):
-                _, durations, start_ns, switch_meter = call
-                switch_meter(None)
+                _, durations, start_ns, leave_call = call
+                leave_call(outer)
                 durations.append(now_ns() - start_ns)
 
     async def process_view_async(*arguments: Any) -> None:
@@ -66,10 +65,9 @@ def AgentMiddleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[Htt
         try:
             return await get_response(request)
         finally:
-            current.set(outer)
             if call := request.__dict__.pop(_CALL, None):
-                _, durations, start_ns, switch_meter = call
-                switch_meter(None)
+                _, durations, start_ns, leave_call = call
+                leave_call(outer)
                 durations.append(now_ns() - start_ns)
 
     middleware: Any = respond_async if is_async else respond

@@ -64,7 +64,8 @@ class NativeSampler(StackSampler):
                 _hook_allocators(self._import_hooks)
 
     ensure_thread = staticmethod(_native.register_thread)
-    switch_meter = staticmethod(_native.switch_meter)
+    enter_call = staticmethod(_native.enter_call)
+    leave_call = staticmethod(_native.leave_call)
     stack_fingerprint = staticmethod(_native.stack_fingerprint)
     unwatch_loop = staticmethod(_native.unwatch_loop)
     prepare_hard_exit = staticmethod(_native.set_exiting)
@@ -114,6 +115,8 @@ class NativeSampler(StackSampler):
         return collected
 
     def _add_cpu_sample(self, event: SamplerEvent) -> None:
+        if not event.weight:
+            return
         stack, labels = self._key_with_span(event)
         if event.detail:
             stack = (schemas.GARBAGE_COLLECTION, *event.stack)

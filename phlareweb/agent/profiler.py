@@ -19,7 +19,7 @@ from time import monotonic  # bound early, so that the flush thread does not cal
 from typing import Any, NoReturn
 
 from phlareweb.agent import schemas
-from phlareweb.agent.calls import CallCounter, MeterSwitch, RunningCall, now_ns
+from phlareweb.agent.calls import CallCounter, LabelSwitch, RunningCall, now_ns
 from phlareweb.agent.config import AgentConfig, Clock
 from phlareweb.agent.delivery.channel import Channel, report_once
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile
@@ -54,8 +54,10 @@ class ProcessProfiler:
         self.queries = QueryCounter(lambda: None)
         self._calls = CallCounter()
         self._sampler: StackSampler | None = None
-        self._ensure_thread: Callable[[], bool] = lambda: False  #: the sampler's method, once there is a sampler
-        self._switch_meter: MeterSwitch = lambda _: None  #: likewise
+        # These three become the sampler's methods, once there is a sampler.
+        self._ensure_thread: Callable[[], bool] = lambda: False
+        self._enter_call: LabelSwitch = current.set
+        self._leave_call: LabelSwitch = current.set
         self._locks: dict[int, Any] = {}
         self._thread_ended: Any = None  #: a lock that the flush thread releases when it ends
         self._attempted_pid = 0  #: the process in which a start was last attempted
@@ -111,10 +113,9 @@ class ProcessProfiler:
             self.ensure_started()
             self._loops.discover()
             known = self._calls.register(outer, pairs) if self._ensure_thread() else (outer, [])
-        current.set(known[0])
-        start_ns, switch_meter = now_ns(), self._switch_meter
-        switch_meter(known[0])
-        return outer, known[1], start_ns, switch_meter
+        start_ns = now_ns()
+        self._enter_call(known[0])
+        return outer, known[1], start_ns, self._leave_call
 
     def metered(self, function: Callable[[], Any]) -> Callable[[], Any]:
         """See :meth:`StackSampler.metered`."""
@@ -154,7 +155,8 @@ class ProcessProfiler:
         if self._sampler is None:
             self._channel.open()
             self._sampler = _best_sampler(self._config, self.import_hooks)
-            self._ensure_thread, self._switch_meter = self._sampler.ensure_thread, self._sampler.switch_meter
+            self._ensure_thread = self._sampler.ensure_thread
+            self._enter_call, self._leave_call = self._sampler.enter_call, self._sampler.leave_call
             self._install_hooks(self._sampler)
         self._calls, self.queries = CallCounter(), QueryCounter(self._sampler.stack_fingerprint)
         self._started_ns = self._flushed_ns = _unix_time_ns()

@@ -12,7 +12,7 @@ from typing import Any
 from phlareweb.agent.config import AgentConfig, Clock
 from phlareweb.agent.delivery.profiles import Frame, Stack
 from phlareweb.agent.heap import SampledHeap
-from phlareweb.agent.labels import ActiveLabels, without_numbers
+from phlareweb.agent.labels import ActiveLabels, current, without_numbers
 from phlareweb.agent.schemas import MAX_FRAMES, SamplesBySchema
 
 
@@ -56,10 +56,13 @@ class StackSampler(ABC):
         The value is valid for as long as the code objects of the stack exist.
         """
 
-    def switch_meter(self, labels: ActiveLabels | None, /) -> None:  # noqa: B027
-        """Start measuring the calling thread's CPU time for a route or task, if supported. Pass None to
-        stop measuring.
-        """
+    def enter_call(self, labels: ActiveLabels, /) -> object:
+        """Set the labels of a request or task, and measure the calling thread's CPU time for them, if supported."""
+        return current.set(labels)
+
+    def leave_call(self, labels: ActiveLabels, /) -> object:
+        """Restore the labels that were active before :meth:`enter_call`, and stop the measurement."""
+        return current.set(labels)
 
     def metered(self, function: Callable[[], Any]) -> Callable[[], Any]:
         """Wrap a function that will run in another thread, so that its CPU time counts towards the current labels."""

@@ -8,6 +8,16 @@
  */
 #include "native.h"
 
+/* Per meter and drain. Reading the clock is a system call, and samples are enough for a route with more calls. */
+#define MAX_METERED_CALLS 100
+
+static PyObject *set_labels; /* `labels.current.set` */
+
+bool meters_open(PyObject *labels_variable) {
+    set_labels = PyObject_GetAttrString(labels_variable, "set");
+    return set_labels || (errno = ENOMEM, false);
+}
+
 static void charge(struct meters *meters, int64_t cpu_ns) {
     if (meters->running) meters->running->used_ns += cpu_ns - meters->since_ns;
     meters->since_ns = cpu_ns;
@@ -22,21 +32,35 @@ static struct meter *meter_of(struct meters *meters, uint64_t labels) {
     return NULL;
 }
 
-void switch_meter(uint64_t labels) {
-    if (!is_recording || !this_thread) return;
+/* Returns the calling thread's meters, or NULL if the right meter is already running. */
+static struct meters *begin_switch(uint64_t labels) {
+    if (!is_recording || !this_thread) return NULL;
     struct meters *meters = &this_thread->meters;
     struct meter *next = labels ? meter_of(meters, labels) : NULL;
-    if (next == meters->running) return;
-    /* Reading the clock lets the scheduler preempt the thread, so polls often sample it here. It has the call's labels
-     * both when the call begins and when it ends, so such a sample must count for the call's meter. */
-    if (next) meters->running_labels = labels;
+    if (next && ++next->calls > MAX_METERED_CALLS) next = NULL;
+    if (next == meters->running) return NULL;
+    meters->running_labels = METER_SWITCHING;
     charge(meters, read_clock(CLOCK_THREAD_CPUTIME_ID));
     meters->running = next;
-    if (!next) meters->running_labels = 0;
+    return meters;
+}
+
+static void end_switch(struct meters *meters) {
+    if (meters) meters->running_labels = meters->running ? meters->running->labels : 0;
+}
+
+void switch_meter(uint64_t labels) { end_switch(begin_switch(labels)); }
+
+PyObject *switch_labels(PyObject *labels, bool is_metered) {
+    struct meters *meters = begin_switch(is_metered ? (uintptr_t)labels : 0);
+    PyObject *token = PyObject_CallFunctionObjArgs(set_labels, labels, NULL);
+    end_switch(meters);
+    return token;
 }
 
 void log_metered_times(struct thread *thread) {
     struct meters *meters = &thread->meters;
+    uint64_t running_labels = meters->running ? meters->running->labels : 0;
     /* The last reading of an ended thread's clock may be older than its last switch. */
     charge(meters, Py_MAX(thread->cpu_ns, meters->since_ns));
     for (struct meter *meter = meters->slots; meter < meters->slots + METER_SLOTS && meter->labels; meter++) {
@@ -49,5 +73,5 @@ void log_metered_times(struct thread *thread) {
         }
         *meter = (struct meter){0};
     }
-    if (meters->running) meters->running = meter_of(meters, meters->running_labels);
+    if (meters->running) meters->running = meter_of(meters, running_labels);
 }

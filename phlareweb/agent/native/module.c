@@ -40,7 +40,8 @@ FUNCTION(open) {
     fingerprint_open(&l);
     stalls_open(&l);
     if (!has_fork_handler) has_fork_handler = (errno = pthread_atfork(NULL, NULL, reset_after_fork)) == 0;
-    return none_or_os_error(has_fork_handler && log_open() && threads_open() && stacks_open(&l, labels, span));
+    return none_or_os_error(has_fork_handler && log_open() && threads_open() && meters_open(labels) &&
+                            stacks_open(&l, labels, span));
 }
 
 FUNCTION(probe) {
@@ -107,10 +108,9 @@ FUNCTION(register_thread) {
     return Py_NewRef(is_recording ? Py_True : Py_False);
 }
 
-FUNCTION(switch_meter) {
-    switch_meter(arguments == Py_None ? 0 : (uintptr_t)arguments);
-    return Py_NewRef(Py_None);
-}
+FUNCTION(enter_call) { return switch_labels(arguments, true); }
+
+FUNCTION(leave_call) { return switch_labels(arguments, false); }
 
 FUNCTION(run_metered) {
     PyObject *labels, *function;
@@ -210,7 +210,8 @@ static PyMethodDef methods[] = {
     METHOD(stop, METH_NOARGS),
     METHOD(drain, METH_NOARGS),
     METHOD(register_thread, METH_NOARGS),
-    METHOD(switch_meter, METH_O),
+    METHOD(enter_call, METH_O),
+    METHOD(leave_call, METH_O),
     METHOD(run_metered, METH_VARARGS),
     METHOD(stack_fingerprint, METH_NOARGS),
     METHOD(watch_loop, METH_VARARGS),

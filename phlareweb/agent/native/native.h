@@ -104,18 +104,24 @@ uint64_t stack_fingerprint(void); /* of the calling thread; needs the GIL */
 /* ---------------------------------------------------------------------------------------------------------- meters.c */
 
 #define METER_SLOTS 16
+/* The value of `running_labels` while the meter and the thread's labels may disagree. A sample taken then would move a
+ * whole sampling period into or out of a route whose other time is exact, so it is left out. */
+#define METER_SWITCHING 1
 
 struct meters {
     struct meter {
         uint64_t labels; /* the address of the calls' `ActiveLabels`; 0: this slot and the following are free */
-        int64_t used_ns;
+        int64_t used_ns, calls;
     } slots[METER_SLOTS], *running;
     int64_t since_ns;                /* the thread's CPU clock when `running` was last charged */
     _Atomic uint64_t running_labels; /* for samples, which are taken without the GIL */
 };
 
 struct thread;
-void switch_meter(uint64_t labels); /* of the calling thread; 0 stops the running meter. Needs the GIL */
+bool meters_open(PyObject *labels_variable);
+/* The next two apply to the calling thread, and need the GIL. */
+void switch_meter(uint64_t labels); /* 0 stops the running meter */
+PyObject *switch_labels(PyObject *labels, bool is_metered); /* returns the result of `labels.current.set` */
 void log_metered_times(struct thread *thread); /* subtracts them from `unreported_ns`; needs the lock */
 
 /* --------------------------------------------------------------------------------------------------------- threads.c */

@@ -26,26 +26,27 @@ def add_route(app, path):
 def flask():
     from flask import Flask
 
-    return (app := Flask(__name__)), app.test_client().get
+    app = Flask(__name__)
+    return app, lambda paths: [app.test_client().get(path) for path in paths]
 
 
 def fastapi():
     from fastapi import FastAPI
 
-    app, runner = FastAPI(), asyncio.Runner()
+    app = FastAPI()
 
-    def get(path):
-        scope = {"type": "http", "method": "GET", "path": path, "query_string": b"", "headers": []}
-        runner.run(app(scope, asyncio.Queue().get, lambda _message: asyncio.sleep(0)))
+    async def get_all(paths):
+        for path in paths:
+            scope = {"type": "http", "method": "GET", "path": path, "query_string": b"", "headers": []}
+            await app(scope, asyncio.Queue().get, lambda _message: asyncio.sleep(0))
 
-    return app, get
+    return app, lambda paths: asyncio.run(get_all(paths))
 
 
 if __name__ == "__main__":
-    app, get = globals()[sys.argv[1]]()
+    app, get_all = globals()[sys.argv[1]]()
     gc.disable()  # a collection in the framework would count for the route, but not in the view's measurement
     for path in SECONDS:
         add_route(app, path)
-    for path in [*SECONDS] * REQUESTS:
-        get(path)
+    get_all([*SECONDS] * REQUESTS)
     print(json.dumps(measured))
