@@ -115,7 +115,7 @@ bool log_cpu_sample(struct thread *thread, int64_t weight_ns) {
     if (!event || thread->meters.running_labels != meter) return false;
     event->value = (int64_t)meter;
     event->count = weight_ns;
-    event->detail = thread->state == collecting_state;
+    event->detail = thread->state && thread->state == collecting_state;
     return true;
 }
 
@@ -123,7 +123,8 @@ static void log_sample(struct thread *thread) {
     PyThreadState *state = PyGILState_GetThisThreadState();
     set_thread_state(thread, state);
     int64_t weight_ns = thread->ticks * tick_ns;
-    bool is_logged = state ? log_cpu_sample(thread, weight_ns) : log_native_sample(thread, weight_ns);
+    bool is_python = state || thread == this_thread; /* a Python thread has no state while it exits */
+    bool is_logged = is_python ? log_cpu_sample(thread, weight_ns) : log_native_sample(thread, weight_ns);
     if (!is_logged) return; /* the next tick tries again */
     thread->ticks = 0;
     bool takes_every_tick = ++thread->samples < YOUNG_SAMPLES || mean_stride <= 1;

@@ -82,6 +82,13 @@ def test_garbage_collection_has_its_own_frame(receiver: ProfileReceiver) -> None
     assert receiver.cpu_seconds("[garbage collection]") == pytest.approx(seconds, rel=0.35)
 
 
+def test_a_python_thread_that_exits_is_not_mistaken_for_a_native_thread(receiver: ProfileReceiver) -> None:
+    scenario(receiver, "exiting_threads")
+    wait_for(lambda: receiver.cpu_seconds("digest") > 0, 30, "the CPU time arrives")
+
+    assert [one for one in receiver.select("cpu", "digest") if one.functions[0] == "[native threads]"] == []
+
+
 def test_names_beyond_ascii_and_lines_are_preserved(receiver: ProfileReceiver) -> None:
     scenario(receiver, "generated_code")
     wait_for(lambda: receiver.cpu_seconds() >= 0.3, 30, "all CPU time arrives")

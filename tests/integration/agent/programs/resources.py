@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import gc
+import hashlib
 import json
 import mmap
 import multiprocessing
@@ -57,6 +58,22 @@ def collect_garbage():
     while time.thread_time() - start < 0.5:
         gc.collect()
     print(time.thread_time() - start)
+
+
+def exiting_threads():
+    """One thread computes without the GIL, while many others start and exit."""
+    done = threading.Event()
+
+    def digest():
+        while not done.is_set():
+            hashlib.sha256(bytes(4 * MIB)).digest()
+
+    (worker := threading.Thread(target=digest)).start()
+    for _ in range(3000):
+        (thread := threading.Thread(target=int)).start()
+        thread.join()
+    done.set()
+    worker.join()
 
 
 def generated_code():
