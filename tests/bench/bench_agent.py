@@ -2,9 +2,9 @@
 the profiler. Each has a route that lists a hundred rows of a database, and an empty route, which shows the cost per
 request. With the argument ``pyroscope-io`` or ``ddtrace``, that profiler is measured instead, with its defaults.
 
-Prints one JSON line per figure. Each server shares one core with its sampler and its client. The servers swap cores
-after each short turn, so that other work on the machine slows both. Neither server is ever paused: a sampler's cost
-grows with elapsed time, and would then fall entirely into the turns of its program.
+Prints one JSON line per figure. Each server shares one core with its sampler, its uploader and its client. The servers
+swap cores after each short turn, so that other work on the machine slows both. Neither server is ever paused: a
+sampler's cost grows with elapsed time, and would then fall entirely into the turns of its program.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from tests.bench.bench_end_to_end import show
 from tests.support.cluster.cluster import clean_environment, free_port
 
 ROOT = Path(__file__).resolve().parents[2]
-ROUNDS = int(os.environ.get("PHLARE_BENCH_ROUNDS", "40"))
+ROUNDS = int(os.environ.get("PHLARE_BENCH_ROUNDS", "50"))  # ten seconds, which is the interval of the uploads
 #: Two starts of one program differ by a few per cent, for where their memory lies. So each is started that often.
 STARTS = int(os.environ.get("PHLARE_BENCH_STARTS", "7"))
 #: Rounds before those that count: the first still load code. A round is a turn on each core.
@@ -207,7 +207,18 @@ def served(name: str, folder: Path, profiles_to: str) -> Iterator[Server]:
         ending.callback(process.terminate)
         connection, parent = ending.enter_context(_connected(port)), psutil.Process(process.pid)
         Server([], connection).load(PATHS["list"], 0)  # so its workers are there
-        yield Server([one.pid for one in (parent, *parent.children(recursive=True))], connection)
+        family = [one.pid for one in (parent, *parent.children(recursive=True))]
+        uploader = [_uploader_of(parent)] if profiles_to and not OTHER_PROFILER else []
+        yield Server(family + uploader, connection)
+
+
+def _uploader_of(command: psutil.Process) -> int:
+    """Return the uploader of ``phlare run``, which is not a child of the command but has its id as an argument."""
+    return next(
+        one.pid
+        for one in psutil.process_iter(["cmdline"])
+        if "uploader_main.py" in (line := " ".join(one.info["cmdline"] or ())) and f'"pid": {command.pid},' in line
+    )
 
 
 def _connected(port: int) -> socket.socket:
@@ -241,8 +252,8 @@ def _one_start(name: str, profiles_to: str) -> Iterator[tuple[float, float]]:
             plain, profiled = clients.starmap(
                 Server.rates, [(server, path, core, start) for core, server in enumerate(servers)], chunksize=1
             )
-            ratios = [one / other for one, other in zip(profiled, plain, strict=True)]
-            yield 100 * (1 - statistics.median(ratios)), statistics.median(plain)
+            # Not the median of the rounds, which would leave out the rounds with a flush or an upload.
+            yield 100 * (1 - sum(profiled) / sum(plain)), statistics.median(plain)
 
 
 FORKS = """
