@@ -42,10 +42,13 @@ def shown_shares(
     """Run ``seconds`` of handlers at a share ``load`` of a core, then stop the service with SIGTERM.
 
     Return shown divided by measured CPU time: for each function, and for each route or task. Asserts that the call
-    counts are exact, so the ratio of a route also applies to its CPU time per call.
+    counts are exact, so the ratio of a route also applies to its CPU time per call. The figure "per call" includes
+    the framework's work. It is compared with the handler's time in Django, and with the whole route's time in FastAPI,
+    which also sends the response within the route.
     """
     costs = folder / "costs"
     costs.touch()
+    _route_costs(costs).touch()
     count = round(seconds / _REQUEST_SECONDS)
     serve = _web_server if service in WEB_SERVERS else _queue_worker
     with serve(receiver, service, costs) as call:
@@ -64,14 +67,22 @@ def shown_shares(
     wait_for(lambda: receiver.total("calls") >= calls.total(), 30, "all calls arrive")
     wait_for(lambda: receiver.cpu_seconds("compute") > 0.8 * by_function.total(), 30, "the CPU time arrives")
 
+    by_route = by_handler if service != "uvloop" else Counter[str]()
+    for handler, true in map(json.loads, _route_costs(costs).read_text("utf-8").splitlines()):
+        by_route[handler] += true
+
     shares = {function: receiver.cpu_seconds(function) / true for function, true in by_function.items()}
     for handler, true in by_handler.items():
         label, value = ("route", f"/{handler}") if service in WEB_SERVERS else ("task", f"measured.{handler}")
         assert receiver.total("calls", **{label: value}) == calls[handler]
         shares[value] = receiver.cpu_seconds("compute", **{label: value}) / true
-        if service in WEB_SERVERS:  # includes the framework's work inside the route, as the server's figure does
-            shares[f"{value} per call"] = receiver.cpu_seconds(route=value) / true
+        if service in WEB_SERVERS:
+            shares[f"{value} per call"] = receiver.cpu_seconds(route=value) / by_route[handler]
     return shares
+
+
+def _route_costs(costs: Path) -> Path:
+    return costs.with_name("route-costs")
 
 
 @contextmanager
@@ -81,7 +92,9 @@ def _running(receiver: ProfileReceiver, command: Sequence[str], costs: Path, **v
         process = subprocess.Popen(
             [*receiver.phlare_run(), str(Path(sys.executable).with_name(command[0])), *command[1:]],
             cwd=PROGRAMS,
-            env=environment(COSTS=str(costs), PHLARE_AGENT_UPLOAD_SECONDS="1", **variables),
+            env=environment(
+                COSTS=str(costs), ROUTE_COSTS=str(_route_costs(costs)), PHLARE_AGENT_UPLOAD_SECONDS="1", **variables
+            ),
             stdout=output,
             stderr=subprocess.STDOUT,
         )

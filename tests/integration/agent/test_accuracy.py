@@ -41,9 +41,11 @@ def test_handlers_of_servers_and_queues_have_their_cpu_time_and_labels(
     shares = shown_shares(receiver, service, tmp_path, seconds=1, load=0.6)
 
     del shares["validate"]  # too few samples in one second
-    # These include the framework's warm-up, which the handlers do not measure and which weighs heavily in one second.
-    shares = {name: share for name, share in shares.items() if not name.endswith("per call")}
+    per_call = {name: shares.pop(name) for name in list(shares) if name.endswith("per call")}
     assert shares == pytest.approx(dict.fromkeys(shares, 1), abs=0.35)
+    # Django's handlers do not measure the framework's warm-up, which weighs heavily in one second.
+    if service == "uvloop":
+        assert per_call == pytest.approx({"/cart per call": 1, "/search per call": 1}, abs=0.1)
 
 
 def test_without_the_compiled_part_the_main_thread_is_right_and_the_limits_are_stated(

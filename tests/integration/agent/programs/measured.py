@@ -1,6 +1,7 @@
 """Handlers that measure the CPU time of their own functions, behind Django, FastAPI, Celery and RQ.
 
-Each call appends one line of JSON to the file that COSTS names: the handler, and CPU seconds by function.
+Each call appends one line of JSON to the file that COSTS names: the handler, and CPU seconds by function. FastAPI also
+appends a line to the file that ROUTE_COSTS names: the handler, and the CPU seconds of the whole route.
 """
 
 import json
@@ -33,9 +34,13 @@ def _handle(handler, *functions):
         function()
         costs[function.__name__] = time.thread_time() - start
         time.sleep(0.002)  # a query
-    with open(os.environ["COSTS"], "a", encoding="utf-8") as file:
-        file.write(json.dumps([handler, costs]) + "\n")
+    _append("COSTS", handler, costs)
     return handler
+
+
+def _append(variable, *fields):
+    with open(os.environ[variable], "a", encoding="utf-8") as file:
+        file.write(json.dumps(fields) + "\n")
 
 
 def cart():
@@ -62,9 +67,27 @@ def django_app():
 
 def fastapi_app():
     from fastapi import FastAPI
+    from fastapi.routing import APIRoute
+
+    in_pool = []
+
+    class MeasuredRoute(APIRoute):
+        """Requests are sequential, so all CPU time of the loop's thread belongs to the running request."""
+
+        async def handle(self, scope, receive, send):
+            start = time.thread_time()
+            await super().handle(scope, receive, send)
+            _append("ROUTE_COSTS", self.path[1:], time.thread_time() - start + (in_pool.pop() if in_pool else 0))
 
     app = FastAPI()
-    app.get("/cart")(cart)  # in the thread pool
+    app.router.route_class = MeasuredRoute
+
+    @app.get("/cart")
+    def cart_in_pool():
+        start = time.thread_time()
+        result = cart()
+        in_pool.append(time.thread_time() - start)
+        return result
 
     @app.get("/search")
     async def search_in_loop():
