@@ -1,8 +1,8 @@
 """Memory under load for as long as wanted: ``python -m tests.soak.soak --minutes 60 --rate-fraction 0.5``.
 
-Starts ``manage.py up`` on an empty folder, pushes, prints a JSON line a minute and at the end a verdict. With
-``--profiles 100000`` it pushes that many as fast as they are taken instead. Exit status 1 when a process ever was
-larger than ``--max-process-mib``, or when memory grew after the first block.
+Starts ``manage.py up`` on an empty folder, pushes and queries, and prints one JSON line per minute and a verdict at the
+end. With ``--profiles 100000`` it pushes that many at full speed instead. The exit status is 1 if a process was ever
+larger than ``--max-process-mib``, if memory grew after the first block, or if a query failed or missed a profile.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from statistics import fmean, linear_regression
 from typing import Any
+from urllib.parse import urlencode
 
 import redis
 
@@ -33,6 +34,7 @@ DRAIN_SECONDS = 120.0
 QUEUES = ("ingester.ingester-0", "ingester.ingester-1", "ingester.ingester-2", "phlare.general", "phlare.blocks")
 #: Growth between the first and the last third of a run after the first block that is taken for none.
 GROWTH_ALLOWED = 1.10
+CPU_TYPE = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 
 
 @dataclass(slots=True)
@@ -50,6 +52,8 @@ class Watch:
     peak_pss: dict[str, float] = field(default_factory=dict)
     peak_total_pss: float = 0.0
     redis_peak_bytes: int = 0
+    queries: int = 0
+    wrong_results: list[str] = field(default_factory=list)
     _next_report: float = 0.0
 
     def look(self, phase: str) -> None:
@@ -88,6 +92,24 @@ class Watch:
         }
         print(json.dumps(line), flush=True)
 
+    def query(self) -> None:
+        """Query the whole run, which fills the caches: one service, a different one each time, and all services."""
+        self._profiles_of(f'{{service_name="service-{self.queries // 2 % load.SERVICES}"}}')
+        accepted = int(self.accepted()[0])
+        if (found := self._profiles_of("{}")) is not None and found < accepted:
+            self.wrong_results.append(f"{found} profiles after {accepted} accepted pushes")
+
+    def _profiles_of(self, selector: str) -> int | None:
+        """Return the number of profiles in a flame graph, or None if the query fails."""
+        self.queries += 1
+        start = int(time.time() - (time.monotonic() - self.started_at)) - 60
+        parameters = {"profile_type": CPU_TYPE, "query": selector, "from": start, "until": int(time.time()) + 60}
+        status, body, _ = self.cluster.request("GET", f"/api/v1/flamegraph?{urlencode(parameters)}")
+        if status != 200:
+            self.wrong_results.append(f"{selector}: {status} {body[:200]!r}")
+            return None
+        return json.loads(body)["profiles"]
+
     def queued(self) -> int:
         """Return the messages that wait for ingesters."""
         return sum(self._redis()["queues"].values())
@@ -107,7 +129,7 @@ class Watch:
         too_large = [name for name, peak in self.peaks.items() if peak > max_process_mib]
         growing = [name for name in growths if growths[name] > GROWTH_ALLOWED and slopes[name] > 10]
         return {
-            "verdict": "ok" if not too_large and not growing else "failed",
+            "verdict": "failed" if too_large or growing or self.wrong_results else "ok",
             "first_block_after_seconds": None if since is None else round(since),
             "seconds_after_first_block": round(after[-1][0] - after[0][0]) if after else 0,
             "slope_mib_an_hour": slopes,
@@ -118,13 +140,15 @@ class Watch:
             "redis_peak_mib": round(self.redis_peak_bytes / MIB),
             "too_large": too_large,
             "growing": growing,
+            "queries": self.queries,
+            "wrong_results": self.wrong_results[:10],
         }
 
     def _metrics(self) -> dict[str, float]:
         """Return the sums of ``/metrics`` over all labels."""
         status, body, _ = self.cluster.request("GET", "/metrics")
         if status != 200:
-            raise AssertionError(f"/metrics answers {status}")
+            raise AssertionError(f"/metrics responds with {status}")
         found: dict[str, float] = {}
         for line in body.decode().splitlines():
             if not line.startswith("#"):
@@ -213,6 +237,7 @@ def _run(cluster: Cluster, arguments: argparse.Namespace) -> dict[str, Any]:
 
     with pushing.pushing(rate):
         while not is_done():
+            watch.query()
             watch.look("load")
             time.sleep(SAMPLE_SECONDS)
         rate = (pushing.totals()[0] - begin) / (time.monotonic() - began)
@@ -220,6 +245,7 @@ def _run(cluster: Cluster, arguments: argparse.Namespace) -> dict[str, Any]:
     while watch.queued() and time.monotonic() - ended < DRAIN_SECONDS:
         watch.look("drain")
         time.sleep(SAMPLE_SECONDS)
+    watch.query()
     watch.look("end")
     return {"pushes_a_second": round(rate, 1), **watch.verdict(arguments.max_process_mib)}
 
