@@ -25,7 +25,7 @@ log = structlog.get_logger(__name__)
 #: Files are stored again at this interval. Their TTL is twice as long, because pages stay open after an upgrade.
 RENEW_SECONDS = 24 * 3600
 #: How often to check whether Redis still has the files.
-LOOK_SECONDS = 30.0
+POLL_SECONDS = 30.0
 _TIMEOUT_SECONDS = 2.0
 
 
@@ -61,7 +61,7 @@ class SharedStatic:
                     self.share(version, folder, names)
                 except (redis.RedisError, OSError) as error:
                     log.debug("static_files_not_shared", error=str(error))
-                time.sleep(LOOK_SECONDS)
+                time.sleep(POLL_SECONDS)
 
         threading.Thread(target=run, name="shared-static", daemon=True).start()
 

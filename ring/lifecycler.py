@@ -241,7 +241,7 @@ class Lifecycler:
             self._apply(lifecycle.leave(membership, found, ring_ms))
             self._left = True
         elif (due := membership.due_ms()) is not None and clock_ms >= due:
-            self._apply(lifecycle.look(membership, self.store.load().view, clock_ms, self._rng))
+            self._apply(lifecycle.poll(membership, self.store.load().view, clock_ms, self._rng))
         elif self._clock_seconds() >= self._next_beat:
             self._beat(membership, clock_ms)
 

@@ -87,12 +87,12 @@ def ring_status(
     revision: int = -1,
     stale_seconds: float = 0.0,
     silence_ms: int | None = None,
-    refusing: Collection[str] = (),
+    rejecting: Collection[str] = (),
 ) -> RingStatus:
     """Return the status of ``snapshot`` at ``now_ms``.
 
     ``silence_ms`` is the heartbeat age at which an instance is shown as unhealthy; the default is the heartbeat
-    timeout. ``refusing`` contains the ids of instances that report that they reject writes.
+    timeout. ``rejecting`` contains the ids of instances that report that they reject writes.
     """
     owned = snapshot.topology.owned.tolist()
     timeout_ms = snapshot.rules.heartbeat_timeout_ms
@@ -116,7 +116,7 @@ def ring_status(
         zones=snapshot.topology.zones,
         tokens=len(snapshot.topology.tokens),
         by_state=by_state,
-        writable_share=write_shares(write_shard(snapshot, "", 0), now_ms, unhealthy.union(refusing)).writable,
+        writable_share=write_shares(write_shard(snapshot, "", 0), now_ms, unhealthy.union(rejecting)).writable,
         readable=read_extent(snapshot, now_ms, unhealthy) is Coverage.ALL,
         notices=(*_notices(rows), *(one.sentence for one in findings if one.weight is Severity.NOTICE)),
         revision=revision,

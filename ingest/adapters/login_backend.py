@@ -57,7 +57,7 @@ class LoginLimiter:
         with self._lock:
             self._attempts.succeeded(source_of(address))
 
-    def refused(self, actor: Actor, action: AccessAction, tenant: str, detail: str, typed_name: str = "") -> None:
+    def record_denial(self, actor: Actor, action: AccessAction, tenant: str, detail: str, typed_name: str = "") -> None:
         """Record a rejected request in the audit log, subject to throttling. Never raises.
 
         ``typed_name`` is the submitted user name. The name is logged only if such a user exists, because the user name
@@ -111,12 +111,12 @@ class BoundedModelBackend(ModelBackend):
         actor = Actor(UNKNOWN, source_address(request.META))
         if len(password or "") > MAX_PASSWORD_CHARS or login_limiter.begin(actor.source) > 0:
             why = "Too many failed sign-ins, or the password is too long."
-            login_limiter.refused(actor, AccessAction.LOGIN_FAILED, "", why, username or "")
+            login_limiter.record_denial(actor, AccessAction.LOGIN_FAILED, "", why, username or "")
             raise PermissionDenied
         user = super().authenticate(request, username, password, **kwargs)
         if user is not None:
             login_limiter.succeeded(actor.source)
         else:
             why = "Wrong user name or password."
-            login_limiter.refused(actor, AccessAction.LOGIN_FAILED, "", why, username or "")
+            login_limiter.record_denial(actor, AccessAction.LOGIN_FAILED, "", why, username or "")
         return user

@@ -52,7 +52,7 @@ _OF_INGESTERS = {
         "are read-only",
         'Run "manage.py ring read-only {first} --off", or use Read-write on /ring.',
     ),
-    Condition.REFUSING: ("stores no pushes", "store no pushes", DISK_ADVICE),
+    Condition.REJECTING: ("stores no pushes", "store no pushes", DISK_ADVICE),
     Condition.CUT_OFF: (
         "gets no pushes",
         "get no pushes",
@@ -154,7 +154,7 @@ def _of_storage(facts: HealthFacts) -> Iterator[HealthCause]:
         )
     if storage.damaged:
         yield damaged_blocks_cause(storage.damaged)
-    if failing := tuple(sorted(name for name, report in facts.words.items() if report.upload_problem)):
+    if failing := tuple(sorted(name for name, report in facts.reports.items() if report.upload_problem)):
         yield HealthCause(
             "uploads",
             f"Uploads of {_named(failing)} fail, so new data is stored only on local disk.",
@@ -221,9 +221,9 @@ def _of_shape(facts: HealthFacts) -> Iterator[HealthCause]:
 def _of_ingesters(facts: HealthFacts, condition: Condition, names: tuple[str, ...]) -> Iterator[HealthCause]:
     one, several, advice = _OF_INGESTERS[condition]
     text = f"{_named(names)} {(one if len(names) == 1 else several).format(silence=facts.silence_ms / 1000)}."
-    if condition is Condition.REFUSING:  # the reason differs per ingester
-        text = " ".join([text, *(facts.words[name].refusal for name in names[:_MAX_NAMED])])
+    if condition is Condition.REJECTING:  # the reason differs per ingester
+        text = " ".join([text, *(facts.reports[name].rejection for name in names[:_MAX_NAMED])])
     if condition is Condition.CUT_OFF:
-        text = f"{text} {names[0]}: {facts.words[names[0]].queue_problem}"
+        text = f"{text} {names[0]}: {facts.reports[names[0]].queue_problem}"
     passes = condition in _PASSING or (facts.is_young and condition in (Condition.SILENT, Condition.CUT_OFF))
     yield HealthCause(condition.value, text, advice.format(first=names[0]), names, passes)

@@ -27,8 +27,8 @@ class IngesterReport:
     """An ingester's latest status, and whether its queue is backlogged."""
 
     is_starting: bool = False
-    refusal: str = ""  #: why it rejects pushes; empty if it accepts them
-    refuses_since_ms: int | None = None
+    rejection: str = ""  #: why it rejects pushes; empty if it accepts them
+    rejecting_since_ms: int | None = None
     is_behind: bool = False  #: its queue is so long that distributors do not wait for its acks
     queue_problem: str = ""  #: why it cannot read its queue on its own Redis
     upload_problem: str = ""  #: why its last upload failed; empty if it succeeded
@@ -101,7 +101,7 @@ class HealthFacts:
     ring: Snapshot
     now_ms: int  #: by the ring's clock, which stops while Redis is unavailable
     silence_ms: int  #: heartbeat age at which an instance counts as unhealthy
-    words: Mapping[str, IngesterReport] = field(default_factory=dict)  #: by ingester id
+    reports: Mapping[str, IngesterReport] = field(default_factory=dict)  #: by ingester id
     away: Mapping[Service, int | None] = field(default_factory=dict)  #: unavailable services, and since when
     is_redis_full: bool = False  #: if so, pushes are rejected
     shards: Shards = Shards()
@@ -130,7 +130,7 @@ class Condition(StrEnum):
     JOINING = "joining"
     LEAVING = "leaving"
     READ_ONLY = "read-only"
-    REFUSING = "refusing"
+    REJECTING = "refusing"
     UNREACHED = "unreached"  #: the Redis with its queue is down or full
     CUT_OFF = "cut-off"  #: the Redis with its queue works, but the ingester cannot read from it
     BEHIND = "behind"
@@ -140,7 +140,7 @@ class Condition(StrEnum):
 MUTE = frozenset({Condition.STARTING, Condition.SILENT})
 #: Conditions in which an ingester is sent pushes but does not store them. In all other conditions, no pushes are sent
 #: to the ingester.
-NOT_STORING = MUTE | {Condition.REFUSING, Condition.UNREACHED, Condition.CUT_OFF, Condition.BEHIND}
+NOT_STORING = MUTE | {Condition.REJECTING, Condition.UNREACHED, Condition.CUT_OFF, Condition.BEHIND}
 
 _JOINING = (InstanceState.PENDING, InstanceState.JOINING)
 
@@ -152,7 +152,7 @@ def conditions(facts: HealthFacts) -> dict[str, Condition]:
 
 
 def _condition(one: Instance, facts: HealthFacts) -> Condition | None:
-    report = facts.words.get(one.id, EMPTY_REPORT)
+    report = facts.reports.get(one.id, EMPTY_REPORT)
     if not one.is_fresh(facts.now_ms, facts.silence_ms):
         # An ingester reports that it is starting while it replays its WAL. Heartbeats begin only afterwards.
         return Condition.STARTING if report.is_starting else Condition.SILENT
@@ -162,8 +162,8 @@ def _condition(one: Instance, facts: HealthFacts) -> Condition | None:
         return Condition.LEAVING
     if one.read_only:
         return Condition.READ_ONLY
-    if report.refusal:
-        return Condition.REFUSING
+    if report.rejection:
+        return Condition.REJECTING
     if not facts.is_reached(one):
         return Condition.UNREACHED
     if report.queue_problem:

@@ -184,7 +184,7 @@ def _failure_times(facts: HealthFacts) -> set[int]:
     broken = [one for one in facts.ring.instances if one.id in found]
     times_ms = {one.heartbeat_ms + facts.silence_ms + 1 for one in broken if found[one.id] in MUTE}
     times_ms |= {one.read_only_updated_ms for one in broken if one.read_only}
-    times_ms |= {facts.words[name].refuses_since_ms or 0 for name in _in(found, (Condition.REFUSING,))}
+    times_ms |= {facts.reports[name].rejecting_since_ms or 0 for name in _in(found, (Condition.REJECTING,))}
     times_ms |= {since_ms or 0 for since_ms in facts.away.values()}
     times_ms |= {fault.since_ms or 0 for fault in facts.redis_faults.values()}
     return times_ms - {0}
@@ -199,8 +199,8 @@ def _as_of(facts: HealthFacts, at_ms: int) -> HealthFacts:
     members = facts.ring.instances
     read_only = {one.id for one in members if one.read_only and one.read_only_updated_ms <= at_ms}
     reports = {
-        name: report if was_so(report.refuses_since_ms) else replace(report, refusal="")
-        for name, report in facts.words.items()
+        name: report if was_so(report.rejecting_since_ms) else replace(report, rejection="")
+        for name, report in facts.reports.items()
     }
     # If a Redis is down, its ingesters' queue errors are only a consequence.
     reports |= {
@@ -211,7 +211,7 @@ def _as_of(facts: HealthFacts, at_ms: int) -> HealthFacts:
     outages = {service: since_ms for service, since_ms in facts.away.items() if was_so(since_ms)}
     faults = {name: fault for name, fault in facts.redis_faults.items() if was_so(fault.since_ms)}
     then = _with_read_only(facts, members, read_only)
-    return replace(then, now_ms=min(facts.now_ms, at_ms), words=reports, away=outages, redis_faults=faults)
+    return replace(then, now_ms=min(facts.now_ms, at_ms), reports=reports, away=outages, redis_faults=faults)
 
 
 def _with_read_only(facts: HealthFacts, members: Collection[Instance], read_only: Collection[str]) -> HealthFacts:

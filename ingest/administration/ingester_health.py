@@ -19,7 +19,7 @@ class IngesterObservation:
     """The observed state of an ingester."""
 
     member: InstanceStatus
-    word: IngesterReport
+    report: IngesterReport
     why_not_ready: str  #: as reported by the ingester; empty if it is ready
     stale_seconds: float  #: how long the ring has been unreadable; 0 if it is readable
     is_young: bool  #: this process has just started, so ingesters may be starting too
@@ -27,12 +27,12 @@ class IngesterObservation:
     @property
     def is_queryable(self) -> bool:
         """Whether the ingester is expected to serve reads."""
-        return self.member.readable and not self.stale_seconds and not self.word.is_starting
+        return self.member.readable and not self.stale_seconds and not self.report.is_starting
 
 
 def judge_ingester(seen: IngesterObservation, probe: Component | None) -> Component:
     """Return an ingester's health. ``probe`` is the result of a probe query, or None if none was sent."""
-    member, rejection = seen.member, seen.word.refusal
+    member, rejection = seen.member, seen.report.rejection
     details = (
         member.shown_state,
         "read-only" if member.read_only else "",
@@ -52,9 +52,9 @@ def judge_ingester(seen: IngesterObservation, probe: Component | None) -> Compon
 
 def _reported_health(seen: IngesterObservation) -> Health:
     """Return the health based on the heartbeat and the status report alone."""
-    if seen.word.is_starting:
+    if seen.report.is_starting:
         return Health.CHANGING
-    if seen.word.refusal or seen.word.queue_problem:
+    if seen.report.rejection or seen.report.queue_problem:
         return Health.DOWN
     if seen.stale_seconds or seen.member.shown_state == UNHEALTHY:
         return Health.CHANGING if seen.is_young else Health.DOWN

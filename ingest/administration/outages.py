@@ -29,15 +29,15 @@ class Outages:
         self._clock_ms = clock_ms
         self._misses = misses
         self._missed: dict[Service, list[int]] = {}  #: times of consecutive failures
-        self._next_look = clock_seconds()
+        self._next_poll = clock_seconds()
 
     def away(self) -> dict[Service, int]:
         """Return the unavailable services with the start of each outage (Unix ms). May block until the
         checks time out.
         """
-        if self._missed or self._clock_seconds() >= self._next_look:
+        if self._missed or self._clock_seconds() >= self._next_poll:
             now_ms = self._clock_ms()
             down = [Service(one.name) for one in self._checks.components() if one.health is Health.DOWN]
             self._missed = {service: [*self._missed.get(service, ()), now_ms][: self._misses] for service in down}
-            self._next_look = self._clock_seconds() + PERIOD_SECONDS
+            self._next_poll = self._clock_seconds() + PERIOD_SECONDS
         return {service: missed[0] for service, missed in self._missed.items() if len(missed) >= self._misses}

@@ -18,7 +18,7 @@ log = structlog.get_logger(__name__)
 PERIOD_SECONDS = 2.0
 #: The interval is also at least this multiple of the CPU time of one check. With a thousand ingesters, a check can take
 #: a second.
-_PAUSES_A_LOOK = 10
+_INTERVAL_PER_CHECK_TIME = 10
 
 
 class HealthWatch:
@@ -26,7 +26,7 @@ class HealthWatch:
 
     def __init__(
         self,
-        look: Callable[[], HealthFacts],
+        collect: Callable[[], HealthFacts],
         first: HealthFacts,
         speaks: Callable[[], bool] = lambda: True,
         prepare: Callable[[], None] = lambda: None,
@@ -35,12 +35,12 @@ class HealthWatch:
     ) -> None:
         """Create the watcher.
 
-        ``look`` is the function that collects the health facts. ``first`` is the initial set of facts, which is used
+        ``collect`` is the function that collects the health facts. ``first`` is the initial set of facts, which is used
         until that function returns for the first time. ``speaks`` returns whether this process should log changes, so
         that processes that share a log do not write duplicate entries. ``prepare`` is called once on the background
         thread, before the first check.
         """
-        self._look = look
+        self._collect = collect
         self._period_seconds = period_seconds
         self._cpu_seconds = cpu_seconds
         self._speaks = speaks
@@ -63,7 +63,7 @@ class HealthWatch:
 
     def refresh(self) -> None:
         """Check now, in the calling thread."""
-        facts = self._look()
+        facts = self._collect()
         # Once the installation has been healthy, failures are no longer attributed to startup.
         self.facts = replace(facts, is_young=facts.is_young and not self._was_well)
         self.verdict = judge(self.facts)
@@ -79,7 +79,7 @@ class HealthWatch:
             except Exception:  # a bug must not kill the thread, or the status would never update again
                 log.exception("health_unknown")
             took_seconds = self._cpu_seconds() - began
-            if self._closing.wait(max(self._period_seconds, _PAUSES_A_LOOK * took_seconds)):
+            if self._closing.wait(max(self._period_seconds, _INTERVAL_PER_CHECK_TIME * took_seconds)):
                 return
 
     def _log(self) -> None:

@@ -17,7 +17,7 @@ def ring_document(with_tokens: bool) -> dict[str, Any]:
     latest status. With ``with_tokens``, each instance also includes its ring tokens.
     """
     view, watch = processes.get_ring_view(), get_health_watch()
-    rejecting = [name for name, word in watch.facts.words.items() if word.refusal or word.queue_problem]
+    rejecting = [name for name, report in watch.facts.reports.items() if report.rejection or report.queue_problem]
     document: dict[str, Any] = view.status(rejecting).as_json()
     document["stale_seconds"] = view.stale_seconds()
     document["shut_down"] = view.shut_down()

@@ -81,7 +81,7 @@ class AttentionWatch:
     releases: Releases
     draw: Draw
 
-    def look(
+    def analyse(
         self, tenant: str, release_label: str, state: AttentionState, last_push_ms: Mapping[str, int], now_ms: int
     ) -> AttentionState:
         """Run one check and return the new state. Raises QueryRejectedError and UnavailableError."""

@@ -80,7 +80,7 @@ def _upload(server: Server, path: Path) -> tuple[dict[str, str], int]:
     except OSError as error:
         problem = str(error.strerror)
     except click.ClickException as error:
-        problem, exit_code = error.told if isinstance(error, RejectedError) else error.message, error.exit_code
+        problem, exit_code = error.detail if isinstance(error, RejectedError) else error.message, error.exit_code
     return {"file": str(path), "build_id": build_id, "state": state, "problem": problem}, exit_code if problem else 0
 
 
@@ -103,7 +103,7 @@ def _upload_and_wait(server: Server, name: str, build_id: str, file: IO[bytes]) 
     _offer(server, build_id, name)
     response = repeated(post)
     if response.status != 200:
-        raise response.refusal
+        raise response.rejection
     server.call(f"{_SERVICE}/UploadFinished", {"gnuBuildId": build_id})
     until = time.monotonic() + WAIT_SECONDS
     while (found := _offer(server, build_id, name))[0] == DebugState.UPLOADED and time.monotonic() < until:

@@ -223,7 +223,7 @@ def _ring(server: Server) -> CheckResult:
     if response.status in (401, 403):
         return CheckResult("ring", CheckStatus.SKIPPED, "only operators can see the ring")
     if response.status != 200:
-        raise response.refusal
+        raise response.rejection
     members = response.document().get("instances", [])
     unavailable = [one["id"] for one in members if not _accepts_writes(one)]
     if not members:
@@ -249,7 +249,7 @@ def _push(server: Server, profile: _TestProfile) -> CheckResult:
     parameters = [("service_name", SERVICE), ("__name__", "process_cpu")]
     response = server.request("POST", "/api/v1/profiles", parameters, profile.pprof)
     if response.status != 200:
-        raise response.refusal
+        raise response.rejection
     stored = response.document().get("stored", [])
     if not stored:
         return CheckResult(
@@ -276,7 +276,7 @@ def _push_as_agents(server: Server, profile: _TestProfile) -> CheckResult:
         "POST", "/push.v1.PusherService/Push", body=body, headers={"Content-Type": "application/proto"}
     )
     if response.status != 200:
-        raise response.refusal
+        raise response.rejection
     return CheckResult("agent push", CheckStatus.OK, "accepted")
 
 
@@ -323,7 +323,7 @@ def _bucket(server: Server, profile: _TestProfile, admin_token: str) -> CheckRes
             path = f"/api/v1/ring/instances/{member['id']}/flush"
             response = server.request("POST", path, [("wait", "true")], headers=headers)
             if response.status not in (200, 202):
-                raise response.refusal
+                raise response.rejection
     finding = _read(server, profile, "bucket")
     if finding.verdict is CheckStatus.FAILED:
         return finding

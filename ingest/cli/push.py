@@ -106,9 +106,11 @@ def push_file(server: Server, path: Path, parameters: list[tuple[str, str]]) -> 
 def verdict(file: str, response: ServerResponse) -> FileResult:
     """Convert the server's response to an upload into a ``FileResult``."""
     if response.status != 200:
-        rejection: RejectedError = response.refusal
+        rejection: RejectedError = response.rejection
         help_text = (
-            f"{rejection.told.rstrip('.')}. {_FILED_TODAY}" if rejection.reason == _OUT_OF_WINDOW else rejection.told
+            f"{rejection.detail.rstrip('.')}. {_FILED_TODAY}"
+            if rejection.reason == _OUT_OF_WINDOW
+            else rejection.detail
         )
         return FileResult(file, 0, 0, 0, reason=rejection.reason or f"status {response.status}", message=help_text)
     document = response.document()

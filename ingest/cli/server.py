@@ -34,7 +34,7 @@ class RejectedError(click.ClickException):
         super().__init__(printable(f"{reason}: {message}" if reason else message))
         self.status = status
         self.reason = reason
-        self.told = message  #: the message without the reason prefix
+        self.detail = message  #: the message without the reason prefix
 
 
 class ServerUnreachableError(click.ClickException):
@@ -60,7 +60,7 @@ class ServerResponse:
         return read if isinstance(read, dict) else {}
 
     @property
-    def refusal(self) -> RejectedError:
+    def rejection(self) -> RejectedError:
         """The error described by the response body."""
         document = self.document()
         plain = self.body[:300].decode("utf-8", "replace").strip() or f"HTTP status {self.status}"
@@ -125,7 +125,7 @@ class Server:
         """Return the JSON object at ``path``. Raises :class:`RejectedError` unless the status is 200."""
         response = self.request("GET", path, parameters)
         if response.status != 200:
-            raise response.refusal
+            raise response.rejection
         return response.document()
 
     def call(self, path: str, message: Mapping[str, Any]) -> ServerResponse:
@@ -134,14 +134,14 @@ class Server:
             "POST", path, body=json.dumps(message).encode(), headers={"Content-Type": "application/json"}
         )
         if response.status != 200:
-            raise response.refusal
+            raise response.rejection
         return response
 
     def get_bytes(self, path: str, parameters: Parameters = ()) -> ServerResponse:
         """Return the raw response for ``path``. Raises :class:`RejectedError` unless the status is 200."""
         response = self.request("GET", path, parameters)
         if response.status != 200:
-            raise response.refusal
+            raise response.rejection
         return response
 
 

@@ -43,7 +43,7 @@ def create(context: Context, name: str, scopes: tuple[str, ...], expires_in: str
     parameters = [("name", name), ("scopes", ",".join(scopes)), *([("expires_in", expires_in)] if expires_in else [])]
     response = context.server().request("POST", "/api/v1/tokens", parameters)
     if response.status != 201:
-        raise response.refusal
+        raise response.rejection
     made = response.document()
     if context.as_json:
         print_json(made)
@@ -72,7 +72,7 @@ def revoke(context: Context, prefix: str) -> None:
     prefix = token_name(prefix)  # never put a whole token in the URL, which proxies log
     response = context.server().request("DELETE", f"/api/v1/tokens/{prefix}")
     if response.status != 200:
-        raise response.refusal
+        raise response.rejection
     if context.as_json:
         print_json(response.document())
     else:

@@ -32,7 +32,7 @@ class DemoPushResult:
     """Result of one push."""
 
     stored: bool
-    refusals: tuple[str, ...] = ()  #: rejection reasons, including those of a partial rejection
+    rejections: tuple[str, ...] = ()  #: rejection reasons, including those of a partial rejection
     message: str = ""
     attempts: int = 1
 

@@ -29,8 +29,8 @@ class PushTally:
         """Count one push."""
         key = (push.recording.service, push.recording.labels["__name__"])
         (self.stored if result.stored else self.not_stored)[key] += 1
-        self.reasons.update(result.refusals)
-        for reason in result.refusals:
+        self.reasons.update(result.rejections)
+        for reason in result.rejections:
             self.messages.setdefault(reason, result.message)
         self.retries += result.attempts - 1
 

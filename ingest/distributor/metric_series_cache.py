@@ -111,7 +111,7 @@ class TenantMetricCache:
         is_good: Flags = self._columns[_IS_GOOD][numbers] > 0
         return is_good
 
-    def refusal(self, number: int) -> Rejection:
+    def rejection(self, number: int) -> Rejection:
         """Return why a series is invalid."""
         return self._rejections[number]
 

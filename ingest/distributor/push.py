@@ -39,7 +39,7 @@ from ingest.profiles.labels.labels import (
     prepare_series_labels,
 )
 from ingest.profiles.limits import Limits
-from ingest.profiles.pprof.gunzip import claimed_bytes as told_bytes
+from ingest.profiles.pprof.gunzip import claimed_bytes as claimed_size
 from ingest.profiles.prepare import PreparedGroup, PreparedProfile, inflate_profile, prepare_message
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.record.acks import AckCode
@@ -94,7 +94,7 @@ class _Job:
     """One push in progress. The thread that prepares the push fills in its items and writes."""
 
     __slots__ = (
-        "budget", "is_deferred", "is_sent", "items", "known", "new_items", "read_ns", "refusal", "series", "tenant",
+        "budget", "is_deferred", "is_sent", "items", "known", "new_items", "read_ns", "rejection", "series", "tenant",
         "wait", "writes",
     )  # fmt: skip
 
@@ -112,11 +112,11 @@ class _Job:
         #: not wait.
         self.new_items: list[_Item] = []
         self.writes: list[Write] = []  #: the writes of all items
-        self.refusal: Rejection | Exception | None = None  #: why the whole push is rejected
+        self.rejection: Rejection | Exception | None = None  #: why the whole push is rejected
 
-    def refuse(self, why: Rejection | Exception) -> None:
+    def reject(self, why: Rejection | Exception) -> None:
         """Reject the whole push, including the profiles that are already prepared."""
-        self.refusal = why
+        self.rejection = why
         self.writes, self.new_items = [], []
 
     def defer(self) -> None:
@@ -202,7 +202,7 @@ class Distributor:
             label_bytes += known.label_bytes
         for raw in profiles:
             # Decompression stops at the size limit.
-            claimed_bytes += min(told_bytes(raw), limits.max_profile_size_bytes)
+            claimed_bytes += min(claimed_size(raw), limits.max_profile_size_bytes)
         if self._rates is not None:
             over = self._rates.take(tenant, claimed_bytes + label_bytes, limits)
             if over is not None:
@@ -221,10 +221,10 @@ class Distributor:
             self._admit_series(job)
             self._submit([job])
             self._wait(job, until_seconds)
-        if isinstance(job.refusal, Exception):
-            raise job.refusal
-        if job.refusal is not None:
-            return PushResult(push_id, (), job.refusal)
+        if isinstance(job.rejection, Exception):
+            raise job.rejection
+        if job.rejection is not None:
+            return PushResult(push_id, (), job.rejection)
         if job.is_sent:
             results = tuple(map(_settle, job.items))
         else:
@@ -331,7 +331,7 @@ class Distributor:
         try:
             self._read_all(job, is_batched)
         except Exception as error:  # the error belongs to this push, not to the request of the preparing thread
-            job.refuse(error)
+            job.reject(error)
         finally:
             CURRENT_BUDGET.reset(token)
 
@@ -347,12 +347,12 @@ class Distributor:
                     job.defer()
                     return
                 if isinstance(data, Rejection) and budget.remaining_bytes(limits.max_decompression_ratio) < 0:
-                    job.refuse(_over_budget(budget, limits))
+                    job.reject(_over_budget(budget, limits))
                     return
                 item = _read(ItemResult(index, number, Outcome.STORED, raw_bytes=len(raw)), data, known, now_ns)
                 remaining_bytes -= item.result.raw_bytes
                 if remaining_bytes < 0:
-                    job.refuse(_too_many_bytes(limits))
+                    job.reject(_too_many_bytes(limits))
                     return
                 items.append(item)
                 if item.prepared is None:

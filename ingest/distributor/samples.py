@@ -219,7 +219,7 @@ class SampleDistributor:
         is_good = known.is_good(sent.numbers)
         bad = np.flatnonzero(~is_good)
         for number, count in zip(sent.numbers[bad].tolist(), sent.counts[bad].tolist(), strict=True):
-            rejected.add(known.refusal(number), count)
+            rejected.add(known.rejection(number), count)
         is_outside = self._is_outside(sent.times_ms, limits)
         rejected.add(_NO_TIME_OF_SAMPLES, int(is_outside.sum()))
         if len(bad):

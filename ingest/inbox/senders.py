@@ -91,7 +91,7 @@ class SenderFinding(NamedTuple):
     topic: Topic
     title: str
     advice: str
-    told: list[tuple[Sender, str]]  #: each sender with the text of its note
+    notes: list[tuple[Sender, str]]  #: each sender with the text of its note
 
 
 def senders_of(rows: Iterable[Row]) -> list[Sender]:
@@ -155,7 +155,7 @@ def findings_of(senders: Iterable[Sender]) -> list[SenderFinding]:
     for sender in senders:
         for note in sender.notes:
             finding = SenderFinding(note.topic, _TITLES[note.topic], note.advice, [])
-            found.setdefault((note.topic, note.advice), finding).told.append((sender, note.text))
+            found.setdefault((note.topic, note.advice), finding).notes.append((sender, note.text))
     return sorted(found.values(), key=lambda one: list(_TITLES).index(one.topic))
 
 

@@ -132,7 +132,7 @@ class Maintenance:
         store, committer = self._store, self._committer
         return (
             self._free_disk_space,
-            lambda: committer.run(store.look_at_disk),
+            lambda: committer.run(store.check_disk),
             lambda: self._seal(flush),
             self.write_out,
             self._ship,

@@ -204,7 +204,7 @@ class IngesterStore:
         for head_log in self._head_logs.values():
             head_log.truncate()
 
-    def look_at_disk(self) -> None:
+    def check_disk(self) -> None:
         """Switch to read-only mode if the disk is too full.
 
         Switch back once the disk has free space and a test write succeeds.

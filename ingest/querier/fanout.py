@@ -289,7 +289,7 @@ class QueryFanout:
             return self._send(reading, requests)
         if not requests:
             return {}
-        tracker = reading.asking(self._minimized, next(self._rotation))
+        tracker = reading.new_tracker(self._minimized, next(self._rotation))
         if ahead is not None:
             eager = msgspec.structs.replace(request, ahead=ahead)
             requests |= dict.fromkeys(tracker.first(reading.apart) & requests.keys(), eager)

@@ -98,9 +98,9 @@ class QuorumSources(Protocol):
     """Sends read requests to the smallest set of sources that forms a quorum."""
 
     def query_quorum(
-        self, requests: Mapping[str, ReadRequest], timeout_seconds: float, asking: QuorumReadTracker
+        self, requests: Mapping[str, ReadRequest], timeout_seconds: float, tracker: QuorumReadTracker
     ) -> Mapping[str, ReadReply | str]:
-        """Send requests as directed by the quorum tracker ``asking``, which decides which sources to query and when.
+        """Send requests as directed by ``tracker``, which decides which sources to query and when.
 
         Returns a reply or a failure reason for each request that was sent. Must not raise if a source is unavailable.
         """

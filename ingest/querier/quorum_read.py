@@ -72,7 +72,7 @@ class QuorumReadTracker:
         """Start the read."""
         return self._go_on(now_seconds, 0)
 
-    def answered(self, source: str, is_good: bool, now_seconds: float) -> NextStep:
+    def replied(self, source: str, is_good: bool, now_seconds: float) -> NextStep:
         """Record a source's response. An error or a corrupt response does not count towards the quorum."""
         (self._good if is_good else self._failed).add(source)
         return self._go_on(now_seconds, 0)

@@ -27,7 +27,7 @@ class ReadSources:
         """The ingesters that have not failed."""
         return [instance for instance in self._read_set.instances if instance not in self._lost]
 
-    def asking(self, how: MinimizedReads, rotation: int) -> QuorumReadTracker:
+    def new_tracker(self, how: MinimizedReads, rotation: int) -> QuorumReadTracker:
         """Return a tracker for a quorum read from the remaining ingesters."""
         groups = self._read_set.groups(self._lost.keys(), how.own_zone, rotation)
         return QuorumReadTracker(groups, self.needed, how.hedge_seconds)

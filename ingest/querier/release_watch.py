@@ -70,7 +70,7 @@ class ReleaseWatch:
         self._escape = escape
         self._now_ms = now_ms
 
-    def look(self, tenant: str, label: str) -> None:
+    def check(self, tenant: str, label: str) -> None:
         """Send notifications for a tenant's new releases, which are identified by the values of ``label``.
 
         Raises QueryRejectedError and UnavailableError.

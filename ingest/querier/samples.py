@@ -101,11 +101,13 @@ class StoredSamples(PagedSource):
                 yield self._series(tenant, _merged(replies))
                 continue
             series_ranges, replies = _series_ranges(replies), []
-            pages = [msgspec.structs.replace(first, stretch=stretch, most=0) for stretch in series_ranges]
-            for stretch, replies in zip(
+            pages = [
+                msgspec.structs.replace(first, series_range=series_range, most=0) for series_range in series_ranges
+            ]
+            for series_range, replies in zip(
                 series_ranges, _read_ahead(partial(self._fetch, *arguments), pages), strict=True
             ):
-                yield self._series(tenant, [_within(one, stretch) for one in _merged(replies)])
+                yield self._series(tenant, [_within(one, series_range) for one in _merged(replies)])
 
     def label_sets(
         self, alternatives: Alternatives, start_ms: int, end_ms: int, names: Sequence[str] = ()
@@ -237,12 +239,12 @@ def _series_ranges(replies: Sequence[ReadReply]) -> list[SeriesRange]:
     return [SeriesRange(*ends) for ends in pairwise([b"", *lasts[:-1], b""])]
 
 
-def _within(samples: Samples[Any], stretch: SeriesRange) -> Samples[Any]:
+def _within(samples: Samples[Any], series_range: SeriesRange) -> Samples[Any]:
     """Return only the samples of the series in the given range.
 
     This is needed because sources of older versions ignore the range and return all series.
     """
-    rows = stretch.rows(samples.series)
+    rows = series_range.rows(samples.series)
     return samples if len(rows) == len(samples.series) else samples.of(rows)
 
 

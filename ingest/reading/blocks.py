@@ -65,12 +65,12 @@ def _execute_cached(block: Block, request: ReadRequest) -> ReadReply:
     if not _is_cacheable(block, request):
         return execute_read(request, [block])
     key = _cache_key(block, request)
-    cached = block.answers.get(key)
+    cached = block.results.get(key)
     if cached is not None:
         return decode_reply(cached)
     reply = execute_read(request, [block])
     if not reply.damaged:
-        block.answers.put(key, encode_reply(reply))
+        block.results.put(key, encode_reply(reply))
     return reply
 
 

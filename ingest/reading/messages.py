@@ -94,7 +94,7 @@ class TimeWeighting(msgspec.Struct, array_like=True, frozen=True):
 class Page(msgspec.Struct, array_like=True, frozen=True):
     """Selects one page of the matching metric samples."""
 
-    stretch: SeriesRange = ALL_SERIES
+    series_range: SeriesRange = ALL_SERIES
     #: If ``step_ms`` exceeds ``length_ms``, only samples in windows of this length are returned. The windows end a
     #: whole number of steps from ``end_ms``.
     length_ms: int = 0

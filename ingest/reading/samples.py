@@ -65,7 +65,7 @@ class SamplePart(Protocol):
         """Yield the labels of the series that satisfy all matchers."""
 
     def read(
-        self, matchers: Sequence[Matcher], start_ms: int, end_ms: int, stretch: SeriesRange = ...
+        self, matchers: Sequence[Matcher], start_ms: int, end_ms: int, series_range: SeriesRange = ...
     ) -> Iterator[Samples[Any]]:
         """Yield the samples of the series that satisfy all matchers, with ``start_ms <= time <= end_ms``."""
 
@@ -95,7 +95,7 @@ def _samples(request: ReadRequest, parts: Iterator[SamplePart], damaged: list[st
         check_wanted()
         deleted = [one for one in request.deleted if one.overlaps(part.min_time_ns, part.max_time_ns)]
         try:
-            for one in part.read(matchers, *_range_ms(request), page.stretch):
+            for one in part.read(matchers, *_range_ms(request), page.series_range):
                 found.append(undeleted(one.in_windows(page.end_ms, page.step_ms, page.length_ms), deleted))
                 held += found[-1].weight
                 if 0 < page.most < held:

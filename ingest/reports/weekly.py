@@ -47,7 +47,7 @@ class WeeklyReports:
     make: Callable[[str, Period], Report]  #: raises QueryRejectedError and UnavailableError
     send: Callable[[Report], bool]  #: returns False if the delivery should be retried
 
-    def look(self, tenant: str, now_ms: int) -> None:
+    def send_if_due(self, tenant: str, now_ms: int) -> None:
         """Send a tenant's report for last week, unless the report was already sent or is empty.
 
         Errors from building the report propagate.

@@ -48,7 +48,7 @@ def home(request: HttpRequest) -> HttpResponse:
     context: dict[str, Any] = {"nav": "home", "origin": origin(request)}
     tenant = _tenant(request, Scope.QUERY)
     if isinstance(tenant, Rejection):
-        return render(request, "ingest/attention.html", {**context, "refusal": tenant.message})
+        return render(request, "ingest/attention.html", {**context, "rejection": tenant.message})
     person = caller_of(request)
     is_admin = person.may(tenant, Scope.ADMIN)
     found, now_ms = get_attention(tenant, person.name, may_silence=is_admin), _now_ms()

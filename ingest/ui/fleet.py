@@ -97,9 +97,9 @@ def fleet_page(
         page = FleetPage(tenants, given, [])
         context |= {**fill(page), "notices": page.notices}
     except (RequestRejectedError, QueryRejectedError) as error:
-        context["refusal"] = error.rejection.message
+        context["rejection"] = error.rejection.message
     except UnavailableError as error:
-        context["refusal"] = f"This cannot be shown now. {error}"
+        context["rejection"] = f"This cannot be shown now. {error}"
     context["ranges"] = {**offered, given["from"]: ranges.get(given["from"], f"From {given['from']}")}
     response = render(request, f"ingest/{name}.html", context)
     return compress(response, request.META.get("HTTP_ACCEPT_ENCODING", ""))

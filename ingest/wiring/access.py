@@ -138,7 +138,7 @@ def token_document(token: ApiToken) -> dict[str, Any]:
 def note_denial(actor: Actor, tenant: str, reason: str, message: str) -> None:
     """Count a denied request and record it in the audit log, subject to throttling."""
     login_backend.count_denied(reason)
-    login_backend.login_limiter.refused(actor, AccessAction.DENIED, tenant, message)
+    login_backend.login_limiter.record_denial(actor, AccessAction.DENIED, tenant, message)
 
 
 def _shown(when: datetime | None) -> str | None:

@@ -15,7 +15,7 @@ from ingest.querier.types import UnavailableError
 
 #: How long to wait for Alertmanager to load a new configuration, and the polling interval.
 _TAKEN_SECONDS: Final = 20.0
-_LOOK_SECONDS: Final = 0.1
+_POLL_SECONDS: Final = 0.1
 _IS_IT_RUN: Final = 'Check that "manage.py alertmanagers" is running, and read its log.'
 
 # Re-exported for the API, which may not import adapters.
@@ -34,7 +34,7 @@ def load_config(tenant: str, config: AlertmanagerConfig, actor: Actor) -> None:
     while (state := alertmanager_records.state_of(tenant)) is not None and state.running != state.digest:
         if time.monotonic() > until:
             raise UnavailableError(f"The configuration is stored, but no Alertmanager has loaded it yet. {_IS_IT_RUN}")
-        time.sleep(_LOOK_SECONDS)
+        time.sleep(_POLL_SECONDS)
 
 
 def address_of(tenant: str) -> str | None:

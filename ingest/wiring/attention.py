@@ -41,7 +41,7 @@ _CHART_MS, _STEP_MS, _CHART_TEXT = 80 * 60_000, 4 * 60_000, "80 minutes"
 #: Maximum number of rules whose alerts get a sparkline.
 _MOST_DRAWN: Final = 20
 #: Ticks between two analyses of a tenant.
-_TICKS_A_LOOK: Final = 4
+_TICKS_PER_ANALYSIS: Final = 4
 #: Tenants that have not pushed for this long are not analysed.
 _ACTIVE_MS: Final = 3 * 86_400_000
 #: A tenant's first profiles are in a block after at most this long.
@@ -55,7 +55,7 @@ take_back = attention_records.take_back
 
 def judge() -> None:
     """Analyse the profiles of all tenants that are due. Errors are logged, and a later run retries."""
-    pause_ms = round(_TICKS_A_LOOK * settings.INGEST.tick_seconds * 1000)
+    pause_ms = round(_TICKS_PER_ANALYSIS * settings.INGEST.tick_seconds * 1000)
     since_ms = _now_ms() - _ACTIVE_MS
     try:
         # The inbox lists new tenants immediately, but it may be disabled or cover only some tenants.
@@ -92,7 +92,7 @@ def _judged(tenant: str, state: AttentionState, now_ms: int) -> AttentionState:
         last_push_ms[service] = max(last_push_ms.get(service, 0), row.document["at_ms"])
     querier, draw = processes.get_querier(), partial(_drawn, tenant)
     watch = AttentionWatch(querier, get_comparer(), processes.get_history(), processes.get_releases(), draw)
-    found = watch.look(tenant, processes.get_limits(tenant).release_label, state, last_push_ms, now_ms)
+    found = watch.analyse(tenant, processes.get_limits(tenant).release_label, state, last_push_ms, now_ms)
     charts = dict(_charts_of_alerts(tenant))
     return msgspec.structs.replace(found, charts=charts, judged_ms=now_ms, problem="")
 

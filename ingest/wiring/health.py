@@ -35,9 +35,9 @@ def get_health_checks() -> HealthChecks:
                 for name, other in processes.queue_clients().items()
                 if name != MAIN_REDIS
             ),
-            ComponentCheck("database", "service", _look_at_database),
-            ComponentCheck("bucket", "service", _look_at_bucket),
-            ComponentCheck("blocks", "service", partial(_look_at_blocks, client), is_timed=False),
+            ComponentCheck("database", "service", _check_database),
+            ComponentCheck("bucket", "service", _check_bucket),
+            ComponentCheck("blocks", "service", partial(_check_blocks, client), is_timed=False),
             ComponentCheck(
                 "beat and worker",
                 "process",
@@ -52,7 +52,7 @@ def get_health_checks() -> HealthChecks:
     return once("health_checks", build)
 
 
-def _look_at_database() -> str:
+def _check_database() -> str:
     detail = service_checks.check_database()
     incident = get_health_watch().facts.storage.incident
     if incident is not None and not incident.is_about_bucket:
@@ -60,18 +60,18 @@ def _look_at_database() -> str:
     return detail
 
 
-def _look_at_bucket() -> str:
+def _check_bucket() -> str:
     detail, facts = check_block_storage(), get_health_watch().facts
     incident = facts.storage.incident
     if incident is not None and incident.is_about_bucket:
         raise LookupError(incident.message)
-    for name, report in facts.words.items():
+    for name, report in facts.reports.items():
         if report.upload_problem:
             raise LookupError(f"Uploads of {name} fail: {report.upload_problem}")
     return detail
 
 
-def _look_at_blocks(client: redis.Redis) -> str:
+def _check_blocks(client: redis.Redis) -> str:
     incident = get_health_watch().facts.storage.incident
     if incident is not None and incident.is_about_bucket:  # no block is readable, so do not suggest quarantining
         return "unknown while the bucket is unusable"

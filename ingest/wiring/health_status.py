@@ -73,7 +73,7 @@ def get_health_watch() -> HealthWatch:
             is_young=True,
         )
         leader = HealthLogLeader(os.environ.get("PROMETHEUS_MULTIPROC_DIR", ""))
-        made = HealthWatch(_look, first, leader, processes.warm_up)
+        made = HealthWatch(_collect_facts, first, leader, processes.warm_up)
         made.start()
         return made
 
@@ -98,7 +98,7 @@ def forecast(ingester: str, leaves: bool) -> HealthStatus:
     return judge_without(facts, stopped=[ingester]) if leaves else judge_without(facts, read_only=[ingester])
 
 
-def _look() -> HealthFacts:
+def _collect_facts() -> HealthFacts:
     """Collect the health facts. Runs on the monitor's thread."""
 
     def build() -> HealthProbe:
@@ -159,15 +159,15 @@ def check_once() -> HealthStatus:
         loaded = RedisRingStore(client, config.name).load().view
         ring, ring_ms = Snapshot(loaded.ring, config.rules), loaded.ring_ms
         statuses = listen(client, ring.instances, settings.INGEST.max_queue_messages)
-        reports = statuses.words
+        reports = statuses.reports
         outages |= PeriodicWork(TICK_TTL_SECONDS, patience_seconds(), listens_anew=False).away(statuses, _now_ms())
         if settings.QUEUE_REDIS_URLS:
             several = RedisShardMonitor(processes.queue_clients(), settings.REDIS_MAX_MEMORY_BYTES, lambda: loaded.ring)
-            several.look()
+            several.poll()
         else:
             memory = RedisMemory(client, settings.REDIS_MAX_MEMORY_BYTES, tuple)
-            memory.look()
-            is_full = memory.refusal() is not None
+            memory.poll()
+            is_full = memory.rejection() is not None
     except redis.RedisError:
         outages[Service.REDIS] = None
     facts = HealthFacts(

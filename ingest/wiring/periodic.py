@@ -33,7 +33,7 @@ RECHECK_SECONDS = 2.0
 
 def watch_clock() -> None:
     """Log a warning when this process's clock differs from the Redis clock."""
-    once("clock_watch", lambda: ClockWatch(processes.get_redis())).look()
+    once("clock_watch", lambda: ClockWatch(processes.get_redis())).poll()
 
 
 def tick() -> None:

@@ -202,7 +202,7 @@ def redis_rejection() -> Callable[[], Rejection | None]:
 
     With several Redis servers, the function never rejects a push, because a full server affects only its own ingesters.
     """
-    return (lambda: None) if settings.QUEUE_REDIS_URLS else _get_redis_memory().refusal
+    return (lambda: None) if settings.QUEUE_REDIS_URLS else _get_redis_memory().rejection
 
 
 def get_queue_redises() -> RedisShardMonitor | None:

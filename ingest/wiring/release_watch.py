@@ -55,7 +55,7 @@ def _notify(endpoint: ReceiverEndpoint, comparer: Comparer) -> None:
     for tenant in tenants:
         try:
             if label := processes.get_limits(tenant).release_label:
-                watch.look(tenant, label)
+                watch.check(tenant, label)
         except _WebhookUnavailableError:
             return
         except (QueryRejectedError, UnavailableError) as error:

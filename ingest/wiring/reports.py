@@ -103,6 +103,6 @@ def _send_reports(endpoint: ReceiverEndpoint, now_ms: int) -> None:
     for tenant in tenants:
         try:
             # Pass the current time, so that time spent on earlier tenants does not shorten the claim.
-            weekly.look(tenant, now_ms + round(1000 * (time.monotonic() - began)))
+            weekly.send_if_due(tenant, now_ms + round(1000 * (time.monotonic() - began)))
         except (QueryRejectedError, UnavailableError) as error:
             log.warning("report_not_sent", tenant=tenant, problem=str(error))

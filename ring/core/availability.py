@@ -38,20 +38,20 @@ class WriteShares:
         return Coverage.ALL if self.writable == 1.0 else Coverage.SOME if self.writable else Coverage.NONE
 
 
-def write_shares(shard: Snapshot, now_ms: int, refusing: Collection[str] = ()) -> WriteShares:
+def write_shares(shard: Snapshot, now_ms: int, rejecting: Collection[str] = ()) -> WriteShares:
     """Return the exact fraction of a shard that is writable, by checking the range of every token.
 
-    ``refusing`` contains the ids of instances that reject pushes even though the ring may still route pushes to them.
+    ``rejecting`` contains the ids of instances that reject pushes even though the ring may still route pushes to them.
     """
     tokens = shard.topology.tokens
     if not len(tokens):
         return WriteShares(0.0, 0.0)
     widths = np.diff(tokens.astype(np.int64), prepend=int(tokens[-1]) - RING_SIZE)
     starts = np.concatenate((tokens[-1:], tokens[:-1]))  # a key equal to a token belongs to the next token
-    if not refusing and shard.healthy(WRITE, now_ms).all():  # all walks then find equally many instances
+    if not rejecting and shard.healthy(WRITE, now_ms).all():  # all walks then find equally many instances
         starts, widths = starts[:1], np.array([RING_SIZE])
     sets, which = shard.divide(starts, WRITE, now_ms)
-    storing = np.array([_storing(found, refusing) for found in sets])
+    storing = np.array([_storing(found, rejecting) for found in sets])
     needed = np.array([found.min_success if isinstance(found, ReplicaSet) else 1 for found in sets])
     keys = np.zeros(len(sets), np.int64)
     np.add.at(keys, which, widths)
@@ -59,11 +59,11 @@ def write_shares(shard: Snapshot, now_ms: int, refusing: Collection[str] = ()) -
     return WriteShares(int(keys[storing >= needed].sum()) / RING_SIZE, int(keys[whole].sum()) / RING_SIZE)
 
 
-def _storing(found: ReplicaSet | RingRejection, refusing: Collection[str]) -> int:
-    return 0 if isinstance(found, RingRejection) else sum(instance.id not in refusing for instance in found.instances)
+def _storing(found: ReplicaSet | RingRejection, rejecting: Collection[str]) -> int:
+    return 0 if isinstance(found, RingRejection) else sum(instance.id not in rejecting for instance in found.instances)
 
 
-def may_lose_a_shard(snapshot: Snapshot, now_ms: int, refusing: Collection[str] = ()) -> bool:
+def may_lose_a_shard(snapshot: Snapshot, now_ms: int, rejecting: Collection[str] = ()) -> bool:
     """Return whether any tenant's shuffle shard may have too few working instances for a quorum.
 
     The members of a shard depend on the tenant's name, so this function assumes the worst case: that the failed
@@ -76,7 +76,7 @@ def may_lose_a_shard(snapshot: Snapshot, now_ms: int, refusing: Collection[str] 
         if zone or not one.read_only:
             storing.setdefault(zone or one.id, [])
         if not one.read_only:
-            storing[zone or one.id].append(well and one.id not in refusing)
+            storing[zone or one.id].append(well and one.id not in rejecting)
     copies = min(rules.replication_factor, len(storing))
     failing = sum(not members or not all(members) for members in storing.values())
     return failing > copies - min_success(rules.replication_factor, copies)

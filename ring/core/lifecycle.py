@@ -85,7 +85,7 @@ class Membership:
         return self.entry.state
 
     def due_ms(self) -> int | None:
-        """Return the local time at which :func:`look` is due next, or None if nothing is scheduled."""
+        """Return the local time at which :func:`poll` is due next, or None if nothing is scheduled."""
         return self.join_at_ms if self.state is InstanceState.PENDING else self.observe_until_ms
 
 
@@ -176,7 +176,7 @@ def start(plan: InstancePlan, view: View, file_tokens: tuple[int, ...], clock_ms
     return Step(membership, (Publish(entry, found, reason),))
 
 
-def look(membership: Membership, view: View, clock_ms: int, rng: random.Random) -> Step:
+def poll(membership: Membership, view: View, clock_ms: int, rng: random.Random) -> Step:
     """Handle a timer event.
 
     The instance joins the ring once the join delay is over. The instance becomes active after the observation period,

@@ -56,7 +56,7 @@ class Watch:
     wrong_results: list[str] = field(default_factory=list)
     _next_report: float = 0.0
 
-    def look(self, phase: str) -> None:
+    def poll(self, phase: str) -> None:
         """Take a sample, and print a line when one is due."""
         seconds = time.monotonic() - self.started_at
         memory = cluster_memory(self.cluster)
@@ -214,7 +214,7 @@ def _calibrated(pushing: Load, watch: Watch) -> float:
             time.sleep(0.1)
         begin, at = pushing.totals()[0], time.monotonic()
         while time.monotonic() - at < CALIBRATION_SECONDS:
-            watch.look("calibration")
+            watch.poll("calibration")
             time.sleep(SAMPLE_SECONDS)
         return (pushing.totals()[0] - begin) / (time.monotonic() - at)
 
@@ -222,7 +222,7 @@ def _calibrated(pushing: Load, watch: Watch) -> float:
 def _run(cluster: Cluster, arguments: argparse.Namespace) -> dict[str, Any]:
     pushing = Load(cluster, arguments)
     watch = Watch(cluster, pushing.totals, arguments.report_seconds)
-    watch.look("idle")
+    watch.poll("idle")
     rate = 0.0
     if not arguments.profiles:
         most = _calibrated(pushing, watch)
@@ -238,15 +238,15 @@ def _run(cluster: Cluster, arguments: argparse.Namespace) -> dict[str, Any]:
     with pushing.pushing(rate):
         while not is_done():
             watch.query()
-            watch.look("load")
+            watch.poll("load")
             time.sleep(SAMPLE_SECONDS)
         rate = (pushing.totals()[0] - begin) / (time.monotonic() - began)
     ended = time.monotonic()
     while watch.queued() and time.monotonic() - ended < DRAIN_SECONDS:
-        watch.look("drain")
+        watch.poll("drain")
         time.sleep(SAMPLE_SECONDS)
     watch.query()
-    watch.look("end")
+    watch.poll("end")
     return {"pushes_a_second": round(rate, 1), **watch.verdict(arguments.max_process_mib)}
 
 

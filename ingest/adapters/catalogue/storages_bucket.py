@@ -201,10 +201,10 @@ def check_block_storage() -> str:
 def warn_of_blocks() -> None:
     """Check the bucket once and log any problem. Runs in a background thread, so that it does not delay startup."""
 
-    def look() -> None:
+    def poll() -> None:
         try:
             check_block_storage()
         except Exception as error:  # any error means that the bucket is unusable
             log.warning("bucket_unusable", problem=str(error))
 
-    threading.Thread(target=look, name="bucket", daemon=True).start()
+    threading.Thread(target=poll, name="bucket", daemon=True).start()

@@ -52,7 +52,7 @@ class HealthProbe:
             self._redis_down_since_ms = None
             outages |= self._periodic.away(statuses, now_ms)
         return HealthFacts(
-            ring.snapshot, ring.now_ms(), ring.config.silence_ms, {} if statuses is None else statuses.words, outages
+            ring.snapshot, ring.now_ms(), ring.config.silence_ms, {} if statuses is None else statuses.reports, outages
         )
 
 

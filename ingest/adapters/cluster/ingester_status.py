@@ -19,7 +19,7 @@ from ring.core.desc import Instance
 class StatusSnapshot:
     """The status of the ingesters and the periodic tasks at one point in time."""
 
-    words: Mapping[str, IngesterReport]  #: by ingester id
+    reports: Mapping[str, IngesterReport]  #: by ingester id
     tick_left_ms: int | None  #: remaining TTL of the last periodic run's heartbeat; None if there is none
     waiting_rounds: int  #: length of the general workers' queue
 
@@ -44,8 +44,8 @@ def report_from_status(status: Mapping[str, Any], is_behind: bool = False) -> In
     """Extract the health-related fields of an ingester's status. An empty status gives an empty report."""
     return IngesterReport(
         is_starting=status.get("phase") == "starting",
-        refusal=str(status.get("read_only_reason", "")),
-        refuses_since_ms=status.get("read_only_since_ms"),
+        rejection=str(status.get("read_only_reason", "")),
+        rejecting_since_ms=status.get("read_only_since_ms"),
         is_behind=is_behind,
         queue_problem=str(status.get("queue_problem", "")),
         upload_problem=str(status.get("last_error") or "") if status.get("is_upload_failing") else "",
@@ -56,7 +56,7 @@ def why_not_ready(status: Mapping[str, Any]) -> str:
     """Return the reason why an ingester is not ready, or "" if the ingester is ready."""
     if not status:
         return "The ingester has not reported its status for a minute."
-    rejection = report_from_status(status).refusal
+    rejection = report_from_status(status).rejection
     return str(status.get("why_not_ready", "")) or (f"{rejection} {DISK_ADVICE}" if rejection else "")
 
 

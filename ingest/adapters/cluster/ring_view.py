@@ -58,8 +58,8 @@ class RingView:
         self._client = client
         self._payload_ttl_seconds = payload_keep_seconds
 
-    def status(self, refusing: Collection[str] = ()) -> RingStatus:
-        """Return the ring's membership. ``refusing`` lists the ingesters that report that they are rejecting writes."""
+    def status(self, rejecting: Collection[str] = ()) -> RingStatus:
+        """Return the ring's membership. ``rejecting`` lists the ingesters that report that they reject writes."""
         ring = self._ring
         return ring_status(
             ring.snapshot,
@@ -68,7 +68,7 @@ class RingView:
             ring.revision,
             ring.stale_seconds,
             ring.config.silence_ms,
-            refusing,
+            rejecting,
         )
 
     def stale_seconds(self) -> float:

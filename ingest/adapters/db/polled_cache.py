@@ -41,7 +41,7 @@ class PolledCache(ABC, Generic[T]):
         self._thread = threading.Thread(target=self._run, name=name, daemon=True)
 
     @abstractmethod
-    def _look(self) -> None:
+    def _poll(self) -> None:
         """Read the records if they have changed. Raises DatabaseError."""
 
     @abstractmethod
@@ -65,7 +65,7 @@ class PolledCache(ABC, Generic[T]):
     def refresh(self) -> bool:
         """Poll the database in the calling thread. Return whether that succeeded."""
         try:
-            self._look()
+            self._poll()
         except DatabaseError as error:
             self._failures.inc()
             self._exchange(is_fresh=False)

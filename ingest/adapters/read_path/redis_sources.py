@@ -114,9 +114,9 @@ class RedisSources:
         return _by_source(fanout.labels, replies, time.monotonic() - started_seconds)
 
     def query_quorum(
-        self, requests: Mapping[str, ReadRequest], timeout_seconds: float, asking: QuorumReadTracker
+        self, requests: Mapping[str, ReadRequest], timeout_seconds: float, tracker: QuorumReadTracker
     ) -> Mapping[str, ReadReply | str]:
-        """Query the sources that the quorum tracker ``asking`` selects.
+        """Query the sources that ``tracker`` selects.
 
         Returns a reply or an error message for each request that was sent. Raises UnavailableError if Redis is
         unavailable.
@@ -124,7 +124,7 @@ class RedisSources:
         started_seconds = time.monotonic()
         replies: dict[str, ReadReply | str] = {}
         with self._round(timeout_seconds) as fanout:
-            step = asking.started(started_seconds)
+            step = tracker.started(started_seconds)
             while True:
                 now_seconds = time.monotonic()
                 left_seconds = started_seconds + timeout_seconds - now_seconds
@@ -137,11 +137,11 @@ class RedisSources:
                 reply = self._next_reply(fanout, left_seconds)
                 now_seconds = time.monotonic()
                 if reply is None:
-                    step = asking.waited(now_seconds)
+                    step = tracker.waited(now_seconds)
                     continue
                 replies[reply.source] = result = reply.error or decode_reply(reply.body)
                 is_good = not isinstance(result, str) and not result.damaged
-                step = asking.answered(reply.source, is_good, now_seconds)
+                step = tracker.replied(reply.source, is_good, now_seconds)
         return _by_source(fanout.labels, replies, time.monotonic() - started_seconds)
 
     @contextmanager

@@ -38,7 +38,7 @@ class ClockWatch:
         self._is_reported = False
         self._lock = threading.Lock()
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Compare the clocks. Does nothing if Redis is unavailable."""
         began = self._wall_seconds()
         try:

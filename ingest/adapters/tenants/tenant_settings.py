@@ -132,7 +132,7 @@ class TenantSettings(PolledCache[TenantRecords]):
         own, defaults = _sizes(known.records, tenant)
         return covering_size(own, defaults, known.now_ms(now_seconds) - lookback_ms - _WRITER_LAG_MS)
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         if self._notes_default:
             self._records.record_default_size(self._defaults.ingestion_tenant_shard_size, "PHLARE_LIMIT_*")
             self._notes_default = False

@@ -24,7 +24,7 @@ log = structlog.get_logger(__name__)
 
 PERIOD_SECONDS = 3.0
 #: Token usage is written to the database once per this many polls.
-_LOOKS_A_NOTE = 20
+_POLLS_PER_USAGE_UPDATE = 20
 
 _FAILURES = Counter("phlare_token_failures", "Number of reads that failed when loading the API tokens.")
 
@@ -64,7 +64,7 @@ class TokenTable(PolledCache[Tokens]):
         self._clock_ms = clock_ms
         self._known: _Snapshot | None = None
         self._used: set[int] = set()
-        self._looks = 0
+        self._polls = 0
 
     def find(self, text: str) -> KnownToken | None:
         """Return the token that matches `text`, or None if it is unknown, revoked or expired."""
@@ -88,12 +88,12 @@ class TokenTable(PolledCache[Tokens]):
             self._used |= used
             raise
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         known, revision = self._known, self._records.token_revision()
         tokens = known.tokens if known is not None and known.revision == revision else self._records.load_tokens()
         self._known = _Snapshot(revision, tokens, revision.now_ms)
-        self._looks += 1
-        if self._looks % _LOOKS_A_NOTE == 0:
+        self._polls += 1
+        if self._polls % _POLLS_PER_USAGE_UPDATE == 0:
             self.note_use()
 
     def _dated(self) -> RecordsSnapshot[Tokens] | None:

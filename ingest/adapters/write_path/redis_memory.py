@@ -68,7 +68,7 @@ class RedisMemory:
 
     def start(self) -> None:
         """Poll once, then start the polling thread."""
-        self.look()
+        self.poll()
         self._thread.start()
 
     def close(self) -> None:
@@ -86,7 +86,7 @@ class RedisMemory:
         """Whether Redis has enough free memory to queue writes (*hints*) for unavailable ingesters."""
         return self._share < HINTS_BELOW
 
-    def refusal(self) -> Rejection | None:
+    def rejection(self) -> Rejection | None:
         """Return the rejection for pushes if Redis is nearly full, otherwise None."""
         return None if self._share < PUSHES_BELOW else _FULL
 
@@ -94,7 +94,7 @@ class RedisMemory:
         """Record that Redis rejected a write as out of memory. Redis counts as full until the next poll."""
         self._share = max(self._share, 1.0)
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Poll Redis now."""
         # Continue to report the queues of ingesters that left the ring, because their messages are being rerouted.
         self._shown.update(self._instances())
@@ -129,7 +129,7 @@ class RedisMemory:
 
     def _run(self) -> None:
         while not self._closing.wait(PERIOD_SECONDS):
-            self.look()
+            self.poll()
 
 
 def share_of(memory: dict[str, Any], bound_bytes: int) -> float:

@@ -31,10 +31,10 @@ class RedisShardMonitor:
             for name, client in clients.items()
         }
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Poll all servers now, in parallel."""
         with ThreadPoolExecutor(len(self.memories)) as threads:
-            list(threads.map(RedisMemory.look, self.memories.values()))
+            list(threads.map(RedisMemory.poll, self.memories.values()))
 
     def start(self) -> None:
         """Poll once, then start the polling threads."""
@@ -73,7 +73,7 @@ class RedisShardMonitor:
             return RedisFault(RedisFaultKind.UNKNOWN)
         if memory.unavailable_since_ms is not None:
             return RedisFault(RedisFaultKind.AWAY, memory.unavailable_since_ms)
-        return None if memory.refusal() is None else RedisFault(RedisFaultKind.FULL)
+        return None if memory.rejection() is None else RedisFault(RedisFaultKind.FULL)
 
     def _readers(self, name: str) -> list[str]:
         return [one.id for one in self._ring() if one.reads_from(name)]
@@ -96,6 +96,6 @@ def with_queue_redises(facts: HealthFacts, several: RedisShardMonitor | None, ma
     depths = several.depths()
     reports = {
         name: replace(report, is_behind=True) if depths[name] > max_queue_messages else report
-        for name, report in facts.words.items()
+        for name, report in facts.reports.items()
     }
-    return replace(facts, words=reports, redis_faults=faults)
+    return replace(facts, reports=reports, redis_faults=faults)

@@ -69,7 +69,7 @@ class RedisShard:
 
         If the batch cannot be queued, return the ingesters that will miss it, with the reason for each ingester.
         """
-        if self._memory.refusal() is not None and self._memory.unavailable_since_ms is None:
+        if self._memory.rejection() is not None and self._memory.unavailable_since_ms is None:
             return _missed(batch, "memory", AckCode.OVERLOADED)
         with self._changed:
             if self._waiting_bytes < self._max_waiting_bytes and time.monotonic() >= self._paused_until_seconds:

@@ -77,7 +77,7 @@ def _handle(request: HttpRequest) -> HttpResponse:
         return _push(request)
     except Exception:
         logger.exception("push of a Datadog profiler failed")
-        return responses.refused(Rejection(Reason.INTERNAL, "Internal server error; see the server's log."), 500)
+        return responses.rejected(Rejection(Reason.INTERNAL, "Internal server error; see the server's log."), 500)
 
 
 def _push(request: HttpRequest) -> HttpResponse:
@@ -87,7 +87,7 @@ def _push(request: HttpRequest) -> HttpResponse:
     tenants = tenants_of(request, Scope.PUSH)
     tenant = tenants if isinstance(tenants, Rejection) else only_one(tenants)
     if isinstance(tenant, Rejection):
-        return responses.refused(tenant, responses.status_before_the_body(tenant))
+        return responses.rejected(tenant, responses.status_before_the_body(tenant))
     origin = PushOrigin(tenant, Endpoint.DATADOG, _client(request), content_length(environ))
     limits = processes.get_limits(tenant)
     with reserve_upload(origin.body_bytes) as rejection:
@@ -126,4 +126,4 @@ def _client(request: HttpRequest) -> str:
 
 def _unread(origin: PushOrigin, rejection: Rejection, status: int) -> HttpResponse:
     reject_unread(origin, rejection)
-    return responses.refused(rejection, status)
+    return responses.rejected(rejection, status)

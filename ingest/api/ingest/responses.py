@@ -43,7 +43,7 @@ def stored(push_id: str) -> HttpResponse:
     return HttpResponse(b"", content_type="text/plain", headers={"Phlare-Push-Id": push_id} if push_id else {})
 
 
-def refused(rejection: Rejection, status: int, headers: Mapping[str, str] | None = None) -> HttpResponse:
+def rejected(rejection: Rejection, status: int, headers: Mapping[str, str] | None = None) -> HttpResponse:
     """Return the error response for ``rejection`` with ``status``."""
     code = _CODE_OF_STATUS.get(status, ConnectCode.UNKNOWN)
     content = msgspec.json.encode({"code": code.value, "message": rejection.message[:MAX_MESSAGE_CHARS]})
@@ -97,7 +97,7 @@ def ingest_response(result: PushResult, body_format: BodyFormat) -> HttpResponse
     rejection = result.request_rejection
     if rejection is None:
         rejection = _rejection_of(result)
-    return refused(rejection, status_of_push(rejection.reason, body_format), headers)
+    return rejected(rejection, status_of_push(rejection.reason, body_format), headers)
 
 
 def _rejection_of(result: PushResult) -> Rejection:

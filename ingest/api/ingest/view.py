@@ -58,7 +58,7 @@ def _handle(request: HttpRequest) -> HttpResponse:
     except Exception:
         # An HTML page would hide the cause from the agent's log.
         logger.exception("ingest failed")
-        return responses.refused(Rejection(Reason.INTERNAL, "Internal server error; see the server's log."), 500)
+        return responses.rejected(Rejection(Reason.INTERNAL, "Internal server error; see the server's log."), 500)
 
 
 def _ingest(request: HttpRequest) -> HttpResponse:
@@ -66,7 +66,7 @@ def _ingest(request: HttpRequest) -> HttpResponse:
     tenants = tenants_of(request, Scope.PUSH)
     tenant = tenants if isinstance(tenants, Rejection) else only_one(tenants)
     if isinstance(tenant, Rejection):
-        return responses.refused(tenant, responses.status_before_the_body(tenant))
+        return responses.rejected(tenant, responses.status_before_the_body(tenant))
     origin = PushOrigin(tenant, Endpoint.INGEST, environ.get("HTTP_USER_AGENT", ""), content_length(environ))
     query = _query(environ.get("QUERY_STRING", ""))
     if isinstance(query, Rejection):
@@ -108,7 +108,7 @@ def _convert_and_store(
 
 def _unread(origin: PushOrigin, rejection: Rejection, status: int) -> HttpResponse:
     reject_unread(origin, rejection)
-    return responses.refused(rejection, status)
+    return responses.rejected(rejection, status)
 
 
 def _query(query_string: str) -> dict[str, str] | Rejection:

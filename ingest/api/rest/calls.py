@@ -118,7 +118,7 @@ class CallsView(ApiView):
         selection = call_selection(self.tenants(), self.read_query(CallsQuery))
         found = get_call_costs().table(selection, processes.get_limits(self.tenants()[0]).release_label)
         table = found.value
-        return self.answer(
+        return self.result_response(
             found,
             source=table.source.value,
             from_ms=table.start_ms,
@@ -150,7 +150,7 @@ class DenominatorView(ApiView):
         query = self.read_query(shapes.ProfileQuery)
         found = get_call_costs().denominator(call_selection(self.tenants(), query))
         selection = found.value.selection
-        return self.answer(
+        return self.result_response(
             found,
             calls=found.value.calls,
             query=selector_text(selection.matchers),

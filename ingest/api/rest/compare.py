@@ -165,7 +165,7 @@ class CompareView(ApiView):
         smallest_change = query["smallest_change"] / 100
         result = get_comparer().compare(left, right, smallest_change)
         found = result.value
-        return self.answer(
+        return self.result_response(
             result,
             sentence=sentence(found, query["left"]["profile_type"], smallest_change),
             named=functions_named(found),

@@ -166,7 +166,7 @@ class CostsView(ApiView):
         if "callers" in lists:
             names = list(CallerResponse().fields)
             lists["callers"] = [{name: row[name] for name in names} for row in lists["callers"]]
-        return self.answer(
+        return self.result_response(
             found,
             from_ms=report.from_ms,
             until_ms=query.selection.end_ms,

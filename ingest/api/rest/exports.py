@@ -84,7 +84,7 @@ class ExportView(ApiView):
         # Function names are untrusted, so a browser must never run the file as content of this site.
         response["X-Content-Type-Options"] = "nosniff"
         response["Content-Security-Policy"] = "sandbox"
-        self.told(result, response)
+        self.with_result_headers(result, response)
         return response if chosen in _PACKED else compress(response, request.META.get("HTTP_ACCEPT_ENCODING", ""))
 
     def exported(
@@ -117,7 +117,7 @@ class TopView(ApiView):
         query = self.read_query(shapes.TopQuery)
         result = processes.get_querier().merge_by_name(_selection(self.tenants(), query), None)
         rows = top_functions(result.value)
-        return self.answer(
+        return self.result_response(
             result,
             **about_values(query["profile_type"]),
             total=int(result.value.node_self.sum()),
@@ -138,7 +138,7 @@ class DiffView(ApiView):
         left, right = _sides(self.tenants(), query)
         result = processes.get_querier().diff(left, right, query["max_nodes"])
         graph = result.value
-        return self.answer(
+        return self.result_response(
             result,
             **about_values(query["left"]["profile_type"]),
             names=graph.names,
@@ -162,7 +162,7 @@ class TopDiffView(ApiView):
         left, right = (querier.merge_by_name(side, None) for side in _sides(self.tenants(), query))
         rows = top_diff(left.value, right.value)
         both = QueryResult(rows, together([left.sources, right.sources]), left.profiles + right.profiles)
-        return self.answer(
+        return self.result_response(
             both,
             **about_values(query["left"]["profile_type"]),
             left_total=int(left.value.node_self.sum()),

@@ -122,7 +122,7 @@ class FunctionView(ApiView):
         origin = _origin(selection) if found.lines else _CodeOrigin()
         repository = origin.repository
         listings = listings_of_function(merged.value, query["function"], query["limit"])
-        return self.answer(
+        return self.result_response(
             merged,
             **about_values(query["profile_type"]),
             self_value=found.self_value,
@@ -167,7 +167,7 @@ class FunctionsView(ApiView):
         )
         places = function_places(merged.value.symbols)
         files = {file: index for index, file in enumerate(dict.fromkeys(file for _, file, _ in places))}
-        return self.answer(
+        return self.result_response(
             merged, files=list(files), functions=[(name, files[file], line) for name, file, line in places]
         )
 

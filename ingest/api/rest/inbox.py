@@ -87,7 +87,7 @@ class FindingsView(ApiView):
                         "last_ms": sender.last_ms,
                         "text": text,
                     }
-                    for sender, text in finding.told
+                    for sender, text in finding.notes
                 ],
             }
             for finding in findings_of(noted_senders(self.tenant(), time.time_ns() // 1_000_000))

@@ -84,7 +84,7 @@ class OverviewView(ApiView):
         release_label = processes.get_limits(self.tenants()[0]).release_label
         found = overview(processes.get_querier(), self.tenants(), query["from"], query["until"], release_label)
         cores = found.value.cores
-        return self.answer(
+        return self.result_response(
             found,
             from_ms=query["from"],
             until_ms=query["until"],

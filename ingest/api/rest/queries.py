@@ -68,7 +68,7 @@ class ProfileTypesView(ApiView):
             }
             for one in result.value
         ]
-        return self.answer(result, profile_types=types)
+        return self.result_response(result, profile_types=types)
 
 
 class LabelNamesView(ApiView):
@@ -81,7 +81,7 @@ class LabelNamesView(ApiView):
         """List the sorted label names of the matching series, including private labels."""
         query = self.read_query(shapes.SelectorQuery)
         result = processes.get_querier().label_names(_selection(self.tenants(), query))
-        return self.answer(result, names=list(result.value))
+        return self.result_response(result, names=list(result.value))
 
 
 class LabelValuesView(ApiView):
@@ -94,7 +94,7 @@ class LabelValuesView(ApiView):
         """List the values of one label over the matching series, sorted."""
         query = self.read_query(shapes.SelectorQuery)
         result = processes.get_querier().label_values(_selection(self.tenants(), query), name)
-        return self.answer(result, names=list(result.value))
+        return self.result_response(result, names=list(result.value))
 
 
 class SeriesView(ApiView):
@@ -108,7 +108,7 @@ class SeriesView(ApiView):
         query = self.read_query(shapes.SeriesQuery)
         names = shapes.comma_separated(query["labels"])
         result = processes.get_querier().series(_selection(self.tenants(), query), names)
-        return self.answer(result, series=[dict(labels) for labels in result.value])
+        return self.result_response(result, series=[dict(labels) for labels in result.value])
 
 
 class FlameGraphView(ApiView):
@@ -124,7 +124,7 @@ class FlameGraphView(ApiView):
         query = self.read_query(shapes.FunctionGraphQuery)
         result = processes.get_querier().merge_stacktraces(_selection(self.tenants(), query), query["max_nodes"])
         graph = result.value
-        return self.answer(
+        return self.result_response(
             result,
             **about_values(query["profile_type"]),
             names=graph.names,
@@ -152,7 +152,7 @@ class ProfileView(ApiView):
             gzip.compress(result.value, compresslevel=1, mtime=0), content_type="application/octet-stream"
         )
         response["Content-Disposition"] = 'attachment; filename="profile.pb.gz"'
-        return self.told(result, response)
+        return self.with_result_headers(result, response)
 
 
 class TimelineView(ApiView):
@@ -172,7 +172,7 @@ class TimelineView(ApiView):
             False,
         )
         lines = [_line(one) for one in result.value]
-        return self.answer(result, **about_values(query["profile_type"]), step_ms=query["step"], series=lines)
+        return self.result_response(result, **about_values(query["profile_type"]), step_ms=query["step"], series=lines)
 
 
 def _line(one: TimeSeries) -> dict[str, Any]:
@@ -210,7 +210,7 @@ class HeatmapView(ApiView):
             for line in result.value.series
             for slot in line.slots
         ]
-        return self.answer(
+        return self.result_response(
             result,
             unit=query["profile_type"].sample_unit,
             step_ms=query["step"],

@@ -131,7 +131,7 @@ class RenderView(ApiView):
         result = processes.get_querier().merge_by_name(query.selection, max(shown, _DOT_SOURCE_NODES))
         unit, title = query.profile_type.sample_unit, query.profile_type.sample_type
         response = HttpResponse(dot_graph(result.value, unit, shown, title), content_type="text/plain; charset=utf-8")
-        return self.told(result, response)
+        return self.with_result_headers(result, response)
 
     def asked(self, request: Request, side: str = "") -> _RenderQuery:
         """Parse the query and time range of a request. For a diff, ``side`` is the prefix of the parameter names."""
@@ -147,11 +147,13 @@ class RenderView(ApiView):
         """Return ``document`` as JSON. Missing sources are reported in headers, since the format has no
         field for them.
         """
-        return self.told(result, json_response(document))
+        return self.with_result_headers(result, json_response(document))
 
-    def told(self, result: QueryResult[Any], response: HttpResponse) -> HttpResponse:
+    def with_result_headers(self, result: QueryResult[Any], response: HttpResponse) -> HttpResponse:
         """Add the result's metadata headers to ``response``, and compress it."""
-        return compress(super().told(result, response), self.request.META.get("HTTP_ACCEPT_ENCODING", ""))
+        return compress(
+            super().with_result_headers(result, response), self.request.META.get("HTTP_ACCEPT_ENCODING", "")
+        )
 
 
 class RenderDiffView(RenderView):
@@ -209,7 +211,7 @@ class PyroscopeLabelValuesView(RenderView):
         start_ms, end_ms = (_time_ms(request, name, now_ns, 0) for name in ("from", "until"))
         name = "__profile_type__" if label == "__name__" else label
         result = processes.get_querier().label_values(Selection(self.tenants(), matchers, None, start_ms, end_ms), name)
-        return self.told(result, json_response(list(result.value)))
+        return self.with_result_headers(result, json_response(list(result.value)))
 
 
 _PARAMETERS = ("query", "from", "until")

@@ -205,7 +205,7 @@ class _FileView(ApiView):
         """
         with reserve_upload(content_length(request.META) or UNANNOUNCED_BYTES) as rejection:
             if rejection is not None:
-                self.refuse(self.tenant(), rejection)
+                self.reject(self.tenant(), rejection)
             yield self.bring(request, serializer)
 
     def bring(self, request: Request, serializer: type[serializers.Serializer]) -> _UploadedFile:
@@ -225,16 +225,16 @@ class _FileView(ApiView):
         in_form = [(name, value) for name, value in fields.items() if name not in request.query_params]
         parameters = normalize_parameters([*in_form, *request.query_params.pairs()])
         if isinstance(data, Rejection):
-            self.refuse(tenant, data)
+            self.reject(tenant, data)
         if isinstance(parameters, Rejection):
-            self.refuse(tenant, parameters)
+            self.reject(tenant, parameters)
         checked = serializer(data=parameters)
         checked.is_valid(raise_exception=True)
         query = checked.validated_data
         now_ns, notes = self.clock(tenant, data, parameters, limits)
         timestamp_ns = parse_time_ns(query["time"], now_ns) if query["time"] else 0
         if timestamp_ns is None:
-            self.refuse(tenant, Rejection(Reason.BAD_REQUEST, f"time: {no_time(query['time'])}"))
+            self.reject(tenant, Rejection(Reason.BAD_REQUEST, f"time: {no_time(query['time'])}"))
         hints = ImportHints(query["type"], query["sample_rate"], timestamp_ns, now_ns)
         labels = {name: value for name, value in parameters.items() if name not in checked.fields}
         return _UploadedFile(tenant, limits, data, hints, query, labels, notes)
@@ -243,7 +243,7 @@ class _FileView(ApiView):
         """Return the time to use as "now" for this request."""
         return UploadClock(time.time_ns())
 
-    def refuse(self, tenant: str, rejection: Rejection) -> NoReturn:
+    def reject(self, tenant: str, rejection: Rejection) -> NoReturn:
         """Abort the request with ``rejection``."""
         raise RequestRejectedError(rejection)
 
@@ -299,9 +299,9 @@ class UploadView(_FileView):
     def _store(self, upload: _UploadedFile) -> HttpResponse:
         imported = read_file(import_file, upload.data, upload.hints, upload.limits, upload.query["format"])
         if isinstance(imported, Rejection):
-            self.refuse(upload.tenant, imported)
+            self.reject(upload.tenant, imported)
         if not imported.profiles:
-            self.refuse(upload.tenant, Rejection(Reason.NO_PROFILES, "The file contains no profile."))
+            self.reject(upload.tenant, Rejection(Reason.NO_PROFILES, "The file contains no profile."))
         series = [
             RawSeries(tuple({**dict(one.labels), **upload.labels}.items()), (one.pprof,)) for one in imported.profiles
         ]
@@ -313,7 +313,7 @@ class UploadView(_FileView):
         key = self.request.headers.get(IDEMPOTENCY_KEY, "")
         return upload_clock(tenant, data, parameters, key, limits, time.time_ns())
 
-    def refuse(self, tenant: str, rejection: Rejection) -> NoReturn:
+    def reject(self, tenant: str, rejection: Rejection) -> NoReturn:
         """Record the rejection as for a push, and abort the request."""
         reject_unread(self._origin(tenant), rejection)
         raise RequestRejectedError(rejection)

@@ -111,7 +111,7 @@ class ApiView(APIView):
         wants_partial = self.takes_partial and self.request.query_params.get("partial") in BooleanField.TRUE_VALUES
         check_complete(result.sources, wants_partial and bool(found))
 
-    def told(self, result: QueryResult[Any], response: HttpResponse) -> HttpResponse:
+    def with_result_headers(self, result: QueryResult[Any], response: HttpResponse) -> HttpResponse:
         """Check ``result`` for completeness, and add its profile count and sources to ``response`` as headers."""
         self.check(result)
         response["Phlare-Profiles"] = str(result.profiles)
@@ -119,7 +119,7 @@ class ApiView(APIView):
             response[name] = value
         return response
 
-    def answer(self, result: QueryResult[Any], **document: Any) -> HttpResponse:
+    def result_response(self, result: QueryResult[Any], **document: Any) -> HttpResponse:
         """Check ``result`` for completeness, and return ``document`` as JSON with its profile count and sources."""
         self.check(result)
         return self.shown({**document, "sources": source_document(result.sources), "profiles": result.profiles})

@@ -16,7 +16,7 @@ import click
 from ingest.cli.attach import processes
 from ingest.cli.attach.cpu_sampler import CpuSampler, can_sample
 from ingest.cli.attach.outbox import Outbox
-from ingest.cli.attach.permission import circumstances, may_look_into, what_it_needs
+from ingest.cli.attach.permission import circumstances, may_inspect, what_it_needs
 from ingest.cli.attach.pprof import encode
 from ingest.cli.attach.sampler import Sampler, SamplerError, find_program
 from ingest.cli.attach.windows import Window, windows
@@ -111,7 +111,7 @@ def _check(pid: int, url: str) -> None:
         raise click.ClickException(
             f"There is no process {pid}. Inside a container, only the container's own processes are visible."
         )
-    if not may_look_into(pid):
+    if not may_inspect(pid):
         # Under sudo, neither this shell's variables nor this user's list of servers is available.
         given = [name for name in ("PHLARE_TOKEN", "PHLARE_TENANT") if os.environ.get(name)]
         kept = [f"--preserve-env={','.join(given)}"] if given else []
@@ -144,8 +144,13 @@ def _show(window: Window, time_type: str, waiting: str, as_json: bool) -> None:
     """Print the total time of a sampling window. If uploads are delayed, also print the reason."""
     total_ns = window.times.total()
     if as_json:
-        told = {"from_ms": window.began_ns // 1_000_000, "type": time_type, "total_ns": total_ns, "waiting": waiting}
-        print_json(told, indent=None)
+        document = {
+            "from_ms": window.began_ns // 1_000_000,
+            "type": time_type,
+            "total_ns": total_ns,
+            "waiting": waiting,
+        }
+        print_json(document, indent=None)
         return
     ended = time.strftime("%H:%M:%S", time.localtime((window.began_ns + window.elapsed_ns) / NS_PER_SECOND))
     where = f" in {window.processes} processes" if window.processes > 1 else ""

@@ -24,7 +24,7 @@ class Meter:
         self._before = self._now()
         self._last = dict(self._before)
 
-    def look(self) -> dict[int, CpuTimes]:
+    def poll(self) -> dict[int, CpuTimes]:
         """Poll the CPU time counters, and return the counters of the processes that are still running."""
         now = self._now()
         for pid, spent in now.items():
@@ -34,7 +34,7 @@ class Meter:
 
     def take(self) -> CpuInterval:
         """Return the measurements since the previous call, or since the meter was created."""
-        now = self.look()
+        now = self.poll()
         spent = {pid: _since(self._before.get(pid, CpuTimes()), last) for pid, last in self._last.items()}
         lasting = _threads(self._before) & _threads(now)
         self._before, self._last = now, dict(now)

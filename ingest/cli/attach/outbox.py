@@ -63,9 +63,9 @@ class Outbox:
             except ServerUnreachableError as error:
                 return error.message
             if response.status == 429 or response.status >= 500:
-                return response.refusal.message
+                return response.rejection.message
             if response.status != 200:
-                raise response.refusal
+                raise response.rejection
             if self._waiting[0] is pprof:  # unless it was dropped meanwhile
                 self._waiting.popleft()
         return ""

@@ -23,7 +23,7 @@ class Circumstances:
     scope: int  #: kernel.yama.ptrace_scope; 0 if the kernel lacks Yama
 
 
-def may_look_into(pid: int) -> bool:
+def may_inspect(pid: int) -> bool:
     """Return whether the kernel lets us read a process's memory. The samplers need the same permission."""
     try:
         os.close(os.open(f"/proc/{pid}/mem", os.O_RDONLY))

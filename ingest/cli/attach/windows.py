@@ -16,7 +16,7 @@ from ingest.cli.attach.samples import Samples, Stack, read_samples
 from ingest.cli.attach.times import processor_time, wall_time
 from ingest.time_units import NS_PER_SECOND
 
-_LOOK_SECONDS = 0.5
+_POLL_SECONDS = 0.5
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,10 +39,10 @@ def windows(sampler: Sampler, seconds: int, stop: threading.Event) -> Iterator[W
     began_ns = time.time_ns()
     try:
         while recording is not None:
-            while not recording.wait(_LOOK_SECONDS):
+            while not recording.wait(_POLL_SECONDS):
                 if stop.is_set():
                     recording.end()
-                meter.look()
+                meter.poll()
             spell, ended_ns, ended = meter.take(), time.time_ns(), recording
             has_ended = spent_by(sampler.pid) is None
             # Start the next recording first, so that it runs while the current recording is read and sent.

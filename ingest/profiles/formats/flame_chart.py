@@ -95,11 +95,11 @@ def flame_chart_of_file(data: bytes, limits: Limits, named: str, max_bars: int) 
 
 
 def _charts(tracks: Tracks, max_bars: int) -> FlameChart:
-    busy = [(sum(end - start for _, start, end in one.stretches), one) for one in tracks.threads if one.stretches]
+    busy = [(sum(end - start for _, start, end in one.intervals), one) for one in tracks.threads if one.intervals]
     if not busy:
         return FlameChart([], [])
-    origin_ns = min(one.stretches[0][1] for _, one in busy)
-    duration_ns = max(one.stretches[-1][2] for _, one in busy) - origin_ns
+    origin_ns = min(one.intervals[0][1] for _, one in busy)
+    duration_ns = max(one.intervals[-1][2] for _, one in busy) - origin_ns
     if duration_ns > _MAX_DURATION_NS:
         raise too_large("the times in the file are more than 104 days apart")
     shown = sorted(busy, key=lambda one: -one[0])[:MAX_THREADS]
@@ -137,7 +137,7 @@ def _bars(track: Track, origin_ns: int, names: dict[str, int], capacity: int) ->
         if len(made) > 5 * capacity:
             raise too_large(f"the file has more than {_MAX_MADE} calls; make a shorter recording")
 
-    for node, start_ns, end_ns in track.stretches:
+    for node, start_ns, end_ns in track.intervals:
         if node not in paths:
             paths[node] = [names.setdefault(name, len(names) + 1) for name in track.tree.names(node, track.root)]
         path, shared = paths[node], 0

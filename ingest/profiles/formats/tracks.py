@@ -20,7 +20,7 @@ class Tracks:
     def __init__(self) -> None:
         self.threads: list[Track] = []
         self.has_pauses = True  #: the file has sample timestamps, not only their order
-        self._stretches = 0
+        self._intervals = 0
 
     def track(self, name: str, tree: StackTree, root: int) -> Track:
         """Add a track whose stacks are the nodes of ``tree`` below ``root``."""
@@ -29,8 +29,8 @@ class Tracks:
 
     def count_interval(self) -> None:
         """Count one more interval. Raises ConversionError above the limit."""
-        self._stretches += 1
-        if self._stretches > MAX_INTERVALS:
+        self._intervals += 1
+        if self._intervals > MAX_INTERVALS:
             raise too_large(f"stacks change more than {MAX_INTERVALS} times in the file; make a shorter recording")
 
 
@@ -40,19 +40,19 @@ class Track:
     def __init__(self, tracks: Tracks, name: str, tree: StackTree, root: int) -> None:
         self._tracks = tracks
         self.name, self.tree, self.root = name, tree, root
-        self.stretches: list[tuple[int, int, int]] = []  #: node, start and end in nanoseconds
+        self.intervals: list[tuple[int, int, int]] = []  #: node, start and end in nanoseconds
 
     def add(self, node: int, start_ns: int, end_ns: int) -> None:
         """Append an interval, clipping any part that overlaps earlier intervals."""
-        if self.stretches:
-            last_node, last_start_ns, last_end_ns = self.stretches[-1]
+        if self.intervals:
+            last_node, last_start_ns, last_end_ns = self.intervals[-1]
             start_ns = max(start_ns, last_end_ns)
             if node == last_node and start_ns == last_end_ns < end_ns:
-                self.stretches[-1] = (node, last_start_ns, end_ns)
+                self.intervals[-1] = (node, last_start_ns, end_ns)
                 return
         if start_ns < end_ns and node != self.root:
             self._tracks.count_interval()
-            self.stretches.append((node, start_ns, end_ns))
+            self.intervals.append((node, start_ns, end_ns))
 
     def add_samples(self, samples: Iterable[tuple[int, int, int]], interval_ns: int) -> None:
         """Add samples given as (time, node, duration).

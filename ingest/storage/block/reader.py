@@ -66,7 +66,7 @@ class Block:
         self._groups: GroupBounds | None = None
         self._rows: dict[int, RowColumns] = {}
         self._symbols: tuple[PartialSymbols, ...] = ()
-        self.answers = BlockResultCache(_RESULT_CACHE_BYTES)  #: query results, cached by callers
+        self.results = BlockResultCache(_RESULT_CACHE_BYTES)  #: query results, cached by callers
         self.attached: BlockAttachment | None = None  #: set by callers; cleared by :meth:`forget`
 
     @classmethod
@@ -127,7 +127,7 @@ class Block:
         cached = self._series.memory_bytes if self._series is not None else 0
         cached += sum(rows.memory_bytes for rows in list(self._rows.values()))
         cached += attached.memory_bytes if (attached := self.attached) is not None else 0
-        return cached + sum(one.memory_bytes for one in self._symbols) + self.answers.memory_bytes
+        return cached + sum(one.memory_bytes for one in self._symbols) + self.results.memory_bytes
 
     def forget(self) -> None:
         """Drop all cached data. The next read loads it again."""
@@ -135,7 +135,7 @@ class Block:
             self._series, self._symbols = None, ()
             self._groups, self._rows = None, {}
             self.attached = None
-            self.answers.clear()
+            self.results.clear()
 
     def forget_symbols(self) -> None:
         """Drop only the cached symbols."""

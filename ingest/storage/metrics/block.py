@@ -191,11 +191,11 @@ class SampleBlock:
                 yield from map(labels_of, series)
 
     def read(
-        self, matchers: Sequence[Matcher], start_ms: int, end_ms: int, stretch: SeriesRange = ALL_SERIES
+        self, matchers: Sequence[Matcher], start_ms: int, end_ms: int, series_range: SeriesRange = ALL_SERIES
     ) -> Iterator[Samples[Any]]:
         """Yield the samples of the series that satisfy all matchers, with ``start_ms <= time <= end_ms``."""
         for name in self.files:
-            yield from self._read(name, matchers, (start_ms, end_ms), stretch)
+            yield from self._read(name, matchers, (start_ms, end_ms), series_range)
 
     def weights(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[tuple[bytes, float]]:
         """Estimate the memory size (*weight*) of the samples that :meth:`read` would yield, without reading the
@@ -246,17 +246,19 @@ class SampleBlock:
             raise BlockDamagedError(self.part_id, SAMPLES, f"has {found}, but meta.json says {meta.stats}")
 
     def _read(
-        self, name: str, matchers: Sequence[Matcher], range_ms: tuple[int, int], stretch: SeriesRange = ALL_SERIES
+        self, name: str, matchers: Sequence[Matcher], range_ms: tuple[int, int], series_range: SeriesRange = ALL_SERIES
     ) -> Iterator[Samples[Any]]:
         columns = _COLUMNS[name]
-        for file, group, rows, series in self._matching(name, matchers, stretch, is_scan=stretch != ALL_SERIES):
+        for file, group, rows, series in self._matching(
+            name, matchers, series_range, is_scan=series_range != ALL_SERIES
+        ):
             with reading(self.part_id, name):
                 table = _first_rows(file, group, int(rows[-1]) + 1, columns.of_samples)
                 found = columns.read(table, rows, series, range_ms)
             yield found
 
     def _matching(
-        self, name: str, matchers: Sequence[Matcher], stretch: SeriesRange = ALL_SERIES, *, is_scan: bool = False
+        self, name: str, matchers: Sequence[Matcher], series_range: SeriesRange = ALL_SERIES, *, is_scan: bool = False
     ) -> Iterator[tuple[Any, int, I64, list[bytes]]]:
         """Yield (file, row group, matching rows, identities of their series) for each row group with a match.
 
@@ -269,14 +271,14 @@ class SampleBlock:
             groups = known.groups(matchers)
             file = known.open() if groups else None
             if is_ordered:
-                groups = known.within(file, groups, stretch)
+                groups = known.within(file, groups, series_range)
         for group in groups:
             check_wanted()
             with reading(self.part_id, name):
                 series = known.of(file, group, use_cache=not is_scan)
                 rows = series.select(matchers)
-            if stretch != ALL_SERIES and (not is_ordered or group in (groups[0], groups[-1])):
-                rows = rows[stretch.rows([series.identities[row] for row in rows.tolist()])]
+            if series_range != ALL_SERIES and (not is_ordered or group in (groups[0], groups[-1])):
+                rows = rows[series_range.rows([series.identities[row] for row in rows.tolist()])]
             if len(rows):
                 yield file, group, rows, [series.identities[row] for row in rows.tolist()]
 

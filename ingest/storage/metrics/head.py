@@ -153,7 +153,7 @@ class SampleHead:
             yield from zip(found.series, np.diff(found.weights).tolist(), strict=True)
 
     def read(
-        self, matchers: Sequence[Matcher], start_ms: int, end_ms: int, stretch: SeriesRange = ALL_SERIES
+        self, matchers: Sequence[Matcher], start_ms: int, end_ms: int, series_range: SeriesRange = ALL_SERIES
     ) -> Iterator[Samples[Any]]:
         """Yield the samples of the series that satisfy all matchers, with ``start_ms <= time <= end_ms``."""
         with self._lock:
@@ -161,8 +161,8 @@ class SampleHead:
             histograms = self._histograms.snapshot()
         chosen = table.select(matchers)
         identities = [_identity(table.labels(row)) for row in chosen.tolist()]
-        if stretch != ALL_SERIES:
-            inside = stretch.rows(identities)
+        if series_range != ALL_SERIES:
+            inside = series_range.rows(identities)
             chosen, identities = chosen[inside], [identities[at] for at in inside.tolist()]
         if not len(chosen):
             return

@@ -14,14 +14,16 @@ from tests.django.ui.test_pages import FixedRingView
 from tests.support.ring.rings import NOW_MS, snapshot, spaced
 from tests.support.site.health import FixedHealth
 
-FULL = IngesterReport(refusal="/srv has 400 MiB free, less than the 512 MiB that must stay free.")
+FULL = IngesterReport(rejection="/srv has 400 MiB free, less than the 512 MiB that must stay free.")
 
 
 @pytest.mark.parametrize(
     ("health", "ready", "state"),
     [
         pytest.param(FixedHealth(), 200, "ok", id="all is well"),
-        pytest.param(FixedHealth(words=dict.fromkeys(("i0", "i1", "i2"), FULL)), 503, "down", id="no room on any disk"),
+        pytest.param(
+            FixedHealth(reports=dict.fromkeys(("i0", "i1", "i2"), FULL)), 503, "down", id="no room on any disk"
+        ),
         pytest.param(FixedHealth(snapshot(spaced("SAA", "abc"), zones=True)), 200, "degraded", id="a zone is gone"),
         pytest.param(FixedHealth(away={Service.DATABASE: 1000}), 200, "down", id="pushes need no database"),
         pytest.param(FixedHealth(away={Service.REDIS: 1000}), 503, "down", id="without Redis nothing goes"),
@@ -47,7 +49,7 @@ def test_the_health_status_is_the_same_everywhere(client: Client, health: FixedH
 
 
 def test_the_writable_share_accounts_for_rejecting_ingesters(client: Client) -> None:
-    health = FixedHealth(words={"i0": FULL, "i1": FULL})
+    health = FixedHealth(reports={"i0": FULL, "i1": FULL})
     with processes.override(health_watch=health, ring_view=FixedRingView(health.facts.ring)):
         assert client.get("/api/v1/ring").json()["writable_share"] == 0.0
 
@@ -66,7 +68,7 @@ def test_the_reason_an_action_would_be_rejected_is_shown_beforehand(client: Clie
     path = f"/api/v1/ring/instances/i1/forecast?action={action}"
     with processes.override(health_watch=FixedHealth(), ring=FixedRing()):
         assert client.get(path).json()["pushes"] == "all"
-    with processes.override(health_watch=FixedHealth(words={"i0": FULL}), ring=FixedRing()):
+    with processes.override(health_watch=FixedHealth(reports={"i0": FULL}), ring=FixedRing()):
         then = client.get(path).json()
     assert (then["state"], then["pushes"], then["queries"]) == ("down", "none", "all")
     assert client.get("/api/v1/ring/instances/i1/forecast?action=flush").status_code == 400

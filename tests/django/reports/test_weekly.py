@@ -108,7 +108,7 @@ def test_only_one_worker_builds_a_report_at_a_time() -> None:
     def worker(name: str, meanwhile: WeeklyReports | None = None) -> WeeklyReports:
         def make(tenant: str, _week: Period) -> Report:
             if meanwhile is not None:
-                meanwhile.look(tenant, MONDAY_MS + 1000)
+                meanwhile.send_if_due(tenant, MONDAY_MS + 1000)
             return report
 
         def send(_report: Report) -> bool:
@@ -117,5 +117,5 @@ def test_only_one_worker_builds_a_report_at_a_time() -> None:
 
         return WeeklyReports(OrmLedger(), make, send)
 
-    worker("first", meanwhile=worker("second")).look("a", MONDAY_MS)
+    worker("first", meanwhile=worker("second")).send_if_due("a", MONDAY_MS)
     assert sent == ["first"]

@@ -49,7 +49,7 @@ class FixedRingView:
     silent: frozenset[str] = frozenset()
 
     def status(self, rejecting: Collection[str] = ()) -> RingStatus:
-        return ring_status(self.snapshot, 1_000_000, refusing=rejecting)
+        return ring_status(self.snapshot, 1_000_000, rejecting=rejecting)
 
     def stale_seconds(self) -> float:
         return 0.0

@@ -63,7 +63,7 @@ def sdist(checkout: Path, target: Path) -> Path:
     return built
 
 
-def push_and_look(installation: Installation) -> None:
+def push_and_query(installation: Installation) -> None:
     """Profile a program with a real agent, and find its work in the flame graph."""
     installation.run("python", "-c", AGENT, installation.url)
     installation.wait_for_function("agent", "count_for_a_while")
@@ -74,7 +74,7 @@ def test_a_wheel_installs_what_it_needs_and_serves_every_page(installation: Inst
     assert "phlareweb" in modules
     assert not modules & {"ingest", "ring", "manage.py", "templates", "static"}
     with installation.up():
-        push_and_look(installation)
+        push_and_query(installation)
         for page in PAGES:
             status, text = installation.get(page)
             assert status == 200, page
@@ -125,7 +125,7 @@ def test_data_is_stored_in_the_requested_folder_and_commands_find_it(
     elsewhere.mkdir()
     prepare(elsewhere, clean_environment())
     with installation.up("--ingesters=1", f"--data-dir={elsewhere}"):
-        push_and_look(installation)
+        push_and_query(installation)
         # Commands find the data of the running server, and the admin token in it.
         ring = json.loads(installation.run("phlareweb", "ring", "status", "--json").partition("\n")[2])
         assert [one["id"] for one in ring["instances"]] == ["ingester-0"]

@@ -168,7 +168,7 @@ def test_one_rejected_write_does_not_stop_pushes_when_memory_usage_cannot_be_rea
     client = redis_client(f"unix://app:x@{server.socket}", 2, 2)
     memory = RedisMemory(client, 1 << 30, tuple)
     memory.saw_full()
-    assert memory.refusal() is not None
-    memory.look()
-    assert memory.refusal() is None
+    assert memory.rejection() is not None
+    memory.poll()
+    assert memory.rejection() is None
     client.close()

@@ -47,7 +47,7 @@ def depths(client: redis.Redis) -> dict[str, int]:
 def fill_to(client: redis.Redis, memory: RedisMemory, share: float) -> None:
     """Set the server's memory limit so that this share of it is in use."""
     client.config_set("maxmemory", int(client.info("memory")["used_memory"] / share))
-    memory.look()
+    memory.poll()
 
 
 def test_a_hint_is_an_ordinary_message_and_its_payload_is_stored_once(
@@ -84,7 +84,7 @@ def test_above_half_of_the_memory_only_live_ingesters_get_messages(
     fill_to(client, memory, HINTS_BELOW + 0.05)
     assert publisher.publish(batch(hints="c")) == {"c": AckCode.OVERLOADED}
     assert depths(client) == {"a": 1, "b": 1, "c": 0}
-    assert memory.refusal() is None
+    assert memory.rejection() is None
     fill_to(client, memory, HINTS_BELOW - 0.05)
     assert publisher.publish(batch(1, hints="c")) == {}
     assert depths(client)["c"] == 1
@@ -120,9 +120,9 @@ def test_hints_alone_cause_no_wait_and_no_empty_round_trip(
 
 def test_pushes_are_rejected_from_ninety_percent(client: redis.Redis, memory: RedisMemory) -> None:
     fill_to(client, memory, PUSHES_BELOW - 0.05)
-    assert memory.refusal() is None
+    assert memory.rejection() is None
     fill_to(client, memory, PUSHES_BELOW + 0.05)
-    rejected = memory.refusal()
+    rejected = memory.rejection()
     assert rejected is not None
     assert rejected.reason is Reason.REDIS_FULL
 
@@ -130,21 +130,21 @@ def test_pushes_are_rejected_from_ninety_percent(client: redis.Redis, memory: Re
 def test_a_redis_that_rejects_a_write_counts_as_full_until_the_next_poll(
     client: redis.Redis, memory: RedisMemory, publisher: RedisPublisher
 ) -> None:
-    memory.look()
+    memory.poll()
     client.config_set("maxmemory", 1)
     assert publisher.publish(batch(hints="c")) == dict.fromkeys("abc", AckCode.UNREACHABLE)
-    assert memory.refusal() is not None
+    assert memory.rejection() is not None
     client.config_set("maxmemory", 0)
-    memory.look()
-    assert memory.refusal() is None
+    memory.poll()
+    assert memory.rejection() is None
 
 
 def test_an_eviction_policy_that_would_drop_pushes_is_logged_once(client: redis.Redis, memory: RedisMemory) -> None:
     with capture_logs() as lines:
-        memory.look()
+        memory.poll()
         client.config_set("maxmemory-policy", "allkeys-lru")
-        memory.look()
-        memory.look()
+        memory.poll()
+        memory.poll()
     assert [(line["event"], line["policy"]) for line in lines] == [("redis_drops_keys_when_full", "allkeys-lru")]
 
 
@@ -153,7 +153,7 @@ def test_while_redis_is_unavailable_the_last_reading_applies_and_no_ingester_is_
 ) -> None:
     fill_to(client, memory, 0.3)
     server.kill()
-    memory.look()
+    memory.poll()
     assert memory.share == pytest.approx(0.3, abs=0.02)
     assert publisher.publish(batch(hints="c")) == dict.fromkeys("abc", AckCode.UNREACHABLE)
 
@@ -162,9 +162,9 @@ def test_memory_is_polled_in_the_background(client: redis.Redis, memory: RedisMe
     memory.start()
     try:
         client.config_set("maxmemory", int(client.info("memory")["used_memory"] / 0.95))
-        eventually(lambda: memory.refusal() is not None, "the bound is seen")
+        eventually(lambda: memory.rejection() is not None, "the bound is seen")
         client.config_set("maxmemory", 0)
-        eventually(lambda: memory.refusal() is None, "and its end")
+        eventually(lambda: memory.rejection() is None, "and its end")
     finally:
         memory.close()
 

@@ -53,7 +53,7 @@ def test_an_unavailable_ingester_fills_only_its_own_redis(scene: Scene) -> None:
     for _ in range(5):
         assert push(batcher, ReplicaSet(("b", "c"), 0, absent=("a",))).verdict is QuorumOutcome.OK
     eventually(lambda: [scene.payloads(name) for name in ("x", "y", "main")] == [5, 0, 0], "only its Redis keeps them")
-    scene.lanes.redises.look()
+    scene.lanes.redises.poll()
     assert +scene.lanes.redises.depths() == {"a": 5}
 
     scene.lanes.read("a")
@@ -85,10 +85,10 @@ def test_a_lost_redis_is_reported_and_used_again_when_it_returns(scene: Scene) -
         assert push(batcher, QUORUM).verdict is QuorumOutcome.OK
         rejected = push(batcher, ALL)
         assert (rejected.verdict, rejected.server_code) == (QuorumOutcome.FAILED_SERVER, AckCode.UNREACHABLE)
-        redises.look()
+        redises.poll()
         assert (redises.fault("x").trouble, redises.fault("y")) == (RedisFaultKind.AWAY, None)
     eventually(lambda: push(batcher, ALL).verdict is QuorumOutcome.OK, "all three store")
-    redises.look()
+    redises.poll()
     assert redises.fault("x") is None
 
 
@@ -98,7 +98,7 @@ def test_a_nearly_full_redis_gets_no_more_messages(scene: Scene) -> None:
     with scene.servers["x"].client() as client:
         client.setrange("ballast", 16 << 20, b"x")
         client.config_set("maxmemory", round(client.info("memory")["used_memory"] / 0.95))
-    scene.lanes.redises.look()
+    scene.lanes.redises.poll()
 
     write = push(batcher, QUORUM)
     assert (write.verdict, write.server_code) == (QuorumOutcome.OK, AckCode.OVERLOADED)

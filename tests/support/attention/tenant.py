@@ -68,7 +68,7 @@ class Tenant:
         querier = self.querier()
         history = cast("History", _HourlySums(querier))
         watch = AttentionWatch(querier, querier, history, Releases(querier, history), lambda *_: None)
-        return watch.look(TENANT, "version", AttentionState(), {}, NOW_MS - minutes_ago * MINUTE_MS).findings
+        return watch.analyse(TENANT, "version", AttentionState(), {}, NOW_MS - minutes_ago * MINUTE_MS).findings
 
 
 @dataclass(frozen=True)

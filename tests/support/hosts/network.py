@@ -95,11 +95,11 @@ class Network:
         return f"10.99.{self._numbers[host]}.2"
 
     def cut(self, source: str, destination: str) -> None:
-        """Silently drop every packet from one host to another until ``mend``. The reverse direction stays up."""
+        """Silently drop every packet from one host to another until ``restore``. The reverse direction stays up."""
         self._on_router("rule", "add", "pref", self._preference(_CUT, source, destination),
                         "from", self.address(source), "to", self.address(destination), "blackhole")  # fmt: skip
 
-    def mend(self, source: str, destination: str) -> None:
+    def restore(self, source: str, destination: str) -> None:
         """Restore a link that was cut."""
         self._on_router("rule", "delete", "pref", self._preference(_CUT, source, destination))
 
@@ -112,7 +112,7 @@ class Network:
             yield
         finally:
             for source, destination in ways:
-                self.mend(source, destination)
+                self.restore(source, destination)
 
     @contextmanager
     def slow(self, source: str, destination: str, delay_ms: int, jitter_ms: int) -> Iterator[None]:

@@ -94,7 +94,7 @@ class _Network:
         while waiting:
             source = waiting.pop(0)
             replies[source] = self._reply(source, requests[source])
-            waiting += tracker.answered(source, isinstance(replies[source], ReadReply), 0).ask
+            waiting += tracker.replied(source, isinstance(replies[source], ReadReply), 0).ask
         return replies
 
     def _reply(self, source: str, request: ReadRequest) -> ReadReply | str:

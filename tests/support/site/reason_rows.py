@@ -141,7 +141,7 @@ def redis_is_full(scene: Scene) -> Responses:
     memory = RedisMemory(None, 1, tuple)  # type: ignore[arg-type]
     memory.saw_full()
     assert memory.share > PUSHES_BELOW
-    scene.closed = memory.refusal()
+    scene.closed = memory.rejection()
     return scene.push(NAMED, GOOD)
 
 
@@ -203,7 +203,7 @@ BOMB = gzip.compress(bytes(10 << 20), 1) * 30  # concatenated gzip members form 
 ROWS = (
     Row(
         Reason.UNKNOWN, "unknown", 2, everywhere(500), 3, "failed",
-        through(ReasonlessDistributor()), "a refusal without a reason",
+        through(ReasonlessDistributor()), "a rejection without a reason",
     ),
     Row(
         Reason.INVALID_LABELS, "invalid_argument", 3, everywhere(400), 3, "rejected",

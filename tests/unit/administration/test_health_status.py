@@ -21,7 +21,7 @@ from tests.support.ring.rings import NOW_MS, instance, random_ring, snapshot, sp
 ALL, SOME, NONE = Coverage.ALL, Coverage.SOME, Coverage.NONE
 SILENCE_MS = 15_000
 DISK = IngesterReport(
-    refusal="/srv has 400 MiB free, less than the 512 MiB that must stay free.", refuses_since_ms=NOW_MS - 5_000
+    rejection="/srv has 400 MiB free, less than the 512 MiB that must stay free.", rejecting_since_ms=NOW_MS - 5_000
 )
 
 
@@ -71,10 +71,10 @@ FAULTS = {
     ),
     "one is read-only": (facts(three(read_only=(1,))), HealthState.DEGRADED, ALL, ALL, ["i1 is read-only"]),
     "no disk has room": (
-        facts(words=dict.fromkeys(("i0", "i1", "i2"), DISK)), HealthState.DOWN, NONE, ALL,
+        facts(reports=dict.fromkeys(("i0", "i1", "i2"), DISK)), HealthState.DOWN, NONE, ALL,
         ["i0, i1, i2 store no pushes. /srv has 400 MiB free, less", "PHLARE_MIN_FREE_DISK_BYTES"],
     ),
-    "one disk has no room": (facts(words={"i1": DISK}), HealthState.DEGRADED, ALL, ALL, ["i1 stores no pushes."]),
+    "one disk has no room": (facts(reports={"i1": DISK}), HealthState.DEGRADED, ALL, ALL, ["i1 stores no pushes."]),
     "one zone is gone": (facts(three("SAA")), HealthState.DEGRADED, ALL, ALL, ["i0 has sent no heartbeat"]),
     "two zones are gone": (facts(three("SSA")), HealthState.DOWN, NONE, SOME, ["i0, i1 have sent no heartbeat"]),
     "all are gone": (facts(three("SSS")), HealthState.DOWN, NONE, NONE, ["i0, i1, i2 have sent no heartbeat"]),
@@ -97,14 +97,14 @@ FAULTS = {
     ),
     "one copy survives no loss anyway": (facts(on("x", "x", "y", copies=1)), HealthState.OK, ALL, ALL, []),
     "the Redis of one zone is away": (
-        facts(on("x", "y", "z"), redis_faults={"x": DEAD}, words={"i0": CUT_OFF}), HealthState.DEGRADED, ALL, ALL,
+        facts(on("x", "y", "z"), redis_faults={"x": DEAD}, reports={"i0": CUT_OFF}), HealthState.DEGRADED, ALL, ALL,
         ["Redis x does not respond, so no pushes reach i0. Start that Redis", "PHLARE_QUEUE_REDIS_URLS"],
     ),
     "the Redis of two zones is away": (
         facts(on("x", "x", "y"), redis_faults={"x": DEAD}), HealthState.DOWN, NONE, ALL, ["no pushes reach i0, i1."]
     ),
     "a Redis is away, and an ingester on another": (
-        facts(on("x", "y", "z"), redis_faults={"x": DEAD}, words={"i1": DISK}), HealthState.DOWN, NONE, ALL,
+        facts(on("x", "y", "z"), redis_faults={"x": DEAD}, reports={"i1": DISK}), HealthState.DOWN, NONE, ALL,
         ["no pushes reach i0.", "i1 stores no pushes"],
     ),
     "one Redis of several is full": (
@@ -123,13 +123,13 @@ FAULTS = {
         HealthState.DOWN, NONE, NONE, ["Redis does not respond"],
     ),
     "an ingester cannot read its Redis": (
-        facts(on("x", "y", "z"), words={"i0": CUT_OFF}), HealthState.DEGRADED, ALL, ALL,
+        facts(on("x", "y", "z"), reports={"i0": CUT_OFF}), HealthState.DEGRADED, ALL, ALL,
         ["i0 gets no pushes. i0: The ingester's queue on Redis x cannot be read: wrong password"],
     ),
     "no worker": (facts(away={Service.WORKER: 5}), HealthState.DEGRADED, ALL, SOME, ["No worker"]),
     "no beat": (facts(away={Service.BEAT: 5}), HealthState.DEGRADED, ALL, ALL, ["Periodic tasks", "beat"]),
     "two are too slow": (
-        facts(words=dict.fromkeys(("i0", "i2"), IngesterReport(is_behind=True))), HealthState.DOWN, NONE, ALL,
+        facts(reports=dict.fromkeys(("i0", "i2"), IngesterReport(is_behind=True))), HealthState.DOWN, NONE, ALL,
         ["i0, i2 cannot keep up"]
     ),
     "nobody joined": (
@@ -142,8 +142,8 @@ FAULTS = {
     "nobody joined yet": (facts(snapshot([]), is_young=True), HealthState.STARTING, NONE, NONE, ["No ingester"]),
     "all start after a crash": (facts(three("SSS"), is_young=True), HealthState.STARTING, NONE, NONE, ["no heartbeat"]),
     "two replay their logs": (
-        facts(three("SSA"), words=dict.fromkeys(("i0", "i1"), IngesterReport(is_starting=True))), HealthState.STARTING,
-        NONE, SOME,
+        facts(three("SSA"), reports=dict.fromkeys(("i0", "i1"), IngesterReport(is_starting=True))),
+        HealthState.STARTING, NONE, SOME,
         ["i0, i1 are starting and replay"],
     ),
     "two are joining": (facts(three("JPA")), HealthState.STARTING, NONE, ALL, ["i0, i1 are joining"]),
@@ -170,7 +170,7 @@ def test_each_fault_is_reported_with_a_remedy(
 
 
 def test_a_lost_redis_is_one_cause_since_it_was_lost() -> None:
-    found = judge(facts(on("x", "y", "z"), redis_faults={"x": DEAD}, words={"i0": CUT_OFF}))
+    found = judge(facts(on("x", "y", "z"), redis_faults={"x": DEAD}, reports={"i0": CUT_OFF}))
     assert ([cause.kind for cause in found.causes], found.since_ms) == (["redis-away"], DEAD.since_ms)
 
 
@@ -191,7 +191,7 @@ def test_status_never_promises_more_write_availability_than_a_push_gets(seed: in
     members = [replace(one, read_only=bool(rng.random() < 0.15)) for one in members]
     ring = snapshot(members, zones=bool(zones))
     rejecting = frozenset(one.id for one in members if rng.random() < 0.15)
-    found = judge(facts(ring, words=dict.fromkeys(rejecting, DISK), shards=Shards(has_others=True)))
+    found = judge(facts(ring, reports=dict.fromkeys(rejecting, DISK), shards=Shards(has_others=True)))
     tenants = [takers(ring, f"team-{number}", 3, rejecting) for number in range(40)]
     pushes = [outcome for of_tenant in (*tenants, takers(ring, "whole", 0, rejecting)) for outcome in of_tenant]
     assert found.pushes is not ALL or all(pushes)
@@ -200,7 +200,7 @@ def test_status_never_promises_more_write_availability_than_a_push_gets(seed: in
 
 def test_rejected_share_of_pushes_is_reported() -> None:
     ring = snapshot(random_ring(9, "abc", tokens=64, states="A"), zones=True)
-    found = judge(facts(ring, words={"i000": DISK, "i001": DISK}))
+    found = judge(facts(ring, reports={"i000": DISK, "i001": DISK}))
     rejected = 1 - np.mean(takers(ring, "any", 0, frozenset({"i000", "i001"})))
     assert found.pushes is SOME
     assert float(found.summary.split()[2]) == pytest.approx(100 * rejected, abs=8)
@@ -214,7 +214,7 @@ def test_rejected_share_of_pushes_is_reported() -> None:
             facts(three(read_only=(0, 1, 2))), NOW_MS - 50_000, id="since the second of three became read-only"
         ),
         pytest.param(
-            facts(three(read_only=(0,)), words={"i1": DISK}), NOW_MS - 5_000, id="since a disk was full as well"
+            facts(three(read_only=(0,)), reports={"i1": DISK}), NOW_MS - 5_000, id="since a disk was full as well"
         ),
         pytest.param(facts(away={Service.DATABASE: 5, Service.BUCKET: 3}), 5, id="the worse of two services"),
         pytest.param(facts(snapshot(spaced("A"))), None, id="nobody knows"),
@@ -235,7 +235,7 @@ def test_rejection_of_an_action_is_known_in_advance() -> None:
 
 def test_ingester_changes_count_as_changes_but_sizes_and_ages_do_not() -> None:
     def key(name: str, free: str) -> object:
-        return judge(facts(words={name: IngesterReport(refusal=f"{free} free.")})).news
+        return judge(facts(reports={name: IngesterReport(rejection=f"{free} free.")})).news
 
     assert key("i1", "400 MiB") == key("i1", "399 MiB")
     assert key("i1", "400 MiB") != key("i2", "400 MiB")
@@ -248,7 +248,7 @@ def test_large_ring_is_summarised_briefly() -> None:
     full = judge(
         facts(
             snapshot([replace(one, heartbeat_ms=NOW_MS) for one in members], zones=True),
-            words={one.id: DISK for one in members},
+            reports={one.id: DISK for one in members},
         )
     )
     assert "i00, i01, i02, i03, i04 and 25 more store no pushes." in full.lines[1]

@@ -31,12 +31,16 @@ def component(health: Health, detail: str = "") -> Component:
         pytest.param(UNRESPONSIVE, None, Health.DOWN, "UNHEALTHY, heartbeat", id="silent"),
         pytest.param(replace(UNRESPONSIVE, is_young=True), None, Health.CHANGING, "UNHEALTHY", id="may be starting"),
         pytest.param(
-            replace(UNRESPONSIVE, word=IngesterReport(is_starting=True)), None, Health.CHANGING, "", id="says it starts"
+            replace(UNRESPONSIVE, report=IngesterReport(is_starting=True)),
+            None,
+            Health.CHANGING,
+            "",
+            id="says it starts",
         ),
         pytest.param(replace(WELL, stale_seconds=12), None, Health.DOWN, "not responded for 12 s", id="no Redis"),
         pytest.param(replace(WELL, why_not_ready="It waits."), None, Health.CHANGING, "It waits.", id="not ready"),
         pytest.param(
-            replace(WELL, word=IngesterReport(refusal="The disk is full.")),
+            replace(WELL, report=IngesterReport(rejection="The disk is full.")),
             component(Health.OK),
             Health.DOWN,
             "stores no pushes: The disk is full.",

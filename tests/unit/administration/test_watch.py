@@ -16,7 +16,7 @@ YOUNG = FixedHealth(away={Service.REDIS: 1}, is_young=True).facts
 
 
 def full(free: str, *names: str) -> HealthFacts:
-    return FixedHealth(words={name: IngesterReport(refusal=f"{free} MiB free.") for name in names}).facts
+    return FixedHealth(reports={name: IngesterReport(rejection=f"{free} MiB free.") for name in names}).facts
 
 
 @pytest.mark.parametrize(
@@ -52,14 +52,14 @@ def test_watcher_polls_by_itself_and_survives_a_failed_check() -> None:
     looks = iter([ValueError("a defect"), WELL])
     is_done = threading.Event()
 
-    def look() -> HealthFacts:
+    def collect() -> HealthFacts:
         found = next(looks)
         if isinstance(found, Exception):
             raise found
         is_done.set()
         return found
 
-    watch = HealthWatch(look, YOUNG, period_seconds=0.01)
+    watch = HealthWatch(collect, YOUNG, period_seconds=0.01)
     assert watch.verdict.state == "starting"
     watch.start()
     assert is_done.wait(60)

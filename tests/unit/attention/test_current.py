@@ -14,8 +14,8 @@ MINUTE_MS = 60_000
 
 
 def test_a_full_disk_comes_with_what_to_do() -> None:
-    words = {"i1": IngesterReport(refusal="/srv has 400 MiB free.", refuses_since_ms=NOW_MS - 5_000)}
-    verdict = judge(HealthFacts(snapshot(spaced("AAA", "abc"), zones=True), NOW_MS, 15_000, words))
+    reports = {"i1": IngesterReport(rejection="/srv has 400 MiB free.", rejecting_since_ms=NOW_MS - 5_000)}
+    verdict = judge(HealthFacts(snapshot(spaced("AAA", "abc"), zones=True), NOW_MS, 15_000, reports))
     (found,) = of_server(verdict)
     assert "i1 stores no pushes. /srv has 400 MiB free." in found.text
     assert "Free up space on the disk" in found.advice

@@ -49,7 +49,7 @@ class Scene:
         self.compared += 1
         return QueryResult(self.verdict, SourceReport(), 0)
 
-    def look(self, after_minutes: int = 0) -> list[str]:
+    def analyse(self, after_minutes: int = 0) -> list[str]:
         """Return what is said."""
         now_ms = NOW_MS + after_minutes * MINUTE_MS
         self.known = judge_releases(self, self, self, lambda *_: None, "team-a", "version", now_ms, self.known)  # type: ignore[arg-type]
@@ -62,7 +62,7 @@ def release(value: str, age_minutes: int, before: str = "1.4") -> Release:
 
 def test_what_grew_most_by_itself_is_named() -> None:
     scene = Scene([release("1.5", 20)])
-    assert scene.look() == ["shop 1.5 got slower: tax is new: 44 % of CPU, called from price."]
+    assert scene.analyse() == ["shop 1.5 got slower: tax is new: 44 % of CPU, called from price."]
     (one,) = scene.known.values()
     assert one.finding is not None
     assert "&fn=tax" in one.finding.path
@@ -70,44 +70,44 @@ def test_what_grew_most_by_itself_is_named() -> None:
 
 def test_one_that_has_just_begun_waits() -> None:
     scene = Scene([release("1.5", 9)])
-    assert (scene.look(), scene.compared) == ([], 0)
-    assert len(scene.look(1)) == 1
+    assert (scene.analyse(), scene.compared) == ([], 0)
+    assert len(scene.analyse(1)) == 1
 
 
 def test_it_is_compared_again_with_twice_the_profiles() -> None:
     scene = Scene([release("1.5", 20)])
-    scene.look()
+    scene.analyse()
     scene.profiles = 199
-    scene.look(5)
+    scene.analyse(5)
     assert scene.compared == 1
     scene.profiles, scene.verdict = 200, replace(SLOWER, verdict=ComparisonVerdict.EQUAL, findings=())
-    assert (scene.look(6), scene.compared) == ([], 2)
+    assert (scene.analyse(6), scene.compared) == ([], 2)
 
 
 def test_old_release_is_still_reported_until_the_next_begins() -> None:
     scene = Scene([release("1.5", 20)])
-    scene.look()
+    scene.analyse()
     scene.releases = []
-    assert len(scene.look(600)) == 1
+    assert len(scene.analyse(600)) == 1
     scene.releases, scene.verdict = (
         [release("1.4", -580, before="1.5")],
         replace(SLOWER, verdict=ComparisonVerdict.UNSURE),
     )
-    assert scene.look(600) == []
+    assert scene.analyse(600) == []
 
 
 def test_a_withdrawn_canary_leaves_the_page() -> None:
     scene = Scene([release("1.5", 20)], running={"1.4": range(-90, 3), "1.5": range(-20, 1)})
-    assert len(scene.look(2)) == 1
+    assert len(scene.analyse(2)) == 1
     scene.running["1.4"] = range(-90, 7)
-    assert scene.look(6) == []
+    assert scene.analyse(6) == []
 
 
 def test_a_job_that_pauses_is_not_withdrawn() -> None:
     scene = Scene([release("1.5", 130)], running={"1.4": range(-170, 1), "1.5": range(-129, 0, 50)})
-    assert len(scene.look()) == 1
+    assert len(scene.analyse()) == 1
 
 
 def test_a_slower_rollback_says_that_it_is_one() -> None:
     scene = Scene([release("1.4", 20, before="1.5")], running={"1.4": range(-90, 1), "1.5": range(-60, -20)})
-    assert scene.look()[0].startswith("shop was rolled back from 1.5 to 1.4 and got slower: tax is new")
+    assert scene.analyse()[0].startswith("shop was rolled back from 1.5 to 1.4 and got slower: tax is new")

@@ -48,7 +48,7 @@ def test_one_bad_file_does_not_stop_the_others(tmp_path: Path) -> None:
     ]
     bodies = [body for path, _, body in server.requests if "/Upload/" in path]
     whole, stripped = made.whole.read_bytes(), made.stripped.read_bytes()
-    assert bodies == [whole, stripped, whole, whole], "after a refusal for now it is sent again, as a whole"
+    assert bodies == [whole, stripped, whole, whole], "after a rejection for now it is sent again, as a whole"
 
 
 def test_exit_code_reports_an_unreachable_server() -> None:

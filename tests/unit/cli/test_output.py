@@ -55,4 +55,4 @@ def test_json_for_programs_is_harmless_on_a_terminal_and_keeps_its_values(capsys
 
 @pytest.mark.parametrize("body", [HOSTILE.encode(), json.dumps({"reason": HOSTILE, "message": HOSTILE}).encode()])
 def test_escape_sequences_from_a_server_are_escaped(body: bytes):
-    assert ServerResponse(502, {}, body).refusal.format_message().isprintable()
+    assert ServerResponse(502, {}, body).rejection.format_message().isprintable()

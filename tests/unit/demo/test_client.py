@@ -127,7 +127,7 @@ def test_an_unreachable_server_is_tried_with_growing_pauses() -> None:
         waits = Waits()
         verdict = pushed(url, waits)
 
-    assert (verdict.stored, verdict.refusals, verdict.attempts) == (False, ("unreachable",), MAX_ATTEMPTS)
+    assert (verdict.stored, verdict.rejections, verdict.attempts) == (False, ("unreachable",), MAX_ATTEMPTS)
     assert waits.seconds == [0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 10.0]
 
 

@@ -104,8 +104,8 @@ def test_findings_are_sorted_by_weight_and_name_all_senders_of_the_same_advice()
         sender.notes += notes_on(sender, Work(1e12, missing_label="version"), True, NOW_MS)
     empty, labels = findings_of(senders)[0], findings_of(senders)[-1]
 
-    assert (empty.topic, [sender.service_name for sender, _ in empty.told]) == (Topic.EMPTY, ["c"])
-    assert (labels.topic, [sender.service_name for sender, _ in labels.told]) == (Topic.LABELS, ["a", "b", "c"])
+    assert (empty.topic, [sender.service_name for sender, _ in empty.notes]) == (Topic.EMPTY, ["c"])
+    assert (labels.topic, [sender.service_name for sender, _ in labels.notes]) == (Topic.LABELS, ["a", "b", "c"])
 
 
 def test_agent_that_sends_only_empty_profiles_is_reported() -> None:

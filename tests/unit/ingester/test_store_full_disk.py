@@ -84,7 +84,7 @@ def failing_disk(files: FaultyFiles) -> None:
     files.failing["writev"] = files.failing["truncate"] = errno.EIO
 
 
-def mend(files: FaultyFiles) -> None:
+def free_space(files: FaultyFiles) -> None:
     files.room_bytes = None
     files.failing.clear()
 
@@ -101,7 +101,7 @@ def test_full_disk_rejects_pushes_serves_reads_and_resumes_when_space_is_free(
         assert store.commit([payload(2), payload(3)]) == [LOG_FAILED, LOG_FAILED]
         assert store.status().read_only
         assert held(store) == once(1)
-    mend(files)
+    free_space(files)
     assert store.commit([payload(2)]) == [STORED]
     assert not store.status().read_only
     assert held(store) == once(1, 2)
@@ -119,7 +119,7 @@ def test_restart_finds_the_acknowledged_profiles_wherever_the_disk_filled_up(tmp
     acknowledged = [number for number in range(1, 9) if store.commit([payload(number)]) == [STORED]]
     assert held(store) == once(*acknowledged)
     assert held(open_store(tmp_path, FaultyFiles())) == once(*acknowledged)
-    mend(files)
+    free_space(files)
     assert store.commit([payload(9)]) == [STORED]
     assert held(open_store(tmp_path, FaultyFiles())) == once(*acknowledged, 9)
 
@@ -152,7 +152,7 @@ def test_a_block_that_finds_no_room_leaves_its_head_readable_and_is_written_late
         with pytest.raises(OSError, match="No space left"):
             store.write_blocks()
         assert held(store) == once(1)
-    mend(files)
+    free_space(files)
     assert store.write_blocks() == 1
     store.truncate_log()
     assert held(store) == held(open_store(tmp_path, FaultyFiles())) == once(1)
@@ -176,7 +176,7 @@ def test_block_whose_rename_was_not_flushed_is_adopted_after_a_successful_flush(
         with pytest.raises(OSError, match="Input/output"):
             store.write_blocks()
         assert held(store) == once(1)
-    mend(files)
+    free_space(files)
     assert store.write_blocks() == 1
     assert held(store) == once(1)
     assert store.status().sealed_heads == 0
@@ -200,10 +200,10 @@ def test_disk_check_detects_recovery_without_a_push(tmp_path: Path, fill: Callab
     store.commit([payload(1)])
     reason = store.status().read_only_reason
     assert reason.startswith("Cannot write to the WAL")
-    store.look_at_disk()
+    store.check_disk()
     assert store.status().read_only, "it takes none yet"
-    mend(files)
-    store.look_at_disk()
+    free_space(files)
+    store.check_disk()
     assert (store.status().read_only, store.status().read_only_reason) == (False, "")
     assert not list(tmp_path.glob("probe*"))
 
@@ -218,7 +218,7 @@ def test_disk_check_detects_low_space_before_a_push_does(tmp_path: Path) -> None
     assert status.read_only_since_ms == store.status().read_only_since_ms is not None
     assert store.commit([payload(1)]) == [LOG_FAILED]
     files.free = 600 * MIB
-    store.look_at_disk()
+    store.check_disk()
     assert not store.status().read_only
 
 

@@ -117,7 +117,7 @@ def test_the_configuration_is_data_that_fits_a_file():
 @pytest.mark.parametrize(
     ("logger", "message", "extra", "is_news"),
     [
-        pytest.param("django.request", "Service Unavailable", {"status_code": 503}, False, id="a considered refusal"),
+        pytest.param("django.request", "Service Unavailable", {"status_code": 503}, False, id="a considered rejection"),
         pytest.param("django.request", "Internal Server Error", {"status_code": 500}, True, id="an error"),
         pytest.param("_granian", "Configuration allows spawning up to 16", {}, False, id="advice that does not fit"),
         pytest.param("_granian", "Listening at", {}, True, id="another line of the web server"),

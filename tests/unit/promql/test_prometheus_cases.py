@@ -96,7 +96,7 @@ def why_wrong(case: Case, loaded: LoadedSeries) -> str | None:
     except QueryError as error:
         return None if case.fails else f"refused: {error}"
     if case.fails:
-        return f"{result}, not a refusal"
+        return f"{result}, not a rejection"
     if isinstance(result, str):
         return None if result == case.text else f"{result!r}, not {case.text!r}"
     found, wanted = rows_of(result, case), expected(case)

@@ -152,7 +152,7 @@ def test_source_missing_from_a_later_page_is_reported(parts):
     class Failing(Sources):
         def samples(self, selection, op, names, page):
             outcome = super().samples(selection, op, names, page)
-            is_last = page.stretch.after and not page.stretch.until
+            is_last = page.series_range.after and not page.series_range.until
             return QueryResult(outcome.value, missing, 0) if is_last else outcome
 
     def query():

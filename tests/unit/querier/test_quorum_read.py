@@ -60,7 +60,7 @@ class Run:
             source = min(pending, key=pending.__getitem__, default="")
             if source and pending[source] <= wake:
                 now = pending.pop(source)
-                step = self.tracker.answered(source, source not in self.failing and source[0] not in self.failing, now)
+                step = self.tracker.replied(source, source not in self.failing and source[0] not in self.failing, now)
             elif wake >= self.deadline:
                 now = self.deadline
                 break

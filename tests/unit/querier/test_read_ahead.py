@@ -56,7 +56,7 @@ class Copies(MemorySources):
             if not self.knows_ahead:
                 request = msgspec.structs.replace(request, ahead=None)
             found[source] = execute_read_ahead(request, [self.heads[source].snapshot()])
-            tracker.answered(source, True, 0.0)
+            tracker.replied(source, True, 0.0)
         return found
 
     def read(self, request: ReadRequest = REQUEST) -> FanoutResult:

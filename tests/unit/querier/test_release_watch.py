@@ -62,14 +62,14 @@ class Scene:
         self.messages.append(message)
         return self.is_reachable
 
-    def look(self) -> None:
-        ReleaseWatch(self, self, self, self, self.send, escape_for(""), lambda: NOW_MS).look("team-a", "version")
+    def check(self) -> None:
+        ReleaseWatch(self, self, self, self, self.send, escape_for(""), lambda: NOW_MS).check("team-a", "version")
 
 
 def test_release_is_compared_with_its_predecessor_and_notified_once() -> None:
     scene = Scene()
-    scene.look()
-    scene.look()
+    scene.check()
+    scene.check()
     (message,) = scene.messages
     assert "tax" in message["text"]
     assert "1.5" in message["text"]
@@ -84,7 +84,7 @@ def test_release_is_compared_with_its_predecessor_and_notified_once() -> None:
 def test_names_in_a_message_neither_notify_nor_link_and_stay_as_they_are_for_programs() -> None:
     finding = FunctionChange("<!here>", ChangeKind.NEW, 0.0, 0.44, ("@all", "x"), True, True)
     scene = Scene(replace(SLOWER, findings=(finding,)), Release("[x](http://a)", "1.5", RELEASE.first_seen_ms, "1.4"))
-    scene.look()
+    scene.check()
     (message,) = scene.messages
     assert message["text"] == (
         "`[x](http:\u2060//a)` 1.5, compared with 1.4: `<\u2060!here>` is new: 44 % of CPU, called from `@\u2060all`."
@@ -101,20 +101,20 @@ def test_names_in_a_message_neither_notify_nor_link_and_stay_as_they_are_for_pro
     ids=["too little to compare", "still warming up"],
 )
 def test_no_notification_is_sent_before_there_is_a_result(scene: Scene) -> None:
-    scene.look()
+    scene.check()
     assert (scene.messages, scene.notified) == ([], set())
 
 
 def test_what_did_not_arrive_is_sent_again() -> None:
     scene = Scene(is_reachable=False)
-    scene.look()
+    scene.check()
     scene.is_reachable = True
-    scene.look()
-    scene.look()
+    scene.check()
+    scene.check()
     assert len(scene.messages) == 2
 
 
 def test_a_message_about_a_release_that_was_rolled_back_says_so() -> None:
     scene = Scene(last_seen_ms={"1.5": RELEASE.first_seen_ms + 60_000, "1.4": NOW_MS})
-    scene.look()
+    scene.check()
     assert scene.messages[0]["text"].startswith("shop 1.5 (no longer running), compared with 1.4")

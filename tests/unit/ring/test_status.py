@@ -108,8 +108,8 @@ def test_read_only_instance_does_not_count_as_a_write_replica(others: str, share
 
 def test_instance_that_rejects_writes_does_not_count_as_a_write_replica() -> None:
     ring = snapshot(spaced("AAA"))
-    assert ring_status(ring, NOW_MS, refusing=["i0"]).writable_share == 1.0
-    assert ring_status(ring, NOW_MS, refusing=["i0", "i1"]).writable_share == 0.0
+    assert ring_status(ring, NOW_MS, rejecting=["i0"]).writable_share == 1.0
+    assert ring_status(ring, NOW_MS, rejecting=["i0", "i1"]).writable_share == 0.0
 
 
 @pytest.mark.parametrize("states", ["A", "AAASS", "AALS"])

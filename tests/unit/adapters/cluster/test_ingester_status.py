@@ -44,17 +44,17 @@ def test_grace_period_restarts_with_the_process_and_after_a_redis_outage() -> No
 
 
 @pytest.mark.parametrize(
-    ("said", "word"),
+    ("said", "report"),
     [
         (None, IngesterReport()),
         (b"[]", IngesterReport()),
         (b'{"phase": "starting"}', IngesterReport(is_starting=True)),
-        (b'{"phase": "serving", "read_only_reason": "Full."}', IngesterReport(refusal="Full.")),
+        (b'{"phase": "serving", "read_only_reason": "Full."}', IngesterReport(rejection="Full.")),
         (
             b'{"read_only_reason": "Full.", "read_only_since_ms": 7}',
-            IngesterReport(refusal="Full.", refuses_since_ms=7),
+            IngesterReport(rejection="Full.", rejecting_since_ms=7),
         ),
     ],
 )
-def test_ingesters_of_every_version_are_understood(said: bytes | None, word: IngesterReport) -> None:
-    assert report_from_status(parsed(said)) == word
+def test_ingesters_of_every_version_are_understood(said: bytes | None, report: IngesterReport) -> None:
+    assert report_from_status(parsed(said)) == report

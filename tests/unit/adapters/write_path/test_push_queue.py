@@ -81,7 +81,7 @@ class Scene:
 
     def write(self, messages: Sequence[WriteMessage]) -> list[AddressedAck]:
         self.commits.append(list(messages))
-        return [(f"asker of {one.batch_id}", Ack(one.batch_id, "a", {})) for one in messages]
+        return [(f"sender of {one.batch_id}", Ack(one.batch_id, "a", {})) for one in messages]
 
 
 def taken(line: Line, fetch_seconds: float = 60.0) -> list[WriteMessage]:
@@ -96,14 +96,14 @@ def test_acks_of_a_commit_are_pipelined_with_the_next_fetch() -> None:
     assert scene.line.answered == []
     scene.queue.take()
     assert scene.line.round_trips == [["BRPOP", "RPOP"], ["MGET"], ["RPUSH", "EXPIRE", "BRPOP", "RPOP"]]
-    assert scene.line.answered == ["asker of 1"]
+    assert scene.line.answered == ["sender of 1"]
 
 
 def test_stopping_queue_acks_the_messages_already_taken() -> None:
     scene = Scene(Line([message("1", "a")], {"a": b"A"}))
     scene.queue.take()
     scene.queue.close()
-    assert scene.line.answered == ["asker of 1"]
+    assert scene.line.answered == ["sender of 1"]
 
 
 def test_ack_rejected_by_redis_loses_no_message_of_the_same_pipeline() -> None:

@@ -15,7 +15,7 @@ import pytest
 from click.testing import CliRunner
 
 from ingest.api.proto import profile_pb2
-from ingest.cli.attach.permission import may_look_into
+from ingest.cli.attach.permission import may_inspect
 from ingest.cli.attach.sampler import find_program
 from ingest.cli.main import cli
 
@@ -73,7 +73,7 @@ def self_times(profile: profile_pb2.Profile) -> Counter[str]:
 
 
 @pytest.mark.skipif(find_program() is None, reason="py-spy is not installed")
-@pytest.mark.skipif(not may_look_into(os.getppid()), reason="no right to look into processes")
+@pytest.mark.skipif(not may_inspect(os.getppid()), reason="no right to look into processes")
 def test_time_of_child_processes_is_pushed_until_all_exit(url: str) -> None:
     with subprocess.Popen([sys.executable, "-c", PROGRAM], stdin=subprocess.PIPE) as process:
 

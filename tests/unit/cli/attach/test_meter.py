@@ -12,7 +12,7 @@ def test_each_interval_has_the_cpu_time_spent_in_it() -> None:
 
     now[1] = CpuTimes(170, {1: 90, 2: 80})
     now[5] = CpuTimes(7, {5: 7})
-    meter.look()  # thread 2 and process 5 end after this
+    meter.poll()  # thread 2 and process 5 end after this
     now[1] = CpuTimes(200, {1: 110, 3: 5})
     del now[5]
     first = meter.take()

@@ -35,7 +35,7 @@ def converted(
     return one
 
 
-def refusal(body_format: BodyFormat, body: bytes, limits: Limits = DEFAULT_LIMITS) -> Rejection:
+def rejection_of(body_format: BodyFormat, body: bytes, limits: Limits = DEFAULT_LIMITS) -> Rejection:
     result = convert_body(body_format, {"": body}, NO_RATE, limits)
     assert isinstance(result, Rejection)
     return result
@@ -146,7 +146,7 @@ def test_a_count_becomes_a_time_by_the_sample_rate():
     ],
 )
 def test_damaged_bodies_are_rejected_with_the_place(body_format: BodyFormat, body: bytes, says: str):
-    rejection = refusal(body_format, body)
+    rejection = rejection_of(body_format, body)
     assert rejection.reason is Reason.MALFORMED_PROFILE
     assert says in rejection.message
 
@@ -186,7 +186,7 @@ def test_stacks_that_together_are_larger_than_a_profile_are_not_built():
     limits = replace(SMALL, max_profile_stacktrace_depth=1000, max_profile_size_bytes=100)
     body = b"".join(b"a" + b";a" * n + b" 1\n" for n in range(15))
     limits = replace(limits, max_profile_stacktrace_samples=1000)
-    assert refusal(BodyFormat.GROUPS, body, limits).reason is Reason.PROFILE_SIZE_LIMIT
+    assert rejection_of(BodyFormat.GROUPS, body, limits).reason is Reason.PROFILE_SIZE_LIMIT
 
 
 def test_a_deep_tree_is_read_without_recursion():
@@ -201,7 +201,7 @@ def test_a_trie_of_many_parts_is_read_without_recursion():
 
 
 def test_a_body_that_opens_nodes_without_end_is_rejected():
-    assert "levels deep" in refusal(BodyFormat.TREE, b"\x00\x00\x02" + b"\x01a\x00\x02" * 70_000).message
+    assert "levels deep" in rejection_of(BodyFormat.TREE, b"\x00\x00\x02" + b"\x01a\x00\x02" * 70_000).message
 
 
 def test_gzip_is_unpacked_whatever_the_headers_say():

@@ -70,7 +70,7 @@ def test_labels_are_judged_as_rules_leave_them() -> None:
     assert [one.reason for one in unnamed.rejected_groups] == [Reason.INVALID_LABELS]
 
 
-def test_a_series_that_rules_mend_is_not_rejected_before() -> None:
+def test_a_series_that_rules_repair_is_not_rejected_before() -> None:
     pairs: Labels = (("__name__", "cpu"), ("service_name", "x"), *((f"junk_{i}", "") for i in range(40)))
     prepared = prepare(Profile(PODS[2:]), with_rules("[{action: labeldrop, regex: 'junk_.*'}]"), pairs)
     assert prepared.groups[0].labels == (("__name__", "cpu"), ("service_name", "x"))
@@ -82,7 +82,7 @@ def test_a_series_that_rules_mend_is_not_rejected_before() -> None:
         pytest.param(
             "first",
             (("__name__", "memory"), ("__name_replaced__", "godeltaprof_memory"), ("service_name", "x")),
-            id="by default the delta profiler's names are mended and its instructions not stored",
+            id="by default the delta profiler's names are repaired and its instructions not stored",
         ),
         pytest.param(
             "disabled",

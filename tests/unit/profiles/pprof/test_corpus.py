@@ -88,9 +88,9 @@ def test_totals_and_folded_stacks_of_each_sample_type_are_those_expected(
 
 
 def test_a_profile_with_a_damaged_string_loses_only_that(corpus_dir: Path) -> None:
-    mended = prepared(corpus_dir / "pprof" / DAMAGED)
-    assert mended.dropped["damaged_texts"] == 1
-    assert "\ufffd" in mended.damaged_text
+    repaired = prepared(corpus_dir / "pprof" / DAMAGED)
+    assert repaired.dropped["damaged_texts"] == 1
+    assert "\ufffd" in repaired.damaged_text
 
 
 def test_functions_that_all_lack_an_id_get_their_names_back(corpus_dir: Path) -> None:

@@ -20,7 +20,7 @@ def prepare(samples: list[Sample], labels: Labels = GO) -> PreparedProfile:
 
 
 @pytest.mark.parametrize(
-    ("name", "mended"),
+    ("name", "repaired"),
     [
         pytest.param("main.Map[go.shape.int]", "main.Map", id="at the end"),
         pytest.param("main.(*Set[go.shape.string]).Add", "main.(*Set).Add", id="within a method"),
@@ -34,9 +34,9 @@ def prepare(samples: list[Sample], labels: Labels = GO) -> PreparedProfile:
         pytest.param("[go.shape.int]", "", id="a name may be nothing else"),
     ],
 )
-def test_a_name_without_its_brackets(name: str, mended: str) -> None:
+def test_a_name_without_its_brackets(name: str, repaired: str) -> None:
     prepared = prepare([Sample((("main.main", "a.go", 1), (name, "a.go", 2)), (5,))])
-    assert node_stacks(prepared.symbols)[-1] == ("main.main", mended)
+    assert node_stacks(prepared.symbols)[-1] == ("main.main", repaired)
 
 
 def test_functions_that_become_equal_are_merged() -> None:

@@ -181,8 +181,8 @@ def test_real_profiles_keep_their_totals_and_lose_roots_that_are_none(
 ) -> None:
     data = gzip.decompress((corpus_dir / "pprof" / f"{name}.pb.gz").read_bytes())
     as_sent = prepare(data, tuple((key, "pyspy" if key == "pyroscope_spy" else value) for key, value in CPU))
-    mended = prepare(data)
-    assert stored(mended).total() == stored(as_sent).total()
-    roots_before, roots = ({stack[0] for stack in stored(one)} for one in (as_sent, mended))
+    repaired = prepare(data)
+    assert stored(repaired).total() == stored(as_sent).total()
+    roots_before, roots = ({stack[0] for stack in stored(one)} for one in (as_sent, repaired))
     assert roots < roots_before if roots_less else roots == roots_before
     assert len(roots_before) - len(roots) == roots_less

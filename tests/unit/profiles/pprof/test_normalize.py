@@ -1,4 +1,4 @@
-"""What normalisation drops, sums, mends and divides, and what it must not lose."""
+"""What normalisation drops, sums, repairs and divides, and what it must not lose."""
 
 from __future__ import annotations
 
@@ -123,7 +123,7 @@ def test_a_text_that_is_not_utf_8_costs_its_damaged_characters_only(sent: bytes,
     assert [dict(group.labels).get("city") for group in prepared.groups] == [None, "Köln"]
 
 
-def test_a_mended_text_keeps_to_the_limit_of_texts() -> None:
+def test_a_repaired_text_keeps_to_the_limit_of_texts() -> None:
     limits = replace(ANY_TIME, max_profile_symbol_value_length=7)
     data = Profile([Sample((MAIN,), (1,))]).encode().replace(message(6, b"main"), message(6, b"\xff" * 5))
     assert drawn(prepare(data, limits)) == {("\ufffd\ufffd",): 1}

@@ -34,7 +34,7 @@ def waiting(joins_after: str = "i-1", **fields: object) -> Membership:
 
 def looked(membership: Membership, clock_ms: int, *others: Instance) -> Membership:
     view = View(RingDesc.of((membership.entry, *others)), NOW_MS, 2)
-    return lifecycle.look(membership, view, clock_ms, RNG).membership
+    return lifecycle.poll(membership, view, clock_ms, RNG).membership
 
 
 @pytest.mark.parametrize(

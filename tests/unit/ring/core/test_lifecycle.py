@@ -101,7 +101,7 @@ class TestStart:
         other = instance("other", (2, 3))
         step = lifecycle.start(plan(), view(other), (1, 2, 3, 4), 0, RNG)
         assert step.membership.state is P
-        joined = lifecycle.look(step.membership, view(other, step.membership.entry), 0, RNG)
+        joined = lifecycle.poll(step.membership, view(other, step.membership.entry), 0, RNG)
         tokens = joined.membership.entry.tokens
         assert {1, 4} < set(tokens)
         assert not {2, 3} & set(tokens)
@@ -114,7 +114,7 @@ class TestJoin:
 
     def test_instance_without_waits_is_active_at_the_first_poll(self) -> None:
         before = self.pending()
-        step = lifecycle.look(before, view(before.entry), 1000, RNG)
+        step = lifecycle.poll(before, view(before.entry), 1000, RNG)
         assert step.membership.state is A
         assert len(step.membership.entry.tokens) == 4
         assert published(step)[0].revision == 7
@@ -124,8 +124,8 @@ class TestJoin:
     def test_instance_joins_only_after_the_wait(self) -> None:
         before = self.pending(join_after_ms=500)
         assert before.due_ms() == 1500
-        assert lifecycle.look(before, view(before.entry), 1499, RNG) == Step(before)
-        assert lifecycle.look(before, view(before.entry), 1500, RNG).membership.state is A
+        assert lifecycle.poll(before, view(before.entry), 1499, RNG) == Step(before)
+        assert lifecycle.poll(before, view(before.entry), 1500, RNG).membership.state is A
 
     @pytest.mark.parametrize(("state", "registered"), [("J", 5), ("L", 5)])
     def test_beside_another_instance_the_own_tokens_are_kept(self, state: str, registered: int) -> None:
@@ -133,35 +133,35 @@ class TestJoin:
         found = mine((1, 4), state, registered_ms=registered)
         membership = lifecycle.start(plan(tokens_per_instance=2), view(found, other), (), 0, RNG).membership
         if membership.state is P:
-            membership = lifecycle.look(membership, view(membership.entry, other), 0, RNG).membership
+            membership = lifecycle.poll(membership, view(membership.entry, other), 0, RNG).membership
         assert membership.entry.state is A
         assert membership.entry.tokens == (1, 4)
         assert membership.entry.registered_ms == registered
 
     def test_tokens_are_observed_before_it_is_active(self) -> None:
         before = self.pending(observe_period_ms=300)
-        joining = lifecycle.look(before, view(before.entry), 1000, RNG).membership
+        joining = lifecycle.poll(before, view(before.entry), 1000, RNG).membership
         assert (joining.state, joining.due_ms()) == (J, 1300)
-        assert lifecycle.look(joining, view(joining.entry), 1299, RNG) == Step(joining)
-        active = lifecycle.look(joining, view(joining.entry), 1300, RNG)
+        assert lifecycle.poll(joining, view(joining.entry), 1299, RNG) == Step(joining)
+        active = lifecycle.poll(joining, view(joining.entry), 1300, RNG)
         assert active.membership.state is A
         assert active.membership.entry.tokens == joining.entry.tokens
 
     def test_tokens_lost_while_observing_are_replaced_and_observed_again(self) -> None:
         before = self.pending(tokens_per_instance=5, observe_period_ms=300)
-        joining = lifecycle.look(before, view(before.entry), 1000, RNG).membership
+        joining = lifecycle.poll(before, view(before.entry), 1000, RNG).membership
         retained, lost = joining.entry.tokens[:2], joining.entry.tokens[2:]
         thief = instance("a-lower-id", lost)
-        again = lifecycle.look(joining, view(joining.entry, thief), 1300, RNG).membership
+        again = lifecycle.poll(joining, view(joining.entry, thief), 1300, RNG).membership
         assert (again.state, again.due_ms()) == (J, 1600)
         assert set(retained) < set(again.entry.tokens)
         assert not set(lost) & set(again.entry.tokens)
         assert len(again.entry.tokens) == 5
-        assert lifecycle.look(again, view(again.entry, thief), 1600, RNG).membership.state is A
+        assert lifecycle.poll(again, view(again.entry, thief), 1600, RNG).membership.state is A
 
     def test_an_entry_that_vanished_while_waiting_is_written_again(self) -> None:
         before = self.pending(join_after_ms=500)
-        step = lifecycle.look(before, view(), 1500, RNG)
+        step = lifecycle.poll(before, view(), 1500, RNG)
         assert step.membership.state is P
         assert published(step)[0].expected is None
 
@@ -204,7 +204,7 @@ class TestHeartbeat:
 
     def test_step_with_a_lost_response_is_not_undone(self) -> None:
         before = lifecycle.start(plan(), view(), (), 0, RNG).membership
-        done = lifecycle.look(before, view(before.entry), 0, RNG).membership
+        done = lifecycle.poll(before, view(before.entry), 0, RNG).membership
         after = lifecycle.beat(before, done.entry, NOW_MS, 0)
         assert published(after) == []
         assert after.membership.state is A

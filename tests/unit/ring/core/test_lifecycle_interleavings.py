@@ -81,7 +81,7 @@ class Life(RuleBasedStateMachine):
     #: the instruction whose reply is lost; usually none
     lost = st.sampled_from([None, None, 0, 1])
     moves = st.lists(
-        st.tuples(st.sampled_from(["look", "beat"]), lost, st.sampled_from([0, 60])), min_size=1, max_size=5
+        st.tuples(st.sampled_from(["poll", "beat"]), lost, st.sampled_from([0, 60])), min_size=1, max_size=5
     )
 
     @precondition(lambda self: len(self.members) < 3)
@@ -111,13 +111,13 @@ class Life(RuleBasedStateMachine):
         self.go(data.draw(st.sampled_from(sorted(self.members))), moves)
 
     def go(self, name: str, moves: list[tuple[str, int | None, int]]) -> None:
-        """Let one instance look at the ring or beat a few times."""
+        """Let one instance poll the ring or send heartbeats a few times."""
         for move, lost, pass_ms in moves:
             self.clock_ms += pass_ms
             self.shop.now_ms += pass_ms
             membership = self.members[name]
-            if move == "look":
-                step = lifecycle.look(membership, self.shop.view(), self.clock_ms, self.rng)
+            if move == "poll":
+                step = lifecycle.poll(membership, self.shop.view(), self.clock_ms, self.rng)
             else:
                 step = lifecycle.beat(membership, self.shop.ring.get(name), self.shop.now_ms, self.clock_ms)
             self.apply(name, step, lost)
@@ -167,7 +167,7 @@ class Life(RuleBasedStateMachine):
         for _ in range(6):
             self.clock_ms += 200
             for name in sorted(self.members):
-                self.apply(name, lifecycle.look(self.members[name], self.shop.view(), self.clock_ms, self.rng), None)
+                self.apply(name, lifecycle.poll(self.members[name], self.shop.view(), self.clock_ms, self.rng), None)
                 found = self.shop.ring.get(name)
                 self.apply(name, lifecycle.beat(self.members[name], found, self.shop.now_ms, self.clock_ms), None)
         for name, membership in self.members.items():

@@ -51,7 +51,7 @@ def test_every_order_of_every_outcome_equals_the_naive_count(replicas: int) -> N
         pytest.param((CLIENT, CLIENT, OK), 2, QuorumOutcome.FAILED_CLIENT, id="a quorum refuses"),
         pytest.param((SERVER, SERVER, OK), 2, QuorumOutcome.FAILED_SERVER, id="a quorum fails"),
         pytest.param((CLIENT, SERVER, CLIENT), 3, QuorumOutcome.FAILED_CLIENT, id="two refusals around a failure"),
-        pytest.param((CLIENT, SERVER, SERVER), 3, QuorumOutcome.FAILED_SERVER, id="two failures after a refusal"),
+        pytest.param((CLIENT, SERVER, SERVER), 3, QuorumOutcome.FAILED_SERVER, id="two failures after a rejection"),
         pytest.param(
             (CLIENT, SERVER, OK), 3, QuorumOutcome.FAILED_SERVER, id="neither family alone: worth another try"
         ),

@@ -98,19 +98,19 @@ def test_missing_blocks_are_all_reported_as_gone(blocks: list[Block]) -> None:
 def test_cached_results_count_as_block_memory_and_are_evicted_with_the_block(blocks: list[Block]) -> None:
     execute_on_blocks(read_request(blocks, ReadOp.LABEL_NAMES), blocks, [])
     before = blocks[0].memory_bytes
-    assert blocks[0].answers.memory_bytes > 0
+    assert blocks[0].results.memory_bytes > 0
     assert execute_on_blocks(read_request(blocks, ReadOp.LABEL_VALUES), blocks, []).strings == ["0", "1"]
     assert blocks[0].memory_bytes > before
     blocks[0].forget()
-    assert blocks[0].memory_bytes == blocks[0].answers.memory_bytes == 0
+    assert blocks[0].memory_bytes == blocks[0].results.memory_bytes == 0
 
 
 def test_moving_ranges_do_not_fill_the_cache(blocks: list[Block]) -> None:
     execute_on_blocks(read_request(blocks, ReadOp.DIGESTS), blocks, [])
-    before = blocks[0].answers.memory_bytes
+    before = blocks[0].results.memory_bytes
     execute_on_blocks(read_request(blocks, ReadOp.DIGESTS, end_ns=2000, origin_ns=3, step_ns=9), blocks, [])
     execute_on_blocks(read_request(blocks, ReadOp.DIGESTS, start_ns=5), blocks[:1], [])
-    assert blocks[0].answers.memory_bytes == before > 0
+    assert blocks[0].results.memory_bytes == before > 0
 
 
 def test_result_cache_is_bounded_and_evicts_least_recently_used() -> None:
