@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
@@ -19,6 +20,7 @@ _LEAST_DRAWN, _LEAST_NAMED = 0.004, 0.04
 _MOST_ROWS: Final = 24
 #: Rows shown below a marked function when the graph is cropped.
 _ROWS_BELOW: Final = 6
+_ROUND_FACTORS: Final = (1, 1.5, 2, 3, 4, 5, 6, 8, 10)
 _BARS: Final = "▁▂▃▄▅▆▇█"
 _MOST_BARS: Final = 14
 
@@ -92,7 +94,7 @@ def tick(part: float, text: str) -> Tick:
 
 @dataclass(frozen=True, slots=True)
 class Chart:
-    """A step chart scaled from 0 to its maximum, optionally with the previous period."""
+    """A step chart scaled from 0 to a round number, optionally with the previous period."""
 
     line: Steps
     before: Steps | None = None
@@ -102,8 +104,10 @@ class Chart:
 
     @property
     def top(self) -> float:
-        """The highest value."""
-        return float(np.nanmax([0.0, *self.line, *(() if self.before is None else self.before)]))
+        """The upper end of the value axis: the smallest round number that no value exceeds."""
+        highest = float(np.nanmax([0.0, *self.line, *(() if self.before is None else self.before)]))
+        power = 10.0 ** math.floor(math.log10(highest)) if highest > 0 else 0.0
+        return next((factor * power for factor in _ROUND_FACTORS if factor * power >= highest), highest)
 
     @property
     def steps(self) -> int:

@@ -26,6 +26,13 @@ def test_a_chart_begins_at_zero_and_has_nothing_where_there_are_no_profiles() ->
     assert chart.bars == "▅▁█"
 
 
+@pytest.mark.parametrize(
+    ("highest", "top"), [(0.0, 0), (np.nan, 0), (0.0294, 0.03), (1.0, 1), (1.07, 1.5), (83.0, 100)]
+)
+def test_the_value_axis_of_a_chart_ends_at_a_round_number(highest: float, top: float) -> None:
+    assert Chart(np.array([0.0, highest])).top == pytest.approx(top)
+
+
 def test_numbers_have_no_exponent_and_small_ones_are_not_zero() -> None:
     assert [number(one) for one in (0, 1e-5, 0.0294, 12.34, 123456.7)] == [
         "0",
