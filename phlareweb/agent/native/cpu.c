@@ -54,13 +54,22 @@ bool read_thread_file(pid_t tid, const char *name, char *text, size_t size) {
     return has_text;
 }
 
-enum thread_activity activity_of(pid_t tid) {
+static enum thread_activity activity_of(pid_t tid) {
     char text[48] = {0}, *end;
     if (!read_thread_file(tid, "/syscall", text, sizeof text - 1)) return ACTIVITY_UNKNOWN;
     /* "running", "-1 ..." during a page fault, or the number of a system call and its arguments. */
     if (text[0] == 'r' || text[0] == '-') return ACTIVITY_RUNNABLE;
     if (strtol(text, &end, 10) != SYS_futex) return ACTIVITY_SLEEPS;
     return strtoul(end, NULL, 16) - runtime_address < runtime_size ? ACTIVITY_WAITS_FOR_GIL : ACTIVITY_WAITS_ON_FUTEX;
+}
+
+/* A process that has dropped its privileges may read only the thread's state, not its system call. */
+enum thread_activity activity_or_state_of(pid_t tid) {
+    enum thread_activity activity = activity_of(tid);
+    char text[64] = {0}, *name_end;
+    if (activity != ACTIVITY_UNKNOWN) return activity;
+    if (!read_thread_file(tid, "/stat", text, sizeof text - 1) || !(name_end = strrchr(text, ')'))) return activity;
+    return name_end[2] == 'R' ? ACTIVITY_RUNNABLE : ACTIVITY_SLEEPS;
 }
 
 static enum caller_state state_of_caller(struct thread *thread) {
@@ -114,7 +123,7 @@ bool log_cpu_sample(struct thread *thread, int64_t weight_ns) {
     /* A polled thread may switch while its stack is read. The event then keeps the weight 0. */
     if (!event || thread->meters.running_labels != meter) return false;
     event->value = (int64_t)meter;
-    event->count = weight_ns;
+    event->count = samples_twice ? weight_ns / 2 : weight_ns;
     event->detail = thread->state && thread->state == collecting_state;
     return true;
 }

@@ -1,10 +1,13 @@
-/* CPU samples of threads that the kernel's tick misses.
+/* CPU samples of the work that the kernel's tick misses.
  *
  * On a crowded core, a thread usually gets its turn right after a tick. If it sleeps or uses up its time slice before
  * the next tick, its CPU timer does not fire, however long the pattern lasts. The thread's tick clock then falls behind
  * its CPU clock. While that happens, the wall-clock thread polls about once per millisecond, and attributes the
  * difference between the two clocks to the stacks that it finds at work. The wake-ups of the polling also make the
  * scheduler switch threads between ticks, which lets the timers fire again.
+ *
+ * If the program is in step with the ticks (`crowding.c`), the polls also take a full set of samples of their own.
+ * Ticks then favour one part of the program's cycle, and polls favour long bursts, so each set counts for half.
  */
 #include "native.h"
 
@@ -17,11 +20,20 @@
 #define TOLERATED_TICKS 4
 /* The tick clock of a thread that gets every tick lags by up to one tick. */
 #define TICKS_PER_SAMPLE 1.5
+/* A poll does not sample a thread that has used less CPU time since the last poll: it has only just woken up. */
+#define MIN_WORK_NS (150 * MICROSECOND)
 
-static int64_t polling_until;
+bool samples_twice;
+static int64_t polling_until, twice_until;
+static int64_t interval_ns = POLL_NS; /* the mean time between two polls */
 
 /* A process starts with polling, because a fork that runs one job may end before the test has enough data. */
-void start_polling(int64_t now) { polling_until = now + POLLING_NS; }
+void start_polling(int64_t now) { polling_until = Py_MAX(polling_until, now + POLLING_NS); }
+
+void sample_twice_until(int64_t end) {
+    twice_until = Py_MAX(twice_until, end);
+    polling_until = Py_MAX(polling_until, end);
+}
 
 /* Blocking calls release the GIL, so a thread that has it is at work even while it waits for a core. */
 static bool is_at_work(struct thread *thread) {
@@ -53,14 +65,23 @@ static void sample_missed_time(struct thread *thread) {
     if (log_cpu_sample(thread, thread->audit.missed_ns)) thread->audit.missed_ns = 0;
 }
 
+/* The poll itself may have preempted the thread, so one that waits for a core is at work too. */
+static void sample_recent_work(struct thread *thread, int64_t weight_ns) {
+    if (thread->cpu_ns - thread->audit.cpu_ns < MIN_WORK_NS || !has_thread_state(thread)) return;
+    if (is_at_work(thread) || activity_or_state_of(thread->tid) == ACTIVITY_RUNNABLE) log_cpu_sample(thread, weight_ns);
+}
+
 int64_t poll_missed_threads(int64_t now) {
     int active = 0;
+    samples_twice = now < twice_until;
     for (struct thread *thread = threads; thread < threads + thread_slots; thread++) {
         if (!thread->tid || !thread->state || thread->is_profiler || now - thread->active_at > POLLING_NS) continue;
         active++;
         if (now < polling_until) update_cpu_clock(thread, now);
+        if (samples_twice) sample_recent_work(thread, interval_ns);
         if (thread->cpu_ns != thread->audit.cpu_ns) compare_clocks(thread, now);
         if (now < polling_until) sample_missed_time(thread);
     }
-    return now < polling_until ? POLL_NS * (1 + active / THREADS_PER_POLL) : NEVER;
+    interval_ns = POLL_NS * (1 + active / THREADS_PER_POLL);
+    return now < polling_until ? interval_ns : NEVER;
 }

@@ -141,6 +141,7 @@ struct thread {
         int64_t missed_ns;         /* CPU time that neither ticks nor polls have sampled */
         int64_t excess_ns;         /* missed CPU time beyond the tolerated share */
     } audit;
+    struct core_waits { int64_t waited_ns, turns; } core_waits; /* at the last reading */
     struct meters meters;
     int64_t samples;
     int64_t wall_at, wall_cpu_ns; /* time and CPU clock of the last wall sample */
@@ -179,7 +180,7 @@ enum thread_activity {
     ACTIVITY_UNKNOWN, ACTIVITY_RUNNABLE, ACTIVITY_WAITS_FOR_GIL, ACTIVITY_WAITS_ON_FUTEX, ACTIVITY_SLEEPS,
 };
 
-enum thread_activity activity_of(pid_t tid);
+enum thread_activity activity_or_state_of(pid_t tid);
 bool read_thread_file(pid_t tid, const char *name, char *text, size_t size); /* in /proc/self/task */
 clockid_t tick_clock_of(pid_t tid);
 /* The following need the lock, except `unblock_timer_signal`. */
@@ -191,9 +192,21 @@ bool log_cpu_sample(struct thread *thread, int64_t weight_ns);
 bool keep_timer_signal(int wanted_by_program);
 void unblock_timer_signal(void);
 
+/* -------------------------------------------------------------------------------------------------------- crowding.c */
+
+int64_t count_sleeps(void); /* how often the other threads of the process have blocked */
+/* The following need the lock. */
+void record_final_core_waits(struct thread *thread); /* of a thread that is exiting */
+/* `cpu_ns` and `sleeps` are those of the process since the previous call, which was at the time `since`. */
+bool is_in_step_with_ticks(int64_t since, int64_t now, int64_t cpu_ns, int64_t sleeps);
+
 /* ---------------------------------------------------------------------------------------------------------- missed.c */
 
+/* While this is set, ticks and polls both sample all CPU time, so each sample has half its weight. Needs the lock. */
+extern bool samples_twice;
+
 void start_polling(int64_t now);
+void sample_twice_until(int64_t end);
 int64_t poll_missed_threads(int64_t now); /* returns the mean time until the next poll, or NEVER; needs the lock */
 
 /* ------------------------------------------------------------------------------------------------------------ wall.c */

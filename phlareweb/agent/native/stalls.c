@@ -51,15 +51,6 @@ static bool is_in_callback(const struct loop *loop, uintptr_t context) {
     return is_entered;
 }
 
-/* A process that has dropped its privileges may read only the thread's state, not its system call. */
-static enum thread_activity activity_or_state_of(pid_t tid) {
-    enum thread_activity activity = activity_of(tid);
-    char text[64] = {0}, *name_end;
-    if (activity != ACTIVITY_UNKNOWN) return activity;
-    if (!read_thread_file(tid, "/stat", text, sizeof text - 1) || !(name_end = strrchr(text, ')'))) return activity;
-    return name_end[2] == 'R' ? ACTIVITY_RUNNABLE : ACTIVITY_SLEEPS;
-}
-
 /* Adds the time since the last poll. Time in which the machine did not run the program is not the callback's fault. */
 static void add_blocked_time(struct callback *callback, const struct callback *now, enum thread_activity activity) {
     int64_t elapsed_ns = now->seen_at - callback->seen_at, cpu_ns = now->cpu_ns - callback->cpu_ns, waited_ns = 0;

@@ -71,6 +71,7 @@ static void on_thread_exit(void *unused) {
     struct thread *thread = find_thread(current_tid());
     if (thread) {
         update_cpu_clock(thread, 0);
+        record_final_core_waits(thread);
         remove_thread(thread);
     }
     this_thread = NULL;

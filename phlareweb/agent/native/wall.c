@@ -10,6 +10,8 @@
 #define UNEXPLAINED_BEFORE_SCAN_NS (2 * MILLISECOND)
 #define UTILIZATION_WINDOW_NS (500 * MILLISECOND)
 #define ATTEMPTS 3
+/* Polling takes about 3 % of a core, so on a crowded core it lasts at most this multiple of the program's CPU time. */
+#define POLLING_PER_CPU_TIME 5
 
 static atomic_int run; /* changes to stop the thread */
 static int64_t period_ns;
@@ -60,11 +62,23 @@ static int64_t poll_threads(int64_t now) {
 
 struct window {
     int64_t start, own_ns, process_ns; /* the time and both CPU clocks when it began */
+    int64_t sleeps;                    /* of the other threads, when it began */
     int64_t cycles, wakeups;
 };
 
 static struct window open_window(int64_t now) {
-    return (struct window){now, read_clock(CLOCK_THREAD_CPUTIME_ID), read_clock(CLOCK_PROCESS_CPUTIME_ID), 0, 0};
+    return (struct window){.start = now, .own_ns = read_clock(CLOCK_THREAD_CPUTIME_ID),
+                           .process_ns = read_clock(CLOCK_PROCESS_CPUTIME_ID), .sleeps = count_sleeps()};
+}
+
+static void check_crowding(const struct window *ended, const struct window *next) {
+    int64_t cpu_ns = next->process_ns - ended->process_ns - (next->own_ns - ended->own_ns);
+    /* At most until the end of the next window, which may be one pause late. */
+    int64_t length_ns = Py_MIN(POLLING_PER_CPU_TIME * cpu_ns, UTILIZATION_WINDOW_NS + MAX_PAUSE_NS);
+    log_lock();
+    if (is_recording && is_in_step_with_ticks(ended->start, next->start, cpu_ns, next->sleeps - ended->sleeps))
+        sample_twice_until(next->start + length_ns);
+    log_unlock();
 }
 
 /* Adapts both sampling rates to the load of the window, and starts the next one. Returns the new mean pause. */
@@ -72,6 +86,7 @@ static int64_t adapt_rates(struct window *window, int64_t pause_ns, int64_t now)
     struct window ended = *window;
     *window = open_window(now);
     set_cpu_utilization((double)(window->process_ns - ended.process_ns) / (double)(now - ended.start));
+    check_crowding(&ended, window);
     if (ended.wakeups > ended.cycles) return pause_ns; /* polls hide what a cycle costs */
     int64_t affordable_ns = (int64_t)((double)(window->own_ns - ended.own_ns) / (double)ended.cycles / MAX_CPU_SHARE);
     return Py_MAX(period_ns, Py_MIN(affordable_ns, MAX_PAUSE_NS));

@@ -1,4 +1,4 @@
-"""CPU time of a thread that runs only between the kernel's ticks, where its CPU timer does not fire."""
+"""CPU time on a crowded core, where the kernel's ticks miss a thread or always hit the same part of its work."""
 
 import sys
 
@@ -11,8 +11,9 @@ from tests.support.cluster.cluster import wait_for
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
 
-def test_work_that_the_ticks_miss_is_on_its_function(receiver: ProfileReceiver) -> None:
-    true = true_costs(receiver.profile([sys.executable, "known_costs.py", "between_ticks", "1.5"]).stdout)
+@pytest.mark.parametrize(("kind", "seconds"), [("between_ticks", "1.5"), ("in_step_with_ticks", "2.5")])
+def test_work_that_the_ticks_misjudge_is_on_its_function(receiver: ProfileReceiver, kind: str, seconds: str) -> None:
+    true = true_costs(receiver.profile([sys.executable, "known_costs.py", kind, seconds]).stdout)
     wait_for(lambda: receiver.cpu_seconds() >= 0.97 * sum(true.values()), 30, "all CPU time arrives")
 
     # With timers alone, the score is about 0.8.

@@ -14,6 +14,7 @@ import threading
 import time
 import zlib
 from collections import Counter
+from contextlib import contextmanager
 
 if "PYROSCOPE_URL" in os.environ:
     import with_pyroscope  # noqa: F401  starts that profiler
@@ -135,14 +136,26 @@ def sort_numbers():
         sorted(range(300))
 
 
+@contextmanager
+def crowded_core():
+    os.sched_setaffinity(0, [max(os.sched_getaffinity(0))])
+    with subprocess.Popen(["sh", "-c", f"while kill -0 {os.getpid()}; do :; done"]) as rival:
+        yield
+        rival.kill()
+
+
 def between_ticks():
     """Work on a core that a busy process shares. ``render`` reads its CPU clock, so the scheduler ends its turns before
     the next tick; ``sort_numbers`` does not.
     """
-    os.sched_setaffinity(0, [max(os.sched_getaffinity(0))])
-    with subprocess.Popen(["sh", "-c", f"while kill -0 {os.getpid()}; do :; done"]) as rival:
+    with crowded_core():
         repeat((render, 40), (sort_numbers,))
-        rival.kill()
+
+
+def in_step_with_ticks():
+    """Short bursts on a core that a busy process shares. Turns begin at ticks, so ticks favour one function."""
+    with crowded_core():
+        short_bursts()
 
 
 def read_random(file):
