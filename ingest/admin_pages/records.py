@@ -106,6 +106,8 @@ class AuditEntryAdmin(ReadOnlyAdmin):
         ("at", RangeDateTimeFilter),
     )
     search_fields = ("actor", "instance", "tenant", "detail")
+    fields = ("at", "actor", "action", "instance", "tenant", "outcome", "detail", "source")
+    readonly_fields = ("at",)
     date_hierarchy = "at"
     list_fullwidth = True
 

@@ -32,7 +32,7 @@ class ApiTokenAdmin(NewTenantConfirmationAdmin, EditableAdmin):
     readonly_fields = ("prefix", "state", "created_at", "created_by", "revoked_at", "last_used_at")
     fieldsets = (
         (None, {"fields": ("name", "tenant", "expires_at")}),
-        ("Scopes", {"fields": (("can_push", "can_query", "can_admin"),)}),
+        ("Scopes", {"fields": ("can_push", "can_query", "can_admin")}),
         ("Status", {"fields": (("prefix", "state"), ("created_at", "created_by"), "last_used_at")}),
     )
     add_fieldsets = fieldsets[:2]

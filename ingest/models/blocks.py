@@ -23,7 +23,9 @@ class BlockRecord(models.Model):
     min_time_ns = models.BigIntegerField(help_text="Time of the oldest profile, in Unix nanoseconds.")
     max_time_ns = models.BigIntegerField(help_text="Time of the newest profile, inclusive, in Unix nanoseconds.")
     series = models.BigIntegerField(help_text="Number of series: unique label sets, one per sample type.")
-    profiles = models.BigIntegerField(help_text="Number of profiles. A profile with several sample types counts once.")
+    profiles = models.BigIntegerField(
+        help_text="Number of profiles. A pushed profile counts once for each combination of its sample labels."
+    )
     rows = models.BigIntegerField(help_text="Number of rows: one per profile and sample type.")
     samples = models.BigIntegerField(help_text="Number of samples in all rows.")
     size_bytes = models.BigIntegerField("bytes", help_text="Size in the bucket.")
