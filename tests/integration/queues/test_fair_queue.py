@@ -34,7 +34,7 @@ BLOCKS_A_SLICE = LIGHT_TIMES * SLICE_BLOCKS
 class Unwritten(HeadView):
     """A fake block that caches no results."""
 
-    answers = BlockResultCache(0)
+    results = BlockResultCache(0)
 
 
 class Cache:
