@@ -3,6 +3,7 @@
 Starts ``manage.py up`` on an empty folder, pushes and queries, and prints one JSON line per minute and a verdict at the
 end. With ``--profiles 100000`` it pushes that many at full speed instead. The exit status is 1 if a process was ever
 larger than ``--max-process-mib``, if memory grew after the first compaction, or if a query failed or was incomplete.
+It is also 1 if the run ended too soon after that compaction to judge growth.
 """
 
 from __future__ import annotations
@@ -129,8 +130,9 @@ class Watch:
             growths[name] = round(last / first, 3)
         too_large = [name for name, peak in self.peaks.items() if peak > max_process_mib]
         growing = [name for name in growths if growths[name] > GROWTH_ALLOWED and slopes[name] > 10]
+        verdict = "ok" if growths else "too short to judge growth"
         return {
-            "verdict": "failed" if too_large or growing or self.wrong_results else "ok",
+            "verdict": "failed" if too_large or growing or self.wrong_results else verdict,
             "first_compaction_after_seconds": None if since is None else round(since),
             "seconds_after_first_compaction": round(after[-1][0] - after[0][0]) if after else 0,
             "slope_mib_an_hour": slopes,
