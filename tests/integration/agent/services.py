@@ -67,7 +67,7 @@ def shown_shares(
     wait_for(lambda: receiver.total("calls") >= calls.total(), 30, "all calls arrive")
     wait_for(lambda: receiver.cpu_seconds("compute") > 0.8 * by_function.total(), 30, "the CPU time arrives")
 
-    by_route = by_handler if service != "uvloop" else Counter[str]()
+    by_route: Counter[str] = Counter()
     for handler, true in map(json.loads, _route_costs(costs).read_text("utf-8").splitlines()):
         by_route[handler] += true
 
@@ -77,7 +77,7 @@ def shown_shares(
         assert receiver.total("calls", **{label: value}) == calls[handler]
         shares[value] = receiver.cpu_seconds("compute", **{label: value}) / true
         if service in WEB_SERVERS:
-            shares[f"{value} per call"] = receiver.cpu_seconds(route=value) / by_route[handler]
+            shares[f"{value} per call"] = receiver.cpu_seconds(route=value) / by_route.get(handler, true)
     return shares
 
 

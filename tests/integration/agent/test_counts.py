@@ -63,6 +63,9 @@ def test_requests_shorter_than_a_tick_have_the_cpu_time_that_they_measured(
     # A pool thread has a call's labels for a microsecond longer than its meter runs. In one run of a hundred, it is
     # sampled there, and the route also gets the few milliseconds that the thread spent between calls.
     assert shown == pytest.approx(measured, rel=0.1, abs=0.005 if program == "fastapi" else 0)
+    for route, seconds in measured.items():  # that extra time is never in the view, and none is ever missing
+        assert receiver.cpu_seconds("view", route=route) <= 1.1 * seconds
+        assert shown[route] >= 0.9 * seconds
 
 
 def test_a_sample_has_the_labels_of_a_call_exactly_if_it_counts_for_the_meter_of_that_call() -> None:
