@@ -24,7 +24,7 @@ class BlockRecord(models.Model):
     max_time_ns = models.BigIntegerField(help_text="Time of the newest profile, inclusive, in Unix nanoseconds.")
     series = models.BigIntegerField(help_text="Number of series: unique label sets, one per sample type.")
     profiles = models.BigIntegerField(
-        help_text="Number of profiles. A pushed profile counts once for each combination of its sample labels."
+        help_text="Number of profiles. A pushed profile counts once per set of sample labels, not per sample type."
     )
     rows = models.BigIntegerField(help_text="Number of rows: one per profile and sample type.")
     samples = models.BigIntegerField(help_text="Number of samples in all rows.")
