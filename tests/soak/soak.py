@@ -2,8 +2,8 @@
 
 Starts ``manage.py up`` on an empty folder, pushes and queries, and prints one JSON line per minute and a verdict at the
 end. With ``--profiles 100000`` it pushes that many at full speed instead. The exit status is 1 if a process was ever
-larger than ``--max-process-mib``, if memory grew after the first compaction, or if a query failed or was incomplete.
-It is also 1 if the run ended too soon after that compaction to judge growth.
+larger than ``--max-process-mib``, if memory grew after the first block, or if a query failed or was incomplete.
+It is also 1 if the run ended too soon after that block to judge growth.
 """
 
 from __future__ import annotations
@@ -33,8 +33,7 @@ SAMPLE_SECONDS = 5.0
 CALIBRATION_SECONDS = 20.0
 DRAIN_SECONDS = 120.0
 QUEUES = ("ingester.ingester-0", "ingester.ingester-1", "ingester.ingester-2", "phlare.general", "phlare.blocks")
-#: The tolerated growth between the first and the last third of a run. The run counts from its first compaction, which
-#: raises the worker's memory once.
+#: The tolerated growth between the first and the last third of the time after the first block.
 GROWTH_ALLOWED = 1.10
 CPU_TYPE = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 
@@ -47,7 +46,7 @@ class Watch:
     accepted: Callable[[], list[float]]
     report_seconds: float
     started_at: float = field(default_factory=time.monotonic)
-    first_compaction_at: float | None = None
+    first_block_at: float | None = None
     #: Resident MiB by process, over time. Not PSS, which also moves with whoever else maps the same libraries.
     samples: list[tuple[float, dict[str, float]]] = field(default_factory=list)
     peaks: dict[str, float] = field(default_factory=dict)
@@ -71,8 +70,8 @@ class Watch:
             return
         self._next_report = seconds + self.report_seconds
         metrics = self._metrics()
-        if self.first_compaction_at is None and metrics.get("phlare_compaction_jobs_total", 0) > 0:
-            self.first_compaction_at = seconds
+        if self.first_block_at is None and metrics.get("phlare_uploaded_blocks_total", 0) > 0:
+            self.first_block_at = seconds
         accepted, rejected, lost, waited = self.accepted()
         line = {
             "seconds": round(seconds),
@@ -118,7 +117,7 @@ class Watch:
 
     def verdict(self, max_process_mib: float) -> dict[str, Any]:
         """Return the figures of the whole run; ``ok`` says whether it was as promised."""
-        since = self.first_compaction_at
+        since = self.first_block_at
         after = [(at, by_name) for at, by_name in self.samples if since is not None and at >= since]
         names = sorted({name for _, by_name in after for name in by_name})
         slopes, growths = {}, {}
@@ -133,8 +132,8 @@ class Watch:
         verdict = "ok" if growths else "too short to judge growth"
         return {
             "verdict": "failed" if too_large or growing or self.wrong_results else verdict,
-            "first_compaction_after_seconds": None if since is None else round(since),
-            "seconds_after_first_compaction": round(after[-1][0] - after[0][0]) if after else 0,
+            "first_block_after_seconds": None if since is None else round(since),
+            "seconds_after_first_block": round(after[-1][0] - after[0][0]) if after else 0,
             "slope_mib_an_hour": slopes,
             "last_third_over_first_third": growths,
             "peak_rss_mib": {name: round(peak) for name, peak in sorted(self.peaks.items())},
