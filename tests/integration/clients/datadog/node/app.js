@@ -3,6 +3,11 @@
 
 require("dd-trace").init();
 
+// The profiler attributes the CPU time since the previous sample to the current stack, which moves up to one sampling
+// period (10 ms) of each burst to the next function. Bursts are timed so that they are long on a fast machine too.
+const BURST_MS = 100;
+const ARRAYS_PER_ROUND = 5;
+
 const kept = [];
 
 function countTo(limit) {
@@ -24,10 +29,11 @@ function round() {
     return;
   }
   const before = process.cpuUsage();
-  countTo(20_000_000);
+  const burstEnd = Date.now() + BURST_MS;
+  while (Date.now() < burstEnd) countTo(20_000_000);
   const spent = process.cpuUsage(before);
   counted += spent.user + spent.system;
-  keep();
+  for (let index = 0; index < ARRAYS_PER_ROUND; index += 1) keep();
   setTimeout(round, 10);
 }
 
