@@ -1,4 +1,4 @@
-// The arithmetic of the time chart, against slow and plain versions of it.
+// Time chart arithmetic, compared with naive implementations.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { barAt, growth, layOut, niceStep, summary, valueAxis } from '../phlare/chart_scale.js';
@@ -7,7 +7,7 @@ for (const [value, unit, step] of [[1, '', 1], [3, '', 5], [11, '', 20], [0.3, '
   test(`${value} ${unit} is rounded up to ${step}`, () => assert.equal(niceStep(value, unit), step));
 }
 
-test('an axis reaches over its values in few steps', () => {
+test('an axis covers its values in at most four steps', () => {
   for (const unit of ['', 'bytes', 'nanoseconds']) {
     for (let value = 1; value < 1e14; value *= 1.7) {
       const { step, top } = valueAxis(value, unit);
@@ -17,7 +17,7 @@ test('an axis reaches over its values in few steps', () => {
   assert.ok(valueAxis(0, '').top > 0);
 });
 
-test('lines with gaps are laid out on one set of moments and stacked', () => {
+test('series with gaps are aligned on common timestamps and stacked', () => {
   const { times, values, tops } = layOut([{ timestamps_ms: [10, 30], values: [1, 2] }, { timestamps_ms: [20, 30], values: [4, 8] }]);
   assert.deepEqual(times, [10, 20, 30]);
   assert.deepEqual(values.map((column) => [...column]), [[1, 0, 2], [0, 4, 8]]);
@@ -26,10 +26,10 @@ test('lines with gaps are laid out on one set of moments and stacked', () => {
 });
 
 for (const [ms, index] of [[-5, -1], [0, -1], [1, 0], [10, 0], [11, 1], [20, 1], [21, -1], [40, -1], [41, 2], [50, 2], [51, -1]]) {
-  test(`at ${ms} lies bar ${index}`, () => assert.equal(barAt([10, 20, 50], 10, ms), index));
+  test(`the bar at ${ms} ms is ${index}`, () => assert.equal(barAt([10, 20, 50], 10, ms), index));
 }
 
-test('groups are listed with the largest sum first, and their shares are of all', () => {
+test('groups are sorted by descending sum, with their shares of the total', () => {
   const { values } = layOut([{ timestamps_ms: [1, 2], values: [1, 2] }, { timestamps_ms: [1, 2], values: [4, 5] }]);
   assert.deepEqual(summary(values), [{ index: 1, sum: 9, largest: 5, share: 0.75 }, { index: 0, sum: 3, largest: 2, share: 0.25 }]);
   assert.deepEqual(summary([]), []);

@@ -10,7 +10,7 @@ const realFetch = globalThis.fetch;
 
 afterEach(() => { globalThis.fetch = realFetch; });
 
-/** A server that knows profiles of one service by their times; points are on multiples of the step, as the API has them. */
+/** Mock the API for one service with profiles at `times`. Points are on multiples of the step. @returns the requests */
 function serve(times, stepOf = () => STEP) {
   const asked = [];
   globalThis.fetch = async (address) => {
@@ -27,25 +27,25 @@ function serve(times, stepOf = () => STEP) {
   return asked;
 }
 
-/** How many profiles are on either side of a choice. */
+/** Return the number of profiles on each side of a comparison. */
 function counts({ state }, times) {
   const value = (name, standard) => (name in state ? Number(state[name]) : standard);
   const within = (from, until) => times.filter((time) => time >= from && time <= until).length;
   return [within(value('left_from', NOW - HOUR), value('left_until', NOW - HOUR / 2)), within(value('right_from', NOW - HOUR / 2), value('right_until', NOW))];
 }
 
-test('an hour that is full is halved in its middle', () => {
+test('a full hour is split in the middle', () => {
   const points = Array.from({ length: 240 }, (_, at) => [NOW - HOUR + (at + 1) * STEP, 1]);
   assert.deepEqual(halves(points, STEP, RANGE), { from: RANGE.from, cut: NOW - HOUR / 2, until: NOW, even: true });
 });
 
-test('what fills a part of the hour is halved itself', () => {
+test('data that covers part of the hour is split within that part', () => {
   const points = [10, 8, 6, 4].map((minutes) => [NOW - minutes * 60_000, 5]);
   assert.deepEqual(halves(points, STEP, RANGE), { from: NOW - 10 * 60_000 - STEP, cut: NOW - 8 * 60_000, until: NOW - 4 * 60_000, even: false });
 });
 
 for (const points of [[], [[NOW - STEP, 3]], [[NOW - HOUR / 2, 3], [NOW - STEP, 0]]]) {
-  test(`no halves of ${JSON.stringify(points)}`, () => assert.equal(halves(points, STEP, RANGE), null));
+  test(`${JSON.stringify(points)} cannot be split`, () => assert.equal(halves(points, STEP, RANGE), null));
 }
 
 const CASES = {
@@ -73,7 +73,7 @@ test('the halves of the last hour move with the clock', async () => {
   assert.deepEqual(Object.keys(state).sort(), ['left_query', 'right_query', 'type']);
 });
 
-test('nothing, or one profile, is no comparison, and is not asked about for ever', async () => {
+test('fewer than two profiles give no comparison, after a bounded number of requests', async () => {
   serve([]);
   assert.equal(await defaultComparison(NOW), null);
   const asked = serve([NOW - 60_000], (length) => Math.max(1000, Math.ceil(length / 240 / 1000) * 1000));
@@ -81,7 +81,7 @@ test('nothing, or one profile, is no comparison, and is not asked about for ever
   assert.ok(asked.length < 10);
 });
 
-test('a query that is given is compared over its own range, also where one half is empty', async () => {
+test('a given query is compared over its own range, even if one half is empty', async () => {
   const given = { query: '{service_name="shop", region="eu"}', type: CPU, from: 'now-2h', until: 'now' };
   serve([NOW - 90 * 60_000, NOW - 30 * 60_000]);
   const { state } = await comparisonIn(given, NOW);

@@ -1,4 +1,4 @@
-// What the explore page makes of answers: services, types, labels, notices, and where a value lies in a heatmap.
+// How the explore page interprets responses: services, types, labels, notices and heatmap buckets.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { initialState, failureTexts, hiddenText, missingNotice, pointsAfter, preferredType, queryOf, resolutionText, serviceOf, servicesOf, slotsAfter, typeOf, typesOf } from '../phlare/explore_data.js';
@@ -19,27 +19,27 @@ test('services are listed by name, each with its own types', () => {
   for (const query of ['{}', '{region="eu"}', '{service_name="gone"}']) assert.deepEqual(typesOf(services, query), [SPACE, CPU]);
 });
 
-test('a query is about one service, about all, or about labels', () => {
+test('a query selects one service, all services, or other labels', () => {
   assert.equal(serviceOf(queryOf('a"b\\')), 'a"b\\');
   assert.equal(serviceOf('{}'), null);
   for (const query of ['{region="eu"}', '{service_name=~"a.*"}', '{']) assert.equal(serviceOf(query), undefined);
 });
 
-test('CPU time is what one begins with, if there is any', () => {
+test('CPU time is the preferred type', () => {
   assert.equal(preferredType([SPACE, CPU]), CPU);
   assert.equal(preferredType([SPACE]), SPACE);
   assert.equal(preferredType(['x:y:z:a:b']), 'x:y:z:a:b');
   assert.equal(preferredType([]), '');
 });
 
-test('another service keeps the type that is shown, unless it lacks it', () => {
+test('switching the service keeps the type if the service has it', () => {
   const services = servicesOf(SERIES);
   assert.equal(typeOf(services, queryOf('web'), SPACE), SPACE);
   assert.equal(typeOf(services, queryOf('api'), SPACE), CPU);
   assert.equal(typeOf(services, '{}', SPACE), SPACE);
 });
 
-test('where the address says nothing, the first favourite or the first service is shown', () => {
+test('without a query in the URL, the first favourite or else the first service is shown', () => {
   const services = servicesOf(SERIES.slice(0, 3));
   assert.deepEqual(initialState({ query: '', type: '' }, services, new Set()), { query: queryOf('api'), type: CPU });
   assert.deepEqual(initialState({ query: '', type: '' }, services, new Set(['web', 'gone'])), { query: queryOf('web'), type: CPU });
@@ -47,24 +47,24 @@ test('where the address says nothing, the first favourite or the first service i
   assert.equal(initialState({ query: '', type: '' }, servicesOf([]), new Set(['web'])), null);
 });
 
-test('types have plain names, and no two have the same text', () => {
+test('types have readable, unique names', () => {
   const texts = (...types) => namedTypes(types).map(({ text }) => text);
   assert.deepEqual(texts(SPACE, CPU, 'gpu:busy:nanoseconds::', 'events:events:count::'), ['Memory in use', 'CPU', 'gpu · busy (nanoseconds)', 'events (count)']);
   assert.deepEqual(texts(SPACE, 'memory:inuse_space:bytes::'), [`Memory in use · ${SPACE}`, 'Memory in use · memory:inuse_space:bytes::']);
 });
 
-test('values of labels are counted, the most frequent first, private labels are not shown', () => {
+test('label values are sorted by frequency, and private labels are hidden', () => {
   const counted = countValues([{ region: 'us', __name__: 'x' }, { region: 'eu', zone: 'a' }, { region: 'eu', zone: 'b' }]);
   assert.deepEqual([...counted], [['region', [['eu', 2], ['us', 1]]], ['zone', [['a', 1], ['b', 1]]]]);
 });
 
-test('favourites come first, and only what has the text in its name is listed', () => {
+test('services are filtered by name, and favourites come first', () => {
   assert.deepEqual(sortServices(['b', 'a', 'c'], new Set(['c']), ''), ['c', 'a', 'b']);
   assert.deepEqual(sortServices(['Web', 'api', 'webhook'], new Set(), ' WEB '), ['Web', 'webhook']);
 });
 
 const sources = (complete, ...missing) => ({ sources: { complete, missing: missing.map((name) => ({ name, reason: 'timeout' })) } });
-test('who did not answer is said, and whether that matters', () => {
+test('the notice names missing sources, and warns if the result is incomplete', () => {
   assert.equal(missingNotice([sources(true)]), null);
   assert.equal(missingNotice([sources(true), sources(true, 'ingester-1')])[0], 'info');
   assert.match(missingNotice([sources(true), { sources: { complete: true, missing: [], approximate: true } }])[1], /approximate/);
@@ -75,7 +75,7 @@ test('who did not answer is said, and whether that matters', () => {
   assert.match(text, /ingester-1 \(timeout\).*bucket \(timeout\)/);
 });
 
-test('parts that failed for one reason are told together, each other one alone', () => {
+test('failed parts of the page are grouped by error message', () => {
   const away = new Error('Redis cannot be reached.'), late = new Error('Too late.');
   assert.deepEqual(failureTexts([]), []);
   const parts = (found) => found.map(([text, error]) => [['services', 'timeline', 'graph', 'labels'].filter((part) => text.includes(part)), error]);
@@ -84,7 +84,7 @@ test('parts that failed for one reason are told together, each other one alone',
   assert.deepEqual(parts(failureTexts(failures)), [[['services', 'timeline', 'graph'], away], [['labels'], late]]);
 });
 
-test('what a graph leaves out is said in frames and share', () => {
+test('the notice gives the number and share of hidden frames', () => {
   const text = hiddenText({ hidden_nodes: 1234, hidden: 5, total: 100 });
   assert.match(text, /1.?234 .*frames/);
   assert.match(text, /5\.0 %/);
@@ -93,19 +93,19 @@ test('what a graph leaves out is said in frames and share', () => {
 });
 
 for (const [ms, text] of [[15_000, '15 s'], [90_000, '1.5 min'], [7_200_000, '2 h']]) {
-  test(`${ms} ms are ${text}`, () => assert.ok(resolutionText(ms).startsWith(`${text} `)));
+  test(`a step of ${ms} ms is shown as ${text}`, () => assert.ok(resolutionText(ms).startsWith(`${text} `)));
 }
 
-test('a value lies in the last bucket whose floor it reaches', () => {
+test('a value belongs to the last bucket whose lower bound it reaches', () => {
   for (const [value, bucket] of [[0, 0], [9, 0], [10, 1], [25, 2], [1e9, 2]]) assert.equal(bucketOf([0, 10, 20], value), bucket);
 });
 
-test('exemplars of all steps are listed by their value', () => {
+test('exemplars of all steps are sorted by value', () => {
   const one = (value, time_ms) => ({ value, time_ms });
   assert.deepEqual(exemplarsOf([{ exemplars: [one(1, 5), one(9, 5)] }, { exemplars: [one(9, 4)] }]), [one(9, 4), one(9, 5), one(1, 5)]);
 });
 
-test('a point at the start of the range is of the time before it', () => {
+test('a point at the start of the range is dropped, because it covers earlier time', () => {
   const [some, none] = pointsAfter([{ labels: {}, timestamps_ms: [10, 20, 30], values: [1, 2, 3] }, { labels: {}, timestamps_ms: [10], values: [1] }], 10);
   assert.deepEqual([some.timestamps_ms, some.values, none.values], [[20, 30], [2, 3], []]);
 });

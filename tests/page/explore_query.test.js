@@ -1,4 +1,4 @@
-// What the explore page asks for: each part of its state in the parameters it belongs to, and in no other.
+// How the explore page maps its state to request parameters.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { DEFAULTS, FIRST_NODES, aroundSelection, chartQuestion, comparison, comparisonWithBefore, fixedTimes, graphParameters, groupQuery, linesParameters, movedRange, refreshSeconds, topParameters } from '../phlare/explore_query.js';
@@ -7,7 +7,7 @@ import { ALL_ORIGINS } from '../phlare/origins.js';
 const NOW = 1_700_000_000_000, HOUR = 3_600_000;
 const values = (more = {}) => ({ ...DEFAULTS, query: '{a="1"}', type: 't', ...more });
 
-test('the graph is of the inner selection, the chart of the whole range', () => {
+test('the graph covers the selection, and the chart covers the whole range', () => {
   const chosen = values({ sel: `${NOW - 1000}-${NOW - 500}` });
   assert.deepEqual(graphParameters(chosen, NOW), { from: NOW - 1000, until: NOW - 500, query: '{a="1"}', profile_type: 't', max_nodes: FIRST_NODES, profile_id: '', span: '', trace: '', ...ALL_ORIGINS });
   const [path, parameters] = chartQuestion(chosen, NOW);
@@ -15,7 +15,7 @@ test('the graph is of the inner selection, the chart of the whole range', () => 
   assert.deepEqual([parameters.from, parameters.until, parameters.group_by, parameters.limit], [NOW - HOUR, NOW, '', '']);
 });
 
-test('what is selected stays when the range has gone on, and a page that is opened then has a range around it', () => {
+test('a selection outlives its relative range, and a page opened later gets a range around it', () => {
   const chosen = values({ sel: `${NOW - 1000}-${NOW - 500}` }), later = NOW + 3 * HOUR;
   const { from, until } = graphParameters(chosen, later);
   assert.deepEqual([from, until], [NOW - 1000, NOW - 500]);
@@ -28,9 +28,9 @@ test('what is selected stays when the range has gone on, and a page that is open
   for (const sel of ['', 'x', `${NOW - 1000}-${NOW}`]) assert.deepEqual(aroundSelection(values({ sel }), NOW), {});
 });
 
-test('without a query all profiles count', () => assert.equal(graphParameters(values({ query: '' }), NOW).query, '{}'));
+test('an empty query selects all profiles', () => assert.equal(graphParameters(values({ query: '' }), NOW).query, '{}'));
 
-test('one profile or span is what the graph and the table are of', () => {
+test('the graph and the table are restricted to the picked profile or span', () => {
   for (const picked of [{ profile: 'p' }, { span: 's' }]) {
     for (const parameters of [graphParameters(values(picked), NOW), topParameters(values(picked), NOW)]) {
       assert.deepEqual([parameters.profile_id, parameters.span], [picked.profile ?? '', picked.span ?? '']);
@@ -38,7 +38,7 @@ test('one profile or span is what the graph and the table are of', () => {
   }
 });
 
-test('all frames are more than the first ones', () => assert.ok(graphParameters(values({ nodes: 'all' }), NOW).max_nodes > FIRST_NODES));
+test('loading all frames raises the node limit', () => assert.ok(graphParameters(values({ nodes: 'all' }), NOW).max_nodes > FIRST_NODES));
 
 for (const [chart, counted] of [['profiles', 'individual'], ['spans', 'span']]) {
   test(`a chart of ${chart} is a heatmap`, () => {
@@ -49,26 +49,26 @@ for (const [chart, counted] of [['profiles', 'individual'], ['spans', 'span']]) 
   });
 }
 
-test('services have about forty points of all profiles', () => {
+test('the service list requests about forty points over all profiles', () => {
   const parameters = linesParameters(values({ sel: '1-2' }), NOW);
   assert.deepEqual([parameters.step, parameters.query, parameters.from], ['90s', '{}', NOW - HOUR]);
   assert.equal(linesParameters(values({ from: '1700000000000', until: '1700000000100' }), NOW).step, '1s');
 });
 
-test('a group is asked for by one more condition', () => assert.equal(groupQuery(values({ group: 'b' }), 'x"'), '{a="1", b="x\\""}'));
+test('the query of a group adds one matcher', () => assert.equal(groupQuery(values({ group: 'b' }), 'x"'), '{a="1", b="x\\""}'));
 
-test('two groups are compared over what is selected', () => {
+test('two groups are compared over the selection', () => {
   const state = comparison(values({ sel: `${NOW - 1000}-${NOW}` }), NOW, '{l="1"}', '{r="1"}');
   assert.deepEqual(state, { type: 't', ...ALL_ORIGINS, from: NOW - HOUR, until: NOW, left_query: '{l="1"}', left_from: NOW - 1000, left_until: NOW, right_query: '{r="1"}', right_from: NOW - 1000, right_until: NOW });
 });
 
-test('what is shown is compared with as long a time before it', () => {
+test('the current range is compared with the preceding range of the same length', () => {
   const state = comparisonWithBefore(values(), NOW, 'f');
   assert.deepEqual([state.left_from, state.left_until, state.right_from, state.right_until, state.q], [NOW - 2 * HOUR, NOW - HOUR, NOW - HOUR, NOW, 'f']);
   assert.equal(comparisonWithBefore(values(), NOW, 'operator[]').q, 'operator\\[\\]'); // a search is an expression
 });
 
-test('a range is moved by its length, widened around its middle, and never later than now', () => {
+test('a range moves by its length, widens around its middle, and never ends after now', () => {
   assert.deepEqual(movedRange(values(), NOW, -1), { from: String(NOW - 2 * HOUR), until: String(NOW - HOUR) });
   assert.deepEqual(movedRange(values(), NOW, 1), { from: String(NOW - HOUR), until: String(NOW) });
   assert.deepEqual(movedRange(values(), NOW, 0), { from: String(NOW - 1.5 * HOUR), until: String(NOW) });
@@ -77,7 +77,7 @@ test('a range is moved by its length, widened around its middle, and never later
   assert.deepEqual(movedRange(past, NOW, 0), { from: String(NOW - 4.5 * HOUR), until: String(NOW - 2.5 * HOUR) });
 });
 
-test('the page refreshes as often as it offers to, and not where nothing can change', () => {
+test('the page refreshes only at the offered intervals, and never for an absolute range', () => {
   for (const [refresh, seconds] of [['30', 30], ['', 0], ['0.001', 0], ['-1', 0], ['often', 0]]) assert.equal(refreshSeconds(values({ refresh })), seconds, refresh);
   assert.equal(refreshSeconds(values({ refresh: '30', from: '1', until: '2' })), 0);
 });

@@ -1,4 +1,4 @@
-// Frames of one package share a colour; a change is told by its size and direction.
+// Frames are coloured by package, by value, or by the size and direction of their change.
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import { changeScale, colouring, packageOf, swatchOf } from '../phlare/flame_colours.js';
@@ -11,10 +11,10 @@ for (const [name, expected] of [
   ['java.util.regex.Pattern.match', 'java.util.regex'], ['node:internal/timers:processTimers:502', 'node:internal/timers'],
   ['System.Threading!PortableThreadPool.Start', 'System.Threading'], ['runtime.(*mheap).alloc', 'runtime'], ['strings.Index', 'strings'], ['strings.indexFunc', 'strings'],
 ]) {
-  test(`${name} is of ${expected}`, () => assert.equal(packageOf(name), expected));
+  test(`the package of ${name} is ${expected}`, () => assert.equal(packageOf(name), expected));
 }
 
-test('a list has the colour of the graph', () => {
+test('a function has the same colour in lists as in the graph', () => {
   const graph = decode(answerOf([{ path: ['net/http.a', 'net/http.b', 'os.c'], values: [1] }]));
   const { palette, of } = colouring(graph);
   assert.equal(palette[of(1, false)], swatchOf('net/http.x'));
@@ -27,7 +27,7 @@ const compared = decode(answerOf([
 ]));
 const nodeOf = (name) => [...compared.name].findIndex((index) => compared.names[index] === name);
 
-test('a change is one of shares, or of values, and its shares are of all that is compared', () => {
+test('a change is measured in shares of the compared totals, or in absolute values', () => {
   const shade = (name, options) => colouring(compared, { scheme: 'change', ...options }).of(nodeOf(name));
   const unchanged = (changeScale().length - 1) / 2;
   assert.equal(shade('same'), unchanged);
@@ -36,7 +36,7 @@ test('a change is one of shares, or of values, and its shares are of all that is
 });
 
 for (const change of ['blueOrange', 'greenRed']) {
-  test(`new and gone frames have the ends of the ${change} scale`, () => {
+  test(`new and removed frames get the ends of the ${change} scale`, () => {
     const { palette, of } = colouring(compared, { scheme: 'change', change });
     const scale = changeScale(change);
     const colours = ['gone', 'same', 'new'].map((name) => palette[of(nodeOf(name))]);
@@ -44,12 +44,12 @@ for (const change of ['blueOrange', 'greenRed']) {
   });
 }
 
-test('by value, the whole has the strongest colour', () => {
+test('in the value scheme, the root has the strongest colour', () => {
   const { palette, of } = colouring(decode(answerOf([{ path: ['a'], values: [100] }, { path: ['b'], values: [1] }])), { scheme: 'value' });
   assert.deepEqual([of(0), of(2)], [palette.length - 1, 1]);
 });
 
-/** Relative luminance of an oklch() colour, as WCAG has it. */
+/** Return the WCAG relative luminance of an oklch() colour. */
 function luminance(colour) {
   const [lightness, chroma, hue] = /oklch\(([\d.]+) ([\d.]+) ([\d.]+)\)/.exec(colour).slice(1).map(Number);
   const [a, b] = [chroma * Math.cos((hue * Math.PI) / 180), chroma * Math.sin((hue * Math.PI) / 180)];

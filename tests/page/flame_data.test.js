@@ -1,4 +1,4 @@
-// What is asked of a graph's columns gives what counting stacks one by one gives.
+// Operations on a graph's columns, compared with counting stacks one by one.
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import { decode, depthOf, follow, functions, literally, pathOf, search, seek } from '../phlare/flame_data.js';
@@ -22,7 +22,7 @@ function invariants(graph) {
 }
 
 for (const sides of [1, 2]) {
-  test(`an answer of ${sides} sides is decoded into its stacks`, () => {
+  test(`a response with ${sides} sides is decoded into its stacks`, () => {
     for (const seed of SEEDS) {
       const stacks = randomStacks(seed, { sides });
       const graph = decode(answerOf(stacks));
@@ -31,7 +31,7 @@ for (const sides of [1, 2]) {
     }
   });
 
-  test(`functions of ${sides} sides are summed once a stack`, () => {
+  test(`a function is counted once per stack, ${sides} sides`, () => {
     for (const seed of SEEDS) {
       const stacks = randomStacks(seed, { sides });
       const rows = functions(decode(answerOf(stacks)));
@@ -50,7 +50,7 @@ for (const sides of [1, 2]) {
   });
 }
 
-test('a search counts what lies in or under a match once', () => {
+test('a search counts each matching stack once', () => {
   for (const seed of SEEDS) {
     const stacks = randomStacks(seed);
     const found = search(decode(answerOf(stacks)), '[AB]');
@@ -62,19 +62,19 @@ test('a search counts what lies in or under a match once', () => {
   }
 });
 
-test('a text that is no expression is searched for as it is', () => {
+test('an invalid regular expression is searched for literally', () => {
   const graph = decode(answerOf([{ path: ['run(', 'run'], values: [1] }]));
   assert.equal(search(graph, 'RUN(').functions, 1);
   const pasted = 'Foo::bar(int)';
   assert.equal(search({ ...graph, names: graph.names.map((name, index) => (index === graph.name[1] ? pasted : name)) }, pasted).functions, 1);
 });
 
-test('an empty name is searched for as such', () => {
+test('an empty name can be searched for', () => {
   const graph = decode({ names: ['total', '', 'a'], levels: [[0, 3, 0, 0], [0, 1, 1, 1, 0, 2, 2, 2]] });
   for (const pattern of [literally(''), `^${literally('')}$`]) assert.equal(search(graph, pattern).share, 1 / 3);
 });
 
-test('a name that is searched for literally is found, whatever is in it', () => {
+test('a literal search finds names with special characters', () => {
   for (const name of ['operator[]', 'main.(*Server).Serve', 'a|b', 'f()', '$^', 'x{2}', 'C:\\run\\d', '[unknown]', '多+', '</script>', 'שלום?']) {
     const graph = decode(answerOf([{ path: [name, 'other.function'], values: [1] }]));
     assert.equal(search(graph, literally(name)).functions, 1, name);
@@ -82,7 +82,7 @@ test('a name that is searched for literally is found, whatever is in it', () => 
   }
 });
 
-test('a node is found where it lies', () => {
+test('a node is found by its depth and position', () => {
   for (const seed of SEEDS) {
     const graph = decode(answerOf(randomStacks(seed)));
     for (let node = 0; node < graph.count; node++) {
@@ -92,7 +92,7 @@ test('a node is found where it lies', () => {
   }
 });
 
-test('a path leads to its node, and as far as there are nodes', () => {
+test('a path resolves to the deepest node that exists', () => {
   const graph = decode(answerOf(randomStacks(7)));
   for (let node = 0; node < graph.count; node++) {
     assert.equal(follow(graph, pathOf(graph, node)), node);
@@ -100,7 +100,7 @@ test('a path leads to its node, and as far as there are nodes', () => {
   }
 });
 
-test('an empty answer is a root without a value', () => {
+test('an empty response is decoded into a root with the value 0', () => {
   for (const answer of [{ names: null, levels: [] }, { names: ['total'], levels: [] }, { names: ['total'], levels: [[0, 0, 0, 0]] }]) {
     const graph = decode(answer);
     assert.deepEqual([graph.count, graph.total[0], functions(graph), search(graph, 'a').share], [1, 0, [], 0]);

@@ -1,4 +1,4 @@
-// Steps are taken, taken back and drawn in either direction; what a function took is the same in both.
+// Applying and undoing transforms, in the normal and the inverted tree. Function values are the same in both.
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import { decode, follow, functions, pathOf, search } from '../phlare/flame_data.js';
@@ -15,7 +15,7 @@ const taking = (trail, ...steps) => steps.reduce(extended, trail);
 /** Total of each node by its path. */
 const widths = (graph) => Object.fromEntries(Array.from(graph.total, (total, node) => [pathOf(graph, node).join(';'), total]).slice(1));
 
-/** What each frame of an inverted tree is wide: the value of all stacks that end in its path. */
+/** Return the expected width of each frame in an inverted tree: the sum of all stacks that end in its path. */
 function byEnds(stacks) {
   const sums = {};
   for (const { path, values } of stacks) path.forEach((_, at) => {
@@ -37,7 +37,7 @@ for (const sides of [1, 2]) {
     }
   });
 
-  test(`what leaves frames out does the same in both directions, ${sides} sides`, () => {
+  test(`hiding, merging and collapsing commute with inverting, ${sides} sides`, () => {
     for (const step of [{ kind: 'hide', name: 'b' }, { kind: 'merge', name: 'b' }, { kind: 'collapse' }]) {
       for (const seed of SEEDS) {
         const trail = trailFor(randomStacks(seed, { sides }));
@@ -47,7 +47,7 @@ for (const sides of [1, 2]) {
   });
 }
 
-test('in an inverted tree a focus leaves whole stacks, so that self stays self', () => {
+test('focusing in an inverted tree keeps whole stacks, so that self values are preserved', () => {
   for (const seed of SEEDS) {
     const stacks = randomStacks(seed), end = stacks[0].path.slice(-2);
     const trail = extended(trailFor(stacks), INVERT);
@@ -57,7 +57,7 @@ test('in an inverted tree a focus leaves whole stacks, so that self stays self',
   }
 });
 
-test('a frame says self and total of its function in each direction, and what it is wide', () => {
+test('a frame of an inverted tree reports the total and self of its function, and its own width', () => {
   const trail = trailFor([{ path: ['main', 'work', 'sort'], values: [5] }, { path: ['main', 'sort'], values: [2] }, { path: ['main'], values: [1] }]);
   const { drawn } = shown(extended(trail, INVERT));
   const byName = new Map(functions(drawn).map((row) => [row.name, row]));
@@ -67,7 +67,7 @@ test('a frame says self and total of its function in each direction, and what it
   assert.deepEqual(said('main'), [['Total', 8], ['Self', 1]]);
 });
 
-test('a zoom stays on its frame, or on the nearest above it that is left', () => {
+test('a zoom stays on its frame, or on the nearest remaining ancestor', () => {
   const trail = zoomedOn(trailFor([{ path: ['a', 'b', 'a', 'c'], values: [5] }, { path: ['a', 'b'], values: [1] }, { path: ['a', 'd', 'c'], values: [9] }]), ['a', 'b', 'a', 'c']);
   for (const [step, zoomed] of [
     [{ kind: 'merge', name: 'b' }, ['a', 'a', 'c']], [{ kind: 'merge', name: 'c' }, ['a', 'b', 'a']], [{ kind: 'hide', name: 'd' }, ['a', 'b', 'a', 'c']],
@@ -80,7 +80,7 @@ test('a zoom stays on its frame, or on the nearest above it that is left', () =>
   }
 });
 
-test('what is zoomed on is what is inverted, so that its functions stay what they are', () => {
+test('inverting a zoomed graph inverts only the zoomed part, and preserves its function values', () => {
   for (const seed of SEEDS) {
     const stacks = randomStacks(seed), { path } = stacks[0], all = trailFor(stacks);
     const zoomed = zoomedOn(all, path.slice(0, 2)), after = turned(zoomed);
@@ -92,14 +92,14 @@ test('what is zoomed on is what is inverted, so that its functions stay what the
   }
 });
 
-test('to invert twice leads back to where one was', () => {
+test('inverting twice restores the trail', () => {
   const trail = zoomedOn(trailFor(randomStacks(3)), ['a']);
   assert.deepEqual(turned(turned(trail)), trail);
   const between = extended(turned(trail), { kind: 'collapse' });
   assert.equal(shown(turned(between)).drawn, shown(between).profile);
 });
 
-test('the part that is zoomed on is that of the frame, or of stacks that end in it', () => {
+test('the zoomed part is the subtree of the frame, or in an inverted tree the stacks that end in it', () => {
   const stacks = [{ path: ['a', 'b'], values: [5] }, { path: ['b'], values: [1] }, { path: ['a', 'c'], values: [9] }];
   const partAt = (trail, path) => stacksOf(partOf(zoomedOn(trail, path)).profile);
   assert.deepEqual(partAt(trailFor(stacks), ['a']), { 'a;b': [5], 'a;c': [9] });
@@ -107,7 +107,7 @@ test('the part that is zoomed on is that of the frame, or of stacks that end in 
   assert.deepEqual(partAt(turned(trailFor(stacks)), ['b', 'a']), { 'a;b': [5] });
 });
 
-test('a trail goes forwards, back, and knows its zoom', () => {
+test('a trail can be extended and truncated, and tracks its zoom', () => {
   const start = trailFor(randomStacks(3));
   const zoomed = extended(start, { kind: 'zoom', path: ['a', 'b'] });
   const focused = extended(zoomed, { kind: 'focus', name: 'c' });
@@ -118,7 +118,7 @@ test('a trail goes forwards, back, and knows its zoom', () => {
   assert.deepEqual([start.steps.length, focused.steps.length], [0, 2]);
 });
 
-test('zooming goes deeper step by step, and is a way back to what lies above', () => {
+test('zooming in adds a step, and zooming out removes the deeper steps', () => {
   const pathsOf = (trail) => trail.steps.map(({ transform }) => transform.path);
   const deep = zoomedOn(zoomedOn(trailFor(randomStacks(3)), ['a']), ['a', 'b', 'c']);
   assert.deepEqual(pathsOf(deep), [['a'], ['a', 'b', 'c']]);

@@ -1,4 +1,4 @@
-// Each transform does to a graph what it says it does to stacks.
+// Each graph transform, compared with the same operation on plain stacks.
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import { decode } from '../phlare/flame_data.js';
@@ -18,7 +18,7 @@ function folded(path) {
 
 const startsWith = (path, start) => start.every((name, index) => name === path[index]);
 
-/** Each transform and what it makes of the path of a stack; null leaves the stack out. */
+/** Each transform and its effect on the path of a stack; null drops the stack. */
 const CASES = [
   [{ kind: 'focus', name: 'b' }, (path) => (path.includes('b') ? path.slice(path.indexOf('b')) : null)],
   [{ kind: 'focus', name: 'nobody' }, () => null],
@@ -42,7 +42,7 @@ for (const sides of [1, 2]) {
     });
   }
 
-  test(`what is laid out anew is laid out as a server does, ${sides} sides`, () => {
+  test(`a transformed graph has the same layout as the server's, ${sides} sides`, () => {
     for (const seed of SEEDS) {
       const graph = decode(answerOf(randomStacks(seed, { sides })));
       const again = transformed(graph, { kind: 'merge', name: 'nobody' });
@@ -52,7 +52,7 @@ for (const sides of [1, 2]) {
   });
 }
 
-test('focus on a subtree keeps what is below that one frame', () => {
+test('focusing on a subtree keeps only the descendants of that frame', () => {
   for (const seed of SEEDS) {
     const stacks = randomStacks(seed);
     const { path } = stacks[0];
@@ -63,7 +63,7 @@ test('focus on a subtree keeps what is below that one frame', () => {
   }
 });
 
-test('a sandwich has callers upwards and callees downwards, recursion once', () => {
+test('a sandwich shows callers and callees, and counts recursion once', () => {
   for (const seed of SEEDS) {
     const stacks = randomStacks(seed, { sides: 2 });
     const { callers, callees } = sandwich(decode(answerOf(stacks)), 'b');
@@ -77,7 +77,7 @@ test('a sandwich has callers upwards and callees downwards, recursion once', () 
   }
 });
 
-test('what small frames are summed up under stays at the right', () => {
+test('the frame "other" stays rightmost', () => {
   const graph = decode(answerOf([{ path: ['z'], values: [1] }, { path: ['other'], values: [1] }, { path: ['a'], values: [1] }]));
   const { names, name } = transformed(graph, { kind: 'collapse' });
   assert.deepEqual([...name].map((index) => names[index]), ['total', 'a', 'z', 'other']);
@@ -92,21 +92,21 @@ const RUNTIME = {
 };
 
 for (const [preset, [runtime, own]] of Object.entries(RUNTIME)) {
-  test(`${PRESETS[preset].label} leaves its value with its callers`, () => {
+  test(`${PRESETS[preset].label}: merged frames add their values to their callers`, () => {
     const stacks = [...runtime, ...own].map((name, index) => ({ path: ['main', name], values: [index + 1] }));
     const expected = stacks.map(({ path, values }) => ({ path: runtime.includes(path[1]) ? ['main'] : path, values }));
     assert.deepEqual(stacksOf(transformed(decode(answerOf(stacks)), { kind: 'preset', preset })), summed(expected));
   });
 }
 
-test('transforms are values that an address can carry', () => {
+test('transforms survive a JSON round trip, as in a URL', () => {
   for (const [transform] of CASES) {
     const graph = decode(answerOf(randomStacks(5)));
     assert.deepEqual(stacksOf(transformed(graph, JSON.parse(JSON.stringify(transform)))), stacksOf(transformed(graph, transform)));
   }
 });
 
-test('five thousand levels are turned round, folded and merged', () => {
+test('a graph of 5 000 levels can be inverted, collapsed and sandwiched', () => {
   const path = Array.from({ length: 5000 }, (_, index) => `f${index}`);
   const graph = decode({ names: ['total', ...path], levels: Array.from({ length: 5001 }, (_, depth) => [0, 1, depth === 5000 ? 1 : 0, depth]) });
   assert.equal(inverted(graph).depth, 5001);

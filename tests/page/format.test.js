@@ -1,4 +1,4 @@
-// Numbers as people read them: three digits, the unit that fits, and a sign that means something.
+// Number formatting: three significant digits and a fitting unit.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { age, counted, exact, percent, quantity } from '../phlare/format.js';
@@ -12,17 +12,17 @@ for (const [value, unit, text] of [
 }
 
 for (const [part, text] of [[0, '0.0 %'], [1, '100.0 %'], [0.0004, '0.040 %'], [-0.0004, '-0.040 %'], [-0.5, '-50.0 %'], [0.001, '0.1 %']]) {
-  test(`a part of ${part} is ${text}`, () => assert.equal(percent(part), text));
+  test(`a fraction of ${part} is ${text}`, () => assert.equal(percent(part), text));
 }
 
 for (const [seconds, text] of [[0, '0.0 s'], [4.2, '4.2 s'], [102, '1 min 42 s'], [11_100, '3 h 5 min'], [200_000, '2 d']]) {
   test(`${seconds} s is ${text}`, () => assert.equal(age(seconds), text));
 }
 
-test('a title has every digit', () => assert.equal(exact(1234567.5, 'bytes'), '1,234,567.5 bytes'));
+test('the exact form has every digit', () => assert.equal(exact(1234567.5, 'bytes'), '1,234,567.5 bytes'));
 
 for (const [count, noun, nouns, text] of [[0, 'frame', undefined, '0 frames'], [1, 'frame', undefined, '1 frame'], [2, 'push', 'pushes', '2 pushes'], [1, 'push', 'pushes', '1 push']]) {
-  test(`${text}: the noun is that of the number`, () => assert.equal(counted(count, noun, nouns), text));
+  test(`${text}: the noun agrees with the number`, () => assert.equal(counted(count, noun, nouns), text));
 }
 
 test('four integer digits are not rounded to three', () => assert.equal(quantity(1023 * 1024, 'bytes'), '1023 KiB'));

@@ -1,4 +1,4 @@
-// The end of a name is what tells, and what is kept where there is little room.
+// Splitting and shortening frame names. The end of a name is the most informative part, so it is kept.
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import { partsOf, shortened, visible } from '../phlare/frame_name.js';
@@ -30,7 +30,7 @@ for (const [name, ...parts] of [
   ['main', '', '', 'main'],
   ['', '', '', ''],
 ]) {
-  test(`${name || 'nothing'} has its package, its type and its function`, () => {
+  test(`${name || 'an empty name'} is split into package, type and function`, () => {
     assert.deepEqual(partsOf(name), parts);
     assert.equal(partsOf(name).join(''), name);
   });
@@ -40,10 +40,10 @@ for (const [room, text] of [
   [36, 'java.util.regex.Pattern$Curly.match0'], [35, '…util.regex.Pattern$Curly.match0'], [28, '…regex.Pattern$Curly.match0'],
   [26, '…Pattern$Curly.match0'], [21, '…Pattern$Curly.match0'], [20, '…match0'], [7, '…match0'], [6, 'match0'], [5, 'matc…'], [2, 'm…'],
 ]) {
-  test(`in ${room} characters a name is ${text}`, () => assert.equal(shortened('java.util.regex.Pattern$Curly.match0', room), text));
+  test(`shortened to ${room} characters, the name is ${text}`, () => assert.equal(shortened('java.util.regex.Pattern$Curly.match0', room), text));
 }
 
-test('whatever a name is, it fits its room and says something', () => {
+test('any shortened name fits its width and is not empty', () => {
   const names = ['', '.', '...', 'a.', '::', 'a::', '/', 'a/', ' - ', '((((', '>>>a.b', 'é.ü', 'x'.repeat(300), `${'a.'.repeat(200)}b`, '💥.💥💥', '<img src=x onerror=alert(1)>'];
   for (const name of names) {
     for (let room = 2; room < 40; room++) {
@@ -60,5 +60,5 @@ for (const [name, written] of [
   ['\u202egnp.exe', '[U+202E]gnp.exe'], ['a\tb\n', 'a[U+0009]b[U+000A]'], ['a\u200bb\ufeff', 'a[U+200B]b[U+FEFF]'], ['a\ud800b', 'a[U+D800]b'],
   ['a\u2028b', 'a[U+2028]b'], ['\u{e0041}', '[U+E0041]'], ['', '(no name)'], [' \u3000', '[U+0020][U+3000]'],
 ]) {
-  test(`${JSON.stringify(name)} is written ${written}`, () => assert.equal(visible(name), written));
+  test(`${JSON.stringify(name)} is shown as ${written}`, () => assert.equal(visible(name), written));
 }

@@ -5,7 +5,7 @@ import { quantity } from '../phlare/format.js';
 import { profilesOf, rangeParameters, ruleFile, seriesNames, splitAtError, tableRows } from '../phlare/graph_data.js';
 import { complete, completionAt } from '../phlare/promql_completion.js';
 
-/** The text and the completion context of an expression in which | marks the caret. */
+/** Return the text and the completion context of an expression in which | marks the caret. */
 const context = (marked) => [marked.replace('|', ''), completionAt(marked.replace('|', ''), marked.indexOf('|'))];
 
 test('completion replaces the name or value at the caret', () => {

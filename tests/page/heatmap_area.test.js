@@ -17,11 +17,11 @@ test('the outer buckets are open, and the last column ends with the range', () =
   assert.deepEqual(areaOf(HEATMAP, cell(1, 0), cell(10, 3)), { from: 1001, until: 1950, least: 0, most: null });
 });
 
-test('buckets that no value can lie in are no area', () => {
+test('buckets of zero width give no area', () => {
   assert.equal(areaOf({ ...HEATMAP, floors: [7, 7, 7, 7] }, cell(1, 1), cell(1, 2)), null);
 });
 
-test('the values of an address count only below a heatmap, and of what that counts', () => {
+test('a value band in the URL applies only with a heatmap, and to the items that it counts', () => {
   const values = { ...DEFAULTS, sel: '1101-1400', band: '20-39', chart: 'spans' };
   const { from, until, min_value: least, max_value: most, counted } = graphParameters(values, 5000);
   assert.deepEqual([from, until, least, most, counted], [1101, 1400, 20, 39, 'span']);

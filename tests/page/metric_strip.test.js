@@ -1,4 +1,4 @@
-// What the strip above the timeline makes of an answer of Prometheus' API.
+// How the metric chart above the timeline requests and converts Prometheus range queries.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { valueAxis } from '../phlare/chart_scale.js';
@@ -6,14 +6,14 @@ import { linesOf, metricParameters } from '../phlare/metric_strip.js';
 
 const HOUR = 3_600_000;
 
-test('a range has some 240 points, at whole steps, so that a refresh asks for the same ones', () => {
+test('a range has about 240 points, aligned to the step so that a refresh requests the same ones', () => {
   const asked = metricParameters('up', { from: 17 * HOUR + 1234, until: 18 * HOUR + 1234 });
   assert.deepEqual(asked, { query: 'up', start: 17 * 3600 + 15, end: 18 * 3600 + 1.234, step: 15 });
   const { step } = metricParameters('up', { from: 0, until: 24 * HOUR });
   assert.equal((24 * HOUR) / 1000 / step, 240);
 });
 
-test('values that are no number are gaps, and the line with the largest value comes first', () => {
+test('non-finite values become gaps, and the series with the largest value comes first', () => {
   const small = { metric: { pod: 'a' }, values: [[1.5, '1'], [2.5, 'NaN'], [3.5, '-2']] };
   const large = { metric: { pod: 'b' }, values: [[1.5, '+Inf'], [2.5, '7']] };
   assert.deepEqual(linesOf({ data: { result: [small, large] } }), [
@@ -22,7 +22,7 @@ test('values that are no number are gaps, and the line with the largest value co
   ]);
 });
 
-test('an axis reaches below zero where values do', () => {
+test('an axis extends below zero for negative values', () => {
   for (const [largest, smallest] of [[10, -3], [0, -0.02], [0, 0], [5, 0]]) {
     const { step, top, bottom } = valueAxis(largest, '', 2, smallest);
     assert.ok(top >= largest && bottom <= smallest && top > bottom && (top - bottom) / step <= 5, `${largest} ${smallest}`);

@@ -6,24 +6,24 @@ import { originRows, toggled } from '../phlare/origins_menu.js';
 
 const CHOSEN = { hide: ['library:json', 'file:C:\\app.py'], focus: 'library:re', frames: 'file' };
 
-test('a second click on Hide or Focus takes the first back', () => {
+test('a second click on Hide or Focus undoes the first', () => {
   assert.deepEqual(toggled(CHOSEN, 'hide', 'library:json'), { hide: ['file:C:\\app.py'] });
   assert.deepEqual(toggled(ALL_ORIGINS, 'hide', 'library:re'), { hide: ['library:re'] });
   assert.deepEqual([toggled(CHOSEN, 'focus', 'library:re'), toggled(CHOSEN, 'focus', 'file:a')], [{ focus: '' }, { focus: 'file:a' }]);
 });
 
-test('all that is chosen is said', () => {
+test('the notice describes every active option', () => {
   assert.equal(originsText(ALL_ORIGINS), '');
   assert.equal(originsText(CHOSEN), 'Each frame is a file. Only stacks through re; percentages are relative to these stacks. Merged into callers: json, C:\\app.py.');
 });
 
-test('tables and comparisons have the choice', () => {
+test('the options apply to tables and comparisons', () => {
   const values = { ...DEFAULTS, ...CHOSEN };
   assert.deepEqual(originsOf(topParameters(values, 1e12)), CHOSEN);
   assert.deepEqual(originsOf(comparison(values, 1e12, '{}', '{}')), CHOSEN);
 });
 
-test('libraries are listed by their largest share, of one side or of two', () => {
+test('libraries are sorted by their largest share, with one side or two', () => {
   assert.deepEqual(originRows({ total: 8, functions: [{ name: 'a', total: 2 }, { name: 'b', total: 4 }] }), [{ name: 'b', shares: [0.5] }, { name: 'a', shares: [0.25] }]);
   assert.deepEqual(originRows({ left_total: 0, right_total: 4, functions: [{ name: 'a', left_total: 0, right_total: 1 }] }), [{ name: 'a', shares: [0, 0.25] }]);
 });

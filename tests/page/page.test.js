@@ -1,4 +1,4 @@
-// Requests of a page against a real server that answers badly.
+// Requests of a page against a real server that sends faulty responses.
 import assert from 'node:assert/strict';
 import { createServer } from 'node:http';
 import { after, before, beforeEach, test } from 'node:test';
@@ -27,19 +27,19 @@ const cut = (response) => {
 const proxy = (status) => (response) => { response.writeHead(status, { 'Content-Type': 'text/html' }); response.end(PROXY_PAGE); };
 const own = (status, message) => (response) => { response.writeHead(status, { 'Content-Type': 'application/json' }); response.end(JSON.stringify({ message, reason: 'deadline' })); };
 
-test('an answer that is cut off is asked for once more', async () => {
+test('a truncated response is retried once', async () => {
   answers = [cut, whole];
   assert.deepEqual(await getJson(base), { n: 1 });
   assert.equal(seen.length, 2);
 });
 
-test('one that is cut off again is told so, with the name of its request', async () => {
+test('a second truncated response is reported with its request id', async () => {
   answers = [cut];
   await assert.rejects(getJson(base), (error) => error.reason === 'incomplete' && error.requestId === 'feedc0de' && error.isTransient);
   assert.equal(seen.length, 2);
 });
 
-test('what changes something is never sent twice', async () => {
+test('a POST is never retried', async () => {
   answers = [cut];
   await assert.rejects(sendJson('POST', base));
   answers = [proxy(502)];
@@ -47,14 +47,14 @@ test('what changes something is never sent twice', async () => {
   assert.deepEqual(seen, ['POST', 'POST']);
 });
 
-test('a page of a proxy in the place of an answer is told so', async () => {
+test('an HTML page from a proxy is reported as not JSON', async () => {
   answers = [proxy(200)];
   await assert.rejects(getJson(base), { reason: 'not_json', status: 200 });
   assert.equal(seen.length, 1);
 });
 
 for (const status of [413, 429, 502, 504]) {
-  test(`a refusal of a proxy is told from one of the server: ${status}`, async () => {
+  test(`an error from a proxy is distinguished from one from the server: ${status}`, async () => {
     answers = [proxy(status)];
     await assert.rejects(request(base, { attempts: 1 }), { status, reason: 'proxy' });
     answers = [own(status, 'In its own words.')];
@@ -62,27 +62,27 @@ for (const status of [413, 429, 502, 504]) {
   });
 }
 
-test('what hangs is said not to answer when its time is up', async () => {
+test('a hanging request is reported as a timeout', async () => {
   answers = [() => {}];
   await assert.rejects(getJson(base, { signal: AbortSignal.timeout(500) }), { name: 'RequestError', reason: 'timeout', status: 0 });
   assert.equal(seen.length, 1);
 });
 
-test('a reason that was told is kept when the second answer does not come in time', async () => {
+test('the first error is reported if the retry times out', async () => {
   answers = [own(503, 'Redis is away.'), () => {}];
   await assert.rejects(getJson(base, { signal: AbortSignal.timeout(1900) }), { message: 'Redis is away.', status: 503 });
   answers = [own(503, 'Redis is away.')];
   await assert.rejects(getJson(base, { signal: AbortSignal.timeout(900) }), { message: 'Redis is away.' });
 });
 
-test('an answer that is cancelled while it comes is no failure', async () => {
+test('cancelling during the response raises AbortError', async () => {
   answers = [(response) => { response.writeHead(200, { 'Content-Length': '100' }); response.write('{'); }];
   const controller = new AbortController();
   setTimeout(() => controller.abort(), 500);
   await assert.rejects(getJson(base, { signal: controller.signal }), { name: 'AbortError' });
 });
 
-test('the server is told which query the page gave up, and of no query that was answered', async () => {
+test('an aborted query is cancelled on the server, and a finished one is not', async () => {
   const sent = [], { fetch } = globalThis;
   const untilAborted = (signal) => new Promise((_, reject) => { signal.addEventListener('abort', () => reject(signal.reason)); });
   globalThis.fetch = (path, { method, headers, signal }) => {

@@ -1,4 +1,4 @@
-// What a page opens with where services are listed of which nothing lies in the range.
+// The service and type that a page opens with, when some listed services have no data in the range.
 import assert from 'node:assert/strict';
 import { afterEach, test } from 'node:test';
 import { firstWithData } from '../phlare/recent_data.js';
@@ -9,7 +9,7 @@ const realFetch = globalThis.fetch;
 
 afterEach(() => { globalThis.fetch = realFetch; });
 
-/** A server that lists services by their types, with one point of each: [service, type, moment, value]. */
+/** Mock the API with one point per service and type: [service, type, timestamp, value]. */
 function serve(...points) {
   globalThis.fetch = async (address) => {
     const { pathname, searchParams } = new URL(address, 'http://here');
@@ -19,19 +19,19 @@ function serve(...points) {
   };
 }
 
-test('a service that only has older profiles, or none with a value, is passed over', async () => {
+test('a service with only older or empty profiles is skipped', async () => {
   serve(['a', CPU, 1000, 7], ['b', CPU, 1500, 0], ['c', CPU, 1500, 3], ['d', CPU, 1500, 3]);
   assert.deepEqual(await firstWithData(RANGE, new Set()), { query: '{service_name="c"}', type: CPU });
   assert.deepEqual(await firstWithData(RANGE, new Set(['d'])), { query: '{service_name="d"}', type: CPU });
 });
 
-test('where no service has CPU time, the type is one that there is', async () => {
+test('another type is chosen if no service has CPU time', async () => {
   serve(['a', CPU, 900, 7], ['b', WALL, 1500, 3]);
   assert.deepEqual(await firstWithData(RANGE, new Set()), { query: '{service_name="b"}', type: WALL });
   assert.equal(await firstWithData(RANGE, new Set(), CPU), null);
 });
 
-test('nothing at all is nothing to open', async () => {
+test('the result is null if there is no data', async () => {
   serve();
   assert.equal(await firstWithData(RANGE, new Set()), null);
 });

@@ -1,4 +1,4 @@
-// Selectors are taken apart and put together again without a change of meaning, and what could come next is known.
+// Parsing, formatting and completion of label selectors.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { complete, completionAt, excluding, formatSelector, including, parseSelector } from '../phlare/selector.js';
@@ -11,7 +11,7 @@ const PARSED = [
   ['{a="}", b="{,"}', [{ name: 'a', op: '=', value: '}' }, { name: 'b', op: '=', value: '{,' }]],
 ];
 for (const [text, matchers] of PARSED) {
-  test(`${text} is taken apart, and what is written of it means the same`, () => {
+  test(`${text} is parsed, and survives a round trip`, () => {
     assert.deepEqual(parseSelector(text), matchers);
     assert.deepEqual(parseSelector(formatSelector(matchers)), matchers);
   });
@@ -21,7 +21,7 @@ for (const text of ['', 'cpu{a="1"}', '{', '{a}', '{a=}', '{a="1"', '{a="1" b="2
   test(`${JSON.stringify(text)} is left to the server`, () => assert.equal(parseSelector(text), null));
 }
 
-test('any names and values survive being written and read', () => {
+test('arbitrary names and values survive a round trip', () => {
   const parts = ['a', '"', '\\', '\n', ',', '}', '{', '=', '~', 'é', ' ', "'", '`'];
   let seed = 7;
   const pick = () => parts[(seed = (seed * 1103515245 + 12345) % 2147483648) % parts.length];
@@ -32,12 +32,12 @@ test('any names and values survive being written and read', () => {
   }
 });
 
-test('a value that is included takes the place of other conditions on its label', () => {
+test('including a value replaces the other matchers on its label', () => {
   const matchers = parseSelector('{a="1", a!="2", b="3"}');
   assert.equal(formatSelector(including(matchers, 'a', '4')), '{b="3", a="4"}');
 });
 
-test('a value is left out once, and no longer asked for', () => {
+test('excluding a value replaces its equality matcher, and is idempotent', () => {
   const once = excluding(parseSelector('{a="1", b="3"}'), 'a', '1');
   assert.equal(formatSelector(once), '{b="3", a!="1"}');
   assert.deepEqual(excluding(once, 'a', '1'), once);
@@ -49,7 +49,7 @@ const COMPLETED = [ // the caret is at the bar
   ['{a=|', 'value', '', '{a="x"|}'], ['{a="|"}', 'value', '', '{a="x"|}'], ['{a="we|b"}', 'value', 'we', '{a="x"|}'], ['{a=~"we|, b="1"}', 'value', 'we', '{a=~"x"|, b="1"}'],
 ];
 for (const [marked, kind, typed, after] of COMPLETED) {
-  test(`at ${marked} a ${kind} is suggested and put in`, () => {
+  test(`at ${marked}, a ${kind} is suggested and inserted`, () => {
     const caret = marked.indexOf('|'), text = marked.replace('|', '');
     const at = completionAt(text, caret);
     assert.equal(at.kind, kind);
@@ -60,5 +60,5 @@ for (const [marked, kind, typed, after] of COMPLETED) {
 }
 
 for (const [text, kind] of [['{a="b"', 'none'], ['cpu', 'none'], ['{a ', 'name'], ['{a !', 'operator']]) {
-  test(`${text} waits for a ${kind}`, () => assert.equal(completionAt(text, text.length).kind, kind));
+  test(`the completion after ${text} is of kind ${kind}`, () => assert.equal(completionAt(text, text.length).kind, kind));
 }

@@ -1,6 +1,6 @@
-// Profiles as plain lists of stacks: the naive model that flame graphs are held against.
+// Profiles as plain lists of stacks: the reference model for flame graphs.
 
-/** Numbers that are the same in each run. */
+/** A seeded random number generator. */
 export function randomNumbers(seed) {
   let state = seed >>> 0;
   return () => {
@@ -32,7 +32,7 @@ export function summed(stacks) {
   return sums;
 }
 
-/** The answer of a server for stacks: levels of four numbers a node, or seven for two sides. */
+/** Return the server's response for stacks: levels of four numbers per node, or seven for two sides. */
 export function answerOf(stacks) {
   const sides = stacks[0].values.length;
   const names = ['total'];

@@ -1,10 +1,10 @@
-// A part of a graph that came again at full depth, against plain nested objects.
+// Replacing a truncated subtree with its full version, compared with plain nested objects.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { decode, follow, pathOf } from '../phlare/flame_data.js';
 import { withSubtree, hasHidden } from '../phlare/subtree.js';
 
-/** The answer of a server for stacks, [["a;b", value], ...], small children summed up as "other". */
+/** Return the server's response for [["a;b", value], ...], with children below `least` merged into "other". */
 function answerOf(stacks, least = 0) {
   const root = { name: 'total', self: 0, total: 0, children: new Map() };
   for (const [stack, value] of stacks) {
@@ -49,7 +49,7 @@ function sums(graph) {
 
 const STACKS = [['a;b;c', 9], ['a;b;d', 1], ['a;b;d;e', 1], ['a;x', 1], ['a;b', 2], ['z;b', 1], ['z', 8]];
 
-test('what was summed up under a frame is there in full, the rest stays as it was', () => {
+test('the subtree is expanded in full, and the rest is unchanged', () => {
   const graph = decode(answerOf(STACKS, 3));
   const deep = decode(answerOf(STACKS.filter(([stack]) => `${stack};`.startsWith('a;b;'))));
   const path = ['a', 'b'];
@@ -61,11 +61,11 @@ test('what was summed up under a frame is there in full, the rest stays as it wa
   assert.equal(full.total[0], graph.total[0]);
 });
 
-test('a frame that is not there changes nothing', () => {
+test('a path that does not exist changes nothing', () => {
   const graph = decode(answerOf(STACKS));
   assert.equal(withSubtree(graph, ['nowhere'], graph), graph);
 });
 
-test('a graph in which nothing was summed up hides nothing', () => {
+test('a graph without "other" frames hides nothing', () => {
   assert.ok(!hasHidden(decode(answerOf(STACKS)), 0));
 });

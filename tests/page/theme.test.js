@@ -1,4 +1,4 @@
-// The theme that was chosen holds on every page, and until the page is left where a browser stores nothing.
+// The chosen theme applies to every page, or only to the current one if the browser has no storage.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
@@ -6,7 +6,7 @@ import vm from 'node:vm';
 
 const SCRIPT = readFileSync(new URL('../phlare/theme.js', import.meta.url), 'utf-8');
 
-/** A page of a browser with this storage whose system is light; `choose` is what the button of the bar does. */
+/** Open a page with this storage and a light system theme. `choose` acts as the theme button. */
 function opened(storage) {
   const document = Object.assign(new EventTarget(), { documentElement: { dataset: {} } });
   const media = Object.assign(new EventTarget(), { matches: true });
@@ -25,7 +25,7 @@ function storing() {
   return () => ({ getItem: (name) => stored.get(name) ?? null, setItem: (name, value) => stored.set(name, value) });
 }
 
-test('a choice holds on the next page', () => {
+test('the chosen theme persists to the next page', () => {
   const storage = storing();
   const first = opened(storage);
   assert.equal(first.theme(), 'light');
@@ -34,7 +34,7 @@ test('a choice holds on the next page', () => {
   assert.equal(opened(storage).theme(), 'dark');
 });
 
-test('a choice holds on this page where nothing can be stored', () => {
+test('without storage, the chosen theme applies to the current page', () => {
   const page = opened(() => { throw new Error('storage is off'); });
   page.choose('dark');
   assert.equal(page.theme(), 'dark');
@@ -47,7 +47,7 @@ test('without a choice the theme follows the system', () => {
   assert.equal(page.theme(), 'dark');
 });
 
-test('paper is light, and the choice is back on the screen', () => {
+test('printing uses the light theme, and the chosen theme returns afterwards', () => {
   const page = opened(() => ({ getItem: () => 'dark', setItem: () => {} }));
   assert.equal(page.theme(), 'dark');
   page.paper.matches = true;
