@@ -20,12 +20,12 @@ export class Completion {
     const { input } = this;
     const at = this.language.completionAt(input.value, input.selectionStart ?? 0);
     const context = { text: input.value, at };
-    this.asked = context;
+    this.pendingContext = context;
     let all = [];
     try {
       all = await this.language.suggestions(at, (key, read) => this.cached(key, read));
     } catch { /* completion is optional; running the query reports the error */ }
-    if (this.asked !== context || document.activeElement !== input) return;
+    if (this.pendingContext !== context || document.activeElement !== input) return;
     const place = (text) => text.toLowerCase().indexOf(at.typed.toLowerCase());
     const found = all.filter((text) => place(text) >= 0 && text !== at.typed);
     this.show(found.sort((a, b) => (place(a) > 0) - (place(b) > 0)).slice(0, MOST), at); // prefix matches first
@@ -49,7 +49,7 @@ export class Completion {
     this.input.removeAttribute('aria-activedescendant');
   }
 
-  close() { this.asked = null; this.show([], null); }
+  close() { this.pendingContext = null; this.show([], null); }
 
   take(index) {
     const { text, caret } = this.language.complete(this.input.value, this.at, this.offered[index]);

@@ -4,7 +4,7 @@ import { comparisonIn, defaultComparison } from './default_comparison.js';
 import { Cause } from './diff_cause.js';
 import { functionRows } from './diff_data.js';
 import { listLabels } from './diff_labels.js';
-import { FIELDS, NAME_OF, PRESETS, SIDES, TIMES, comparedAs, rangeError, exploreParameters, fixed, compareLabelValues, readMoment, showMoment, sideParameters, splitAt, swapped, linked } from './diff_sides.js';
+import { FIELDS, NAME_OF, PRESETS, SIDES, TIMES, comparedAs, rangeError, exploreParameters, fixed, compareLabelValues, parseTimeField, formatTimeField, sideParameters, splitAt, swapped, linked } from './diff_sides.js';
 import { DiffTimeline } from './diff_timeline.js';
 import { DiffView, VIEW_DEFAULTS, searchBySlash } from './diff_view.js';
 import { missingNotice, preferredType, queryOf, staleText } from './explore_data.js';
@@ -104,7 +104,7 @@ function fillForm(shown = state.values) {
     const query = form.elements[`${side}_query`];
     query.value = values[`${side}_query`];
     query.scrollLeft = query.scrollWidth; // the sides usually differ in their last matcher
-    for (const edge of ['from', 'until']) form.elements[`${side}_${edge}`].value = showMoment(values[`${side}_${edge}`]);
+    for (const edge of ['from', 'until']) form.elements[`${side}_${edge}`].value = formatTimeField(values[`${side}_${edge}`]);
     $(`${side}-open`).href = withParameters($('pages').dataset.explore, exploreParameters(shown, side));
   }
   form.elements.sync.checked = Boolean(values.sync);
@@ -160,8 +160,8 @@ async function load() {
 async function listTypesIn(resolved) {
   const { type } = state.values;
   if (!form.elements.type.value) listTypes(form.elements.type, [], type);
-  const ask = (signal) => Promise.all(SIDES.map((side) => getPartial('/api/v1/profile-types', rangeOf(resolved, side), signal)));
-  const pending = loaders.types.run(ask, Boolean(type));
+  const fetchTypes = (signal) => Promise.all(SIDES.map((side) => getPartial('/api/v1/profile-types', rangeOf(resolved, side), signal)));
+  const pending = loaders.types.run(fetchTypes, Boolean(type));
   const responses = await (type ? pending.catch(() => undefined) : pending); // the graph reports the error
   if (!responses) {
     if (!type && !loaders.types.controller) showCancelled();
@@ -278,7 +278,7 @@ function emptySideNotice(side, response) {
   const other = SIDES.find((one) => one !== side);
   const help = state.values[`${side}_query`] !== state.values[`${other}_query`] && response[`${other}_total`]
     ? [element('button', { onclick: () => go({ [`${side}_query`]: state.values[`${other}_query`] }) }, `Use the labels of ${NAME_OF[other]}`)] : [];
-  const [from, until] = ['from', 'until'].map((edge) => showMoment(state.values[`${side}_${edge}`]));
+  const [from, until] = ['from', 'until'].map((edge) => formatTimeField(state.values[`${side}_${edge}`]));
   return [['warn', `No data for ${NAME_OF[side]}: no profiles match ${state.values[`${side}_query`]} from ${from} to ${until}.`, ...help]];
 }
 
@@ -306,8 +306,8 @@ form.addEventListener('submit', (event) => {
     if (query !== state.values[`${side}_query`]) changes[`${side}_query`] = query;
     for (const edge of ['from', 'until']) {
       const name = `${side}_${edge}`, written = form.elements[name].value;
-      if (written === showMoment(state.values[name])) continue;
-      changes[name] = readMoment(written);
+      if (written === formatTimeField(state.values[name])) continue;
+      changes[name] = parseTimeField(written);
       if (!changes[name]) { complain(form.elements[name], noTime(written, NAME_OF[side])); return; }
     }
   }
@@ -321,7 +321,7 @@ $('halve').addEventListener('click', () => split(({ from, until }) => (from + un
 listLabels(form, $('label-details'), { range: () => rangeOf(fixed(state.values, Date.now()), 'right'), onnotices: (list) => setNotices('labels', list) });
 $('label-compare').addEventListener('click', () => go(compareLabelValues(state.values, form.elements.label.value, form.elements.left_value.value, form.elements.right_value.value)));
 shares($('share'), () => linkTo({}));
-offerOrigins($('origins'), { state, change: go, question: () => ['/api/v1/diff/top', sideParameters(current ?? state.values)] });
+offerOrigins($('origins'), { state, change: go, tableRequest: () => ['/api/v1/diff/top', sideParameters(current ?? state.values)] });
 searchBySlash();
 form.addEventListener('focusin', listServices, { once: true });
 load();

@@ -15,14 +15,14 @@ export const TIMES = ['from', 'until', ...FIELDS.filter((name) => !name.endsWith
 const SPLIT_MIN_MS = 1000;
 
 /** Convert user input to an API time; dates are in the page's time zone. Empty if the input is invalid. */
-export function readMoment(text) {
+export function parseTimeField(text) {
   if (moves(text)) return text.trim();
   const ms = parsePageTime(text, Date.now());
   return Number.isNaN(ms) ? '' : String(ms);
 }
 
 /** Format an API time for display: a date in the page's time zone unless it is relative. */
-export const showMoment = (text) => (/^\d{12,14}$/.test(text) ? toField(Number(text)).replace('T', ' ') : text);
+export const formatTimeField = (text) => (/^\d{12,14}$/.test(text) ? toField(Number(text)).replace('T', ' ') : text);
 
 /** `now-` and the duration in the largest unit that gives a whole number; `now` for zero. */
 export function ago(milliseconds) {

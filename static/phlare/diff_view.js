@@ -144,7 +144,7 @@ export class DiffView {
       onframe: (frame) => this.each((other) => { if (other !== graph) other.hover(frame && frame.node > 0 && frame.frames === 1 ? frame.name : null); }),
       onmenu: (action, frame) => this.act(action, frame),
       onselect: (frame) => this.panel.follow(frame, graph),
-      onchange: () => this.tellTrail(),
+      onchange: () => this.reportTrail(),
     });
     return graph;
   }
@@ -161,7 +161,7 @@ export class DiffView {
     return inView.map((name) => this.graphs[name]).filter(Boolean).map(act);
   }
 
-  tellTrail() {
+  reportTrail() {
     const steps = this.each((graph) => graph.trail.map(({ label }) => label)).flat();
     this.trail.textContent = steps.join(' › ');
     this.back.disabled = !steps.length;
@@ -173,7 +173,7 @@ export class DiffView {
     if (!q) this.found.textContent = '';
     else if (view === 'side') this.found.textContent = found.map(({ functions: count, share }, at) => `${'AB'[at]} ${counted(count, 'function')}, ${percent(share)}`).join(' · ');
     else this.found.textContent = this.foundText(found.length === 1 ? found[0] : search(this.overlaid(mode), q));
-    this.tellTrail();
+    this.reportTrail();
   }
 
   /** Describe the search result, with the values of both sides in the current mode. */

@@ -3,7 +3,7 @@ import { CachedLoader } from './cached_loader.js';
 import { copyText } from './clipboard.js';
 import { Completion } from './completion.js';
 import { bandText, byPreference, initialState, failureTexts, hiddenText, missingNotice, pointsAfter, queryOf, resolutionText, serviceOf, servicesOf, slotsAfter, staleText, typeOf, typesOf } from './explore_data.js';
-import { DEFAULTS, aroundSelection, bandOf, chartQuestion, comparison, comparisonWithBefore, countedRange, fixedTimes, graphParameters, groupQuery, linesParameters, movedRange, placesParameters, rangeOf, refreshSeconds, selectionOf, servicesParameters, topParameters, traceOf } from './explore_query.js';
+import { DEFAULTS, aroundSelection, bandOf, chartRequest, comparison, comparisonWithBefore, countedRange, fixedTimes, graphParameters, groupQuery, linesParameters, movedRange, placesParameters, rangeOf, refreshSeconds, selectionOf, servicesParameters, topParameters, traceOf } from './explore_query.js';
 import { exportMenu } from './export_menu.js';
 import { decode, follow } from './flame_data.js';
 import { keepPlaces } from './function_places.js';
@@ -37,7 +37,7 @@ const MAX_PATH_CHARS = 6000; // of a frame's path in a URL; proxies limit the le
 
 const state = new PageState(DEFAULTS, load);
 const notices = new Map(); // part of the page -> its notices
-const answers = new Map(); // part of the page -> its response
+const responses = new Map(); // part of the page -> its response
 const turns = new Map(); // part of the page -> number of requests so far
 const failures = new Map(); // part of the page -> the error of its last request
 /** Each part of the page: ID of the element that shows progress, name, and text of the progress. */
@@ -83,7 +83,7 @@ const strip = new MetricStrip($('metric-chart'), $('metric-description'), select
 const heatmap = onDemand('heatmap', ({ Heatmap }) => new Heatmap($('heatmap'), $('exemplars'), {
   onpick: (one) => choosePart({ profile: one.span_id ? '' : one.profile_id, span: one.span_id || '' }),
   onarea: (area) => choosePart(area && { sel: `${area.from}-${area.until}`, band: `${area.least}-${area.most ?? ''}` }),
-  ontell: (text) => { $('timeline-value').textContent = text; },
+  ondescribe: (text) => { $('timeline-value').textContent = text; },
 }));
 const legend = new Legend($('legend'), {
   onhighlight: (index) => timeline.highlight(index),
@@ -95,11 +95,11 @@ const sideBySide = onDemand('sideBySide', ({ SideBySide }) => new SideBySide($('
   graphIn: (host, onframe) => panel.graphIn(host, onframe), difference: (a, b) => diffAddress(comparison(state.values, nowMs, a, b)),
 }));
 const panel = new GraphPanel(state, {
-  onsteps: deepen, onaction: act, wantsTop: () => answers.get('top')?.functions,
-  side: () => ({ parameters: withinCalls(graphParameters(state.values, nowMs), panel.answer.basis), note: sourceNote(state.values) }),
+  onsteps: deepen, onaction: act, wantsTop: () => responses.get('top')?.functions,
+  side: () => ({ parameters: withinCalls(graphParameters(state.values, nowMs), panel.response.basis), note: sourceNote(state.values) }),
   onacross: () => sideBySide().then((view) => view.show(graphParameters(state.values, nowMs)), (error) => setNotices('across', [failure('Could not open the view', error)])),
 });
-offerOrigins($('origins'), { state, change, question: () => ['/api/v1/top', topParameters(state.values, nowMs)] });
+offerOrigins($('origins'), { state, change, tableRequest: () => ['/api/v1/top', topParameters(state.values, nowMs)] });
 explainWidth($('flame'));
 offerSkipLink($('graph-views'));
 shares($('share'), () => linkTo(null));
@@ -154,7 +154,7 @@ async function loadPart(part, path, parameters, show, script) {
     if (totals === undefined) return undefined;
     const response = perCall(totals, basis);
     if (part === 'graph') notices.set('calls', [perCallNotice(state.values, basis)].filter(Boolean));
-    answers.set(part, response);
+    responses.set(part, response);
     await show(response, view);
     failures.delete(part);
     return response;
@@ -165,7 +165,7 @@ async function loadPart(part, path, parameters, show, script) {
       if (shownAt) showStatus('stale', `Stale · data from ${clock(shownAt)}`); else showStatus('failed');
     }
     return undefined;
-  } finally { setNotices('missing', [missingNotice([...answers.values()], refresh)]); }
+  } finally { setNotices('missing', [missingNotice([...responses.values()], refresh)]); }
 }
 
 /** Use the default number of frames if the tenant's limit is below the page's default. */
@@ -205,7 +205,7 @@ async function load() {
     graph = loadGraph();
   }
   showMetric();
-  const [path, parameters] = chartQuestion(state.values, nowMs);
+  const [path, parameters] = chartRequest(state.values, nowMs);
   const line = loadPart('timeline', path, parameters, showChart, parameters.counted && heatmap);
   const done = await Promise.all([listed, graph, line]);
   if (!values.query && done[1]?.profiles === 0 && await openRecent(values)) return;
@@ -280,8 +280,8 @@ function showMetric() {
   $('metric-chart').hidden = $('metric-remove').hidden = !metric;
   if (!metric) { failures.delete('metric'); loaders.metric.cancel(); return; }
   const parameters = metricParameters(metric, range());
-  loadPart('metric', '/prometheus/api/v1/query_range', parameters, (answer) => {
-    strip.show({ answer, ...range(), step: 1000 * parameters.step });
+  loadPart('metric', '/prometheus/api/v1/query_range', parameters, (response) => {
+    strip.show({ response, ...range(), step: 1000 * parameters.step });
     strip.select(innerRange(state.values.sel, range()));
   });
 }
@@ -294,16 +294,16 @@ async function offerMetrics() {
 }
 
 function showGraph(response) {
-  if (response !== panel.answer) {
+  if (response !== panel.response) {
     deepened = new Set();
-    for (const part of ['top', 'deep']) { answers.delete(part); failures.delete(part); } // of the previous graph
+    for (const part of ['top', 'deep']) { responses.delete(part); failures.delete(part); } // of the previous graph
     panel.show(response);
     if (!shownAt) requestAnimationFrame(() => setTimeout(() => performance.mark('phlare-first-graph'))); // after it is painted
     shownAt = Date.now();
     if (response.hidden_nodes) loadPart('top', '/api/v1/top', topParameters(state.values, nowMs), () => panel.relist());
   } else panel.restore();
   $('facts').textContent = panel.facts();
-  tellChoice();
+  showChoiceNotices();
   const isNarrowed = bandOf(state.values) || state.values.focus || state.values.trace; // then an empty graph does not mean that the query has no data
   setNotices('facts', [hiddenNotice(response), pickedNotice(), traceNotice(response), response.total || !response.sources.complete || isNarrowed ? null : ['info', 'No profiles match this query in the selected time range. Remove a label or select a longer range.']]);
 }
@@ -334,10 +334,10 @@ function run(text) {
 }
 
 /** Describe the selected heatmap area and library filter at the graph. A notice above the heatmap would shift it. */
-function tellChoice() {
+function showChoiceNotices() {
   const { values } = state, band = bandOf(values);
-  const area = band && ['info', bandText(band, values.chart, panel.answer?.unit), element('button', { onclick: () => choosePart(null) }, 'Show all profiles')];
-  showNotices([...(area && panel.answer ? [area] : []), ...originsNotices(values, change)], $('graph-notices'));
+  const area = band && ['info', bandText(band, values.chart, panel.response?.unit), element('button', { onclick: () => choosePart(null) }, 'Show all profiles')];
+  showNotices([...(area && panel.response ? [area] : []), ...originsNotices(values, change)], $('graph-notices'));
 }
 
 function showLabels(response) {
@@ -370,12 +370,12 @@ function markReleases({ label, releases }) {
 async function deepen(flame) {
   const path = flame.zoomed;
   const key = JSON.stringify(path);
-  if (!path.length || !panel.answer?.hidden_nodes || deepened.has(key) || flame.transforms.some(({ kind }) => kind !== 'zoom')) return;
+  if (!path.length || !panel.response?.hidden_nodes || deepened.has(key) || flame.transforms.some(({ kind }) => kind !== 'zoom')) return;
   if (encodeURIComponent(path.join('')).length > MAX_PATH_CHARS || !hasHidden(flame.graph, follow(flame.graph, path))) return;
   deepened.add(key);
-  const { answer } = panel;
+  const { response } = panel;
   await loadPart('deep', '/api/v1/flamegraph', { ...graphParameters(state.values, nowMs), call_site: path }, (deep) => {
-    if (panel.answer === answer && JSON.stringify(flame.zoomed) === key) panel.show(answer, withSubtree(flame.graph, path, decode(deep)));
+    if (panel.response === response && JSON.stringify(flame.zoomed) === key) panel.show(response, withSubtree(flame.graph, path, decode(deep)));
   });
 }
 
@@ -383,7 +383,7 @@ async function deepen(flame) {
 async function showPlaces() {
   const { query, type } = state.values;
   const key = JSON.stringify([query, type, tenant()]);
-  if (key === placesKey || !panel.answer?.total) return;
+  if (key === placesKey || !panel.response?.total) return;
   placesKey = key;
   const found = await getPartial('/api/v1/functions', placesParameters(state.values, nowMs)).catch(() => null);
   if (placesKey !== key) return;
@@ -430,7 +430,7 @@ function controls() {
   for (const chart of [timeline, strip]) chart.select(inner);
   $('inner').hidden = !selected;
   $('inner-text').textContent = selected ? `${inner ? '' : 'Not on the timeline: '}${rangeText(selected)}` : '';
-  tellChoice();
+  showChoiceNotices();
   if (values.query) keepInMenu(values);
   document.title = `${serviceOf(values.query) || 'Explore'} · phlareweb`;
 }

@@ -87,7 +87,7 @@ export function placesParameters(values, nowMs) {
 export const servicesParameters = (values, nowMs) => ({ ...rangeOf(values, nowMs), labels: 'service_name,__profile_type__' });
 
 /** The chart's request, as [path, parameters]. */
-export function chartQuestion(values, nowMs) {
+export function chartRequest(values, nowMs) {
   const common = { ...rangeOf(values, nowMs), ...selectionOf(values) };
   if (countedBy(values)) return ['/api/v1/heatmap', { ...common, counted: countedBy(values) }];
   return ['/api/v1/timeline', { ...common, group_by: values.group, limit: values.group ? MOST_GROUPS : '' }];

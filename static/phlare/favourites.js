@@ -1,5 +1,5 @@
 // Favourite services, stored in the browser.
-import { keep, kept } from './page.js';
+import { writeStored, readStored } from './page.js';
 
 const STORE = 'phlare-favourites';
 
@@ -10,6 +10,6 @@ export function sortServices(names, favourites, text) {
 }
 
 /** @returns {Set<string>} */
-export const readFavourites = () => new Set([kept(STORE) ?? []].flat());
+export const readFavourites = () => new Set([readStored(STORE) ?? []].flat());
 
-export const writeFavourites = (favourites) => keep(STORE, [...favourites]);
+export const writeFavourites = (favourites) => writeStored(STORE, [...favourites]);

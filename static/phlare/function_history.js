@@ -30,12 +30,12 @@ export class FunctionHistory extends TimeChart {
     if (this.host.hidden) return;
     Object.assign(this, { from, until, step, points, title, unit: '%' });
     this.axis = valueAxis(100 * Math.max(...points.map(({ share }) => share)), '%', 2);
-    this.tell();
+    this.describe();
     this.queue();
   }
 
   /** Describe the hovered step, or else how the share changed from the first step to the last. */
-  tell(point) {
+  describe(point) {
     const [first, last] = [this.points[0], this.points.at(-1)];
     const text = point ? `${percent(point.share)} from ${dateTime(point.time)}` : `${percent(first.share)} at the start, ${percent(last.share)} at the end`;
     this.caption.textContent = `${this.title}: ${text}`;
@@ -44,7 +44,7 @@ export class FunctionHistory extends TimeChart {
 
   moved(x) {
     const time = x === null ? NaN : this.time(x);
-    this.tell(this.points.find((point) => point.time <= time && time < point.time + this.step));
+    this.describe(this.points.find((point) => point.time <= time && time < point.time + this.step));
   }
 
   paint() {

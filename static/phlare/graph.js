@@ -136,10 +136,10 @@ async function runQuery(query) {
 }
 
 /** Draw a response of /query_range. @returns notices about series that are not drawn */
-function showChart(answer, step) {
-  const { result } = answer.data;
+function showChart(response, step) {
+  const { result } = response.data;
   const unit = result.length && result.every(({ metric }) => /(?<!_per)_bytes(?:_total)?$/.test(metric.__name__)) ? 'bytes' : '';
-  chart.show({ answer, ...range, step: 1000 * step, unit });
+  chart.show({ response, ...range, step: 1000 * step, unit });
   chart.select(innerRange(state.values.sel, range));
   $('chart-step').textContent = `one point every ${exact(step, 's')}`;
   showLegendTime();

@@ -23,7 +23,7 @@ export class GraphPanel {
    *   server's rows of the function table, or null until they are loaded
    */
   constructor(state, { onsteps, onaction, onacross, side, wantsTop = () => null }) {
-    Object.assign(this, { state, onsteps, onacross, side, wantsTop, answer: null, ready: false, restoring: false });
+    Object.assign(this, { state, onsteps, onacross, side, wantsTop, response: null, ready: false, restoring: false });
     const menu = this.menu = (action, frame) => this.act(action, frame, onaction);
     this.function = new FunctionPanel(state, menu);
     const onselect = this.onselect = (frame, graph) => this.function.follow(frame, graph);
@@ -68,8 +68,8 @@ export class GraphPanel {
 
   /** Show a response. Pass `graph` to show something other than its decoded graph. */
   show(response, graph = response) {
-    const isNew = response !== this.answer;
-    this.answer = response;
+    const isNew = response !== this.response;
+    this.response = response;
     $('graph-views').dataset.shown = '';
     $('graph-views').classList.remove('skeleton');
     this.restoring = true; // transforms come from the URL and must not be written back
@@ -83,9 +83,9 @@ export class GraphPanel {
   /** Restore view, search, colours and steps from the URL. */
   restore() {
     const { values } = this.state;
-    if (this.answer && JSON.stringify(this.flame.transforms) !== JSON.stringify(this.steps())) {
+    if (this.response && JSON.stringify(this.flame.transforms) !== JSON.stringify(this.steps())) {
       this.restoring = true;
-      this.flame.show(this.flame.steps.base, { unit: this.answer.unit, title: 'Flame graph', transforms: this.steps() });
+      this.flame.show(this.flame.steps.base, { unit: this.response.unit, title: 'Flame graph', transforms: this.steps() });
       this.restoring = false;
     }
     if ($('search').value !== values.q) $('search').value = values.q;
@@ -149,10 +149,10 @@ export class GraphPanel {
     for (const id of new Set(Object.values(VIEWS).flat())) $(id).hidden = !VIEWS[view].includes(id);
     $('graph-views').dataset.view = view;
     if (held?.hidden) this.takeFocus();
-    if (!this.answer) return;
+    if (!this.response) return;
     const { profile, drawn } = this.flame.part; // of the zoomed subtree
     const { whole } = this.flame;
-    const { unit } = this.answer;
+    const { unit } = this.response;
     if (VIEWS[view].includes('functions') && this.tableGraph !== profile) {
       this.tableGraph = profile;
       this.table.show(this.rows(profile), whole, unit);
@@ -165,7 +165,7 @@ export class GraphPanel {
   }
 
   /** Update the side-by-side view from the state, if it is visible. */
-  across() { if (this.answer && this.state.values.view === 'across') this.onacross(); }
+  across() { if (this.response && this.state.values.view === 'across') this.onacross(); }
 
   /** Function rows. If the graph omits small frames, the server's rows are used, so that every number is exact. */
   rows(profile) { return (profile === this.flame.steps.base ? this.wantsTop() : null) ?? functions(profile); }
@@ -220,12 +220,12 @@ export class GraphPanel {
 
   /** Total value, number of profiles and frames. */
   facts() {
-    const { answer } = this;
-    const nodes = answer.levels.reduce((sum, level) => sum + level.length, 0) / 4 - 1;
-    let scope = `${answer.in_use ? 'in use on average, from' : 'in'} ${counted(answer.profiles, 'profile')}`;
-    if (answer.basis) scope = `per call in ${counted(Math.round(answer.basis.calls), 'call')}`;
+    const { response } = this;
+    const nodes = response.levels.reduce((sum, level) => sum + level.length, 0) / 4 - 1;
+    let scope = `${response.in_use ? 'in use on average, from' : 'in'} ${counted(response.profiles, 'profile')}`;
+    if (response.basis) scope = `per call in ${counted(Math.round(response.basis.calls), 'call')}`;
     else if (this.state.values.trace) scope = 'in this trace'; // `profiles` counts all that were searched
-    return `${quantity(answer.total, answer.unit)} ${scope} · ${counted(nodes, 'frame')}`;
+    return `${quantity(response.total, response.unit)} ${scope} · ${counted(nodes, 'frame')}`;
   }
 }
 

@@ -17,7 +17,7 @@ const within = (value, least, most) => Math.min(most, Math.max(least, value));
 
 export class Heatmap extends TimeChart {
   /**
-   * `onpick(exemplar)`: show only this exemplar. `onarea(area | null)`: show only this area. `ontell(text)`: describes
+   * `onpick(exemplar)`: show only this exemplar. `onarea(area | null)`: show only this area. `ondescribe(text)`: describes
    * the hovered cell.
    */
   constructor(host, list, callbacks) {
@@ -55,7 +55,7 @@ export class Heatmap extends TimeChart {
     this.y = y;
     const cell = x === null || !this.floors.length ? null : this.cellAt(x, y), { count, exemplar } = cell ? this.content(cell) : {};
     this.canvas.style.cursor = exemplar && !this.isDrag() ? 'pointer' : 'crosshair';
-    this.ontell(count ? this.cellText(cell) : '');
+    this.ondescribe(count ? this.cellText(cell) : '');
   }
 
   clicked(x, y) { this.open(this.cellAt(x, y)); }
@@ -80,7 +80,7 @@ export class Heatmap extends TimeChart {
       const [right, up] = this.cursor || shiftKey ? MOVES[key] : [0, 0];
       this.anchor = shiftKey ? this.anchor ?? at : null;
       this.cursor = { column: within(at.column + right, 1, last.column), bucket: within(at.bucket + up, 0, last.bucket) };
-      this.ontell(this.cellText(this.cursor));
+      this.ondescribe(this.cellText(this.cursor));
       if (shiftKey) this.choose(areaOf(this, this.anchor, this.cursor));
       this.queue();
     } else return false;

@@ -1,10 +1,10 @@
 // The current user and their permissions.
 import { getJson, tenant } from './page.js';
 
-let asked = null;
+let cached = null;
 
 /** The current user: the response of /api/v1/whoami, requested once per script. */
-export const whoAmI = () => (asked ??= getJson('/api/v1/whoami'));
+export const whoAmI = () => (cached ??= getJson('/api/v1/whoami'));
 
 /** Scopes of the user in the tenant of this page: a set of push, query, admin. All scopes if access control is disabled. */
 export async function allowedScopes() {

@@ -95,9 +95,9 @@ function showHours({ now_ms: now, counts }) {
 
 /** Rejections by cause, sorted by number of profiles; `last` is the start of the current hour. */
 function showCauses(causes, last) {
-  $('no-refusals').hidden = causes.length > 0;
-  $('refusals').hidden = !causes.length;
-  $('refusals').tBodies[0].replaceChildren(...causes.sort((one, other) => sum(other) - sum(one)).map((counts) => {
+  $('no-rejections').hidden = causes.length > 0;
+  $('rejections').hidden = !causes.length;
+  $('rejections').tBodies[0].replaceChildren(...causes.sort((one, other) => sum(other) - sum(one)).map((counts) => {
     const [{ verdict, reason }] = counts;
     return element('tr', { class: `status-${verdict}` },
       cell(badge(verdict)),

@@ -2,9 +2,9 @@
 import { getJson } from './page.js';
 
 const NO_BOUNDS = { length: Infinity, lookback: Infinity };
-let asked = null;
+let cached = null;
 
-async function ask() {
+async function fetchBounds() {
   const { limits } = await getJson('/api/v1/limits');
   const boundOf = (name) => 1000 * (limits.find((one) => one.name === name)?.in_force || Infinity); // in seconds, 0 = no limit
   return { length: boundOf('max_query_length'), lookback: boundOf('max_query_lookback') };
@@ -12,8 +12,8 @@ async function ask() {
 
 /** The limits in milliseconds, requested once per page; Infinity if unlimited or unknown. @returns {Promise<{length: number, lookback: number}>} */
 export function queryBounds() {
-  asked ??= ask();
-  return asked.catch(() => NO_BOUNDS);
+  cached ??= fetchBounds();
+  return cached.catch(() => NO_BOUNDS);
 }
 
 /** The longest range that ends now. @returns {Promise<number>} */

@@ -36,8 +36,8 @@ export class MetricStrip extends Timeline {
   }
 
   /** Show a response of /prometheus/api/v1/query_range; `step` is in milliseconds. */
-  show({ answer, ...range }) {
-    super.show({ series: linesOf(answer), unit: '', ...range });
+  show({ response, ...range }) {
+    super.show({ series: linesOf(response), unit: '', ...range });
     const { series } = this;
     this.largest = Math.max(0, ...series.map(largest));
     this.axis = valueAxis(this.largest, this.unit, this.ticks, Math.min(0, ...series.map(smallest)));

@@ -22,7 +22,7 @@ export function toggled({ hide, focus }, action, origin) {
 export class OriginsMenu {
   /**
    *
-   * @param page `state`: the page's PageState; `change(changes)`; `question()`: path and parameters of the page's table
+   * @param page `state`: the page's PageState; `change(changes)`; `tableRequest()`: path and parameters of the page's table
    * of functions
    */
   constructor(host, page) {
@@ -41,7 +41,7 @@ export class OriginsMenu {
   }
 
   async load() {
-    const kind = this.kind.value, [path, parameters] = this.page.question();
+    const kind = this.kind.value, [path, parameters] = this.page.tableRequest();
     this.running?.abort();
     const { signal } = this.running = new AbortController();
     this.rows = null;

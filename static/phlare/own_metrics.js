@@ -19,11 +19,11 @@ export function showOwnMetrics(tenant) {
 
   async function load() {
     const until = serverNow(), range = { from: until - $('own-range').value * UNITS.h, until };
-    const asked = metricParameters('', range);
+    const base = metricParameters('', range);
     const responses = charts.map(async ({ chart, unit, expression }) => {
-      const query = expression.replaceAll('$step', `${Math.max(LEAST_RATE_S, asked.step)}s`);
-      const answer = await getJson('/prometheus/api/v1/query_range', { parameters: { ...asked, query }, headers: { 'X-Scope-OrgID': tenant } });
-      chart.show({ answer, ...range, step: 1000 * asked.step, unit });
+      const query = expression.replaceAll('$step', `${Math.max(LEAST_RATE_S, base.step)}s`);
+      const response = await getJson('/prometheus/api/v1/query_range', { parameters: { ...base, query }, headers: { 'X-Scope-OrgID': tenant } });
+      chart.show({ response, ...range, step: 1000 * base.step, unit });
     });
     const failed = (await Promise.allSettled(responses)).find(({ status }) => status === 'rejected');
     showNotices(failed ? [failure('Could not load the metrics', failed.reason, load)] : [], $('own-notices'));

@@ -78,8 +78,8 @@ export function withParameters(path, parameters = {}) {
 }
 
 /** Read a value from localStorage; null if it is missing or storage is unavailable. */
-export const kept = (name) => { try { return JSON.parse(localStorage.getItem(name)); } catch { return null; } };
-export const keep = (name, value) => { try { localStorage.setItem(name, JSON.stringify(value)); } catch { /* until the page is closed */ } };
+export const readStored = (name) => { try { return JSON.parse(localStorage.getItem(name)); } catch { return null; } };
+export const writeStored = (name, value) => { try { localStorage.setItem(name, JSON.stringify(value)); } catch { /* until the page is closed */ } };
 
 /**
  * A failed request, with the message of the server if it sent one. `status` is 0 without a response. `reason` is the
@@ -143,7 +143,7 @@ async function send(path, { method = 'GET', parameters, headers = {}, body, sign
   const onResponse = method === 'GET' ? nameQuery(own, signal) : () => {};
   try {
     const response = await fetch(withParameters(address(path), parameters), { method, headers: { ...own, ...headers }, body, signal, keepalive });
-    if (!response.ok) throw await refusalOf(response);
+    if (!response.ok) throw await errorOf(response);
     return response;
   } finally {
     onResponse();
@@ -179,7 +179,7 @@ async function read(response) {
   }
 }
 
-async function refusalOf(response) {
+async function errorOf(response) {
   let body = {};
   try { body = JSON.parse(await response.text()); } catch { /* a proxy responded */ }
   const cause = PROXY_ERRORS[response.status];

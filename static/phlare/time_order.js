@@ -57,8 +57,8 @@ export class TimeOrder {
    */
   constructor(host, FlameGraph, onmenu) {
     const part = (selector) => host.querySelector(selector);
-    Object.assign(this, { host, onmenu, Chart: chartClass(FlameGraph, this), charts: [], answer: null, text: '' });
-    Object.assign(this, { axis: part('.time-axis'), list: part('.threads'), told: part('output'), more: part('.more'), notices: part('[role="alert"]') });
+    Object.assign(this, { host, onmenu, Chart: chartClass(FlameGraph, this), charts: [], response: null, text: '' });
+    Object.assign(this, { axis: part('.time-axis'), list: part('.threads'), description: part('output'), more: part('.more'), notices: part('[role="alert"]') });
     this.more.onclick = () => this.drawThreads(this.list.childElementCount + THREADS);
     new ResizeObserver(() => this.drawAxis()).observe(this.axis);
   }
@@ -68,14 +68,14 @@ export class TimeOrder {
     if (file === this.file) return;
     this.running?.abort();
     const { signal } = this.running = new AbortController();
-    Object.assign(this, { file, answer: null });
+    Object.assign(this, { file, response: null });
     this.drawThreads(0);
     this.axis.replaceChildren();
     showNotices([['info', 'Reading timestamps…']], this.notices);
     try {
-      this.answer = await sendJson('POST', '/api/v1/inspect/time-order', { body: file, headers: { 'Content-Type': 'application/octet-stream' }, signal });
-      showNotices(caveats(this.answer).map((text) => ['info', text]), this.notices);
-      Object.assign(this, { from: 0, until: this.answer.duration_ns });
+      this.response = await sendJson('POST', '/api/v1/inspect/time-order', { body: file, headers: { 'Content-Type': 'application/octet-stream' }, signal });
+      showNotices(caveats(this.response).map((text) => ['info', text]), this.notices);
+      Object.assign(this, { from: 0, until: this.response.duration_ns });
       this.drawThreads(THREADS);
     } catch (error) {
       if (!signal.aborted) showNotices([failure('Could not read the timestamps in this file', error, () => { this.file = null; this.show(file); })], this.notices);
@@ -83,9 +83,9 @@ export class TimeOrder {
   }
 
   drawThreads(count) {
-    const { threads = [], names, duration_ns: duration } = this.answer ?? {};
+    const { threads = [], names, duration_ns: duration } = this.response ?? {};
     this.list.replaceChildren(...threads.slice(0, count).map(({ name, busy_ns: busy, levels }, at) => {
-      const chart = this.charts[at] ??= new this.Chart(element('div'), { onframe: (frame) => this.tell(this.charts[at], frame), onmenu: this.onmenu });
+      const chart = this.charts[at] ??= new this.Chart(element('div'), { onframe: (frame) => this.describe(this.charts[at], frame), onmenu: this.onmenu });
       const called = name ? visible(name) : 'Thread';
       chart.show({ names: [called, ...names.slice(1)], levels }, { unit: NANOSECONDS, title: called });
       chart.search(this.text);
@@ -103,7 +103,7 @@ export class TimeOrder {
   }
 
   /** Reset the zoom to the whole time range. */
-  undo() { if (this.list.childElementCount) this.showRange(0, this.answer.duration_ns); }
+  undo() { if (this.list.childElementCount) this.showRange(0, this.response.duration_ns); }
 
   drawAxis() {
     if (!this.list.childElementCount) return;
@@ -111,9 +111,9 @@ export class TimeOrder {
     this.axis.replaceChildren(...ticks.map((tick) => element('span', { style: `left: ${(100 * (tick - from)) / (until - from)}%` }, sinceStart(tick, step))));
   }
 
-  tell(chart, frame) {
+  describe(chart, frame) {
     const isCall = frame?.node > 0 && frame.frames === 1;
-    this.told.textContent = isCall ? `At ${sinceStart(chart.graph.x[frame.node], frame.total / 10)} for ${quantity(frame.total, NANOSECONDS)}: ${visible(frame.name)}` : '';
+    this.description.textContent = isCall ? `At ${sinceStart(chart.graph.x[frame.node], frame.total / 10)} for ${quantity(frame.total, NANOSECONDS)}: ${visible(frame.name)}` : '';
     for (const other of this.charts) if (other !== chart) other.hover(isCall ? frame.name : null);
   }
 

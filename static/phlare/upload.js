@@ -24,7 +24,7 @@ const ALERT = { role: 'alert' };
 
 const state = new PageState({ tab: '', order: '', ...VIEW_DEFAULTS }, () => draw());
 const loader = new Loader($('files'), { what: 'Loading files', skeleton: null });
-let files = []; // of {file, answer, error}
+let files = []; // of {file, response, error}
 let maxBytes = Infinity;
 let tabs = [];
 let tab = null; // the shown tab
@@ -46,8 +46,8 @@ function act(action, frame) {
 
 /** The file and the index of one of its profiles, for the function panel. */
 function sideOf(profile) {
-  const { file, answer } = files.find((one) => one.answer?.profiles.includes(profile));
-  return { file, parameters: { ...hints(), profile: answer.profiles.indexOf(profile) } };
+  const { file, response } = files.find((one) => one.response?.profiles.includes(profile));
+  return { file, parameters: { ...hints(), profile: response.profiles.indexOf(profile) } };
 }
 
 function search(text) {
@@ -64,7 +64,7 @@ const hints = () => ({ type: $('kind').value, sample_rate: $('rate').value });
 
 /** Add files: two replace the current ones, a single one is added to them. */
 function take(chosen) {
-  const brought = [...chosen].slice(0, MAX_FILES).map((file) => ({ file, answer: null, error: null }));
+  const brought = [...chosen].slice(0, MAX_FILES).map((file) => ({ file, response: null, error: null }));
   if (!brought.length) return;
   state.set({ fn: '' }, { replace: true });
   files = brought.length < MAX_FILES ? [...files.slice(0, MAX_FILES - 1), ...brought] : brought;
@@ -75,11 +75,11 @@ function take(chosen) {
 /** Upload the files that have not been parsed yet. */
 async function read() {
   drawFiles();
-  const open = files.filter((one) => !one.answer && !one.error);
+  const open = files.filter((one) => !one.response && !one.error);
   if (open.length) showStatus('loading');
   const done = await loader.run((signal) => Promise.all(open.map((one) => inspect(one, signal))));
   if (done === undefined && loader.controller) return; // more files were added, so all are read again
-  if (done === undefined) for (const one of open) if (!one.answer) one.error ??= new Error('Cancelled.');
+  if (done === undefined) for (const one of open) if (!one.response) one.error ??= new Error('Cancelled.');
   drawFiles();
   draw();
   if (files.some((one) => one.error)) showStatus('failed');
@@ -91,10 +91,10 @@ async function inspect(one, signal) {
   const { file } = one;
   try {
     if (file.size > maxBytes) throw new Error(`The file is too large: ${quantity(file.size, 'bytes')}, the limit is ${quantity(maxBytes, 'bytes')}.`);
-    const response = one.answer = await sendJson('POST', '/api/v1/inspect', { parameters: { ...hints(), max_nodes: MAX_NODES }, body: file, headers: { 'Content-Type': 'application/octet-stream' }, signal });
+    const response = one.response = await sendJson('POST', '/api/v1/inspect', { parameters: { ...hints(), max_nodes: MAX_NODES }, body: file, headers: { 'Content-Type': 'application/octet-stream' }, signal });
     if (!response.profiles.length) throw new Error(`The file has no samples with a positive value. ${negativeText(response)}`.trim());
   } catch (error) {
-    if (!signal.aborted) Object.assign(one, { answer: null, error });
+    if (!signal.aborted) Object.assign(one, { response: null, error });
   }
   return true;
 }
@@ -108,18 +108,18 @@ function drawFiles() {
   const letter = (at) => (files.length > 1 ? element('strong', { class: 'letter' }, 'AB'[at]) : null);
   $('file-list').replaceChildren(...files.map((one, at) => element('li', { class: files.length > 1 ? `side-${at}` : null },
     element('div', { class: 'controls' }, letter(at), element('span', { class: 'file-name' }, one.file.name), element('span', { class: 'dim' }, factsOf(one)),
-      element('span', { class: 'push file-actions' }, one.answer ? element('button', { onclick: () => openSaveDialog(one) }, 'Save…') : null,
+      element('span', { class: 'push file-actions' }, one.response ? element('button', { onclick: () => openSaveDialog(one) }, 'Save…') : null,
         element('button', { 'aria-label': `Remove ${one.file.name}`, onclick: () => remove(one) }, 'Remove'))),
     one.error ? wrong(one) : null,
-    ...(one.answer ? [negativeText(one.answer), ...one.answer.notes] : []).filter(Boolean).map((note) => noticeElement(['warn', note])),
+    ...(one.response ? [negativeText(one.response), ...one.response.notes] : []).filter(Boolean).map((note) => noticeElement(['warn', note])),
     one.saved ?? null)));
 }
 
-function factsOf({ file, answer, error }) {
+function factsOf({ file, response, error }) {
   const size = quantity(file.size, 'bytes');
-  if (!answer) return error ? size : `${size}, loading`;
-  const more = answer.left_out ? `, ${answer.left_out} more not shown` : '';
-  return `${size}, format ${answer.format}, ${counted(answer.profiles.length, 'profile')}${more}${droppedText(answer)}`;
+  if (!response) return error ? size : `${size}, loading`;
+  const more = response.left_out ? `, ${response.left_out} more not shown` : '';
+  return `${size}, format ${response.format}, ${counted(response.profiles.length, 'profile')}${more}${droppedText(response)}`;
 }
 
 /** Describe the data that was dropped from the file, such as unsupported events. */
@@ -146,7 +146,7 @@ function remove(one) {
 
 /** Show the selected tab of one file or of a comparison. */
 function draw() {
-  const responses = files.map(({ answer }) => answer).filter(Boolean);
+  const responses = files.map(({ response }) => response).filter(Boolean);
   const both = files.length === MAX_FILES && responses.length === MAX_FILES;
   tabs = both ? pairsOf(...responses) : responses.length ? tabsOf(responses[0]) : [];
   if (both) showNotices(tabs.length ? [] : [['warn', `These files have no sample type in common. A: ${kinds(responses[0])}; B: ${kinds(responses[1])}. Remove one to view the other.`]]);
@@ -165,14 +165,14 @@ const kinds = (response) => [...new Set(tabsOf(response).map(({ label }) => labe
 
 function showOne({ graph, unit }) {
   const decoded = decode(graph);
-  const { file, answer } = files.find((one) => one.answer);
+  const { file, response } = files.find((one) => one.response);
   flame.show(decoded, { unit, title: file.name });
   const rows = functions(decoded);
   table.show(rows, graph.total, unit);
   panel.show({ graph: decoded, unit, sides: [sideOf(graph)], initial: () => rows[0]?.name ?? '' });
   $('single-total').textContent = `${quantity(graph.total, unit)} in ${counted(graph.samples, 'unique stack')}`;
   search(state.values.q);
-  showOrder(file, answer.may_have_times);
+  showOrder(file, response.may_have_times);
 }
 
 /** Show a file as a flame graph or as a flame chart. */
@@ -225,7 +225,7 @@ async function save(one, service, now) {
     const response = await sendJson('POST', '/api/v1/upload', { parameters, body: one.file, headers });
     const stored = response.stored.reduce((sum, { profile_ids: ids }) => sum + ids.length, 0);
     const rejection = response.rejected.map(({ message }) => message).join(' ');
-    const link = withParameters($('pages').dataset.explore, { query: queryOf(service), type: one.answer.profiles[0].profile_type });
+    const link = withParameters($('pages').dataset.explore, { query: queryOf(service), type: one.response.profiles[0].profile_type });
     one.saved = noticeElement(['ok', `Saved ${counted(stored, 'profile')} to ${service}. ${rejection}`.trim(), element('a', { class: 'button', href: link }, 'Open in Explore')], { role: 'status' });
   } catch (error) { one.saved = noticeElement(failure('Could not save the file', error), ALERT); }
   drawFiles();
@@ -248,7 +248,7 @@ for (const button of $('orders').children) button.addEventListener('click', () =
 for (const name of ['kind', 'rate']) $(name).addEventListener('change', () => {
   const wrong = noCount($('rate').value);
   if (wrong) { complain($('rate'), wrong); return; }
-  files = files.map(({ file }) => ({ file, answer: null, error: null }));
+  files = files.map(({ file }) => ({ file, response: null, error: null }));
   read();
 });
 $('save-cancel').addEventListener('click', () => $('save').close());

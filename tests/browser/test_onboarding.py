@@ -51,7 +51,7 @@ def test_the_limits_page_counts_stored_and_rejected_profiles(open_page: OpenPage
     page = open_page(port=empty.port)
     assert empty.request("POST", "/api/v1/profiles?__name__=process_cpu&service_name=broken", b"no profile")[0] == 400
     page.goto("/limits")
-    row = page.locator("#refusals tbody tr", has_text="malformed_profile")
+    row = page.locator("#rejections tbody tr", has_text="malformed_profile")
     expect(row).to_be_visible(timeout=20_000)
     counts = page.request.get("/api/v1/inbox/hours").json()["counts"]
     rejected = sum(one["count"] for one in counts if one["reason"] == "malformed_profile")

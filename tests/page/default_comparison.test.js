@@ -12,19 +12,19 @@ afterEach(() => { globalThis.fetch = realFetch; });
 
 /** Mock the API for one service with profiles at `times`. Points are on multiples of the step. @returns the requests */
 function serve(times, stepOf = () => STEP) {
-  const asked = [];
-  globalThis.fetch = async (address) => {
-    const { pathname, searchParams } = new URL(address, 'http://here');
+  const requests = [];
+  globalThis.fetch = async (url) => {
+    const { pathname, searchParams } = new URL(url, 'http://here');
     const from = Number(searchParams.get('from')), until = Number(searchParams.get('until'));
     const seen = times.filter((time) => time >= from && time <= until);
-    asked.push({ pathname, from, until });
+    requests.push({ pathname, from, until });
     if (pathname === '/api/v1/series') return Response.json({ series: seen.length ? [{ service_name: 'shop', __profile_type__: CPU }] : [] });
     const step = stepOf(until - from), sums = new Map();
     for (const time of seen) { const at = Math.ceil(time / step) * step; sums.set(at, (sums.get(at) ?? 0) + 1); }
     const timestamps = [...sums.keys()].sort((a, b) => a - b);
     return Response.json({ step_ms: step, series: timestamps.length ? [{ timestamps_ms: timestamps, values: timestamps.map((at) => sums.get(at)) }] : [] });
   };
-  return asked;
+  return requests;
 }
 
 /** Return the number of profiles on each side of a comparison. */
@@ -76,9 +76,9 @@ test('the halves of the last hour move with the clock', async () => {
 test('fewer than two profiles give no comparison, after a bounded number of requests', async () => {
   serve([]);
   assert.equal(await defaultComparison(NOW), null);
-  const asked = serve([NOW - 60_000], (length) => Math.max(1000, Math.ceil(length / 240 / 1000) * 1000));
+  const requests = serve([NOW - 60_000], (length) => Math.max(1000, Math.ceil(length / 240 / 1000) * 1000));
   assert.equal(await defaultComparison(NOW), null);
-  assert.ok(asked.length < 10);
+  assert.ok(requests.length < 10);
 });
 
 test('a given query is compared over its own range, even if one half is empty', async () => {

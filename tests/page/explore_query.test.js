@@ -1,7 +1,7 @@
 // How the explore page maps its state to request parameters.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { DEFAULTS, FIRST_NODES, aroundSelection, chartQuestion, comparison, comparisonWithBefore, fixedTimes, graphParameters, groupQuery, linesParameters, movedRange, refreshSeconds, topParameters } from '../phlare/explore_query.js';
+import { DEFAULTS, FIRST_NODES, aroundSelection, chartRequest, comparison, comparisonWithBefore, fixedTimes, graphParameters, groupQuery, linesParameters, movedRange, refreshSeconds, topParameters } from '../phlare/explore_query.js';
 import { ALL_ORIGINS } from '../phlare/origins.js';
 
 const NOW = 1_700_000_000_000, HOUR = 3_600_000;
@@ -10,7 +10,7 @@ const values = (more = {}) => ({ ...DEFAULTS, query: '{a="1"}', type: 't', ...mo
 test('the graph covers the selection, and the chart covers the whole range', () => {
   const chosen = values({ sel: `${NOW - 1000}-${NOW - 500}` });
   assert.deepEqual(graphParameters(chosen, NOW), { from: NOW - 1000, until: NOW - 500, query: '{a="1"}', profile_type: 't', max_nodes: FIRST_NODES, profile_id: '', span: '', trace: '', ...ALL_ORIGINS });
-  const [path, parameters] = chartQuestion(chosen, NOW);
+  const [path, parameters] = chartRequest(chosen, NOW);
   assert.equal(path, '/api/v1/timeline');
   assert.deepEqual([parameters.from, parameters.until, parameters.group_by, parameters.limit], [NOW - HOUR, NOW, '', '']);
 });
@@ -42,7 +42,7 @@ test('loading all frames raises the node limit', () => assert.ok(graphParameters
 
 for (const [chart, counted] of [['profiles', 'individual'], ['spans', 'span']]) {
   test(`a chart of ${chart} is a heatmap`, () => {
-    const [path, parameters] = chartQuestion(values({ chart, group: 'region' }), NOW);
+    const [path, parameters] = chartRequest(values({ chart, group: 'region' }), NOW);
     assert.equal(path, '/api/v1/heatmap');
     assert.equal(parameters.counted, counted);
     assert.ok(!('group_by' in parameters));

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import test from 'node:test';
 import { changeScale, colouring, packageOf, swatchOf } from '../phlare/flame_colours.js';
 import { decode } from '../phlare/flame_data.js';
-import { answerOf } from './stacks.js';
+import { responseOf } from './stacks.js';
 
 for (const [name, expected] of [
   ['runtime.mallocgc', 'runtime'], ['net/http.(*conn).serve', 'net/http'], ['app/views.py handler', 'app/'],
@@ -15,14 +15,14 @@ for (const [name, expected] of [
 }
 
 test('a function has the same colour in lists as in the graph', () => {
-  const graph = decode(answerOf([{ path: ['net/http.a', 'net/http.b', 'os.c'], values: [1] }]));
+  const graph = decode(responseOf([{ path: ['net/http.a', 'net/http.b', 'os.c'], values: [1] }]));
   const { palette, of } = colouring(graph);
   assert.equal(palette[of(1, false)], swatchOf('net/http.x'));
   assert.equal(of(1, false), of(2, false));
   assert.notEqual(palette[of(1, true)], palette[of(1, false)]);
 });
 
-const compared = decode(answerOf([
+const compared = decode(responseOf([
   { path: ['same'], values: [4, 8] }, { path: ['new'], values: [0, 2] }, { path: ['gone'], values: [1, 0] }, { path: ['rest'], values: [5, 10] },
 ]));
 const nodeOf = (name) => [...compared.name].findIndex((index) => compared.names[index] === name);
@@ -45,7 +45,7 @@ for (const change of ['blueOrange', 'greenRed']) {
 }
 
 test('in the value scheme, the root has the strongest colour', () => {
-  const { palette, of } = colouring(decode(answerOf([{ path: ['a'], values: [100] }, { path: ['b'], values: [1] }])), { scheme: 'value' });
+  const { palette, of } = colouring(decode(responseOf([{ path: ['a'], values: [100] }, { path: ['b'], values: [1] }])), { scheme: 'value' });
   assert.deepEqual([of(0), of(2)], [palette.length - 1, 1]);
 });
 
@@ -67,7 +67,7 @@ function luminance(colour) {
 const DARK_TEXT = ((20 / 255 + 0.055) / 1.055) ** 2.4; // #14161a is at most as light
 
 test('dark text is readable on every colour', () => {
-  const graph = decode(answerOf([{ path: ['a'], values: [1, 1] }]));
+  const graph = decode(responseOf([{ path: ['a'], values: [1, 1] }]));
   const palettes = [{}, { scheme: 'value' }, { scheme: 'change' }, { scheme: 'change', change: 'greenRed' }].map((options) => colouring(graph, options).palette);
   for (const colour of palettes.flat()) {
     assert.ok((luminance(colour) + 0.05) / (DARK_TEXT + 0.05) > 4.5, `${colour}: ${luminance(colour)}`);

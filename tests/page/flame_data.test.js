@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import { decode, depthOf, follow, functions, literally, pathOf, search, seek } from '../phlare/flame_data.js';
-import { answerOf, randomStacks, stacksOf, summed } from './stacks.js';
+import { responseOf, randomStacks, stacksOf, summed } from './stacks.js';
 
 const SEEDS = Array.from({ length: 60 }, (_, index) => index + 1);
 
@@ -25,7 +25,7 @@ for (const sides of [1, 2]) {
   test(`a response with ${sides} sides is decoded into its stacks`, () => {
     for (const seed of SEEDS) {
       const stacks = randomStacks(seed, { sides });
-      const graph = decode(answerOf(stacks));
+      const graph = decode(responseOf(stacks));
       invariants(graph);
       assert.deepEqual(stacksOf(graph), summed(stacks));
     }
@@ -34,7 +34,7 @@ for (const sides of [1, 2]) {
   test(`a function is counted once per stack, ${sides} sides`, () => {
     for (const seed of SEEDS) {
       const stacks = randomStacks(seed, { sides });
-      const rows = functions(decode(answerOf(stacks)));
+      const rows = functions(decode(responseOf(stacks)));
       const sum = (values) => values.reduce((a, b) => a + b, 0);
       const expected = [...new Set(stacks.flatMap(({ path }) => path))].map((name) => {
         const through = stacks.filter(({ path }) => path.includes(name));
@@ -53,7 +53,7 @@ for (const sides of [1, 2]) {
 test('a search counts each matching stack once', () => {
   for (const seed of SEEDS) {
     const stacks = randomStacks(seed);
-    const found = search(decode(answerOf(stacks)), '[AB]');
+    const found = search(decode(responseOf(stacks)), '[AB]');
     const names = new Set(stacks.flatMap(({ path }) => path));
     const total = stacks.reduce((sum, { values }) => sum + values[0], 0);
     const under = stacks.filter(({ path }) => path.some((name) => 'ab'.includes(name))).reduce((sum, { values }) => sum + values[0], 0);
@@ -63,7 +63,7 @@ test('a search counts each matching stack once', () => {
 });
 
 test('an invalid regular expression is searched for literally', () => {
-  const graph = decode(answerOf([{ path: ['run(', 'run'], values: [1] }]));
+  const graph = decode(responseOf([{ path: ['run(', 'run'], values: [1] }]));
   assert.equal(search(graph, 'RUN(').functions, 1);
   const pasted = 'Foo::bar(int)';
   assert.equal(search({ ...graph, names: graph.names.map((name, index) => (index === graph.name[1] ? pasted : name)) }, pasted).functions, 1);
@@ -76,7 +76,7 @@ test('an empty name can be searched for', () => {
 
 test('a literal search finds names with special characters', () => {
   for (const name of ['operator[]', 'main.(*Server).Serve', 'a|b', 'f()', '$^', 'x{2}', 'C:\\run\\d', '[unknown]', '多+', '</script>', 'שלום?']) {
-    const graph = decode(answerOf([{ path: [name, 'other.function'], values: [1] }]));
+    const graph = decode(responseOf([{ path: [name, 'other.function'], values: [1] }]));
     assert.equal(search(graph, literally(name)).functions, 1, name);
     assert.equal(search(graph, `^${literally(name)}$`).functions, 1, name);
   }
@@ -84,7 +84,7 @@ test('a literal search finds names with special characters', () => {
 
 test('a node is found by its depth and position', () => {
   for (const seed of SEEDS) {
-    const graph = decode(answerOf(randomStacks(seed)));
+    const graph = decode(responseOf(randomStacks(seed)));
     for (let node = 0; node < graph.count; node++) {
       assert.equal(seek(graph, depthOf(graph, node), graph.x[node]), node);
       assert.equal(seek(graph, depthOf(graph, node), graph.x[node] + graph.total[node] / 2), node);
@@ -93,7 +93,7 @@ test('a node is found by its depth and position', () => {
 });
 
 test('a path resolves to the deepest node that exists', () => {
-  const graph = decode(answerOf(randomStacks(7)));
+  const graph = decode(responseOf(randomStacks(7)));
   for (let node = 0; node < graph.count; node++) {
     assert.equal(follow(graph, pathOf(graph, node)), node);
     assert.equal(follow(graph, [...pathOf(graph, node), 'nobody']), node);
@@ -101,8 +101,8 @@ test('a path resolves to the deepest node that exists', () => {
 });
 
 test('an empty response is decoded into a root with the value 0', () => {
-  for (const answer of [{ names: null, levels: [] }, { names: ['total'], levels: [] }, { names: ['total'], levels: [[0, 0, 0, 0]] }]) {
-    const graph = decode(answer);
+  for (const response of [{ names: null, levels: [] }, { names: ['total'], levels: [] }, { names: ['total'], levels: [[0, 0, 0, 0]] }]) {
+    const graph = decode(response);
     assert.deepEqual([graph.count, graph.total[0], functions(graph), search(graph, 'a').share], [1, 0, [], 0]);
   }
 });

@@ -5,11 +5,11 @@ import { decode, follow, functions, pathOf, search } from '../phlare/flame_data.
 import { cutTo, extended, partOf, shown, trailOf, turned, zoomedOn } from '../phlare/flame_trail.js';
 import { transformed } from '../phlare/flame_transforms.js';
 import { valuesOf } from '../phlare/frame_values.js';
-import { answerOf, randomStacks, stacksOf, summed } from './stacks.js';
+import { responseOf, randomStacks, stacksOf, summed } from './stacks.js';
 
 const SEEDS = Array.from({ length: 40 }, (_, index) => index + 1);
 const INVERT = { kind: 'invert' };
-const trailFor = (stacks) => trailOf(decode(answerOf(stacks)));
+const trailFor = (stacks) => trailOf(decode(responseOf(stacks)));
 const taking = (trail, ...steps) => steps.reduce(extended, trail);
 
 /** Total of each node by its path. */
@@ -61,10 +61,10 @@ test('a frame of an inverted tree reports the total and self of its function, an
   const trail = trailFor([{ path: ['main', 'work', 'sort'], values: [5] }, { path: ['main', 'sort'], values: [2] }, { path: ['main'], values: [1] }]);
   const { drawn } = shown(extended(trail, INVERT));
   const byName = new Map(functions(drawn).map((row) => [row.name, row]));
-  const said = (...path) => valuesOf(drawn, follow(drawn, path), (name) => byName.get(name)).map(({ label, value }) => [label, value]);
-  assert.deepEqual(said('sort'), [['Total', 7], ['Self', 7]]);
-  assert.deepEqual(said('sort', 'main'), [['Total', 8], ['Self', 1], ['In sort', 2]]);
-  assert.deepEqual(said('main'), [['Total', 8], ['Self', 1]]);
+  const valuesAt = (...path) => valuesOf(drawn, follow(drawn, path), (name) => byName.get(name)).map(({ label, value }) => [label, value]);
+  assert.deepEqual(valuesAt('sort'), [['Total', 7], ['Self', 7]]);
+  assert.deepEqual(valuesAt('sort', 'main'), [['Total', 8], ['Self', 1], ['In sort', 2]]);
+  assert.deepEqual(valuesAt('main'), [['Total', 8], ['Self', 1]]);
 });
 
 test('a zoom stays on its frame, or on the nearest remaining ancestor', () => {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import test from 'node:test';
 import { decode } from '../phlare/flame_data.js';
 import { PRESETS, inverted, labelOf, sandwich, transformed } from '../phlare/flame_transforms.js';
-import { answerOf, randomStacks, stacksOf, summed } from './stacks.js';
+import { responseOf, randomStacks, stacksOf, summed } from './stacks.js';
 
 const SEEDS = Array.from({ length: 40 }, (_, index) => index + 1);
 
@@ -33,7 +33,7 @@ for (const sides of [1, 2]) {
     test(`${labelOf(transform)} (${transform.kind}), ${sides} sides`, () => {
       for (const seed of SEEDS) {
         const stacks = randomStacks(seed, { sides });
-        const graph = decode(answerOf(stacks));
+        const graph = decode(responseOf(stacks));
         const before = stacksOf(graph);
         const expected = stacks.map(({ path, values }) => ({ path: onPath(path), values })).filter(({ path }) => path);
         assert.deepEqual(stacksOf(transformed(graph, transform)), summed(expected));
@@ -44,7 +44,7 @@ for (const sides of [1, 2]) {
 
   test(`a transformed graph has the same layout as the server's, ${sides} sides`, () => {
     for (const seed of SEEDS) {
-      const graph = decode(answerOf(randomStacks(seed, { sides })));
+      const graph = decode(responseOf(randomStacks(seed, { sides })));
       const again = transformed(graph, { kind: 'merge', name: 'nobody' });
       for (const column of ['x', 'total', 'self', 'parent', 'first', 'offsets']) assert.deepEqual(again[column], graph[column], column);
       assert.deepEqual(again.sides, graph.sides);
@@ -59,14 +59,14 @@ test('focusing on a subtree keeps only the descendants of that frame', () => {
     const start = path.slice(0, Math.ceil(path.length / 2));
     const kept = stacks.filter((one) => startsWith(one.path, start))
       .map((one) => ({ ...one, path: one.path.slice(start.length - 1) }));
-    assert.deepEqual(stacksOf(transformed(decode(answerOf(stacks)), { kind: 'subtree', path: start })), summed(kept));
+    assert.deepEqual(stacksOf(transformed(decode(responseOf(stacks)), { kind: 'subtree', path: start })), summed(kept));
   }
 });
 
 test('a sandwich shows callers and callees, and counts recursion once', () => {
   for (const seed of SEEDS) {
     const stacks = randomStacks(seed, { sides: 2 });
-    const { callers, callees } = sandwich(decode(answerOf(stacks)), 'b');
+    const { callers, callees } = sandwich(decode(responseOf(stacks)), 'b');
     const through = stacks.filter(({ path }) => path.includes('b'));
     const up = through.map(({ path, values }) => ({ path: path.slice(0, path.indexOf('b')).reverse(), values }));
     const down = through.map(({ path, values }) => ({ path: path.slice(path.indexOf('b') + 1), values }));
@@ -78,7 +78,7 @@ test('a sandwich shows callers and callees, and counts recursion once', () => {
 });
 
 test('the frame "other" stays rightmost', () => {
-  const graph = decode(answerOf([{ path: ['z'], values: [1] }, { path: ['other'], values: [1] }, { path: ['a'], values: [1] }]));
+  const graph = decode(responseOf([{ path: ['z'], values: [1] }, { path: ['other'], values: [1] }, { path: ['a'], values: [1] }]));
   const { names, name } = transformed(graph, { kind: 'collapse' });
   assert.deepEqual([...name].map((index) => names[index]), ['total', 'a', 'z', 'other']);
 });
@@ -95,13 +95,13 @@ for (const [preset, [runtime, own]] of Object.entries(RUNTIME)) {
   test(`${PRESETS[preset].label}: merged frames add their values to their callers`, () => {
     const stacks = [...runtime, ...own].map((name, index) => ({ path: ['main', name], values: [index + 1] }));
     const expected = stacks.map(({ path, values }) => ({ path: runtime.includes(path[1]) ? ['main'] : path, values }));
-    assert.deepEqual(stacksOf(transformed(decode(answerOf(stacks)), { kind: 'preset', preset })), summed(expected));
+    assert.deepEqual(stacksOf(transformed(decode(responseOf(stacks)), { kind: 'preset', preset })), summed(expected));
   });
 }
 
 test('transforms survive a JSON round trip, as in a URL', () => {
   for (const [transform] of CASES) {
-    const graph = decode(answerOf(randomStacks(5)));
+    const graph = decode(responseOf(randomStacks(5)));
     assert.deepEqual(stacksOf(transformed(graph, JSON.parse(JSON.stringify(transform)))), stacksOf(transformed(graph, transform)));
   }
 });

@@ -31,8 +31,8 @@ test('a value band in the URL applies only with a heatmap, and to the items that
 });
 
 test('the page says which values are shown', () => {
-  const told = (least, most) => bandText({ least, most }, 'spans', 'nanoseconds').replace('Showing the spans of the selected area', '');
-  assert.deepEqual([told(1e6, 2e6 - 1), told(1e9, null), told(0, 999), told(0, null)], [': 1 ms to 2 ms each.', ': 1 s or more each.', ': below 1 µs each.', '.']);
+  const text = (least, most) => bandText({ least, most }, 'spans', 'nanoseconds').replace('Showing the spans of the selected area', '');
+  assert.deepEqual([text(1e6, 2e6 - 1), text(1e9, null), text(0, 999), text(0, null)], [': 1 ms to 2 ms each.', ': 1 s or more each.', ': below 1 µs each.', '.']);
 });
 
 test('the value axis has round values at their positions between the bucket edges', () => {

@@ -7,8 +7,8 @@ import { linesOf, metricParameters } from '../phlare/metric_strip.js';
 const HOUR = 3_600_000;
 
 test('a range has about 240 points, aligned to the step so that a refresh requests the same ones', () => {
-  const asked = metricParameters('up', { from: 17 * HOUR + 1234, until: 18 * HOUR + 1234 });
-  assert.deepEqual(asked, { query: 'up', start: 17 * 3600 + 15, end: 18 * 3600 + 1.234, step: 15 });
+  const parameters = metricParameters('up', { from: 17 * HOUR + 1234, until: 18 * HOUR + 1234 });
+  assert.deepEqual(parameters, { query: 'up', start: 17 * 3600 + 15, end: 18 * 3600 + 1.234, step: 15 });
   const { step } = metricParameters('up', { from: 0, until: 24 * HOUR });
   assert.equal((24 * HOUR) / 1000 / step, 240);
 });

@@ -5,12 +5,12 @@ import { after, before, beforeEach, test } from 'node:test';
 import { request, getJson, sendJson } from '../phlare/page.js';
 
 const PROXY_PAGE = '<html><body><h1>Bad Gateway</h1></body></html>';
-let server, base, answers, seen;
+let server, base, responses, seen;
 
 before(async () => {
   server = createServer((request, response) => {
     seen.push(request.method);
-    (answers.length > 1 ? answers.shift() : answers[0])(response);
+    (responses.length > 1 ? responses.shift() : responses[0])(response);
   });
   await new Promise((resolve) => server.listen(0, '127.0.0.1', resolve));
   base = `http://127.0.0.1:${server.address().port}/`;
@@ -28,55 +28,55 @@ const proxy = (status) => (response) => { response.writeHead(status, { 'Content-
 const own = (status, message) => (response) => { response.writeHead(status, { 'Content-Type': 'application/json' }); response.end(JSON.stringify({ message, reason: 'deadline' })); };
 
 test('a truncated response is retried once', async () => {
-  answers = [cut, whole];
+  responses = [cut, whole];
   assert.deepEqual(await getJson(base), { n: 1 });
   assert.equal(seen.length, 2);
 });
 
 test('a second truncated response is reported with its request id', async () => {
-  answers = [cut];
+  responses = [cut];
   await assert.rejects(getJson(base), (error) => error.reason === 'incomplete' && error.requestId === 'feedc0de' && error.isTransient);
   assert.equal(seen.length, 2);
 });
 
 test('a POST is never retried', async () => {
-  answers = [cut];
+  responses = [cut];
   await assert.rejects(sendJson('POST', base));
-  answers = [proxy(502)];
+  responses = [proxy(502)];
   await assert.rejects(sendJson('POST', base));
   assert.deepEqual(seen, ['POST', 'POST']);
 });
 
 test('an HTML page from a proxy is reported as not JSON', async () => {
-  answers = [proxy(200)];
+  responses = [proxy(200)];
   await assert.rejects(getJson(base), { reason: 'not_json', status: 200 });
   assert.equal(seen.length, 1);
 });
 
 for (const status of [413, 429, 502, 504]) {
   test(`an error from a proxy is distinguished from one from the server: ${status}`, async () => {
-    answers = [proxy(status)];
+    responses = [proxy(status)];
     await assert.rejects(request(base, { attempts: 1 }), { status, reason: 'proxy' });
-    answers = [own(status, 'In its own words.')];
+    responses = [own(status, 'In its own words.')];
     await assert.rejects(request(base, { attempts: 1 }), { message: 'In its own words.', status, reason: 'deadline' });
   });
 }
 
 test('a hanging request is reported as a timeout', async () => {
-  answers = [() => {}];
+  responses = [() => {}];
   await assert.rejects(getJson(base, { signal: AbortSignal.timeout(500) }), { name: 'RequestError', reason: 'timeout', status: 0 });
   assert.equal(seen.length, 1);
 });
 
 test('the first error is reported if the retry times out', async () => {
-  answers = [own(503, 'Redis is away.'), () => {}];
+  responses = [own(503, 'Redis is away.'), () => {}];
   await assert.rejects(getJson(base, { signal: AbortSignal.timeout(1900) }), { message: 'Redis is away.', status: 503 });
-  answers = [own(503, 'Redis is away.')];
+  responses = [own(503, 'Redis is away.')];
   await assert.rejects(getJson(base, { signal: AbortSignal.timeout(900) }), { message: 'Redis is away.' });
 });
 
 test('cancelling during the response raises AbortError', async () => {
-  answers = [(response) => { response.writeHead(200, { 'Content-Length': '100' }); response.write('{'); }];
+  responses = [(response) => { response.writeHead(200, { 'Content-Length': '100' }); response.write('{'); }];
   const controller = new AbortController();
   setTimeout(() => controller.abort(), 500);
   await assert.rejects(getJson(base, { signal: controller.signal }), { name: 'AbortError' });

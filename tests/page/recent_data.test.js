@@ -11,11 +11,11 @@ afterEach(() => { globalThis.fetch = realFetch; });
 
 /** Mock the API with one point per service and type: [service, type, timestamp, value]. */
 function serve(...points) {
-  globalThis.fetch = async (address) => {
-    const { pathname, searchParams } = new URL(address, 'http://here');
+  globalThis.fetch = async (url) => {
+    const { pathname, searchParams } = new URL(url, 'http://here');
     if (pathname === '/api/v1/series') return Response.json({ series: points.map(([name, type]) => ({ service_name: name, __profile_type__: type })) });
     const lines = points.filter(([, type]) => type === searchParams.get('profile_type'));
-    return Response.json({ series: lines.map(([name, , moment, value]) => ({ labels: { service_name: name }, timestamps_ms: [moment], values: [value] })) });
+    return Response.json({ series: lines.map(([name, , timestamp, value]) => ({ labels: { service_name: name }, timestamps_ms: [timestamp], values: [value] })) });
   };
 }
 

@@ -33,7 +33,7 @@ export function summed(stacks) {
 }
 
 /** Return the server's response for stacks: levels of four numbers per node, or seven for two sides. */
-export function answerOf(stacks) {
+export function responseOf(stacks) {
   const sides = stacks[0].values.length;
   const names = ['total'];
   const node = (name) => ({ name, self: Array(sides).fill(0), total: Array(sides).fill(0), children: new Map() });

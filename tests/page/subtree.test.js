@@ -5,7 +5,7 @@ import { decode, follow, pathOf } from '../phlare/flame_data.js';
 import { withSubtree, hasHidden } from '../phlare/subtree.js';
 
 /** Return the server's response for [["a;b", value], ...], with children below `least` merged into "other". */
-function answerOf(stacks, least = 0) {
+function responseOf(stacks, least = 0) {
   const root = { name: 'total', self: 0, total: 0, children: new Map() };
   for (const [stack, value] of stacks) {
     let node = root;
@@ -50,8 +50,8 @@ function sums(graph) {
 const STACKS = [['a;b;c', 9], ['a;b;d', 1], ['a;b;d;e', 1], ['a;x', 1], ['a;b', 2], ['z;b', 1], ['z', 8]];
 
 test('the subtree is expanded in full, and the rest is unchanged', () => {
-  const graph = decode(answerOf(STACKS, 3));
-  const deep = decode(answerOf(STACKS.filter(([stack]) => `${stack};`.startsWith('a;b;'))));
+  const graph = decode(responseOf(STACKS, 3));
+  const deep = decode(responseOf(STACKS.filter(([stack]) => `${stack};`.startsWith('a;b;'))));
   const path = ['a', 'b'];
   assert.ok(hasHidden(graph, follow(graph, path)));
   const full = withSubtree(graph, path, deep);
@@ -62,10 +62,10 @@ test('the subtree is expanded in full, and the rest is unchanged', () => {
 });
 
 test('a path that does not exist changes nothing', () => {
-  const graph = decode(answerOf(STACKS));
+  const graph = decode(responseOf(STACKS));
   assert.equal(withSubtree(graph, ['nowhere'], graph), graph);
 });
 
 test('a graph without "other" frames hides nothing', () => {
-  assert.ok(!hasHidden(decode(answerOf(STACKS)), 0));
+  assert.ok(!hasHidden(decode(responseOf(STACKS)), 0));
 });

@@ -123,7 +123,7 @@ def test_an_invalid_range_is_reported_with_its_side(change: dict[str, str], side
 
 @pytest.mark.parametrize("text", ["now", "now-90m", "1700000000000"])
 def test_an_entered_time_is_displayed_and_parsed_back(text: str) -> None:
-    assert in_node("diff_sides", "m.readMoment(m.showMoment(data))", text) == text
+    assert in_node("diff_sides", "m.parseTimeField(m.formatTimeField(data))", text) == text
 
 
 @pytest.mark.parametrize(
@@ -137,4 +137,4 @@ def test_an_entered_time_is_displayed_and_parsed_back(text: str) -> None:
     ],
 )
 def test_dates_are_parsed_and_other_input_is_invalid(text: str, is_time: bool) -> None:
-    assert bool(in_node("diff_sides", "m.readMoment(data)", text)) == is_time
+    assert bool(in_node("diff_sides", "m.parseTimeField(data)", text)) == is_time
