@@ -81,7 +81,7 @@ def test_a_failure_shows_its_reason_the_name_of_the_request_and_a_way_to_try_aga
     expect(page.locator("#components")).to_contain_text("ingester-0")
 
 
-def test_what_was_read_stays_and_is_called_stale(open_page: OpenPage) -> None:
+def test_loaded_data_stays_and_is_marked_stale(open_page: OpenPage) -> None:
     page = open_page(expected=("503",))
     page.goto("/status")
     expect(page.locator("#components")).to_contain_text("ingester-0")

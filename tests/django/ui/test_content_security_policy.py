@@ -74,7 +74,7 @@ def test_a_page_identifies_itself_to_the_shared_script(client: Client) -> None:
 
 
 @pytest.mark.parametrize("path", ["/api/v1/status/buildinfo", "/healthz"])
-def test_what_is_no_page_has_no_policy(client: Client, path: str) -> None:
+def test_only_pages_have_a_policy(client: Client, path: str) -> None:
     assert "Content-Security-Policy" not in client.get(path)
 
 

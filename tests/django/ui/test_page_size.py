@@ -51,7 +51,7 @@ def test_each_view_that_is_loaded_on_demand_is_small() -> None:
     assert {name: size for name, size in sizes.items() if size > MOST_BYTES_ON_DEMAND[name]} == {}
 
 
-def test_what_is_sent_imports_nothing_but_views_on_demand() -> None:
+def test_bundles_import_only_the_on_demand_views() -> None:
     for name, content in (sent() | sent_on_demand()).items():
         others = re.sub(rb'import\([\w$]+\("on-demand"\)\.dataset', b"", content)
         assert not re.findall(rb"\bimport\b|\bfrom\s*['\"]\.", others), name

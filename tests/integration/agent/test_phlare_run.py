@@ -93,7 +93,7 @@ def test_a_region_has_the_labels_that_the_program_gives_it(cluster: Cluster) -> 
         ("locking", "mutex:delay:nanoseconds:contentions:count", "wait_in_line"),
     ],
 )
-def test_what_allocates_leaks_or_waits_is_the_first_of_its_type(
+def test_the_function_that_allocates_leaks_or_waits_ranks_first(
     cluster: Cluster, kind: str, profile_type: str, function: str
 ) -> None:
     options = () if kind == "locking" else ("--memory",)

@@ -60,7 +60,7 @@ def release(value: str, age_minutes: int, before: str = "1.4") -> Release:
     return Release("shop", value, NOW_MS - age_minutes * MINUTE_MS, before)
 
 
-def test_what_grew_most_by_itself_is_named() -> None:
+def test_the_function_whose_self_time_grew_most_is_named() -> None:
     scene = Scene([release("1.5", 20)])
     assert scene.analyse() == ["shop 1.5 got slower: tax is new: 44 % of CPU, called from price."]
     (one,) = scene.known.values()
@@ -68,7 +68,7 @@ def test_what_grew_most_by_itself_is_named() -> None:
     assert "&fn=tax" in one.finding.path
 
 
-def test_one_that_has_just_begun_waits() -> None:
+def test_a_release_that_has_just_started_is_not_judged_yet() -> None:
     scene = Scene([release("1.5", 9)])
     assert (scene.analyse(), scene.compared) == ([], 0)
     assert len(scene.analyse(1)) == 1

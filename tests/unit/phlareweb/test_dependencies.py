@@ -63,7 +63,7 @@ def test_installed_packages_are_found_by_the_names_of_their_metadata() -> None:
     assert len(found) >= len({one.name.lower() for one in distributions()}) - 1
 
 
-def test_what_is_loaded_for_all_roles_is_installed_with_the_server() -> None:
+def test_preloaded_modules_are_dependencies_of_every_role() -> None:
     from importlib.metadata import packages_distributions
 
     from phlareweb.up.fork_server import PRELOADED

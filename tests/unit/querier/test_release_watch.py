@@ -105,7 +105,7 @@ def test_no_notification_is_sent_before_there_is_a_result(scene: Scene) -> None:
     assert (scene.messages, scene.notified) == ([], set())
 
 
-def test_what_did_not_arrive_is_sent_again() -> None:
+def test_an_undelivered_message_is_retried() -> None:
     scene = Scene(is_reachable=False)
     scene.check()
     scene.is_reachable = True

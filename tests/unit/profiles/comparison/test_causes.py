@@ -60,7 +60,7 @@ def test_a_caller_that_few_samples_met_before_is_not_what_is_new(seen: int) -> N
     assert causes(found) == ["load_tax"]
 
 
-def test_what_was_removed_is_named_with_what_it_had() -> None:
+def test_a_removed_function_is_named_with_its_former_share() -> None:
     less = {stack: value for stack, value in BASE.items() if "dumps" not in stack} | {"main;serve;checkout;pay": 10}
     found, summary = compared(BASE, less)
     assert (found.verdict, summary) == (ComparisonVerdict.FASTER, "dumps is gone: it had 20 % of CPU, called from pay.")
@@ -86,7 +86,7 @@ def test_insufficient_data_is_reported_and_not_treated_as_equal() -> None:
     assert "second selection has no profiles" in compare(steady(BASE), steady({"main": 0}, 1), 0.01).why_unsure
 
 
-def test_what_a_tree_is_cut_by_is_no_function(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_truncated_frames_are_not_reported_as_a_function(monkeypatch: pytest.MonkeyPatch) -> None:
     """Frames that are too small to be looked at one by one are no function ``other`` that grew."""
     monkeypatch.setattr(shared_tree, "_MAX_NODES", 14)
     found, _ = compared(BASE, BASE | {f"main;serve;small;small_{number}": 300 for number in range(20)})

@@ -52,7 +52,7 @@ def test_the_line_of_a_caller_stays_though_the_same_location_is_a_leaf_elsewhere
     assert read_profile(cut) == {(Location((("work", "w.go", 0),)),): 1, (work, *plain("leaf")): 2}
 
 
-def test_nothing_and_a_very_deep_stack_are_cut_too() -> None:
+def test_empty_and_very_deep_stacks_are_truncated_too() -> None:
     assert nearest_the_leaf(empty_stack_profile(), 5, aggregate_callees=True).node_self.tolist() == [0]
     deep = build_profile([(plain(*("ab" * 10_000)), 5)])
     assert read_profile(nearest_the_leaf(deep, 3, aggregate_callees=False)) == {plain("b", "a", "b"): 5}

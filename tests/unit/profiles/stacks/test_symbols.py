@@ -269,7 +269,7 @@ def test_merging_adds_the_values_of_equal_stacks(sources: list) -> None:
     assert read_profile(merged) == stack_sums(stack for source in sources for stack in source)
 
 
-def test_nothing_merges_to_the_empty_profile() -> None:
+def test_merging_no_profiles_gives_the_empty_profile() -> None:
     merged = merge_profiles([])
     assert merged.symbols.node_count == 1
     assert merged.node_self.tolist() == [0]

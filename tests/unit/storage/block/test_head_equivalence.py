@@ -165,7 +165,7 @@ def test_a_block_of_that_name_is_not_written_over(tmp_path: Path) -> None:
     assert [path.name for path in tmp_path.iterdir()] == [IDENTITY.ulid]
 
 
-def test_what_a_crash_left_of_the_block_is_replaced(tmp_path: Path) -> None:
+def test_a_partial_block_from_a_crash_is_replaced(tmp_path: Path) -> None:
     torn = tmp_path / (IDENTITY.ulid + ".tmp")
     torn.mkdir()
     (torn / "profiles.parquet").write_bytes(b"PAR1 and then the lights went out")

@@ -254,7 +254,7 @@ BOUNDS: dict[str, tuple[Callable[[], bytes], Reason, str]] = {
 
 
 @pytest.mark.parametrize(("make", "reason", "message"), BOUNDS.values(), ids=BOUNDS)
-def test_what_a_recording_may_have_is_bounded(make: Callable[[], bytes], reason: Reason, message: str) -> None:
+def test_a_recording_past_a_limit_is_rejected(make: Callable[[], bytes], reason: Reason, message: str) -> None:
     rejection = rejected(make())
 
     assert rejection.reason is reason

@@ -149,7 +149,7 @@ def _parses(request: Request, *parts: bytes) -> bool:
 
 
 @pytest.mark.parametrize("data", [b"", b"\x0a\x00", b"\x12\x00", Request().encoded()])
-def test_nothing_useful_is_never_a_success(data: bytes) -> None:
+def test_a_request_without_profiles_is_rejected(data: bytes) -> None:
     result = convert_otlp(data, MAX_BYTES)
     assert isinstance(result, Rejection)
     assert result.reason is Reason.NO_PROFILES
