@@ -77,7 +77,7 @@ env.env_text("PHLARE_TENANT")
 
 RING = RingConfig(
     name=env.env_text("PHLARE_RING_NAME", "ingesters"),
-    replication_factor=env.env_int("PHLARE_REPLICATION_FACTOR", 3, unit="copies"),
+    replication_factor=env.env_int("PHLARE_REPLICATION_FACTOR", 3, unit="replicas"),
     zone_awareness_enabled=env.env_bool("PHLARE_RING_ZONE_AWARENESS_ENABLED", True),
     heartbeat_period_seconds=env.env_duration("PHLARE_RING_HEARTBEAT_PERIOD_SECONDS", 5),
     heartbeat_timeout_seconds=env.env_duration("PHLARE_RING_HEARTBEAT_TIMEOUT_SECONDS", 60),
@@ -190,7 +190,7 @@ if 0 < LIMITS.ingestion_tenant_shard_size < RING.replication_factor:
         Problem(
             ProblemId.CONFLICT,
             "PHLARE_LIMIT_INGESTION_TENANT_SHARD_SIZE",
-            f"A shard of {LIMITS.ingestion_tenant_shard_size} ingesters cannot hold {RING.replication_factor} copies.",
+            f"A shard of size {LIMITS.ingestion_tenant_shard_size} cannot hold {RING.replication_factor} replicas.",
             f"Use a shard size of at least {RING.replication_factor}, or 0 for all ingesters.",
         )
     )

@@ -138,7 +138,7 @@ class Lifecycler:
             self._ready_since = now
         left = self._ready_since + self.config.min_ready_seconds - now
         if left > 0:
-            return f"Waiting for {left:.1f} s more after everything was ready."
+            return f"Waiting another {left:.1f} s for the minimum ready duration."
         self._is_ready = True
         return None
 

@@ -25,9 +25,9 @@ class DeletionForm(forms.ModelForm):
 
     start = TimestampField(
         label="From",
-        help_text="Time of the first profile, such as 2026-12-19 08:00 (in this page's time zone) or now-1d.",
+        help_text="Start of the range to delete, such as 2026-12-19 08:00 (in this page's time zone) or now-1d.",
     )
-    end = TimestampField(label="Until", help_text="Time of the last profile, at most now.")
+    end = TimestampField(label="Until", help_text="End of the range to delete. It must not be in the future.")
 
     class Meta:
         model = ProfileDeletion

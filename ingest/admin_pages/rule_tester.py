@@ -104,7 +104,7 @@ class RuleTestForm(forms.Form):
         strip=False,
         max_length=MAX_TEXT_CHARS,
         help_text=(
-            "Rules with the action keep or drop. They match the original labels (before relabelling), plus "
+            "Rules whose action is 'keep' or 'drop'. They match the original labels (before relabelling), plus "
             "__type__ and __unit__."
         ),
         widget=UnfoldAdminTextareaWidget(attrs={"rows": 4, "spellcheck": "false"}),

@@ -135,7 +135,7 @@ def _pushes(facts: HealthFacts, found: Mapping[str, Condition], shares: WriteSha
 def _describe_pushes(pushes: Coverage, shares: WriteShares) -> str:
     match pushes:
         case Coverage.ALL:
-            return f"Pushes are accepted{' with fewer copies than configured' if shares.whole < 1.0 else ''}"
+            return f"Pushes are accepted{' with fewer replicas than configured' if shares.whole < 1.0 else ''}"
         case Coverage.SOME if shares.writable < 1.0:
             part = 1 - shares.writable
             return f"Pushes of {f'{part * 100:.3g}' if part >= 0.001 else 'under 0.1'} % of the series are rejected"

@@ -58,7 +58,7 @@ def costs(
         print_json(result)
         return
     tables = [_table(name, result[name]) for name in _NAMES if result.get(name)]
-    nothing = f"{printable(function or library)} took no CPU time." if library else "No profiles of CPU time."
+    nothing = f"{printable(function or library)} took no CPU time." if library else "No CPU profiles."
     click.echo("\n\n".join(tables) or nothing)
     times = " to ".join(shown_ns(result[name] * 1_000_000) for name in ("from_ms", "until_ms"))
     services = counted(result["service_count"], "service")

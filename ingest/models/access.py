@@ -121,7 +121,7 @@ class AuditEntry(models.Model):
         "result",
         max_length=32,
         help_text=(
-            "Outcome of the action. The outcome begun means that the action is in progress, or that its process "
+            "Outcome of the action. The outcome 'begun' means that the action is in progress, or that its process "
             "stopped before finishing."
         ),
     )

@@ -191,7 +191,7 @@ class ProfileDeletion(models.Model):
         help_text="Use anonymous if multi-tenancy is disabled.",
     )
     selector = models.TextField(help_text='Selector of the profiles to delete, such as {service_name="web"}.')
-    start_ns = models.BigIntegerField(help_text="Time of the first profile in Unix nanoseconds.")
+    start_ns = models.BigIntegerField(help_text="Start of the range in Unix nanoseconds.")
     end_ns = models.BigIntegerField(help_text="End of the range in Unix nanoseconds, exclusive.")
     created_ms = models.BigIntegerField(
         help_text="When the deletion was requested, in Unix milliseconds of the database clock."
@@ -200,7 +200,7 @@ class ProfileDeletion(models.Model):
     removed_ms = models.BigIntegerField(
         default=0,
         help_text=(
-            "When the profiles were gone from all stored blocks, in Unix milliseconds. 0 while a block may "
+            "When the profiles had been removed from all stored blocks, in Unix milliseconds. 0 while a block may "
             "still contain them."
         ),
     )

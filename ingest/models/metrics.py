@@ -26,27 +26,18 @@ class MetricBlockRecord(models.Model):
     level = models.PositiveSmallIntegerField(
         default=1,
         db_default=1,
-        help_text=(
-            "Compaction level, numbered like the levels of the blocks of profiles: 1 for a block written by an "
-            "ingester."
-        ),
+        help_text=("Compaction level, as for profile blocks: 1 for a block written by an ingester."),
     )
     retention_rule = models.TextField(
         blank=True,
         default="",
         db_default="",
-        help_text=(
-            "Selector of the retention rule that applies to the whole block, if any. Blocks of profiles have the "
-            "same field."
-        ),
+        help_text=("Selector of the retention rule that applies to the whole block, if any."),
     )
     deletions_ms = models.BigIntegerField(
         default=0,
         db_default=0,
-        help_text=(
-            "Time up to which deletion requests have been applied, in Unix milliseconds. Blocks of profiles have "
-            "the same field."
-        ),
+        help_text=("Time up to which deletion requests have been applied, in Unix milliseconds."),
     )
 
     class Meta:

@@ -52,7 +52,7 @@ def denominator_of(counted: CountedCalls, sel: Selection) -> Denominator:
         if one.handler is not None and (count := float((one.calls * (one.covered | is_complete))[first:end].sum())):
             calls[one.handler] += count
     if not calls:
-        notes = coverage_notes(counted, kind, "Exclude them in the selector or the range.")
+        notes = coverage_notes(counted, kind, "Narrow the selector or the time range to exclude them.")
         return Denominator(None, sel, notes or ("No calls were counted in processes with this profile type.",))
     found = list(_handler_matchers(label, calls, handlers))
     matchers = [one for one in found if isinstance(one, Matcher)]
@@ -63,12 +63,14 @@ def denominator_of(counted: CountedCalls, sel: Selection) -> Denominator:
     left_out = []
     if end - first < counted.steps:
         when = " to ".join(shown_ns(one * NS_PER_MS) for one in (start_ms, end_ms))
-        left_out.append(f"Only {when} UTC is shown: the longest time in which all selected processes counted calls.")
+        left_out.append(
+            f"Only {when} UTC is shown: the longest interval in which all selected processes counted calls."
+        )
     if not is_complete and any(one.calls.any() and kind not in one.values for one in series):
-        left_out.append("The calls of processes without this profile type are left out.")
+        left_out.append("Calls in processes that lack this profile type are excluded.")
     if len(calls) > 1 or len(series) < len(counted.series):
         noun = "tasks" if label == LABEL_TASK else "requests"
-        left_out.append(f"Values are means over all selected {noun}; other work is left out.")
+        left_out.append(f"Values are means over all selected {noun}; other work is excluded.")
     narrowed = replace(sel, matchers=tuple(dict.fromkeys((*sel.matchers, *matchers))), start_ms=start_ms, end_ms=end_ms)
     return Denominator(sum(calls.values()), narrowed, (*source_notes(counted), *left_out))
 

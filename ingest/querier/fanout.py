@@ -111,7 +111,7 @@ class QueryFanout:
                 return self._attempt(reading, request, rotation + attempt, from_rollups)
             except _StalePlanError:
                 continue
-        raise UnavailableError("Data moved while the query was running. Try again.")
+        raise UnavailableError("The stored blocks changed while the query was running. Try again.")
 
     def metadata(self, request: ReadRequest) -> FanoutResult:
         """Run a PROJECT, LABEL_NAMES or LABEL_VALUES request on all sources. These operations need no deduplication."""

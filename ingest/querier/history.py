@@ -257,7 +257,7 @@ class History:
                 else:
                     yield tenant, rollup, found
         except QueryCancelledError as error:
-            raise UnavailableError("The client has stopped waiting.") from error
+            raise UnavailableError("The client cancelled the query.") from error
         finally:
             pool.shutdown(cancel_futures=True)
 

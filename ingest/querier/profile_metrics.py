@@ -43,7 +43,7 @@ METRICS: Final[Mapping[str, str]] = {
         "The value of a profile type per second; for CPU time, this is the number of cores. For a gauge, "
         "such as memory in use, this is the gauge's value."
     ),
-    "profile_function_self": "Like profile_value, for the self value of the function that the selector names.",
+    "profile_function_self": "Like profile_value, but for one function excluding its callees.",
     "profile_function_total": "Like profile_value, but for one function including its callees.",
     "profile_function_share": "Share of the total, from 0 to 1, of one function including its callees.",
 }

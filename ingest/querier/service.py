@@ -412,7 +412,9 @@ class Querier:
         are_sums_enough = 0 < nodes <= BLOCK_NODES and sel.choice == EVERY_SAMPLE and symbolizer is not None
         found = self._rows(sel, observing(request, observe_ms) if observe_ms else request, are_sums_enough)
         if sel.choice.band is not None and any(reply.rows and not reply.in_band for reply in found.replies):
-            raise UnavailableError("A process of an older version cannot select by value. Try again after the upgrade.")
+            raise UnavailableError(
+                "A server process runs an older version that cannot filter by value. Try again after the upgrade."
+            )
         profile, weight = merged_profiles(found.replies)
         if profile is None or not (found.rows or sel.over_duration):
             return _MergedProfile(empty_stack_profile(), found)
@@ -448,7 +450,7 @@ class Querier:
         found = read_each(sel.tenants, request, lambda one: self._fanout.rows(one, next(self._rotation), from_rollups))
         if request.choice.frame_filter is not None and any(one.rows and not one.is_filtered for one in found.replies):
             raise UnavailableError(
-                "A process of an older version cannot apply frame_filter. Try again after the upgrade."
+                "A server process runs an older version that cannot apply frame_filter. Try again after the upgrade."
             )
         return found
 

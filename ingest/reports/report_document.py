@@ -59,7 +59,7 @@ def report_document(report: Report, style: Style) -> Document:
         file_name="-".join(filter(None, ("report", subject, format_time(requested.until_ms, "%Y-%m-%d", style.zone)))),
     )
     if not report.services:
-        return replace(document, summary=["There are no profiles of CPU time in this period."])
+        return replace(document, summary=["There are no CPU profiles in this period."])
     caused = [one for one in report.events if one.added_cores is not None]
     sections = [*(_change(one, report, style) for one in caused), _others(report, style)]
     sections.append(_handlers(report, report.calls, style) if report.calls and report.calls.rows else None)
@@ -221,9 +221,7 @@ def _services(report: Report, style: Style) -> Section:
     listed = ", ".join(names[:_MAX_LISTED]) + (f" and {len(names) - _MAX_LISTED} more" if names[_MAX_LISTED:] else "")
     return Section(
         "What services take",
-        sentences=[f"These services are not counted, because they send no profiles of CPU time: {listed}."]
-        if names
-        else [],
+        sentences=[f"These services are not counted, because they send no CPU profiles: {listed}."] if names else [],
         table=table((Column("Service", "name"), Column("Over time", "chart"), *_COST, *more), rows),
     )
 

@@ -125,7 +125,7 @@ def parse_groups(text: str) -> tuple[Group, ...]:
     is_file = isinstance(node, yaml.MappingNode) and any(key.value == "groups" for key, _ in node.value)
     groups = () if node is None else _file(node) if is_file else (_group(node),)
     if not groups:
-        raise InvalidRulesError("There is no group of rules.")
+        raise InvalidRulesError("There is no rule group.")
     return groups
 
 

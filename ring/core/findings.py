@@ -38,7 +38,7 @@ def zones_given_up(replication_factor: int, zones: int) -> ConfigFinding:
     """Return the finding for a ring that ignores zone awareness because it has fewer zones than replicas."""
     return ConfigFinding(
         Severity.PROBLEM,
-        f"There {are(zones, 'zone')} for {replication_factor} copies, so copies are placed without regard to "
+        f"There {are(zones, 'zone')} for {replication_factor} replicas, so replicas are placed without regard to "
         "zones: if one zone fails, a series may lose its quorum.",
     )
 
@@ -46,7 +46,7 @@ def zones_given_up(replication_factor: int, zones: int) -> ConfigFinding:
 def _too_few(rules: RingRules, zones: Sequence[str]) -> list[ConfigFinding]:
     factor, distinct = rules.replication_factor, len(set(zones))
     if rules.zone_awareness_enabled and distinct < min(factor, len(zones)):
-        what = f"The replication factor is {factor} but there {are(distinct, 'zone')}, and a zone holds one copy: "
+        what = f"The replication factor is {factor} but there {are(distinct, 'zone')}, and a zone holds one replica: "
         return [_consequence(what, factor, distinct)]
     if len(zones) < factor:
         what = f"The replication factor is {factor} but the ring has {count(len(zones), 'instance')}: "
@@ -54,14 +54,16 @@ def _too_few(rules: RingRules, zones: Sequence[str]) -> list[ConfigFinding]:
     return []
 
 
-def _consequence(what: str, factor: int, copies: int) -> ConfigFinding:
-    needed = min_success(factor, copies)
-    if copies < needed:
-        text = f"{what}{needed} copies are needed for a quorum, so every push is rejected."
+def _consequence(what: str, factor: int, replicas: int) -> ConfigFinding:
+    needed = min_success(factor, replicas)
+    if replicas < needed:
+        text = f"{what}{needed} replicas are needed for a quorum, so every push is rejected."
         return ConfigFinding(Severity.IMPOSSIBLE, text)
-    stored = f"only {count(copies, 'copy', 'copies')} of each series {'is' if copies == 1 else 'are'} kept."
+    stored = f"only {count(replicas, 'replica')} of each series {'is' if replicas == 1 else 'are'} stored."
     spare = (
-        "" if copies > needed else " A push fails as soon as one of the instances that store a copy does not respond."
+        ""
+        if replicas > needed
+        else " A push fails as soon as one of the instances that store a replica does not respond."
     )
     return ConfigFinding(Severity.PROBLEM, f"{what}{stored}{spare}")
 
@@ -69,7 +71,7 @@ def _consequence(what: str, factor: int, copies: int) -> ConfigFinding:
 def _without_zone(rules: RingRules, zones: Sequence[str]) -> list[ConfigFinding]:
     if not rules.zone_awareness_enabled or "" not in zones or not any(zones):
         return []
-    text = "Some instances have no zone, so copies are not guaranteed to be in different zones."
+    text = "Some instances have no zone, so replicas are not guaranteed to be in different zones."
     return [ConfigFinding(Severity.PROBLEM, text)]
 
 
@@ -82,7 +84,7 @@ def _even(factor: int) -> list[ConfigFinding]:
     return [
         ConfigFinding(
             Severity.NOTICE,
-            f"The replication factor {factor} is even: a push needs {needed} of {factor} copies, so it "
+            f"The replication factor {factor} is even: a push needs {needed} of {factor} replicas, so it "
             f"tolerates {tolerated}, as a replication factor of {factor - 1} would.",
         )
     ]

@@ -135,12 +135,12 @@ def test_tokens_are_listed_on_request(open_page: OpenPage) -> None:
     [
         pytest.param("empty", snapshot([]), "No ingester has joined the ring", id="empty"),
         pytest.param("alone", snapshot(random_ring(1), 1), "i000 is the only instance", id="single node"),
-        pytest.param("few", snapshot(random_ring(1)), "2 copies are needed for a quorum", id="too few instances"),
-        pytest.param("two", snapshot(random_ring(2)), "only 2 copies of each series are kept", id="one too few"),
+        pytest.param("few", snapshot(random_ring(1)), "2 replicas are needed for a quorum", id="too few instances"),
+        pytest.param("two", snapshot(random_ring(2)), "only 2 replicas of each series are stored", id="one too few"),
         pytest.param(
             "zones",
             snapshot(random_ring(6, ("a",)), zones=True),
-            "there is 1 zone, and a zone holds one copy",
+            "there is 1 zone, and a zone holds one replica",
             id="zone",
         ),
     ],

@@ -62,7 +62,7 @@ def test_an_action_needs_confirmation_shows_its_result_and_is_audited_on_the_car
     page = signed_in(open_page(theme=theme, expected=("404",)))
     dialog = act(page, "ingester-1", controls.READ_ONLY)
     expect(dialog).to_contain_text("ingester-1")
-    expect(dialog.locator(".notice.warn")).to_contain_text(["Pushes are accepted with fewer copies", "is read-only"])
+    expect(dialog.locator(".notice.warn")).to_contain_text(["Pushes are accepted with fewer replicas", "is read-only"])
     picture(page, f"ring-confirm-{theme}", whole=False)
     dialog.get_by_role("button", name=controls.CANCEL).click()
     expect(page.locator("#outcome")).to_be_empty()

@@ -200,7 +200,7 @@ class ReceiverRecords:
         return (
             _results.decode(raw)
             if raw
-            else DeliveryResult(problem="No worker sent the test in time.", advice=_NO_WORKER)
+            else DeliveryResult(problem="No worker sent the test notification in time.", advice=_NO_WORKER)
         )
 
     def take_test(self, name: str) -> ReceiverTestRequest | None:

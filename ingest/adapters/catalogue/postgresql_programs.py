@@ -126,6 +126,6 @@ def _run(program: Path, *arguments: str) -> None:
             text=True,
         )
     except OSError as error:
-        raise BackupError(f"{program} cannot be run: {error.strerror}. Install PostgreSQL's client.") from error
+        raise BackupError(f"{program} cannot be executed: {error.strerror}. Install PostgreSQL's client.") from error
     if done.returncode:
         raise BackupError(f"{program} failed: {done.stderr.strip()}")

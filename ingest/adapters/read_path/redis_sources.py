@@ -155,7 +155,7 @@ class RedisSources:
                 yield fanout
             except QueryCancelledError as error:
                 fanout.take_back()
-                raise UnavailableError("The client has stopped waiting.") from error
+                raise UnavailableError("The client cancelled the query.") from error
             fanout.take_back()
         except redis.RedisError as error:
             raise UnavailableError(f"Redis cannot be reached: {error}") from error

@@ -34,7 +34,7 @@ _WRITER_LAG_MS = 30_000
 #: Readers trust cached shard sizes up to this age.
 TRUSTED_SECONDS = PROPAGATION.total_seconds() - 10
 
-_FAILURES = Counter("phlare_tenant_settings_failures", "Number of reads that failed when loading tenants' settings.")
+_FAILURES = Counter("phlare_tenant_settings_failures", "Failed attempts to load the tenants' settings.")
 
 
 class SettingsStore(Protocol):

@@ -26,7 +26,7 @@ PERIOD_SECONDS = 3.0
 #: Token usage is written to the database once per this many polls.
 _POLLS_PER_USAGE_UPDATE = 20
 
-_FAILURES = Counter("phlare_token_failures", "Number of reads that failed when loading the API tokens.")
+_FAILURES = Counter("phlare_token_failures", "Failed attempts to load the API tokens.")
 
 #: Unrevoked tokens by digest.
 Tokens = Mapping[str, KnownToken]

@@ -26,7 +26,9 @@ _COMMITS = Counter("phlare_ingester_commits", "Flushes of the write-ahead log.",
 _OBJECTS = Counter("phlare_uploaded_objects", "Objects uploaded to the bucket.")
 _BYTES = Counter("phlare_uploaded_bytes", "Bytes uploaded to the bucket.")
 _BLOCKS = Counter("phlare_uploaded_blocks", "Blocks uploaded to the bucket.")
-_REROUTED = Counter("phlare_rerouted", "Messages in queues of ingesters that left the ring, by result.", ["outcome"])
+_REROUTED = Counter(
+    "phlare_rerouted", "Messages processed from the queues of removed ingesters, by outcome.", ["outcome"]
+)
 _HINTS_SENT = Counter(
     "phlare_hints_sent", "Messages queued for an ingester that is unavailable or behind.", ["ingester"]
 )
@@ -35,7 +37,7 @@ _HINTS_SKIPPED = Counter(
 )
 _RETENTION = Counter(
     "phlare_retention_blocks",
-    "Blocks past their tenant's retention period, by result.",
+    "Expired blocks processed by retention, by outcome.",
     ["outcome"],
 )
 _RETENTION_BYTES = Counter("phlare_retention_deleted_bytes", "Bytes of blocks that retention deleted from the bucket.")
@@ -57,7 +59,7 @@ _MESSAGES = Counter(
 )
 _RULE_DELAY = Gauge(
     "phlare_rules_delay_seconds",
-    "Delay from a rule group's scheduled evaluation time to the end of that evaluation, for the latest evaluation.",
+    "Delay of a rule group's latest evaluation, from its scheduled time to its end.",
     multiprocess_mode="mostrecent",
 )
 _REDIS_SHARE = Gauge(

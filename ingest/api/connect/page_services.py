@@ -22,7 +22,7 @@ _FLAGS = (
     ("v2StorageLayer", False, "This server has no v2 storage layer."),
     ("pyroscopeRuler", False, "Recording rules are not supported."),
     ("pyroscopeRulerFunctions", False, "Recording rules are not supported."),
-    ("utf8LabelNames", True, "Label names are UTF-8."),
+    ("utf8LabelNames", True, "Label names may contain any UTF-8 characters."),
 )
 
 #: Methods of the protocol that this server does not implement.

@@ -66,7 +66,7 @@ class ProfileArguments(RangeArguments, kw_only=True):
     service: Annotated[
         str,
         Meta(
-            description="Name of the service as list_services gives it, optionally with labels to narrow it down: "
+            description="Name of the service from list_services, optionally with labels to narrow it down: "
             '`checkout` or `checkout{version="1.5.0", region="eu-west"}`.'
         ),
     ]

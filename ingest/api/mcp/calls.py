@@ -32,7 +32,7 @@ def cost_per_call(caller: Caller, args: CostPerCall) -> TextBuilder:
     """Return a line for each route and task."""
     matchers = matchers_of(args.service)
     if not names_one_service(matchers):
-        raise ToolError("Name one service, as list_services gives it.")
+        raise ToolError("Name one service from list_services.")
     sel = Selection(caller.tenants, matchers, None, *range_ms(args.start, args.until, caller.now_ns))
     sel = typed(sel, ":cpu:nanoseconds:")
     table = complete(get_call_costs().table(sel, processes.get_limits(caller.tenants[0]).release_label))

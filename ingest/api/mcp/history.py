@@ -162,6 +162,6 @@ def _largest_change(points: Sequence[Point]) -> str:
     changes = [after - before for before, after in pairwise(shares)]
     at = max(range(len(changes)), key=lambda number: abs(changes[number]), default=None)
     if at is None or abs(changes[at]) < _LEAST_CHANGE:
-        return f"Its total share stays between {min(shares):.1f}% and {max(shares):.1f}%."
+        return f"Its share including callees stays between {min(shares):.1f}% and {max(shares):.1f}%."
     when = format_time(points[at + 1].start_ms)
-    return f"Largest change of its total: {shares[at]:.1f}% to {shares[at + 1]:.1f}% at {when}."
+    return f"Largest change including callees: {shares[at]:.1f}% to {shares[at + 1]:.1f}% at {when}."

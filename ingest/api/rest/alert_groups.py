@@ -40,7 +40,7 @@ class ActiveAlertResponse(serializers.Serializer):
     status = serializers.CharField(help_text="`firing`, `pending` or `silenced`.")
     severity = serializers.CharField(help_text="The label `severity`; empty if the alert has none.")
     level = serializers.CharField(
-        help_text="Rank of the severity: `critical`, `error`, `warning`, `unspecified`, `info`."
+        help_text="Normalized severity, in descending order: `critical`, `error`, `warning`, `unspecified`, `info`."
     )
     labels = _pairs("This alert's labels, without those that all alerts of the group share.")
     annotations = _pairs("This alert's annotations, without those that all alerts of the group share.")

@@ -58,7 +58,8 @@ class ReleaseCostsResponse(serializers.Serializer):
     before = PerCallResponse()
     after = PerCallResponse()
     verdict = serializers.ChoiceField(
-        choices=[one.value for one in CostVerdict], help_text="Whether CPU time or queries changed significantly."
+        choices=[one.value for one in CostVerdict],
+        help_text="Whether the CPU time or the query count changed significantly.",
     )
 
 
@@ -68,7 +69,7 @@ class HandlerResponse(serializers.Serializer):
     label = serializers.CharField(help_text="`route`, `endpoint` or `task`; empty for all calls of the service.")
     name = serializers.CharField()
     per_second = serializers.FloatField(
-        allow_null=True, help_text="Calls per second, over the time in which all processes counted calls."
+        allow_null=True, help_text="Calls per second, during the interval in which all processes reported call counts."
     )
     per_call = PerCallResponse()
     cpu_ns = serializers.FloatField(
@@ -84,7 +85,7 @@ class CallsResponse(shapes.QueryResponse):
         choices=[one.value for one in CallSource],
         help_text="Source of the call counts. If it is `none`, `notes` explains why.",
     )
-    from_ms = serializers.IntegerField(help_text="Start of the part of the range that has profiles.")
+    from_ms = serializers.IntegerField(help_text="Start of the data within the requested range.")
     until_ms = serializers.IntegerField()
     cpu_ns = serializers.FloatField(help_text="All CPU time of the selection.")
     outside_ns = serializers.FloatField(help_text="CPU time outside any call.")

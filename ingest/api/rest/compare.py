@@ -131,9 +131,7 @@ class CompareResponse(ValuesResponse):
         help_text="An alternative explanation that the comparison cannot rule out. Empty unless the verdict is `load`."
     )
     per_call = serializers.BooleanField(help_text="Whether routes and tasks were compared by their cost per call.")
-    why_not_per_call = serializers.CharField(
-        help_text="The reason why a comparison of CPU time could not be made per call, if any."
-    )
+    why_not_per_call = serializers.CharField(help_text="Why CPU time could not be compared per call, if it could not.")
     handlers = HandlerChangeResponse(many=True, help_text="Up to 50 changed routes and tasks, largest change first.")
     left = SizeResponse()
     right = SizeResponse()

@@ -34,7 +34,7 @@ class DeleteQuery(SelectorQuery):
         """Make ``query`` and ``from`` required, unlike in other queries."""
         fields: dict[str, serializers.Field] = super().get_fields()
         fields["query"] = serializers.CharField(help_text='Selector such as `{service_name="web"}`.')
-        fields["from"] = TimeField(help_text="Time of the first profile to delete, as in queries.")
+        fields["from"] = TimeField(help_text="Start of the range to delete, in the same formats as in queries.")
         return fields
 
 

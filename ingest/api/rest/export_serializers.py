@@ -60,7 +60,7 @@ class DiffQuery(serializers.Serializer):
                 raise serializers.ValidationError({prefix: query.errors})
             attrs[prefix] = query.validated_data
         if attrs["left"]["profile_type"] != attrs["right"]["profile_type"]:
-            raise serializers.ValidationError("The two queries are of different profile types.")
+            raise serializers.ValidationError("The two queries have different profile types.")
         return attrs
 
 

@@ -46,7 +46,7 @@ class OccurrenceResponse(SpanResponse):
 class OccurrencesResponse(SpanResponse, shapes.ShownResponse):
     """Services and releases that run a function, and the hours that were searched."""
 
-    missing = SpanResponse(many=True, help_text="Hours whose profiles were searched only partly or not at all.")
+    missing = SpanResponse(many=True, help_text="Hours that the search covered incompletely or not at all.")
     occurrences = OccurrenceResponse(many=True)
 
 

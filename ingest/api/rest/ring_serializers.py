@@ -132,7 +132,7 @@ class RingResponse(serializers.Serializer):
     now = serializers.FloatField(help_text="Current time in Unix seconds, by the clock of the ring store.")
     revision = serializers.IntegerField(help_text="Revision number that increases with each change of the ring.")
     stale_seconds = serializers.FloatField(
-        help_text="Seconds for which the ring store could not be read. 0 if the data is current."
+        help_text="Seconds since the ring store became unreadable. 0 if the data is current."
     )
     zones = serializers.ListField(child=serializers.CharField())
     tokens = serializers.IntegerField(help_text="Total number of tokens of all instances.")
@@ -149,7 +149,7 @@ class RingResponse(serializers.Serializer):
     writable_share = serializers.FloatField(
         help_text="Fraction of all series for which pushes are currently accepted, from 0 to 1."
     )
-    readable = serializers.BooleanField(help_text="Whether a query finds every acknowledged profile.")
+    readable = serializers.BooleanField(help_text="Whether queries can currently read every acknowledged profile.")
     instances = InstanceResponse(many=True)
     shut_down = serializers.ListField(
         child=serializers.CharField(),
@@ -227,12 +227,10 @@ class ShardResponse(serializers.Serializer):
 class OwnersResponse(serializers.Serializer):
     """The ingesters that currently receive the pushes of a series."""
 
-    series = serializers.CharField(
-        help_text="The series labels as the string that is hashed to place the series on the ring."
-    )
+    series = serializers.CharField(help_text="The label string whose hash determines the series' position on the ring.")
     token = serializers.IntegerField(help_text="0 to 2**32 - 1.")
     instances = serializers.ListField(
-        child=serializers.CharField(), help_text="Ingesters that own the series, in the order of the ring."
+        child=serializers.CharField(), help_text="Ingesters that own the series, in ring order."
     )
     max_errors = serializers.IntegerField(help_text="Number of owners that can fail while a push still succeeds.")
     absent = serializers.ListField(

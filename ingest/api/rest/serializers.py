@@ -462,10 +462,10 @@ class LineResponse(serializers.Serializer):
         required=False, help_text="For a gauge: the average during `covered_ms`, as in a flame graph of this series."
     )
     covered_ms = serializers.IntegerField(
-        required=False, help_text="For a gauge: how much of the range the profiles of this series cover."
+        required=False, help_text="For a gauge: milliseconds of the range in which this series has profiles."
     )
     contribution = serializers.FloatField(
-        required=False, help_text="For a gauge: this series' part of the average of all series together."
+        required=False, help_text="For a gauge: this series' contribution to the overall average."
     )
 
 

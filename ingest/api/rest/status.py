@@ -45,7 +45,7 @@ class StatusResponse(serializers.Serializer):
     uptime_seconds = serializers.FloatField(help_text="Uptime of the web process that responded.")
     health = serializers.ChoiceField(
         choices=[one.value for one in Health],
-        help_text="The worse of the overall health and the health of the least healthy component.",
+        help_text="The worst health of the installation or any of its components.",
     )
     verdict = VerdictResponse()
     components = ComponentResponse(many=True)

@@ -142,7 +142,7 @@ class InspectResponse(serializers.Serializer):
         help_text="Whether the file may contain the timestamps that `inspect/time-order` needs."
     )
     profiles = InspectedGraphResponse(many=True)
-    left_out = serializers.IntegerField(help_text="Flame graphs not returned because the file has too many.")
+    left_out = serializers.IntegerField(help_text="Number of flame graphs omitted because the file has too many.")
     dropped = serializers.DictField(
         child=serializers.IntegerField(), help_text="Counts of dropped data, by reason or kind of data."
     )
@@ -178,7 +178,7 @@ class TimeOrderResponse(serializers.Serializer):
         help_text="Number of threads that were omitted because the file has too many."
     )
     left_out_ns = serializers.IntegerField(
-        help_text="If the file has too many calls, the shortest are omitted: those up to this duration."
+        help_text="Calls up to this duration were omitted because the file has too many calls."
     )
 
 

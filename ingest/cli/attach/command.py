@@ -49,7 +49,7 @@ _PAUSE_SECONDS = 0.5
 @click.option("--service", default="", help="Service name. Default: the name of the program.")
 @click.option("-l", "--label", "labels", multiple=True, metavar="NAME=VALUE", help="Label as name=value; repeatable.")
 @click.option("--rate", type=click.IntRange(1, 1000), default=100, show_default=True, help="Samples per second.")
-@click.option("--every", type=click.IntRange(1, 300), default=10, show_default=True, help="Seconds between two pushes.")
+@click.option("--every", type=click.IntRange(1, 300), default=10, show_default=True, help="Seconds between pushes.")
 @server_options
 def attach(
     context: Context,

@@ -40,4 +40,4 @@ class Command(BaseCommand):
         if not any(result.is_good for result in flushed.results):
             raise CommandError("No ingester could be reached." if not wait else "Nothing could be uploaded.")
         if wait and not flushed.is_complete:
-            raise CommandError("Not everything is uploaded.")
+            raise CommandError("Some data could not be uploaded.")

@@ -23,7 +23,7 @@ MAX_BYTES = 1 << 28
 
 @dataclass(frozen=True, slots=True)
 class ExpandedStacks:
-    """N stacks with one value each. A value that belongs to no function has an empty stack."""
+    """N stacks with one value each. Samples without frames have an empty stack."""
 
     names: list[str]
     offsets: I64  #: int64[N+1], where each stack begins in ``frames``

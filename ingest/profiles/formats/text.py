@@ -75,7 +75,7 @@ def settings_text(data: bytes) -> str | Rejection:
     except UnicodeError as error:
         at = error.start if isinstance(error, UnicodeDecodeError) else 0
         if encoding:
-            return Rejection(Reason.BAD_REQUEST, f"The text looks like {encoding} but is damaged at byte {at}.")
+            return Rejection(Reason.BAD_REQUEST, f"The text looks like {encoding} but is invalid at byte {at}.")
         return Rejection(Reason.BAD_REQUEST, f"The text {_not_utf8(text.count(10, 0, at) + 1, text[at])}.")
 
 

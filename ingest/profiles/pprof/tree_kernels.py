@@ -199,7 +199,7 @@ def _numbers(records: I64, sources: Any, column: int) -> I64:
 def _texts(records: I64, sources: Any, column: int, rows: I64, sentinels: int) -> Any:
     """Return one column's string indices for the rows listed in ``sources``.
 
-    The indices are renumbered for the new string table, and ``sentinels`` zeros are prepended.
+    The indices are renumbered for the new string table, and preceded by as many zeros as ``sentinels`` says.
     """
     result = np.zeros(sentinels + len(sources), np.uint32)
     for index in range(len(sources)):

@@ -65,7 +65,7 @@ class _Chunk:
     def run(self, series: I64, range_ms: tuple[int, int]) -> Run:
         """Return the samples of ``series`` in a time range.
 
-        ``series`` must be in ascending order. The ``targets`` of the returned run are indexes into ``series``.
+        ``series`` must be in ascending order. The result's ``targets`` are indexes into ``series``.
         """
         here = series[: np.searchsorted(series, len(self.offsets) - 1)]
         return Run.between(here, self.offsets, self.times, self.values, range_ms, self.first_ms)

@@ -118,7 +118,7 @@ def test_a_service_is_compared_with_the_previous_period_by_default(shop: Site) -
 
 def test_a_history_says_when_a_function_became_slow(shop: Site) -> None:
     text = call_tool("function_history", service="checkout", function="load_tax", **{"from": "now-2h"})
-    assert "Largest change of its total: 0.0% to 50.0% at" in text
+    assert "Largest change including callees: 0.0% to 50.0% at" in text
 
 
 @pytest.mark.parametrize(

@@ -48,11 +48,11 @@ def test_the_query_with_the_given_id_is_cancelled(site: Site, monkeypatch: pytes
         assert site.client.delete(f"/api/v1/queries/{QUERY}").status_code == 204
         with pytest.raises(QueryCancelledError):
             read_until_nobody_waits()
-        raise UnavailableError("The client has stopped waiting.")
+        raise UnavailableError("The client cancelled the query.")
 
     monkeypatch.setattr(site.querier, "label_names", label_names)
     response = site.client.get("/api/v1/labels", headers={"Phlare-Query-Id": QUERY})
-    assert (response.status_code, response.json()["message"]) == (503, "The client has stopped waiting.")
+    assert (response.status_code, response.json()["message"]) == (503, "The client cancelled the query.")
 
 
 def test_progress_reports_the_blocks_read(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -116,7 +116,7 @@ def test_an_invalid_report_request_is_rejected_with_a_message(
 
 
 def test_a_page_reports_outages_and_missing_profiles(site: Site) -> None:
-    assert "There are no profiles of CPU time in this period." in text_of(site, "/report", service="nobody")
+    assert "There are no CPU profiles in this period." in text_of(site, "/report", service="nobody")
     assert "The first selection has no profiles." in text_of(site, "/report/diff", **SIDES)
     site.querier.error = UnavailableError("No ingester answers.")
     response = site.client.get("/report")

@@ -130,7 +130,7 @@ def test_an_unavailable_bucket_is_not_treated_as_damage(
 def test_a_cancelled_history_query_stops(scene: Scene) -> None:
     scene.upload([profile(0)])
     scene.compact()
-    with reading_while(lambda: False), pytest.raises(UnavailableError, match="stopped waiting"):
+    with reading_while(lambda: False), pytest.raises(UnavailableError, match="cancelled the query"):
         scene.history()
 
 

@@ -73,7 +73,7 @@ def test_a_range_of_weeks_is_served_from_rollups(scene: Scene) -> None:
     assert found is not None
     lines = found["content"][0]["text"].splitlines()
     assert lines[1:5] == [
-        "Its total share stays between 66.7% and 66.7%.",
+        "Its share including callees stays between 66.7% and 66.7%.",
         "Start of the step (UTC), self, total:",
         "2024-10-04 00:00  66.7%  66.7%",
         "2024-10-05 01:00  66.7%  66.7%",

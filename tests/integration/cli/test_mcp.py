@@ -51,7 +51,7 @@ def test_the_slow_function_of_the_demo_is_found_with_its_caller_and_line(cluster
     assert "Verdict: slower." in changes
     assert "price_items" in neighbors
     assert re.search(r"python_checkout/app\.py:\d+", lines)
-    assert "Largest change of its total:" in history
+    assert "Largest change including callees:" in history
     assert len(agent.log) <= MOST_CALLS
     assert sum(len(text.encode()) for text in agent.log) <= MOST_BYTES
 

@@ -32,7 +32,7 @@ def test_the_slower_release_is_reported_with_the_responsible_function(phlare: Ru
     assert slower.stdout.splitlines()[0].startswith("load_tax_rate is new: "), slower.stdout + slower.stderr
     assert slower.returncode == 1
     equal = phlare(*releases, 'version="1.4.0"')
-    assert (equal.returncode, "No function certainly changed" in equal.stdout) == (0, True)
+    assert (equal.returncode, "No function changed significantly" in equal.stdout) == (0, True)
 
 
 def test_top_per_call_lists_routes_and_divides_functions(phlare: Run) -> None:

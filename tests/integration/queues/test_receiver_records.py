@@ -122,6 +122,6 @@ def test_a_test_that_no_worker_takes_is_withdrawn(chat: Script, client: redis.Re
     monkeypatch.setattr("ingest.adapters.alerting.receiver_records._TEST_SECONDS", 0.1)
     receivers.announce()
     ((named, _), *_rest) = receivers.listed() or ()
-    assert receivers.send_test(named, "", "root").problem == "No worker sent the test in time."
+    assert receivers.send_test(named, "", "root").problem == "No worker sent the test notification in time."
     carry_out_one(client)
     assert chat.requests == []

@@ -303,7 +303,7 @@ def test_an_instance_is_ready_once_active_and_stays_ready(cluster: Cluster) -> N
     eventually(lambda: member.state is InstanceState.PENDING, "it is waiting to join")
     assert member.why_not_ready() == "The instance a has no tokens."
     wait_until_active(member, 5)
-    assert "Waiting for" in (member.why_not_ready() or "")
+    assert "minimum ready duration" in (member.why_not_ready() or "")
     eventually(lambda: member.why_not_ready() is None, "ready")
     cluster.server.kill()
     assert member.why_not_ready() is None
@@ -367,4 +367,4 @@ def test_a_reader_warns_once_about_a_degraded_ring_topology(cluster: Cluster, ca
     eventually(lambda: reader.snapshot is not before, "it goes on polling")
     reader.close()
     assert len(said()) == 1
-    assert "The replication factor is 3 but the ring has 2 instances: only 2 copies" in said()[0]
+    assert "The replication factor is 3 but the ring has 2 instances: only 2 replicas" in said()[0]

@@ -57,9 +57,9 @@ def test_the_minimum_ready_duration_counts_from_the_first_healthy_check(cluster:
     member.start()
     try:
         wait_until_active(member, 10)
-        assert member.why_not_ready() == "Waiting for 1.0 s more after everything was ready."
+        assert member.why_not_ready() == "Waiting another 1.0 s for the minimum ready duration."
         clock.seconds += 0.9
-        assert member.why_not_ready() == "Waiting for 0.1 s more after everything was ready."
+        assert member.why_not_ready() == "Waiting another 0.1 s for the minimum ready duration."
         clock.seconds += 0.1
         assert member.why_not_ready() is None
     finally:
@@ -80,7 +80,7 @@ def test_an_unreadable_ring_blocks_readiness_and_restarts_the_minimum_duration(c
     member.start()
     try:
         wait_until_active(member, 10)
-        assert "Waiting for" in (member.why_not_ready() or "")
+        assert "minimum ready duration" in (member.why_not_ready() or "")
         cluster.server.kill()
         clock.seconds += 5
         assert (member.why_not_ready() or "").startswith("The ring cannot be read: ")

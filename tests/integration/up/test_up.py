@@ -107,7 +107,7 @@ def start(tmp_path: Path) -> Iterator[Callable[..., Up]]:
 def test_up_becomes_ready_and_shuts_down_from_the_endpoint_inwards(start):
     up = start("--ingesters", "2", "--replication-factor", "3", is_loaded=False)
     up.wait_until_ready()
-    assert "Note: The replication factor is 3 but the ring has 2 instances: only 2 copies" in up.text()
+    assert "Note: The replication factor is 3 but the ring has 2 instances: only 2 replicas" in up.text()
     token = Path(re.findall(r"The admin token is in (.+)", up.text())[0])
     assert len(token.read_text().strip()) >= 50
     assert up.get("/ready") == 200

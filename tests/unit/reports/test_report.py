@@ -118,7 +118,7 @@ def test_more_load_is_no_slower_code_and_growth_without_a_release_has_its_cause(
 
 def test_a_release_without_a_cause_does_not_hide_that_its_service_uses_more() -> None:
     document = written(Fortnight().release("shop", 0, {"parse": 2.0, "render": 2.0}).report())
-    assert document.summary[0].startswith("shop uses 4.00 cores, up from 2.00. No function certainly changed")
+    assert document.summary[0].startswith("shop uses 4.00 cores, up from 2.00. No function changed significantly")
 
 
 def test_a_renamed_service_is_new_and_no_growth() -> None:

@@ -68,7 +68,7 @@ def test_states_without_instances_are_counted_too() -> None:
 def test_an_even_factor_is_a_notice() -> None:
     found = status("AAAA", 4)
     assert found.notices == (
-        "The replication factor 4 is even: a push needs 3 of 4 copies, so it tolerates 1 failure, "
+        "The replication factor 4 is even: a push needs 3 of 4 replicas, so it tolerates 1 failure, "
         "as a replication factor of 3 would.",
     )
 

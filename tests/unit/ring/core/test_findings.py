@@ -23,26 +23,26 @@ I, P, N = Severity.IMPOSSIBLE, Severity.PROBLEM, Severity.NOTICE  # noqa: E741
         pytest.param(3, "abc", True, [], id="all is well"),
         pytest.param(3, ["", "", ""], False, [], id="all is well without zones"),
         pytest.param(3, ["", "", ""], True, [(I, "there is 1 zone")], id="zones wanted and none given"),
-        pytest.param(1, "a", True, [], id="one copy on one instance"),
+        pytest.param(1, "a", True, [], id="one replica on one instance"),
         pytest.param(
-            3, "ab", True, [(P, "3 but the ring has 2 instances: only 2 copies of each series are kept. A push fails")],
-            id="fewer instances than copies",
+            3, "ab", True, [(P, "3 but the ring has 2 instances: only 2 replicas of each series are stored. A push")],
+            id="fewer instances than replicas",
         ),
         pytest.param(
-            3, "a", False, [(I, "has 1 instance: 2 copies are needed for a quorum, so every push is rejected.")],
+            3, "a", False, [(I, "has 1 instance: 2 replicas are needed for a quorum, so every push is rejected.")],
             id="too few instances for a quorum",
         ),
-        pytest.param(5, "abcd", False, [(P, "has 4 instances: only 4 copies of each series are kept.")], id="4/5"),
-        pytest.param(5, "ab", False, [(I, "has 2 instances: 3 copies are needed")], id="two of five"),
-        pytest.param(3, "abab", True, [(P, "there are 2 zones, and a zone holds one copy: only 2")], id="two zones"),
+        pytest.param(5, "abcd", False, [(P, "has 4 instances: only 4 replicas of each series are stored.")], id="4/5"),
+        pytest.param(5, "ab", False, [(I, "has 2 instances: 3 replicas are needed")], id="two of five"),
+        pytest.param(3, "abab", True, [(P, "there are 2 zones, and a zone holds one replica: only 2")], id="two zones"),
         pytest.param(3, "abab", False, [], id="two zones that nobody looks at"),
-        pytest.param(3, "aaaa", True, [(I, "there is 1 zone, and a zone holds one copy: 2 copies")], id="1 zone"),
+        pytest.param(3, "aaaa", True, [(I, "there is 1 zone, and a zone holds one replica: 2 replicas")], id="1 zone"),
         pytest.param(3, ["a", "b", "c", ""], True, [(P, "Some instances have no zone")], id="one without zone"),
         pytest.param(3, ["a", "b", "c", ""], False, [], id="one without zone where zones do not count"),
-        pytest.param(2, "ab", False, [(N, "2 is even: a push needs 2 of 2 copies")], id="two"),
-        pytest.param(4, "abcd", False, [(N, "4 is even: a push needs 3 of 4 copies")], id="four"),
+        pytest.param(2, "ab", False, [(N, "2 is even: a push needs 2 of 2 replicas")], id="two"),
+        pytest.param(4, "abcd", False, [(N, "4 is even: a push needs 3 of 4 replicas")], id="four"),
         pytest.param(
-            2, "a", False, [(I, "has 1 instance: 2 copies are needed"), (N, "is even")], id="the worst comes first"
+            2, "a", False, [(I, "has 1 instance: 2 replicas are needed"), (N, "is even")], id="the worst comes first"
         ),
     ],
 )  # fmt: skip
@@ -79,4 +79,4 @@ def test_impossible_means_that_every_key_is_rejected_and_nothing_else_does(
 
 def test_ignored_zones_are_reported() -> None:
     sentence = zones_given_up(3, 2).sentence
-    assert sentence.startswith("There are 2 zones for 3 copies, so copies are placed without regard to zones")
+    assert sentence.startswith("There are 2 zones for 3 replicas, so replicas are placed without regard to zones")

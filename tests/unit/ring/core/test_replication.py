@@ -1,4 +1,4 @@
-"""The instances that have the copies of a key."""
+"""The instances that have the replicas of a key."""
 
 from __future__ import annotations
 
@@ -36,20 +36,20 @@ def outcome(found: ReplicaSet | RingRejection) -> tuple[int, int] | str:
 @pytest.mark.parametrize(
     ("factor", "health", "expected"),
     [
-        pytest.param(1, "+", (1, 0), id="one copy, alive"),
-        pytest.param(1, "-", "TOO_FEW_HEALTHY", id="one copy, dead"),
-        pytest.param(2, "++", (2, 0), id="two copies tolerate nothing"),
-        pytest.param(2, "+-", "TOO_FEW_HEALTHY", id="two copies, one dead"),
-        pytest.param(3, "++", (2, 0), id="three copies but only two instances"),
-        pytest.param(3, "+", "TOO_FEW_HEALTHY", id="three copies but only one instance"),
+        pytest.param(1, "+", (1, 0), id="one replica, alive"),
+        pytest.param(1, "-", "TOO_FEW_HEALTHY", id="one replica, dead"),
+        pytest.param(2, "++", (2, 0), id="two replicas tolerate nothing"),
+        pytest.param(2, "+-", "TOO_FEW_HEALTHY", id="two replicas, one dead"),
+        pytest.param(3, "++", (2, 0), id="three replicas but only two instances"),
+        pytest.param(3, "+", "TOO_FEW_HEALTHY", id="three replicas but only one instance"),
         pytest.param(3, "+++", (3, 1), id="three alive"),
-        pytest.param(3, "++-", (2, 0), id="three copies, one dead"),
-        pytest.param(3, "+--", "TOO_FEW_HEALTHY", id="three copies, two dead"),
+        pytest.param(3, "++-", (2, 0), id="three replicas, one dead"),
+        pytest.param(3, "+--", "TOO_FEW_HEALTHY", id="three replicas, two dead"),
         pytest.param(3, "++++", (4, 1), id="extended to four, all alive"),
         pytest.param(3, "+++-", (3, 0), id="extended to four, one dead"),
         pytest.param(3, "++--", "TOO_FEW_HEALTHY", id="extended to four, two dead"),
         pytest.param(5, "+++++", (5, 2), id="five alive"),
-        pytest.param(5, "+++--", (3, 0), id="five copies, two dead"),
+        pytest.param(5, "+++--", (3, 0), id="five replicas, two dead"),
     ],
 )
 def test_a_majority_has_to_be_alive(factor: int, health: str, expected: tuple[int, int] | str) -> None:
@@ -60,8 +60,8 @@ def test_a_majority_has_to_be_alive(factor: int, health: str, expected: tuple[in
 @pytest.mark.parametrize(
     ("factor", "health", "needed", "found"),
     [
-        pytest.param(1, "-", 1, "only 0 found; unhealthy: i0", id="one copy, dead"),
-        pytest.param(3, "+--", 2, "only 1 found; unhealthy: i1, i2", id="three copies, two dead"),
+        pytest.param(1, "-", 1, "only 0 found; unhealthy: i0", id="one replica, dead"),
+        pytest.param(3, "+--", 2, "only 1 found; unhealthy: i1, i2", id="three replicas, two dead"),
         pytest.param(3, "++--", 3, "only 2 found; unhealthy: i2, i3", id="extended to four, two dead"),
         pytest.param(3, "+", 2, "only 1 found", id="a ring of one"),
     ],
@@ -85,20 +85,20 @@ def test_rejection_reports_required_found_and_unhealthy_instances() -> None:
 @pytest.mark.parametrize(
     ("states", "factor", "operation", "expected"),
     [
-        pytest.param("A", 1, WRITE, (1, 0), id="one copy: its owner is alive"),
-        pytest.param("LA", 1, WRITE, "TOO_FEW_HEALTHY", id="one copy: a leaving owner needs two and has one"),
-        pytest.param("AAAAA", 3, WRITE, (3, 1), id="three copies, all alive"),
+        pytest.param("A", 1, WRITE, (1, 0), id="one replica: its owner is alive"),
+        pytest.param("LA", 1, WRITE, "TOO_FEW_HEALTHY", id="one replica: a leaving owner needs two and has one"),
+        pytest.param("AAAAA", 3, WRITE, (3, 1), id="three replicas, all alive"),
         pytest.param("SAAAA", 3, WRITE, (2, 0), id="a silent one has no substitute"),
         pytest.param("SSAAA", 3, WRITE, "TOO_FEW_HEALTHY", id="two silent ones"),
-        pytest.param("LAAAA", 3, WRITE, (3, 0), id="one leaves: a substitute keeps three copies"),
-        pytest.param("JAAAA", 3, WRITE, (3, 0), id="one joins: a substitute keeps three copies"),
-        pytest.param("PAAAA", 3, WRITE, (3, 0), id="one is pending: a substitute keeps three copies"),
+        pytest.param("LAAAA", 3, WRITE, (3, 0), id="one leaves: a substitute keeps three replicas"),
+        pytest.param("JAAAA", 3, WRITE, (3, 0), id="one joins: a substitute keeps three replicas"),
+        pytest.param("PAAAA", 3, WRITE, (3, 0), id="one is pending: a substitute keeps three replicas"),
         pytest.param("LLAAA", 3, WRITE, (3, 0), id="two leave: two substitutes"),
         pytest.param("LSAAA", 3, WRITE, "TOO_FEW_HEALTHY", id="one leaves and one is silent"),
         pytest.param("LAA", 3, WRITE, (2, 0), id="one of exactly three leaves"),
         pytest.param("AA", 3, WRITE, (2, 0), id="only two instances"),
         pytest.param("A", 3, WRITE, "TOO_FEW_HEALTHY", id="only one instance"),
-        pytest.param("AAAAA", 5, WRITE, (5, 2), id="five copies"),
+        pytest.param("AAAAA", 5, WRITE, (5, 2), id="five replicas"),
         pytest.param("LAAAA", 3, READ, (3, 1), id="a leaver is read without a substitute"),
         pytest.param("PAAAA", 3, READ, (4, 1), id="a pending one is read and has a substitute"),
         pytest.param("JAAAA", 3, READ, (3, 0), id="a joining one is not read but has a substitute"),
@@ -141,13 +141,13 @@ def test_an_empty_ring_rejects_every_key_and_says_so() -> None:
     ("count", "zones", "factor", "aware", "size"),
     [
         pytest.param(16, "abc", 3, True, 3, id="three zones"),
-        pytest.param(16, "ab", 3, True, 2, id="fewer zones than copies: one each"),
+        pytest.param(16, "ab", 3, True, 2, id="fewer zones than replicas: one each"),
         pytest.param(16, "a", 3, False, 3, id="one zone without awareness"),
-        pytest.param(15, "abcde", 3, True, 3, id="more zones than copies"),
-        pytest.param(6, "abc", 2, True, 2, id="two copies in three zones"),
+        pytest.param(15, "abcde", 3, True, 3, id="more zones than replicas"),
+        pytest.param(6, "abc", 2, True, 2, id="two replicas in three zones"),
     ],
 )
-def test_every_key_has_its_copies_in_different_zones(
+def test_every_key_has_its_replicas_in_different_zones(
     count: int, zones: str, factor: int, aware: bool, size: int
 ) -> None:
     ring = snapshot(random_ring(count, zones), factor, aware)
@@ -158,7 +158,7 @@ def test_every_key_has_its_copies_in_different_zones(
             assert len({one.zone for one in found.instances}) == size
 
 
-def test_one_zone_cannot_hold_three_copies_when_zones_count() -> None:
+def test_one_zone_cannot_hold_three_replicas_when_zones_count() -> None:
     found = snapshot(random_ring(16, "a"), 3, True).replica_sets([9], WRITE, NOW_MS)[0]
     assert isinstance(found, RingRejection)
     assert found.message.startswith("At least 2 healthy instances in different zones are needed, only 1 found")
@@ -317,13 +317,13 @@ SERIES = 50
 @pytest.mark.parametrize(
     ("size", "instances"),
     [
-        pytest.param(3, 3, id="a shard of as many as copies"),
+        pytest.param(3, 3, id="a shard of as many as replicas"),
         pytest.param(9, 9, id="a shard of nine"),
         pytest.param(0, 10, id="no sharding"),
         pytest.param(27, 10, id="a shard larger than the ring"),
     ],
 )
-def test_fifty_series_have_three_copies_each_on_the_instances_of_the_shard(size: int, instances: int) -> None:
+def test_fifty_series_have_three_replicas_each_on_the_instances_of_the_shard(size: int, instances: int) -> None:
     shard = snapshot(random_ring(10, tokens=128)).shuffle_shard("tenant-1", size)
     tokens = [token_for("tenant-1", f'{{__name__="cpu", service_name="s-{number}"}}') for number in range(SERIES)]
     found = shard.replica_sets(tokens, WRITE, NOW_MS)

@@ -19,7 +19,7 @@ ONE_ZONE, THREE_ZONES = ("",), ("a", "b", "c")
         pytest.param(0, ONE_ZONE, 3, 3, ["The ring is empty."], id="nobody"),
         pytest.param(9, ONE_ZONE, 0, 0, ["The shard size is 0", "whole ring"], id="no size"),
         pytest.param(9, ONE_ZONE, 4, 4, ["4 instances of 9"], id="a part"),
-        pytest.param(9, ONE_ZONE, 1, 3, ["size 1 ", "3 instances of 9"], id="smaller than the copies"),
+        pytest.param(9, ONE_ZONE, 1, 3, ["size 1 ", "3 instances of 9"], id="smaller than the replicas"),
         pytest.param(9, ONE_ZONE, 12, 12, ["There are 9 instances, so the shard is the whole ring."], id="larger"),
         pytest.param(
             9, THREE_ZONES, 4, 4, ["takes 2 instances from each of 3 zones", "6 instances of 9"], id="rounded up a zone"

@@ -1,4 +1,4 @@
-"""Six ingesters in three zones with three copies, of which one after the other dies: which pushes are stored, and
+"""Six ingesters in three zones with three replicas, of which one after the other dies: which pushes are stored, and
 whether a query can be sure to find everything.
 
 Ring, distributor, heads and querier are the real ones; only the ways between them are short.
