@@ -65,7 +65,7 @@ class QuorumReadTracker:
         return complete >= self._needed
 
     def first(self, groups: int) -> frozenset[str]:
-        """Return the members of the groups that are queried first. ``groups`` is the number of groups to include."""
+        """Return the members of the first ``groups`` groups, in the order in which they are queried."""
         return frozenset(member for group in self._groups[:groups] for member in group.members)
 
     def started(self, now_seconds: float) -> NextStep:
@@ -94,9 +94,9 @@ class QuorumReadTracker:
         return NextStep(to_query, wake_at_seconds, done=self._queried <= self._good | self._failed)
 
     def _begin(self, wanted: int) -> tuple[str, ...]:
-        """Start the next groups, and return their members. ``wanted`` is the number of fully available groups to start.
+        """Start groups until ``wanted`` fully available groups have been started, and return the members to query.
 
-        If there are not enough such groups, return the members of all remaining groups.
+        If too few groups are fully available, all remaining groups are started.
         """
         to_query: list[str] = []
         while wanted > 0 and self._begun < len(self._groups):

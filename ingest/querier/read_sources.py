@@ -58,8 +58,9 @@ class ReadSources:
         return len(self._damaged)
 
     def can_do_without(self, pending: Collection[str]) -> bool:
-        """Return whether the result would be complete without the ``pending`` sources and the sources that already
-        failed.
+        """Return whether the result would be complete without the ``pending`` sources.
+
+        Sources that have already failed also count as missing.
         """
         return BUCKET not in pending and self._read_set.nothing_is_lost({*self._lost, *pending})
 

@@ -65,7 +65,10 @@ def _check(queries: int) -> None:
 
 
 def _sums(querier: Querier, query: HistoryQuery, labels: Labels, after_ms: int, end_ms: int) -> HistoryPoint:
-    """Return the function's sums in ``after_ms < time <= end_ms``, for the time series with these labels."""
+    """Return the function's self and total values in ``after_ms < time <= end_ms``.
+
+    ``labels`` identifies the time series to read.
+    """
     function, values = query.function or "", dict(labels)
     matchers = (*query.matchers, *(Matcher(name, "=", values.get(name, "")) for name in query.group_by))
     choice = SampleFilter(function=function)

@@ -82,8 +82,8 @@ def _runs(value: str, times: Sequence[int], quiet_ms: int) -> Iterator[_Run]:
 def _begun(runs: Sequence[_Run], quiet_ms: int) -> Iterator[tuple[_Run, str]]:
     """Yield each period (:class:`_Run`) that starts a release, together with the previous release.
 
-    The previous release is the newest label value that had profiles in the gap before that period. The age of the
-    values that exist at the start of the range is unknown, so among these values, the longest-running value is chosen.
+    The previous release is the newest label value that had profiles in the gap before that period. Values that are
+    already present at the start of the range have an unknown age. Among those, the value that was seen last is chosen.
     """
     initial_ms = min((run.start_ms for run in runs), default=0) + quiet_ms
     for at, run in enumerate(runs):

@@ -65,9 +65,10 @@ class _CacheEntry:
     since_seconds: float  #: when its oldest step was evaluated
 
     def valid(self, when: Range, state: DataVersion) -> Vector | None:
-        """Return the cached values from the start of the query range up to the first step that is no longer valid.
+        """Return the cached values that are still valid for the query range ``when``.
 
-        ``when`` is the query range. Returns None if its first step is already invalid.
+        The values run from the start of the range up to the first invalid step. Returns None if the first step is
+        already invalid.
         """
         if state.ring != self.state.ring or when.start_ms < self.when.start_ms:
             return None

@@ -35,9 +35,9 @@ def is_approximate(
 ) -> bool:
     """Return whether the result may count profiles twice, or may omit hours that contain deleted profiles.
 
-    ``uploads`` has the inclusive time ranges of the matching rows that are not compacted yet. ``hours_of`` is a
-    function that returns the matching labels and hours in a block's roll-up. It is called only for roll-ups that
-    overlap one of ``uploads``, a deletion or another roll-up.
+    ``uploads`` has the inclusive time ranges of the matching rows that are not compacted yet. ``hours_of`` takes a
+    block id and returns the matching (labels, hour) pairs in that block's roll-up. It is called only if the roll-up
+    overlaps a range in ``uploads``, a deletion or another roll-up.
     """
     hours = cache(hours_of)
     for one in (one for one in rollups if one.is_expired):

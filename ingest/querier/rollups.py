@@ -74,7 +74,10 @@ class FlameGraphCatalogue(Protocol):
     """Lists the stored flame graph roll-ups. Raises UnavailableError."""
 
     def flamegraphs(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[StoredFlameGraphs]:
-        """Return the roll-ups with profiles in ``start_ns <= time < end_ns``, except roll-ups of superseded blocks."""
+        """Return the roll-ups that have profiles in ``start_ns <= time < end_ns``.
+
+        Roll-ups of superseded blocks are omitted.
+        """
 
 
 @dataclass(slots=True)
@@ -252,11 +255,10 @@ class RollupQuerier:
         found: RollupResult,
         covered: list[Coverage],
     ) -> Iterator[tuple[StackProfile, float]]:
-        """Yield the call tree from each usable roll-up file, together with its time weight, which applies only to
-        gauges.
+        """Yield the call tree and the time weight of each usable roll-up file. The weight applies only to gauges.
 
-        As side effects, the files that were used are recorded in ``found``, and the time ranges that their profiles
-        cover are appended to ``covered``.
+        As a side effect, each file that is used is recorded in ``found``. The time ranges that its profiles cover are
+        appended to ``covered``.
         """
         request = query.request
 

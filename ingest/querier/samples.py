@@ -231,7 +231,7 @@ def _merged(replies: Sequence[ReadReply]) -> list[Samples[Any]]:
 
 
 def _series_ranges(replies: Sequence[ReadReply]) -> list[SeriesRange]:
-    """Split the sort order of series into ranges, one per page, based on the sample counts in the sources' replies."""
+    """Divide the sorted series into one range per page, based on the sample counts in the sources' replies."""
     weights = [one for reply in replies for one in reply.weights]
     for found in (decoded(one) for reply in replies for one in reply.samples):
         weights += zip(found.series, np.diff(found.weights).tolist(), strict=True)

@@ -217,9 +217,9 @@ class Querier:
     def compare(self, left: Selection, right: Selection, smallest_change: float) -> QueryResult[Comparison]:
         """Return the functions that changed between two selections, and identify the functions that caused the changes.
 
-        Both selections must have the same tenants. Differences are tested for statistical significance.
-        ``smallest_change`` is the smallest share worth reporting. Whole profiles are compared, regardless of sample
-        filters. Memory in use is also compared per process, in bytes.
+        Both selections must have the same tenants. Differences are tested for statistical significance. A change in a
+        function's share is ignored if it is below ``smallest_change``. Whole profiles are compared, regardless of
+        sample filters. Memory in use is also compared per process, in bytes.
         """
         before, after = self._side(left), self._side(right)
         compared = compare(before.value, after.value, smallest_change)
@@ -258,7 +258,10 @@ class Querier:
         return QueryResult(data, gathered.sources, gathered.rows)
 
     def costs(self, sel: Selection, choice: CostFilter) -> QueryResult[tuple[CostsReply, ...]]:
-        """Return the costs in the matching rows of one CPU profile type, see :mod:`ingest.querier.costs`."""
+        """Return the CPU cost tables of the matching rows. See :mod:`ingest.querier.costs`.
+
+        The selection must have a single CPU profile type.
+        """
         start_ms, end_ms = self._bounds(sel, required=True)
         range_ns = start_ms * NS_PER_MS, (end_ms + 1) * NS_PER_MS
         request = ReadRequest(ReadOp.MERGE, "", matchers_to_json(sel.conditions), *range_ns, costs=choice)
@@ -300,7 +303,10 @@ class Querier:
     def profile_counts(
         self, sel: Selection, step_ms: int, group_by: tuple[str, ...]
     ) -> QueryResult[tuple[PointsReply, ...]]:
-        """Return the number of profiles by label group and step. Replies are not merged, so a group may repeat."""
+        """Return the number of profiles by label group and step.
+
+        The sources' replies are not merged, so the same group may appear more than once.
+        """
         bounds = self._bounds(sel, required=True)
         found = self._rows(sel, over_time(replace(sel, adds_up=True), ReadOp.POINTS, bounds, step_ms, group_by))
         return QueryResult(tuple(one for reply in found.replies for one in reply.points), found.sources, found.rows)

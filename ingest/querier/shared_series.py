@@ -34,9 +34,10 @@ _MORE_REGULAR: Final = 5
 
 
 def shared_series(querier: Querier, tenant: str, start_ms: int, end_ms: int) -> Mapping[str, frozenset[str]]:
-    """Return the services in which several processes share one series, each with the label names of that series.
+    """Find the services in which several processes send to the same series.
 
-    Raises QueryRejectedError and UnavailableError.
+    Returns a mapping from each such service to the label names of the shared series. Raises QueryRejectedError and
+    UnavailableError.
     """
     anonymous = (Matcher(LABEL_SESSION_ID, "=", ""), Matcher(LABEL_SAMPLE_LABELS, "=", ""))
     types = whole(querier.profile_types((tenant,), start_ms, end_ms))

@@ -23,7 +23,7 @@ _Reply = TypeVar("_Reply", IntegralReply, PointsReply)
 
 
 def sum_series(replies: Sequence[ReadReply], start_ms: int, step_ms: int) -> Iterator[StepSeries]:
-    """Yield each group's sum per step, with every profile spread over its duration."""
+    """Yield the sum per step for each label group. Each profile's value is spread over the profile's duration."""
     for labels, integrals in _by_group(one for reply in replies for one in reply.integrals).items():
         steps = np.unique(np.concatenate([i64_column(one.step) for one in integrals]))
         if len(steps):
@@ -60,7 +60,7 @@ def _by_group(replies: Iterable[_Reply]) -> dict[Labels, list[_Reply]]:
 
 
 def _integral(integrals: Iterable[IntegralReply], steps: I64) -> NDArray[np.float64]:
-    """Return the sum of the integrals in each of the ascending ``steps``."""
+    """Return the sum of the integrals for each step in ``steps``, which must be in ascending order."""
     total = np.zeros(len(steps))
     for one in integrals:
         own = i64_column(one.step)

@@ -108,10 +108,10 @@ class ProcessLayout:
         return {part_id for part_id, number in self._numbers.items() if number not in excluded}
 
     def wanted_timestamps(self, read: Collection[str]) -> dict[str, U64]:
-        """Return the parts whose timestamps must be fetched to compute the time weights for the parts in ``read``.
+        """Return the parts from which timestamps must be fetched, in order to weight the parts in ``read`` by time.
 
-        The result maps each part id to a list of processes. A process is listed if its profiles in that part alternate
-        in time with its profiles in other parts.
+        The result maps each part id to a list of processes. A process is listed if its profiles in that part are
+        interleaved in time with its profiles in other parts.
         """
         is_read = np.isin(self._part, [self._numbers[part_id] for part_id in read])
         is_wanted = self._is_interleaved.copy()

@@ -42,7 +42,10 @@ class Selection:
 
     @property
     def is_gauge(self) -> bool:
-        """Whether values are time-weighted averages of the total over all instances, rather than sums."""
+        """Whether the query treats the values as a gauge.
+
+        A gauge is summed over all instances and averaged over time, instead of being summed over time.
+        """
         return self.profile_type is not None and self.profile_type.is_gauge and not self.adds_up
 
     @property

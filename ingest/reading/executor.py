@@ -254,7 +254,7 @@ class _Reader:
         return timestamps_of(self._selections[part.part_id], part, self._rows_to_read(part))
 
     def _rows_to_read(self, part: Part) -> Rows:
-        """Return the rows of a part that the request selects, as whole series or individually."""
+        """Return the rows of a part that the request selects. A request can select whole series or individual rows."""
         if self._scanned is not None and part.part_id in self._scanned.by_part:
             return self._scanned.by_part[part.part_id]
         rows = self._matching_rows(part)

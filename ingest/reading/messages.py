@@ -79,9 +79,9 @@ class PartSelection(msgspec.Struct, array_like=True, frozen=True):
 class TimeWeighting(msgspec.Struct, array_like=True, frozen=True):
     """Requests that each row be weighted by the time that it covers in the range. See :mod:`ingest.profiles.gauges`.
 
-    Weights also depend on rows that the request does not select. Such rows are either just outside the request's range,
-    or from the same processes but with different sample labels. This class therefore carries wider matchers and a wider
-    range, which are used for digests, identities and selections.
+    Weights also depend on two kinds of rows that the request does not select: rows just outside the request's range,
+    and rows from the same processes that have different sample labels. This class therefore carries wider matchers and
+    a wider range, which are used for digests, identities and selections.
     """
 
     is_gauge: bool  #: weight by validity interval; otherwise values are spread over their durations
@@ -141,8 +141,9 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
 
     @property
     def time_weighting(self) -> TimeWeighting | None:
-        """The ``weighting`` field, or an equivalent value if the request comes from an older querier that does not send
-        it.
+        """The requested time weighting, which is normally the ``weighting`` field.
+
+        Older queriers do not send that field. For their requests, an equivalent value is derived.
         """
         if self.weighting is None and self.legacy_coverage is not None:
             return TimeWeighting(True, self.matchers, self.start_ns, self.end_ns)
@@ -155,9 +156,10 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
         return scanned.start_ns, scanned.end_ns
 
     def shared_by(self, sources: int) -> ReadRequest:
-        """Return a copy of the request whose sample limit is divided by ``sources``, the number of queried sources.
+        """Return a copy of the request with its sample limit divided by ``sources``.
 
-        The limit is divided because the caller holds the replies of all sources in memory at once.
+        ``sources`` is the number of sources that are queried. The limit is divided because the caller holds all their
+        replies in memory at once.
         """
         if not self.page.most or sources < 2:
             return self
@@ -212,9 +214,10 @@ class ExemplarsReply(msgspec.Struct, array_like=True, frozen=True):
 
 
 class PointsReply(msgspec.Struct, array_like=True, frozen=True):
-    """The timeline points of one label group, as columns: step number (from the start of the range), sum and row count.
+    """The timeline points of one label group, in columnar form.
 
-    In a heatmap, ``step`` is the step number times HEATMAP_BUCKETS plus the bucket number.
+    The columns are the step number (counted from the start of the range), the sum and the row count. In a heatmap,
+    ``step`` is the step number times HEATMAP_BUCKETS plus the bucket number.
     """
 
     labels: list[tuple[str, str]]
@@ -269,7 +272,7 @@ class SamplesReply(msgspec.Struct, array_like=True, frozen=True):
 
 
 class CostsReply(msgspec.Struct, array_like=True, frozen=True):
-    """The cost table of one or more rows."""
+    """A table of CPU costs, summed over one or more profile rows."""
 
     rows: int
     first_ns: int  #: timestamp of the oldest row

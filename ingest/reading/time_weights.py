@@ -49,7 +49,7 @@ class TimedRows:
 
     @property
     def weights(self) -> NDArray[np.float64]:
-        """Weight of each row in the whole range."""
+        """The time weight of each row for the queried range as a whole."""
         return (self.end_ns - self.start_ns) / self.unit_ns
 
     def take(self, index: I64) -> TimedRows:
@@ -149,9 +149,9 @@ class IntegralTimeline:
 
 
 def _batches(count: I64) -> Iterator[slice]:
-    """Divide rows into batches that each span about ``_MAX_CELLS`` steps in total.
+    """Divide rows into batches. The rows of each batch together span about ``_MAX_CELLS`` steps.
 
-    ``count`` is each row's number of steps.
+    ``count`` has the number of steps that each row spans.
     """
     ends = np.cumsum(count)
     first = 0

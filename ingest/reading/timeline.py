@@ -187,7 +187,7 @@ def add_to_heatmap(request: ReadRequest, part: Part, rows: Rows, timeline: Timel
 
 
 def values_of(request: ReadRequest, part: Part, rows: Rows) -> tuple[int, int] | None:
-    """Return the minimum and maximum value that a heatmap of these rows would count, or None if there are none."""
+    """Return the smallest and the largest value in a heatmap of these rows, or None if it would have no values."""
     nowhere = Timeline((), with_exemplars=False)
     low, high = [], []
     for seen in _observed(request, part, rows, request.counted, nowhere):

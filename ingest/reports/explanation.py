@@ -50,8 +50,9 @@ class Explanation:
 
     @property
     def functions(self) -> list[FunctionChange]:
-        """The functions that caused most of the change, or the functions that changed most if no cause was
-        identified.
+        """The functions that caused most of the change.
+
+        If no cause was identified, these are the functions that changed most.
         """
         return ([one for one in self.found.findings if one.is_cause] or list(self.found.findings))[:_MOST_FUNCTIONS]
 
@@ -75,7 +76,8 @@ class Explanation:
     def added_by_change(self) -> float | None:
         """The cost that the largest change added at equal load, as a share of the new total.
 
-        The value is None if no function caused a change and no route or task changed its CPU time per call.
+        The value is None if there is no such change: no function was identified as a cause, and the CPU time per call
+        did not change for any route or task.
         """
         if handler := next((one for one in self.found.handlers or () if one.cpu_sign), None):
             return (handler.right.cpu_ns - handler.left.cpu_ns) * handler.right.calls / self.found.right.total

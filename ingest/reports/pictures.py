@@ -94,7 +94,7 @@ def tick(part: float, text: str) -> Tick:
 
 @dataclass(frozen=True, slots=True)
 class Chart:
-    """A step chart scaled from 0 to a round number, optionally with the previous period."""
+    """A step chart whose value axis runs from 0 to a round number. It can also show the previous period."""
 
     line: Steps
     before: Steps | None = None

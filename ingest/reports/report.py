@@ -53,7 +53,7 @@ class Event:
 
     @property
     def added_cores(self) -> float | None:
-        """The CPU cores that the largest change added at equal load, or None if no cause was identified."""
+        """The CPU usage in cores that the largest change added at equal load, or None if no cause was identified."""
         share = self.explanation.added_by_change
         return None if share is None else self.of.cores * share
 
@@ -79,7 +79,7 @@ class Report:
 
     @property
     def cores(self) -> float:
-        """The average cores of all services together."""
+        """The total CPU usage of all services in cores, averaged over the period."""
         return sum(one.cores for one in self.services)
 
     @property
@@ -165,7 +165,7 @@ class Reporter:
         """Return a :class:`Candidate` that compares a release with the previous release.
 
         The range for the new release is its first day, or its whole lifetime if that is shorter. The baseline range
-        extends the same length of time before the release, but at least one hour.
+        starts before the release by the same length of time, and by at least one hour.
         """
         first = period.step_of(release.first_seen_ms)
         line = usage.by_release[release.value][first : first + max(1, _SIDE_MS // period.step_ms)]

@@ -91,7 +91,7 @@ class Usage:
 
     @cached_property
     def line(self) -> Steps:
-        """Cores per step, summed over all releases."""
+        """The CPU usage in cores at each step, summed over all releases."""
         return added(list(self.by_release.values()))
 
     @cached_property
@@ -101,7 +101,7 @@ class Usage:
 
     @property
     def cores(self) -> float:
-        """The average cores over the period."""
+        """The average CPU usage in cores over the period."""
         return average(self.line)
 
     @property

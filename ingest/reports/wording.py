@@ -40,7 +40,10 @@ class Style:
         return self.escape(name) or "(no service name)"
 
     def money(self, cores: float, length_ms: int) -> str:
-        """Format the cost of ``cores`` over ``length_ms``. Empty if no price is configured."""
+        """Format the cost of using ``cores`` CPU cores for ``length_ms``.
+
+        Returns an empty string if no price is configured.
+        """
         cost = abs(cores) * length_ms / MS_PER_HOUR * self.price
         if not self.price:
             return ""

@@ -47,7 +47,7 @@ class Preview:
 
 @dataclass(slots=True)
 class RuleShare:
-    """The rows of a tenant that one retention rule applies to. Replicas are counted separately."""
+    """Counts a tenant's rows to which one retention rule applies. Replicas are counted separately."""
 
     content: str  #: ``profiles`` or ``samples of metrics``
     rows: int = 0

@@ -61,9 +61,9 @@ class RetentionCatalogue(Protocol):
         now_ns: int,
         waited_since_ns: Mapping[BlockState, int],
     ) -> Sequence[str]:
-        """Return, in a stable order, the tenants that may have blocks that are due for a state transition.
+        """Return the tenants that may have blocks due for a state transition. The order is stable.
 
-        Tenants with blocks and invalid retention settings are included too, so that their error can be reported. The
+        A tenant that has blocks but invalid retention settings is included too, so that the error can be reported. The
         cost of this call must not grow with the number of tenants that have unlimited retention.
         """
 

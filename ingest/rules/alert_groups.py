@@ -28,7 +28,7 @@ class SeverityLevel(IntEnum):
 
 
 class AlertStatus(IntEnum):
-    """The state of an active alert, including silences. Higher values are more urgent."""
+    """Whether an active alert is silenced, pending or firing. Higher values are more urgent."""
 
     SILENCED = 0
     PENDING = 1
@@ -87,7 +87,7 @@ class AlertGroup:
 
 
 def group_alerts(stored_groups: Iterable[StoredRuleGroup], silences: Sequence[Silence] = ()) -> list[AlertGroup]:
-    """Return a group for each rule that has active alerts, ordered by their most urgent alert."""
+    """Return one group for each rule that has active alerts. The group with the most urgent alert comes first."""
     groups = []
     for stored in stored_groups:
         states = stored.states()

@@ -22,7 +22,7 @@ class AlertState(StrEnum):
 
 
 class LastNotification(msgspec.Struct, frozen=True):
-    """The last notification about an alert that one receiver accepted."""
+    """The last notification that one receiver accepted for an alert."""
 
     state: AlertState
     fired_ms: int

@@ -21,7 +21,7 @@ log = structlog.get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class AlertOrigin:
-    """The context of a group's alerts, used for links and expiry times in notifications."""
+    """Information about a rule group that notifications need for their links and expiry times."""
 
     site: str  #: external URL; empty = no links
     tenant: str  #: tenant parameter for links; empty in single-tenant mode
@@ -59,7 +59,7 @@ class StateStore(Protocol):
 
 
 class PendingNotifications:
-    """The rule states from one evaluation of a group, including which notifications each receiver has accepted."""
+    """The rule states from one evaluation of a group. They also record the notifications that receivers accepted."""
 
     def __init__(self, origin: AlertOrigin, states: States, now_ms: int, keeper: StateStore) -> None:
         self.keeper = keeper

@@ -202,8 +202,8 @@ class SharedReads:
     def _companions(self, key: _Key) -> Iterator[tuple[_Key, Family]]:
         """Yield the other metrics to fetch in the same read as the metric of ``key``.
 
-        Metrics are fetched together only if each of them is small, and rules read all of its series over the same
-        range. Metrics that have already been read are skipped.
+        Metrics are fetched together only if they are all small, and rules read every series of each metric over the
+        same range. Metrics that have already been read are skipped.
         """
 
         def is_small(metric: str, family: Family) -> bool:

@@ -170,7 +170,10 @@ class _Parser:
         return [node for node in nodes if node != ""]
 
     def _takes(self, kind: str, *texts: str) -> str:
-        """Consume the next token and return its text if it matches ``kind`` and ``texts``. Otherwise return ""."""
+        """Consume the next token if it matches ``kind`` and ``texts``, and return its text.
+
+        Returns an empty string if the token does not match.
+        """
         is_it = self.next.kind == kind and (not texts or self.next.text in texts)
         return self._tokens.pop().text if is_it else ""
 

@@ -23,11 +23,12 @@ def arrange_samples(
     out_span: U64,
     out_trace: U64,
 ) -> int:
-    """Write the samples of ``rows`` row by row, sorted by mapped node, and return the number written.
+    """Copy the samples of ``rows`` to the output arrays, and return the number of samples written.
 
-    Adjacent samples with the same node, span and trace are summed. ``out_offsets`` is int64[len(rows) + 1]; the other
-    outputs must be large enough for all samples of these rows. ``span`` and ``out_span`` are either both empty or both
-    full-sized, and so are ``trace`` and ``out_trace``.
+    Within each row, samples are sorted by the node number that ``node_map`` gives them. Adjacent samples with the same
+    node, span and trace are summed. ``out_offsets`` is int64[len(rows) + 1]; the other outputs must be large enough for
+    all samples of these rows. ``span`` and ``out_span`` are either both empty or both full-sized, and so are ``trace``
+    and ``out_trace``.
     """
     longest = np.int64(0)
     for i in range(len(rows)):

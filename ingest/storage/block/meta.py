@@ -62,7 +62,7 @@ class BlockFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class BlockStats(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Amounts of data in a block."""
+    """The number of series, rows, profiles and samples in a block."""
 
     series: _Count
     rows: _Count  #: one per profile and sample type

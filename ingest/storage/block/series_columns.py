@@ -128,7 +128,10 @@ class BlockSeries:
         return self._codes_of(name)[series]
 
     def _codes_of(self, name: str) -> I64:
-        """Return int64[series], the index of the label's value in each series, or -1 if the label is missing."""
+        """Return the dictionary code of each series' value for the label ``name``, as int64[series].
+
+        A series without the label gets -1.
+        """
         codes = np.full(len(self), -1, np.int64)
         pairs = self._pairs_of(name)
         codes[self._series[pairs]] = self._value[pairs]

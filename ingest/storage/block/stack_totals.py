@@ -35,8 +35,9 @@ class TotalsWriter:
     """Accumulates the per-stack totals while a block's samples are written in series order."""
 
     def __init__(self, kinds: I64, node_count: int) -> None:
-        """Create the writer. ``kinds`` has, for each service and profile type, the index of its first series, in
-        ascending order.
+        """Create the writer.
+
+        ``kinds`` has the index of the first series of each (service, profile type) pair, in ascending order.
         """
         self._kinds = kinds
         self._sums = np.zeros(node_count, np.int64)

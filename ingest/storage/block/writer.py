@@ -160,7 +160,7 @@ def _type_first(labels: Labels) -> tuple[str, str, Labels]:
 def service_first(labels: Labels) -> tuple[str, str, Labels]:
     """Return a key that sorts series by service, profile type and labels.
 
-    Compacted blocks use this order, because each service has its own symbols in them.
+    Compacted blocks use this order, because they store separate symbols for each service.
     """
     return label_value(labels, LABEL_PRIVATE_SERVICE_NAME), label_value(labels, LABEL_PROFILE_TYPE), labels
 

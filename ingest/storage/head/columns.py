@@ -55,7 +55,7 @@ class HeadColumns:
         self._filling = -1  # index of the chunk that is currently being filled
 
     def append(self, node_map: U32, samples: SampleColumns, is_fresh: NDArray[np.bool_], series: I64) -> None:
-        """Append the profile groups of a push that the head does not have yet.
+        """Append a push's profile groups, skipping those that the head already has.
 
         Each group adds one row per sample type that has a non-zero value. ``node_map`` maps the push's nodes to the
         head's nodes. ``series`` has one entry per group and sample type.

@@ -148,7 +148,7 @@ class _Job:
 
 
 class SeriesChecksums:
-    """Checksums of the rows of each series: the row count, the sum of the profile ids and the sum of the row totals.
+    """A checksum for each series: its row count, the sum of its profile ids and the sum of its row totals.
 
     The sums are taken modulo 2^64. Profile ids are cryptographic hashes, so two sets of rows with the same count and
     sums are equal.

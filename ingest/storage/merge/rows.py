@@ -38,7 +38,10 @@ Rows = NDArray[np.void]
 
 @dataclass(frozen=True, slots=True)
 class Piece:
-    """The half-open ranges of service numbers and time for one output block."""
+    """The services and the time range that one output block covers.
+
+    Services are given as a range of service numbers. Both ranges are half-open.
+    """
 
     first_service: int
     end_service: int

@@ -99,9 +99,9 @@ def _divided(
 
 
 def _side_by_side(blocks: Sequence[SampleBlock], file: str) -> Iterator[Samples[Any]]:
-    """Read the file named ``file`` from all blocks together, in series order.
+    """Read the file named ``file`` from all blocks together, and yield batches of series in sort order.
 
-    Yields batches of series. For each of its series, a batch contains the samples from all blocks.
+    Each series in a batch has its samples from all blocks.
     """
     share = AT_ONCE // len(blocks)
     readers = [_Reader(block.in_order(file)) for block in blocks if file in block.files]

@@ -15,10 +15,10 @@ from ingest.profiles.stacks.columns import I64, U32, U64
 
 @kernel
 def used_nodes(service: I64, place: I64, offsets: I64, node: U32, stamps: U32, keys: U64) -> int:
-    """Write ``service << 32 | node`` for the samples of these rows into ``keys``, and return the number written.
+    """Write a key for each sample of these rows into ``keys``, and return the number of keys written.
 
-    Most duplicates are skipped: a key is written again only if another service has used the same node since. ``keys``
-    must have one entry per sample.
+    The key is ``service << 32 | node``. Most duplicates are skipped: a key is repeated only if another service has used
+    the same node in the meantime. ``keys`` must have one entry per sample.
     """
     count = 0
     for i in range(len(place)):
@@ -33,7 +33,10 @@ def used_nodes(service: I64, place: I64, offsets: I64, node: U32, stamps: U32, k
 
 @kernel
 def with_ancestors(parents: U32, starts: I64, nodes: U32) -> tuple[U32, I64]:
-    """Return each service's nodes plus their ancestors, ascending and without the root, and the new ``starts``."""
+    """Add the ancestors to each service's nodes. Return the extended node array and its new ``starts``.
+
+    Each service's nodes are in ascending order and exclude the root.
+    """
     stamps = np.zeros(len(parents), np.uint32)
     members = np.empty(2 * len(nodes) + 16, np.uint32)
     member_starts = np.zeros(len(starts), np.int64)
@@ -94,7 +97,7 @@ def number_by_service(starts: I64, references: U32, stamps: U32) -> tuple[U32, U
 
 @kernel
 def place_samples(service: I64, offsets: I64, node: U32, starts: I64, members: U32, places: U32) -> None:
-    """Replace each sample's shared node with its service's own node, numbered as in :func:`parents_of`.
+    """Convert each sample's node from the shared numbering to the per-service numbering of :func:`parents_of`.
 
     Rows should be grouped by service, because the scratch array ``places`` (one entry per shared node) is refilled
     whenever the service changes.

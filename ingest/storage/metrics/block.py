@@ -77,7 +77,10 @@ class SamplesFile:
         self._files = {SAMPLES: _File(path, FLOAT_COLUMNS)}
 
     def add(self, samples: Samples[Any]) -> None:
-        """Add series with all their samples of one kind (floats or histograms). Add each series once per kind."""
+        """Add series to the block. The samples must be either all floats or all histograms.
+
+        All floats of a series must be added in a single call, and so must all its histograms.
+        """
         name = HISTOGRAMS if samples.are_histograms and len(samples) else SAMPLES
         if name not in self._files:
             self._files[name] = _File(self._folder / name, _COLUMNS[name])

@@ -64,7 +64,7 @@ class GroupSeries:
 
 
 class MetricBlockSeries:
-    """The row group bounds of one metrics file, and a cache of the series in the row groups that have been read."""
+    """Caches the series of one metrics file, one row group at a time. Also holds the bounds of each row group."""
 
     def __init__(self, path: Path, *, use_cache: bool) -> None:
         """Read the file's footer. Errors from pyarrow propagate."""
@@ -119,7 +119,7 @@ class MetricBlockSeries:
 
 
 class CachedBlockSeries:
-    """The cached series of one metrics block, with one entry for each of its files that has been read."""
+    """The cached series of one metrics block. A file of the block gets an entry once it has been read."""
 
     def __init__(self) -> None:
         self.files: dict[str, MetricBlockSeries] = {}
@@ -134,7 +134,7 @@ def _needed_values(matchers: Sequence[Matcher]) -> set[str]:
 
 
 def _coded(texts: Any) -> tuple[dict[str, int], NDArray[np.int32]]:
-    """Dictionary-encode ``texts``: return the code of each distinct string, and the array of codes."""
+    """Dictionary-encode ``texts``. Return a mapping from each distinct string to its code, and the encoded array."""
     encoded = texts.dictionary_encode()
     return {text: number for number, text in enumerate(encoded.dictionary.to_pylist())}, encoded.indices.to_numpy()
 

@@ -117,7 +117,10 @@ class Samples(Generic[V]):
 
 
 def left_of(offsets: I64, mask: Flags) -> tuple[I64, I64]:
-    """Apply a sample mask to ``offsets``. Return the series that still have samples, and their new offsets."""
+    """Recompute ``offsets`` for the samples that ``mask`` selects.
+
+    Returns the indexes of the series that still have samples, and their new offsets.
+    """
     places = np.concatenate(([0], np.cumsum(mask)))[offsets]
     rows = np.flatnonzero(np.diff(places))
     return rows, np.append(places[rows], places[-1])

@@ -12,7 +12,10 @@ from ingest.profiles.stacks.columns import I64, U64
 
 @kernel
 def find_between(offsets: Any, times: Any, rows: I64, first: int, last: int, starts: I64, stops: I64) -> None:
-    """Set ``starts`` and ``stops`` to each series' samples with ``first <= time <= last``. Times must be sorted."""
+    """Find the samples of each series with ``first <= time <= last``. Times must be sorted.
+
+    The index range of those samples is written to ``starts`` and ``stops``.
+    """
     for index in range(rows.shape[0]):
         low, end = np.int64(offsets[rows[index]]), np.int64(offsets[rows[index] + 1])
         high = end
@@ -38,9 +41,11 @@ def add_samples(
     targets: I64, starts: I64, stops: I64, times: Any, first_ms: int, bits: U64,
     begins: I64, ends: I64, into_times: I64, into_bits: U64,
 ) -> None:  # fmt: skip
-    """Merge samples into each target's existing range from ``begins`` to ``ends``, which must have free space after it.
+    """Merge new samples into the existing samples of each target series.
 
-    Both inputs are sorted by time. For equal timestamps the value with the larger bits wins, regardless of order.
+    A target's existing samples occupy the range from ``begins`` to ``ends``, and there must be free space after that
+    range. Both inputs are sorted by time. If two samples have the same timestamp, the value with the larger bit pattern
+    wins, regardless of input order.
     """
     for index in range(targets.shape[0]):
         target = targets[index]
@@ -85,7 +90,10 @@ def add_samples(
 
 @kernel
 def close_up(begins: I64, ends: I64, times: I64, bits: U64) -> int:
-    """Remove the gaps between the targets' samples, update ``begins``, and return the number of samples."""
+    """Move the samples of all target series together so that no gaps remain.
+
+    Updates ``begins`` and returns the number of samples.
+    """
     count = 0
     for target in range(begins.shape[0]):
         begin, length = begins[target], ends[target] - begins[target]
@@ -101,7 +109,10 @@ def close_up(begins: I64, ends: I64, times: I64, bits: U64) -> int:
 def find_in_windows(
     offsets: I64, times: I64, end: int, step: int, length: int, selected: I64, new_offsets: I64
 ) -> None:
-    """Write the indexes of the samples in windows of ``length`` that end a whole number of steps from ``end``."""
+    """Write to ``selected`` the indexes of the samples that fall into an evaluation window.
+
+    Each window is ``length`` long and ends at ``end`` plus or minus a multiple of ``step``.
+    """
     count = 0
     for series in range(offsets.shape[0] - 1):
         until = -(1 << 62)  # the end of the next window

@@ -16,7 +16,10 @@ from ingest.storage.parts.part import Part, Rows
 
 
 class Deletion(msgspec.Struct, array_like=True, frozen=True):
-    """Deletes the profiles of matching series with ``start_ns <= time < end_ns``, even if they arrive later."""
+    """A request to delete the profiles of matching series with ``start_ns <= time < end_ns``.
+
+    It also applies to profiles that arrive after the request.
+    """
 
     matchers: str  #: JSON, :func:`ingest.profiles.labels.selector.matchers_to_json`
     start_ns: int

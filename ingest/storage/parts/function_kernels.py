@@ -16,7 +16,10 @@ COLUMNS = 5
 
 @kernel
 def outermost(parents: U32, names: U32) -> Any:
-    """Return bool[N]: whether no ancestor of each node has the same name. This avoids counting recursion twice."""
+    """Return bool[N], which is true for each node that has no ancestor with the same name.
+
+    Summing only these nodes avoids counting recursive calls twice.
+    """
     found = np.zeros(len(parents), np.bool_)
     for node in range(1, len(parents)):
         above = parents[node]
@@ -31,11 +34,12 @@ def function_sums(
     cells: I64, order: I64, starts: I64, ends: I64, nodes: U32, values: I64, parents: U32, names: U32,
     is_outermost: Any, functions: int, subtree: I64, seen: Any, visited: U32,
 ) -> I64:  # fmt: skip
-    """Return int64[n, COLUMNS]: the sums for each cell and each function that occurs in it.
+    """Sum the samples by cell and function. Return int64[n, COLUMNS], with one row per pair that occurs.
 
     ``cells`` has each row's cell, and ``order`` lists the rows sorted by cell. ``starts`` and ``ends`` give each row's
-    range in ``nodes`` and ``values``. The nodes belong to a tree projected to function names. ``subtree``, ``seen`` and
-    ``visited`` are scratch arrays with one entry per node; the first two must be zero, and are zero again on return.
+    range in ``nodes`` and ``values``. The nodes belong to a call tree whose frames are identified by function name.
+    ``subtree``, ``seen`` and ``visited`` are scratch arrays with one entry per node; the first two must be zero, and
+    are zero again on return.
     """
     sums = np.zeros((functions, 3), np.int64)
     last_row = np.full(functions, -1, np.int64)

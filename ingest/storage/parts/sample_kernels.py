@@ -45,9 +45,9 @@ def row_totals(node: U32, value: I64, mask: Any, nodes: Any, offset: I64, count:
 def span_totals(
     node: U32, value: I64, span: U64, mask: Any, nodes: Any, offset: I64, count: I64
 ) -> tuple[I64, I64, I64]:
-    """Sum the selected values per row and non-zero span.
+    """Sum the selected values by row and span. Samples whose span id is 0 are skipped.
 
-    Returns three columns: the row's index i, the index of one of the span's samples, and the total.
+    Returns three columns: the row's index i, the index of any one sample in the span, and the total.
     """
     most = np.int64(0)
     for i in range(len(offset)):

@@ -209,7 +209,7 @@ def _runs(column: I64) -> Iterator[tuple[int, int]]:
 
 
 def _least_weight(weights: I64, most: int) -> int:
-    """Return the minimum weight that a node needs to be retained. ``most`` is the number of nodes to retain.
+    """Return the weight threshold below which nodes are dropped. ``most`` is the number of nodes to retain.
 
     Ties are common, because values are often multiples of the sampling period. If too many nodes tie at the threshold,
     the threshold is increased so that all the tied nodes are dropped.

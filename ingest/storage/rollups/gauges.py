@@ -76,8 +76,9 @@ class GaugeCells:
         self._covered = union_by_key(*map(np.concatenate, zip(*covered, strict=True)))
 
     def weighted(self, row_group: int, samples: RowGroupSamples) -> RowGroupSamples:
-        """Return the samples of a row group, with each gauge value multiplied by the time for which it is valid (its
-        hold).
+        """Return the samples of a row group, with each gauge value multiplied by its hold.
+
+        The hold is the length of time for which the value is valid.
         """
         first_row, end_row = self._first_rows[row_group : row_group + 2]
         own = slice(*np.searchsorted(self._row_index, (first_row, end_row)))
@@ -89,17 +90,19 @@ class GaugeCells:
         return replace(samples, value=scaled_values(samples.value, factor))
 
     def factor(self, first: int, end: int) -> float:
-        """Return the factor that converts time-weighted sums to the stored values, for a range of hours of one group of
-        series.
+        """Return the factor that converts time-weighted sums to the stored values.
+
+        The factor applies to the cells from ``first`` up to but excluding ``end``. These cells are consecutive hours of
+        one group of series.
         """
         mean_ns = self._mean_hold_ns(first, end)
         return float(self._unit_ns[first // self._hours] / mean_ns) if mean_ns else 1.0
 
     def columns(self, cell_ranges: Sequence[tuple[int, int]]) -> tuple[Any, Any]:
-        """Return the columns ``stands_ns`` (the mean time for which a profile is valid) and ``present`` (the covered
-        time).
+        """Return the columns ``stands_ns`` and ``present``, with one entry for each range in ``cell_ranges``.
 
-        Each column has one entry per item of ``cell_ranges``, and each item is a range of hours of one group of series.
+        ``stands_ns`` is the mean time for which a profile is valid, and ``present`` is the time that the profiles
+        cover. Each range consists of consecutive hours of one group of series.
         """
         holds = [self._mean_hold_ns(*cells) for cells in cell_ranges]
         covered = [self._coverage(*cells) if hold else None for cells, hold in zip(cell_ranges, holds, strict=True)]

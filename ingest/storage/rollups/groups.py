@@ -16,7 +16,7 @@ from ingest.storage.rollups import schema
 
 @dataclass(frozen=True, slots=True, order=True)
 class RollupGroup:
-    """Common labels of the series that are summed together."""
+    """The labels shared by a group of series. A roll-up sums the series of each group."""
 
     service: str
     profile_type: str

@@ -29,11 +29,13 @@ class FunctionSearch:
 
 
 def read_occurrences(source: Any, sought: FunctionSearch, labels: Sequence[str]) -> Any | None:
-    """Return a table of the matching functions by service, profile type and ``labels``, or None if no name matches.
+    """Return a table of the matching functions, or None if no function name matches.
 
-    ``source`` is a path or an open file. In the table, the columns ``first_ns`` and ``last_ns`` are the starts of the
-    first and last hour in which a function ran, and the column ``profiles`` counts the profiles that contain the
-    function. Raises pyarrow.ArrowException or OSError if the file is damaged.
+    The table is grouped by function, service, profile type and ``labels``. The columns ``first_ns`` and ``last_ns`` are
+    the starts of the first and last hour in which the function ran. The column ``profiles`` counts the profiles that
+    contain the function.
+
+    ``source`` is a path or an open file. Raises pyarrow.ArrowException or OSError if the file is damaged.
     """
     file = pq.ParquetFile(source, page_checksum_verification=True, pre_buffer=True)
     groups = [at for at in range(file.metadata.num_row_groups) if _may_have(file.metadata.row_group(at), sought)]

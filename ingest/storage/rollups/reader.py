@@ -121,5 +121,5 @@ def _may_have(group: Any, wanted: RollupQuery) -> bool:
 
 
 def lies_in(bounds: Any, value: str | int) -> bool:
-    """Return whether a value can be in a column with these bounds."""
+    """Return whether a column may contain ``value``, according to its min/max statistics in ``bounds``."""
     return bounds is None or not bounds.has_min_max or bool(bounds.min <= value <= bounds.max)

@@ -80,7 +80,7 @@ def segment_number(name: str) -> int | None:
 
 
 def encode_segment_header(salt: bytes) -> bytes:
-    """Return the 32-byte segment header. ``salt`` is 8 random bytes, which each record of the segment repeats."""
+    """Return the 32-byte segment header. ``salt`` is 8 random bytes that are repeated in every record header."""
     body = _SEGMENT.pack(SEGMENT_MAGIC, FORMAT_VERSION, 0, salt, 0)[:-4]
     return body + _CRC.pack(checksum(body))
 
