@@ -52,7 +52,10 @@ class IngesterStep(bootsteps.StartStopStep):
     requires = ("celery.worker.components:Pool",)
 
     def __init__(self, parent: Any, **kwargs: Any) -> None:
-        """Validate the instance id, and reject pools that would split the heads across child processes."""
+        """Validate the instance id and the worker pool.
+
+        A pool with child processes is rejected, because each child would have only part of the in-memory data.
+        """
         super().__init__(parent, **kwargs)
         pool = parent.pool_cls.__module__.rpartition(".")[2]
         if pool not in POOL_MODULES:
@@ -118,7 +121,7 @@ class IngesterStep(bootsteps.StartStopStep):
 
 
 class LegacyQueuesStep(bootsteps.StartStopStep):
-    """Takes over this worker's messages from the queue names that older versions used."""
+    """Takes over this worker's messages from legacy queues, whose names older versions used."""
 
     requires = ("celery.worker.components:Pool",)
 

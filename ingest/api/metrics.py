@@ -106,7 +106,10 @@ def exposition(accept: str) -> tuple[bytes, str]:
 
 
 def discarded_profiles() -> dict[tuple[str, str], float]:
-    """Return the number of rejected or empty profiles since the web processes started, by reason and tenant."""
+    """Return the number of rejected or empty profiles, keyed by reason and tenant.
+
+    The counts cover the time since the web processes started.
+    """
     found: dict[tuple[str, str], float] = {}
     for family in collected():
         for sample in family.samples:
@@ -146,7 +149,7 @@ def _limits() -> list[Metric]:
 
 
 def _write_de_amplification(families: list[Metric]) -> list[Metric]:
-    """Return gauges of the objects and bytes uploaded per stored profile, which show the effect of batching.
+    """Return two gauges that show the effect of batching: objects uploaded and bytes uploaded per stored profile.
 
     Without batching there would be one object per replica of each profile. No gauges are returned before the first
     upload.

@@ -13,9 +13,10 @@ _MAX_REASON_CHARS = 200
 
 
 def check_complete(sources: SourceReport, accepts_partial: bool = False) -> None:
-    """Raise UnavailableError if acknowledged data may be missing, because clients cannot recognize a partial total.
+    """Raise UnavailableError if acknowledged data may be missing from a result.
 
-    With ``accepts_partial``, raise only if no source responded at all.
+    A client cannot distinguish a partial total from a complete one. With ``accepts_partial``, raise only if no source
+    responded at all.
     """
     if sources.complete:
         return

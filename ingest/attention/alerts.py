@@ -63,9 +63,9 @@ def _text(name: str, alerts: Sequence[Alert]) -> str:
 
 
 def _details(alerts: Sequence[Alert]) -> tuple[str, ...]:
-    """Return the labels of the only alert.
+    """Return the label texts that identify the alerts.
 
-    If there are several alerts, return for each the labels that distinguish it.
+    For a single alert, return its labels. For several alerts, return only the labels that differ between them.
     """
     if len(alerts) == 1:
         return tuple(f"{name}={text}" for name, text in alerts[0].labels if name not in ("alertname", "severity"))

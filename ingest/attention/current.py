@@ -66,8 +66,8 @@ def _is_ongoing(row: Row, taken_ms: int, now_ms: int) -> bool:
     """Return whether more rejections like those in ``row`` are expected.
 
     ``taken_ms`` is when a profile from this sender was last accepted. The rejections have ended if that time is well
-    after the last rejection, or if the next rejection is overdue. The second rule covers senders that have stopped, and
-    rejections whose service is unknown.
+    after the last rejection. They have also ended if the next rejection is overdue, which covers senders that have
+    stopped and rejections whose service is unknown.
     """
     last_ms, recovered_ms = row.document["at_ms"], RECOVERED_MINUTES * MS_PER_MINUTE
     interval_ms = (last_ms - row.first_ms) / max(1, row.count - 1)

@@ -92,9 +92,10 @@ def worst_first(findings: Iterable[Finding]) -> list[Finding]:
 
 
 def explore(sel: Selection, from_ms: int = 0, until_ms: int = 0, function: str = "") -> str:
-    """Return the URL path of the Explore page for a selection, with ``function`` open in the function panel if given.
+    """Return the URL path of the Explore page for a selection.
 
-    The time range defaults to the selection's range. If ``from_ms`` is given without ``until_ms``, the range ends now.
+    If ``function`` is given, the page opens it in the function panel. The time range defaults to the selection's range.
+    If ``from_ms`` is given without ``until_ms``, the range ends now.
     """
     ends = {"from": from_ms, "until": until_ms} if from_ms else {"from": sel.start_ms, "until": sel.end_ms}
     parameters = {"query": selector_text(sel.matchers), "type": _type(sel), **ends, "fn": function}

@@ -4,8 +4,8 @@ The check examines time windows of decreasing length, which all end at the last 
 divided into two dozen *blocks*, and each block is reduced to one value, its *level*. This removes most of the sawtooth
 of garbage collection. :mod:`ingest.attention.shapes` then looks for a rise in the levels.
 
-The tail of any curve looks straight by itself. A rise therefore counts only if the window also shows how the rise
-began, or if the window is the whole series.
+In isolation, the end of any curve looks like a straight line. A rise therefore counts only if the window also shows how
+the rise began, or if the window is the whole series.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ _FASTER_THAN_CYCLE: Final = 0.25
 
 
 class Growth(NamedTuple):
-    """Two points of a series between which memory grew steadily. Both values were measured."""
+    """A period of steady memory growth, given by its first and last point. Both values are measured, not fitted."""
 
     start_ms: int
     end_ms: int
@@ -73,7 +73,7 @@ class Growth(NamedTuple):
 
 @dataclass(frozen=True)
 class _Window:
-    """The end of a series, divided into blocks of equal duration. Blocks without points are omitted."""
+    """The most recent part of a series, divided into blocks of equal duration. Blocks without points are omitted."""
 
     series: StepSeries
     bounds: I64  #: index of each block's first point, followed by the number of points in the series
@@ -89,7 +89,7 @@ class _Window:
 
     @cached_property
     def levels(self) -> F64:
-        """One value per block: all the means or all the minima, whichever give the smoother curve.
+        """One value per block: either each block's mean or each block's minimum, whichever gives the smoother curve.
 
         Means suppress a sawtooth, and minima ignore spikes.
         """
@@ -99,7 +99,7 @@ class _Window:
     def rise(self, cores: F64 | None, first: int = 0) -> Rise | None:
         """Return the ongoing rise in the blocks from index ``first`` onward.
 
-        ``cores`` has one value per point of the series.
+        ``cores`` is the CPU usage at each point of the series.
         """
         load = None if cores is None else self.means(cores)[first:]
         return ongoing_rise(self.times_ms[first:], self.levels[first:], load)
@@ -117,7 +117,7 @@ class _Window:
         return Growth(int(times_ms[start]), int(times_ms[end]), float(values[start]), float(values[end]))
 
     def means(self, column: F64 | I64) -> F64:
-        """Return the mean of each block, given one value per point of the series."""
+        """Return the mean of ``column`` within each block. ``column`` has one value per point of the series."""
         means: F64 = np.add.reduceat(column, self.bounds[:-1]) / np.diff(self.bounds)
         return means
 
@@ -125,7 +125,7 @@ class _Window:
 def steady_growth(series: StepSeries, load: Load) -> Growth | None:
     """Return the longest steady growth that lasts until the end of ``series``, or None if there is none.
 
-    ``load`` is called only if the memory has grown.
+    The callback ``load`` returns the process's CPU usage. It is called only if the memory has grown.
     """
     length_ms, shortest_ms = series.last_ms - series.first_ms, GROWTH_MINUTES * MS_PER_MINUTE
     while length_ms >= shortest_ms:
@@ -137,7 +137,10 @@ def steady_growth(series: StepSeries, load: Load) -> Growth | None:
 
 
 def lifelong_growth(series: StepSeries, load: Load) -> Growth | None:
-    """Like :func:`steady_growth`, for growth of any duration that takes up much of the series."""
+    """Return the steady growth that spans much of ``series``, or None if there is none.
+
+    Unlike :func:`steady_growth`, this function requires no minimum duration.
+    """
     return _growth_in(series, series.last_ms - series.first_ms, load)
 
 
@@ -185,9 +188,10 @@ def _least_growth(before: float, length_ms: int) -> float:
 
 
 def _is_new_high(window: _Window, rise: Rise, added: float, cores: F64 | None) -> bool:
-    """Return whether a rise of ``added`` bytes ends clearly above the earlier peak, and above what load explains.
+    """Return whether a rise of ``added`` bytes takes memory to a new high.
 
-    This excludes other steady rises: one tooth of a slow sawtooth, a nightly job, or the rising half of a daily cycle.
+    The rise must end clearly above the earlier peak, and must be larger than the load can explain. This excludes steady
+    rises that are not leaks: one tooth of a slow sawtooth, a nightly job, or the rising half of a daily cycle.
     """
     series, before = window.series, window.levels[rise.start]
     split = window.bounds[rise.start + 1]

@@ -33,12 +33,12 @@ class HourlyProfiles:
     until_ms: int
 
     def selection(self, one: ProfileType, matchers: tuple[Matcher, ...], first: int, last: int = 0) -> Selection:
-        """Select the profiles from ``first`` to ``last`` hours before ``until_ms``."""
+        """Return a selection that starts ``first`` hours before ``until_ms`` and ends ``last`` hours before it."""
         ends = self.until_ms - first * MS_PER_HOUR, self.until_ms - last * MS_PER_HOUR
         return Selection((self.tenant,), matchers, one, *ends)
 
     def recent(self, one: ProfileType, hours: int) -> dict[str, Hours]:
-        """Return each service's hourly cores, with NaN for hours without profiles."""
+        """Return each service's hourly CPU usage, in cores. Hours without profiles are NaN."""
         # A point covers the hour before its timestamp, so the range starts at the end of the first hour.
         selection = self.selection(one, (), hours - 1)
         found = {}
@@ -50,7 +50,7 @@ class HourlyProfiles:
         return found
 
     def earlier(self, one: ProfileType, first: int, last: int, service: str | None = None) -> dict[str, Hours]:
-        """Return each service's hourly cores from ``first`` to ``last`` hours ago.
+        """Return each service's hourly CPU usage, in cores, from ``first`` hours ago to ``last`` hours ago.
 
         The values come from roll-ups, which are retained longer than profiles. Hours with incomplete roll-ups are NaN.
         """

@@ -1,7 +1,8 @@
 """Finds the processes of one service that leak memory, and follows a leak across restarts.
 
 A *run* is the part of a process's series between two restarts. A restart is certain if it changes a label, such as the
-pod or the session ID. Otherwise it shows only as a drop, which a garbage collection could also cause.
+pod or the session ID. Otherwise the only sign of a restart is a drop in memory, which a garbage collection could also
+cause.
 """
 
 from __future__ import annotations
@@ -69,7 +70,7 @@ class _Run:
 
     @cached_property
     def gap_ms(self) -> int:
-        """The longest expected time without a point from this run or its successor."""
+        """The longest gap between points that still counts as normal, within this run or before its successor."""
         return max(_GAP_MS, 2 * min(np.diff(self.series.times_ms[-3:]).tolist(), default=0))
 
     @cached_property
@@ -85,7 +86,10 @@ class _Run:
 
 
 def find_leaks(processes: Sequence[StepSeries], load: ProcessLoad, now_ms: int) -> Iterator[Leak]:
-    """Yield a leak for each running process that has one. ``processes`` are those of one service, in bytes."""
+    """Yield a :class:`Leak` for each running process that leaks memory.
+
+    ``processes`` has the memory series, in bytes, of each process of one service.
+    """
     runs = [_runs(one) for one in processes]
     by_end = sorted((run for own in runs for run in own), key=lambda run: run.series.last_ms)
     restarts = _Restarts(by_end, np.array([run.series.last_ms for run in by_end]))
@@ -98,7 +102,7 @@ def find_leaks(processes: Sequence[StepSeries], load: ProcessLoad, now_ms: int) 
 
 @dataclass(frozen=True, slots=True)
 class _Restarts:
-    """Finds the run that another run replaced."""
+    """Finds the predecessor of a run: the run that it replaced in a restart."""
 
     runs: Sequence[_Run]  #: ordered by their end
     ends_ms: I64
@@ -134,7 +138,7 @@ class _Restarts:
 
 
 def _runs(process: StepSeries) -> list[_Run]:
-    """Split a series where it drops and stays low."""
+    """Split a process's memory series into runs, wherever memory drops and stays low."""
     values, times_ms = process.values, process.times_ms
     if len(values) < 4:
         return [_Run(process)]
@@ -163,8 +167,8 @@ def _runs(process: StepSeries) -> list[_Run]:
 def _across_restarts(process: StepSeries, run: _Run, restarts: _Restarts, load: ProcessLoad) -> Leak | None:
     """Return the leak of the runs before ``run``, unless ``run`` shows that the leak is gone.
 
-    A single earlier leaking run is reported only if ``run`` grows again. Several consecutive leaking runs are reported
-    until ``run`` stops growing.
+    If only one earlier run leaked, the leak is reported only if memory grows again in ``run``. If several consecutive
+    runs leaked, the leak is reported until memory stops growing in ``run``.
     """
     earlier = restarts.leaking_predecessors(run)
     if not earlier or (growth := earlier[0].growth) is None:
@@ -184,7 +188,10 @@ def _across_restarts(process: StepSeries, run: _Run, restarts: _Restarts, load: 
 
 
 def _recent_trend(series: StepSeries) -> tuple[float, float]:
-    """Return the slope after the first third of a series and its standard error, in bytes per millisecond."""
+    """Return the slope of a series and the slope's standard error, both in bytes per millisecond.
+
+    The first third of the series is ignored.
+    """
     warm = series.part(int(series.times_ms.searchsorted((2 * series.first_ms + series.last_ms) // 3)))
     if len(warm.values) < 4:
         return 0.0, np.inf
@@ -195,7 +202,10 @@ def _recent_trend(series: StepSeries) -> tuple[float, float]:
 
 
 def _within(process: StepSeries, processes: Sequence[StepSeries], load: ProcessLoad) -> Leak | None:
-    """Return the leak that the series of ``process`` shows by itself, unless the growth may be a warm-up."""
+    """Return the leak that is visible within the series of ``process``.
+
+    Returns None if there is no steady growth, or if the growth may be a warm-up.
+    """
     growth = steady_growth(process, partial(load, process.labels))
     if growth is None:
         return None

@@ -32,8 +32,9 @@ _MOST_READ: Final = 50
 
 
 class UnusualLoad(NamedTuple):
-    """A service's average CPU usage in cores over the last ``hours`` hours, and its usual usage at that time of the
-    week.
+    """A service's recent CPU usage and its baseline for that time of the week.
+
+    Both values are in cores, averaged over ``hours`` hours.
     """
 
     hours: int
@@ -42,8 +43,9 @@ class UnusualLoad(NamedTuple):
 
 
 def unusual(cores: Hours) -> UnusualLoad | None:
-    """Return a service's recent load if it is unusually high, or None if the load is normal or there is too little
-    data.
+    """Return a service's recent load if it is unusually high.
+
+    Returns None if the load is normal or there is too little data.
 
     ``cores`` is the hourly CPU usage in the current week and the ``WEEKS`` preceding weeks. The baseline for each hour
     of the week is the median of the preceding weeks. The more those weeks deviate from the baseline, the larger an
@@ -108,7 +110,7 @@ def _to_read(profiles: HourlyProfiles, one: ProfileType, cores: Mapping[str, Hou
 def _finding(profiles: HourlyProfiles, one: ProfileType, service: str, weeks: Hours, found: UnusualLoad) -> Finding:
     """Build a finding about unusual load.
 
-    If last week's profiles still exist, it names the functions that have grown.
+    If last week's profiles still exist, the finding names the functions whose share of CPU time has grown.
     """
     matchers = (Matcher(LABEL_SERVICE_NAME, "=", service),)
     before = profiles.selection(one, matchers, HOURS_OF_WEEK + found.hours, HOURS_OF_WEEK)

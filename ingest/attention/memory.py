@@ -1,4 +1,4 @@
-"""Reads the memory in use of a tenant's processes, and describes their leaks."""
+"""Reads the memory usage of a tenant's processes, and builds findings about their leaks."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class MemoryCheck:
     now_ms: int
 
     def findings(self, memory: ProfileType) -> Iterator[Finding]:
-        """Yield a finding for each service that leaks, describing the process that grew most."""
+        """Yield a finding for each service that leaks memory. The finding describes the process with the worst leak."""
         services: dict[str, list[StepSeries]] = defaultdict(list)
         for one in self._read(memory, self.querier.process_series).values():
             services[label_value(one.labels, LABEL_SERVICE_NAME)].append(one)
@@ -68,7 +68,7 @@ class MemoryCheck:
         return (self.now_ms - _FINE_MS) // _COARSE_STEP_MS * _COARSE_STEP_MS
 
     def _read(self, one: ProfileType, read: _Read) -> dict[Labels, StepSeries]:
-        """Return the series of the last ``GROWTH_HOURS`` by their labels."""
+        """Return the series of the last ``GROWTH_HOURS`` hours, keyed by their labels."""
         border_ms = self._fine_start_ms
         start_ms = border_ms + _FINE_MS - GROWTH_HOURS * MS_PER_HOUR
         end_ms = self.now_ms // _FINE_STEP_MS * _FINE_STEP_MS
@@ -86,7 +86,7 @@ class MemoryCheck:
 
     @cached_property
     def _cores(self) -> dict[Labels, StepSeries]:
-        """The cores that each instance used. They are read only if some process's memory has grown."""
+        """The CPU usage of each instance, in cores. It is queried only if some process's memory has grown."""
         found: dict[Labels, StepSeries] = {}
         for one in self.cpu_types:
             for labels, line in self._read(one, partial(self.querier.step_series, group_by=_LOAD_LABELS)).items():
@@ -166,7 +166,10 @@ def _duration(length_ms: int) -> str:
 
 
 def _chart(runs: Sequence[StepSeries], since_ms: int) -> Sparkline:
-    """Chart the runs since ``since_ms``, preceded by up to half as much history."""
+    """Chart the memory usage of ``runs`` from ``since_ms`` onward.
+
+    The chart also shows earlier data, for up to half the length of that period.
+    """
     times_ms, first = np.unique(np.concatenate([one.times_ms for one in runs]), return_index=True)
     values = np.concatenate([one.values for one in runs])[first]
     end_ms = int(times_ms[-1])

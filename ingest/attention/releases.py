@@ -47,7 +47,7 @@ class ReleaseAssessment(msgspec.Struct, frozen=True):
 
 
 def slower(found: Comparison) -> Comparison | None:
-    """Reduce a comparison to the handlers and functions that got slower, largest change first.
+    """Reduce a comparison to the routes, tasks and functions that got slower, largest change first.
 
     Returns None if nothing got slower, or if the verdict is ``unsure``.
     """
@@ -114,9 +114,7 @@ def _current(found: Mapping[str, ReleaseAssessment], now_ms: int) -> Iterator[tu
 
 
 def _sides(one: ProfileType, release: Release, label: str, tenant: str, now_ms: int) -> Iterator[Selection]:
-    """Yield a selection for the previous release and then a selection for ``release``, both with the same
-    time range.
-    """
+    """Yield two selections with the same time range: first the previous release, then ``release``."""
     start_ms = release.first_seen_ms - max(_BEFORE_MS, now_ms - release.first_seen_ms)
     for value in (release.before, release.value):
         matchers = Matcher(LABEL_SERVICE_NAME, "=", release.service_name), Matcher(label, "=", value)

@@ -1,4 +1,4 @@
-"""Reports recent rollbacks, which replace the finding about the release that was withdrawn."""
+"""Reports recent rollbacks. A rollback's finding replaces the finding about the withdrawn release."""
 
 from __future__ import annotations
 
@@ -50,8 +50,9 @@ def replacing(
 ) -> tuple[Finding, ...]:
     """Return the rollbacks that replace a finding of the previous check.
 
-    ``releases`` and ``listed`` are the release assessments and the rollbacks of that check. A rollback or a withdrawn
-    canary needs no attention by itself. It is listed only to explain why a finding has disappeared.
+    ``releases`` holds the release assessments of that check, and ``listed`` holds the rollbacks that it reported. A
+    rollback or a withdrawn canary needs no attention by itself. It is listed only to explain why a finding has
+    disappeared.
     """
     shown = {key for key, one in releases.items() if one.finding and not one.is_withdrawn}
     shown |= {one.subject for one in listed}

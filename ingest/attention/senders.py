@@ -1,4 +1,4 @@
-"""Detects services that sent profiles every hour and then stopped, other than for their usual pause."""
+"""Detects services that sent profiles every hour and then stopped. Regular downtime is not reported."""
 
 from __future__ import annotations
 
@@ -43,10 +43,10 @@ def hours_since_stopped(sent: Hours) -> int:
 def is_usual_pause(cores: Hours, silent_hours: int) -> bool:
     """Return whether a service that has been silent for ``silent_hours`` had a similar pause on earlier days.
 
-    ``cores`` is 0 for hours without profiles and NaN for unknown hours. An earlier pause matches if it began at about
-    the same time of day and lasted at least until about the current time of day. One matching pause is enough if it was
-    a day or a week ago. On other days, two matching pauses are needed, since a single pause may have been a weekend or
-    an outage.
+    ``cores`` is the hourly CPU usage. It is 0 for hours without profiles and NaN for unknown hours. An earlier pause
+    matches if it began at about the same time of day and lasted at least until about the current time of day. One
+    matching pause is enough if it was a day or a week ago. On other days, two matching pauses are needed, since a
+    single pause may have been a weekend or an outage.
     """
     # A pause begins after an hour with profiles, and ends at the next hour that has profiles or is unknown.
     is_silent = cores == 0
@@ -67,13 +67,15 @@ def judge_senders(
     last_push_ms: Mapping[str, int],
     until_ms: int,
 ) -> Iterator[Finding]:
-    """Yield findings for the services that stopped sending profiles. ``sent`` is NaN for hours without profiles.
+    """Yield findings for the services that stopped sending profiles.
 
-    A service is skipped if it is in a usual pause. It is also skipped if it still pushes according to ``last_push_ms``,
-    because it is then merely idle and sends empty profiles.
+    ``sent`` is each service's recent hourly CPU usage, with NaN for hours without profiles.
+
+    A service is skipped during its regular downtime. It is also skipped if ``last_push_ms`` shows that it still pushes:
+    such a service is merely idle and sends empty profiles.
 
     ``history`` returns the hourly CPU usage before the period of ``sent``, back to ``HISTORY_HOURS`` ago. It is called
-    at most once, and only if ``sent`` is not enough to recognize a pause as usual.
+    at most once, and only if ``sent`` is not enough to recognize a pause as regular downtime.
     """
     stopped: dict[int, list[str]] = defaultdict(list)
     earlier = cache(history)

@@ -38,7 +38,7 @@ _PARAMETERS: Final = 4
 
 
 class Rise(NamedTuple):
-    """A steady rise that lasts until the last level."""
+    """A steady rise in memory that continues to the end of the data."""
 
     start: int  #: index of the level at which the rise begins
     added: float  #: the size of the rise, excluding jumps and the effect of load
@@ -46,9 +46,10 @@ class Rise(NamedTuple):
 
 
 def ongoing_rise(times: F64, levels: F64, cores: F64 | None) -> Rise | None:
-    """Return the rise that fits ``levels`` best, or None if it is insignificant or a bounded shape fits better.
+    """Return the continuing rise that best fits the memory values in ``levels``.
 
-    ``cores`` are positive, or None if the load is unknown.
+    Returns None if the rise is insignificant, or if a bounded shape fits better. ``cores`` is the CPU usage at the same
+    times and must be positive. It is None if the load is unknown.
     """
     values = _without_jumps(times, levels)
     load = np.zeros(len(times)) if cores is None else cores - cores.mean()
@@ -70,7 +71,7 @@ def ongoing_rise(times: F64, levels: F64, cores: F64 | None) -> Rise | None:
 
 
 def _rises(clock: F64) -> F64:
-    """Return one leak shape for each possible start.
+    """Return one leak shape for each point at which a leak could start.
 
     A shape is 0 until its start, and then rises to 1 in proportion to ``clock``, which must be ascending.
     """
@@ -86,7 +87,10 @@ def _bounded(leaks: F64) -> F64:
 
 
 def _fit(shapes: F64, values: F64, load: F64) -> tuple[F64, F64]:
-    """Return the squared error and the size of each shape's best fit. ``load`` has the mean 0."""
+    """Fit each shape to ``values``. Return the squared error and the ``size`` coefficient of each fit.
+
+    ``load`` must have a mean of 0.
+    """
     shapes, values = shapes - shapes.mean(axis=1, keepdims=True), values - values.mean()
     errors, sizes = _fit_alone(shapes, values)
     if not np.ptp(load):
@@ -105,7 +109,10 @@ def _fit_alone(shapes: F64, values: F64) -> tuple[F64, F64]:
 
 
 def _without_jumps(times: F64, levels: F64) -> F64:
-    """Return the levels with their largest upward jumps replaced by the local trend (a Hampel filter on the slopes)."""
+    """Return ``levels`` without its largest upward jumps.
+
+    Each such jump is replaced by the local trend (a Hampel filter on the slopes).
+    """
     lengths, changes = np.diff(times), np.diff(levels)
     trend = np.median(sliding_window_view(np.pad(changes / lengths, 3, "reflect"), 7), axis=1)
     excess = changes - trend * lengths

@@ -114,8 +114,9 @@ class StallCheck:
     def _read(
         self, one: ProfileType, matchers: tuple[Matcher, ...], by: Iterable[str], steps: int = _STEPS
     ) -> dict[Labels, F64]:
-        """Return the totals in each of the last ``steps`` time steps, grouped by instance and by the labels
-        in ``by``.
+        """Return the total of each of the last ``steps`` time steps.
+
+        The totals are grouped by instance and by the labels in ``by``.
         """
         end_ms = self._start_ms + _STEPS * _STEP_MS
         first_ms = end_ms - (steps - 1) * _STEP_MS
@@ -189,8 +190,7 @@ class StallCheck:
         )
 
     def _cause(self, stalls: _Stalls, selection: Selection) -> tuple[str, Selection]:
-        """Return text that describes the causes of the stalls, and a selection of the profiles that show the main
-        cause.
+        """Return a description of what causes the stalls, and a selection that shows the main cause.
 
         Garbage collection and the GIL stall whichever route happens to run, so no route is blamed for such stalls.
         """
@@ -235,7 +235,7 @@ class StallCheck:
 def _summed(release: _Release, series: Mapping[Labels, F64]) -> _Stalls:
     """Add up the stalls of several series.
 
-    Each array has two rows: stall counts, and stall durations in nanoseconds.
+    Each array in ``series`` has two rows: stall counts, and stall durations in nanoseconds.
     """
     handlers: Counter[Handler | None] = Counter()
     for labels, (_, time_ns) in series.items():
@@ -254,7 +254,10 @@ def _instance(labels: Labels) -> Labels:
 
 
 def _is_warm(active: F64) -> NDArray[np.bool_]:
-    """Return, for each time step, whether an instance was active shortly before that step and is thus past start-up."""
+    """Return a mask of the time steps in which an instance is past start-up.
+
+    An instance is past start-up if it was already active shortly before the step.
+    """
     before = np.concatenate((np.zeros(_START_STEPS), np.ones(_GAP_STEPS)))
     return np.convolve(active > 0, before)[: len(active)] > 0
 

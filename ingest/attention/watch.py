@@ -52,8 +52,8 @@ class AttentionState(msgspec.Struct, frozen=True, omit_defaults=True):
     def is_due(self, last_push_ms: int, now_ms: int, pause_ms: int) -> bool:
         """Return whether another check is due.
 
-        Enough time must have passed since the last attempt. In addition, new profiles must have arrived, an hour must
-        have ended, or a listed rollback must have expired.
+        Enough time must have passed since the last attempt. In addition, one of these must have happened: new profiles
+        arrived, an hour ended, or a rollback finding expired.
         """
         is_new = last_push_ms > self.judged_ms - pause_ms or _last_hour(now_ms) > _last_hour(self.judged_ms)
         is_new |= any(now_ms - one.since_ms >= REPORTED_MS for one in self.rollbacks)
@@ -67,7 +67,7 @@ class AttentionState(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def _last_hour(now_ms: int) -> int:
-    """Return the end of the last hour whose profiles have arrived."""
+    """Return the end of the latest hour for which all profiles should have arrived."""
     return (now_ms - _LATE_MS) // MS_PER_HOUR * MS_PER_HOUR
 
 
@@ -132,7 +132,10 @@ def _of_services(
 
 
 def _merge_into(known: dict[str, Hours], cores: Mapping[str, Hours]) -> None:
-    """Add the cores of one profiler. If several profilers report an hour of a service, the largest value counts."""
+    """Merge one profiler's hourly CPU usage into ``known``.
+
+    If several profilers report the same service and hour, the largest value is used.
+    """
     known |= {service: np.fmax(line, known.get(service, line)) for service, line in cores.items()}
 
 

@@ -40,8 +40,8 @@ class BackupContents:
     def unindexed(self) -> Manifest | None:
         """The manifest of the last complete backup run, if that run is not recorded as a generation. Otherwise None.
 
-        A run is not recorded as a generation if an earlier version made the backup, or if the generation's index is
-        damaged.
+        A run is not recorded as a generation if an earlier phlareweb version made the backup, or if the generation's
+        index is damaged.
         """
         manifest = self.manifest
         if manifest is None or not manifest.began_at:

@@ -51,7 +51,7 @@ class ObjectIndex:
     has_vanished: bool = False  #: whether objects were deleted from the bucket between listing and copying
 
     def add(self, other: ObjectIndex) -> None:
-        """Merge the results for further objects into this index."""
+        """Merge another index into this one."""
         self.checksums |= other.checksums
         self.problems |= other.problems
         self.only_in_backup |= other.only_in_backup
@@ -77,7 +77,7 @@ class ObjectStore:
         return dict(zip(checksums, _run(find, list(checksums), progress), strict=True))
 
     def index_mirror(self, progress: Progress) -> ObjectIndex:
-        """Build the index of a backup's bucket mirror, if an earlier run did not write an index.
+        """Build an index of the backup's bucket mirror. This is needed if the last backup run left no index.
 
         Each object is verified with the checksums that its file format contains.
         """

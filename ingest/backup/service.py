@@ -158,7 +158,7 @@ def _check_not_emptied(folder: Path, contents: BackupContents, profiles: int) ->
 def _index_last_run(
     folder: Path, manifest: Manifest, identity: DatabaseIdentity, scratch: Path, progress: Progress
 ) -> Generation:
-    """Turn the last backup run into a generation, if the run was made without creating a generation.
+    """Create a generation from the last backup run. This is needed if that run has no generation.
 
     The new generation then expires like any other.
     """

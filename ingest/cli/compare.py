@@ -85,9 +85,11 @@ def compare(
 
     phlare compare --base 'version="1.4.0"' --head 'version="1.5.0"' --service checkout
 
-    Instead of labels you can give a time. The range begins there and is as long as the one from --from to --until.
+    Instead of labels you can give a time. That side then starts at this time and has the same length as the range
+    between --from and --until.
 
-    Exit codes: 0 passed, 1 a significant change beyond --fail-if at equal load, 2 usage error or failed request.
+    Exit codes: 0 passed, 1 a significant change exceeds --fail-if after adjusting for load, 2 usage error or failed
+    request.
     """
     fails = _limit(limit)
     left, right = (_side(text, service, start, until) for text in (base, head))

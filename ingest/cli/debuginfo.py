@@ -112,8 +112,9 @@ def _upload_and_wait(server: Server, name: str, build_id: str, file: IO[bytes]) 
 
 
 def _offer(server: Server, build_id: str, name: str) -> tuple[str, str]:
-    """Call ``ShouldInitiateUpload``. Return the state of the last upload, and the reason if the uploaded file is
-    unusable.
+    """Call ``ShouldInitiateUpload``, and return the state of the last upload and a reason.
+
+    The reason is empty unless the uploaded file is unusable.
     """
     response = server.call(f"{_SERVICE}/ShouldInitiateUpload", {"file": {"gnuBuildId": build_id, "name": name}})
     state = response.headers.get(STATE_HEADER.lower(), "")

@@ -58,7 +58,10 @@ def profiled_processes() -> Iterator[ProfiledProcess]:
 
 
 def without_sampler(found: Iterable[ProfiledProcess]) -> list[UnprofiledForks]:
-    """Return the busy child processes that lack the sampler thread which their parent has, grouped by parent."""
+    """Return the busy child processes that have no sampler thread although their parent has one.
+
+    The result is grouped by parent.
+    """
     by_pid = {one.pid: one for one in found}
     forks: dict[int, list[ProfiledProcess]] = {}
     for one in by_pid.values():

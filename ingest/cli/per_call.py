@@ -12,10 +12,10 @@ from ingest.profiles.call_rows import ROUGH_NOTE, HandlerCost
 
 
 def top_per_call(server: Server, parameters: dict[str, str], limit: int, as_json: bool) -> None:
-    """Print the table of routes and then the functions, with values per call.
+    """Print a table of routes and then a table of functions, with values per call.
 
-    The table of routes is printed only for the CPU time of one service. Raises ``click.ClickException`` if there is
-    nothing to print.
+    The table of routes is printed only if the query selects the CPU time of a single service. Raises
+    ``click.ClickException`` if there is nothing to print.
     """
     basis = server.get("/api/v1/calls/denominator", list(parameters.items()))
     calls = server.get("/api/v1/calls", list(parameters.items())) if basis["has_table"] else None

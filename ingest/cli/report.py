@@ -36,11 +36,11 @@ _HTML_ENDINGS = (".html", ".htm")
 )
 @server_options
 def report(context: Context, service: str, start: str, until: str, format_name: str | None, output: Path) -> None:
-    """Write a week on one page: what changed, since which release, and what it costs.
+    """Write a one-page weekly report: what changed, in which release, and what the change costs.
 
     phlare report --service checkout -o checkout.html
 
-    The HTML file has the pictures, and needs no server. For a PDF, print it from a browser.
+    The HTML file includes the charts and needs no server. For a PDF, print it from a browser.
     """
     parameters = [(name, value) for name, value in (("service", service), ("from", start), ("until", until)) if value]
     is_file = output != Path("-")

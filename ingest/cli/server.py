@@ -146,7 +146,7 @@ class Server:
 
 
 def repeated(request: Callable[[], ServerResponse]) -> ServerResponse:
-    """Send a request, and retry on a retryable status for up to ``MAX_ATTEMPTS`` attempts."""
+    """Send a request, and retry if the status is retryable. Makes at most ``MAX_ATTEMPTS`` attempts."""
     for _ in range(MAX_ATTEMPTS - 1):
         response = request()
         if response.status not in _RETRYABLE:

@@ -16,7 +16,10 @@ _PAUSE_SECONDS = 0.2
 
 
 def wait_while_it_starts(url: str) -> None:
-    """Block until the server at ``url`` has started. Return immediately if it is not a local ``up`` server."""
+    """Block until the server at ``url`` has started.
+
+    Returns immediately unless it is a local server that the ``up`` command runs.
+    """
     deadline = time.monotonic() + MAX_SECONDS
     is_announced = False
     while (server := local_servers.at(url, local_servers.running())) is not None and _is_starting(server.url):

@@ -9,23 +9,24 @@ due when the window has ended. An hourly job is also due when many blocks are wa
 block reads the rows of the whole day. So hours are compacted into days only when they are a few days old, and only if
 the resulting block is small.
 
-Imported profiles may already be that old when they arrive. Such a day skips the hourly level if it fits into one block.
-Otherwise each hourly block would repeat the day's symbols and stacks, only to be compacted again immediately.
+Imported profiles may already be a few days old when they arrive. A day of such profiles skips the hourly level if it
+fits into one block. Otherwise each hourly block would repeat the day's symbols and stacks, only to be compacted again
+immediately.
 
 A block that is already at the window's level joins a job only if the job's other blocks together are at least as large.
-The job size therefore at least doubles each time that a profile is rewritten. An out-of-order profile therefore causes
-a small job rather than a rewrite of the whole day, and a profile is rewritten at most about log2(size of the day / size
-of the late block) times. Planning terminates because each job consumes fresh blocks and produces no fresh blocks for
-its own level.
+The job size therefore at least doubles each time that a profile is rewritten. As a result, an out-of-order profile
+causes a small job rather than a rewrite of the whole day. A profile is rewritten at most about log2(size of the day /
+size of the late block) times. Planning terminates because each job consumes fresh blocks and produces no fresh blocks
+for its own level.
 
 No job is planned for a window while one of the window's blocks is in another job. A job also waits if its level-1
 blocks overlap in time with another job's level-1 blocks. These blocks may be replicas, and the second job needs the
 output of the first job to drop the duplicates.
 
 Out-of-order blocks can span more than a day. Such blocks belong to no window and get their own job. Without that job,
-they could retain replicas of profiles that are already compacted, and those profiles would be counted twice once
-retention has left only the roll-ups. Blocks that span more than ``MAX_SPAN_NS`` are not compacted, because they would
-be split into too many small blocks.
+they could retain replicas of profiles that are already compacted. Those profiles would be counted twice after the
+blocks have expired and only their roll-ups remain. Blocks that span more than ``MAX_SPAN_NS`` are not compacted,
+because they would be split into too many small blocks.
 
 Overlapping blocks with gauges are compacted together whatever their sizes, because gauge weights depend on neighbouring
 profiles.
@@ -78,7 +79,7 @@ class CompactionCandidate:
 
 @dataclass(frozen=True, slots=True)
 class PlannedJob:
-    """Blocks to be replaced by blocks of ``level``."""
+    """A job that replaces its source blocks with blocks of the compaction level ``level``."""
 
     level: int
     window_start_ns: int
@@ -157,7 +158,7 @@ def plan_rewrites(blocks: Iterable[CompactionCandidate], bounds: PlanLimits) -> 
 def _old_days(
     blocks: Iterable[CompactionCandidate], now_ns: int, bounds: PlanLimits
 ) -> dict[int, list[CompactionCandidate]]:
-    """Return the source blocks for each day that is compacted directly into a daily block, skipping the hourly level.
+    """Find the days that skip the hourly level, and return the source blocks for each day's daily block.
 
     The result is keyed by the start of the day, with the latest day first.
     """

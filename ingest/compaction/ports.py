@@ -148,8 +148,9 @@ class CompactionCatalogue(Protocol):
         """Renew the lease on a running job."""
 
     def prefix(self, claim: Claim) -> str:
-        """Return the tenant's folder in the bucket. Raises StaleJobError if a source block of the job is no longer
-        visible.
+        """Return the tenant's folder in the bucket.
+
+        Raises StaleJobError if one of the job's source blocks is no longer visible.
         """
 
     def let_go(self, claim: Claim, untouched: Sequence[str]) -> Claim:

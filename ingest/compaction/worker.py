@@ -149,8 +149,9 @@ class Compactor:
         self._catalogue.commit(claim, outputs)
 
     def _duplicates(self, claim: Claim, prefix: str, sources: Sequence[LocalSource]) -> RowKeys:
-        """Return the rows of the job's level-1 source blocks that are already stored in a compacted block outside the
-        job.
+        """Return the keys of the duplicate rows in the job's level-1 source blocks.
+
+        A row is a duplicate if a compacted block outside the job already contains it.
         """
         uploads = [Block(source.folder, source.meta) for source in sources if source.meta.level == 1]
         if not (uploads and claim.neighbours):

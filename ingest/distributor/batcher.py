@@ -1,7 +1,7 @@
 """Group commit of pushes: the concurrent pushes of one process are sent to the ingesters in batches.
 
 The batcher has no thread of its own. If no batch is in flight, the thread that submits writes also sends them.
-Otherwise the next batch is sent by the thread that delivers the deciding ack of the current batch.
+Otherwise the next batch is sent by the thread that delivers the ack which resolves the current batch.
 
 Invariants:
 

@@ -20,8 +20,8 @@ MAX_DELAY_SECONDS = 0.05
 class CommitDelay:
     """Decides when the queued pushes of one process are prepared and sent.
 
-    The next batch waits until as many pushes are queued as were recently in progress at once. The delay lasts at most
-    twice the duration of a batch, counted from the start of the previous batch.
+    The next batch waits until the number of queued pushes reaches the recent peak of concurrent pushes. The delay lasts
+    at most twice the duration of a batch, counted from the start of the previous batch.
 
     Threads call these methods without a lock. A lost update only changes the size of one batch.
     """

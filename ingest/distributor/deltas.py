@@ -102,7 +102,10 @@ class _Stream:
 def summed(
     totals: DeltaTotals, tenant: str, deltas: NumberedSamples[Any], identities: Sequence[bytes]
 ) -> AccumulatedDeltas:
-    """Add deltas to the totals of the series ``identities``. Raises TotalsUnavailableError or TooManySamplesError."""
+    """Add deltas to the running totals of their series.
+
+    ``identities`` has the identity of each series. Raises TotalsUnavailableError or TooManySamplesError.
+    """
     assert deltas.periods is not None
     are_histograms = isinstance(deltas.values, Histograms)
     contents = deltas.values.digests() if are_histograms else deltas.values.view(np.uint64)

@@ -35,8 +35,9 @@ class HATracker(Protocol):
 
 
 def without_replica(identity: bytes) -> tuple[bytes, Replica | None]:
-    """Remove the replica label from a series. Return the resulting series identity, and the replica that the label
-    named.
+    """Remove the replica label from a series.
+
+    Returns the new series identity, and the replica that the label named.
     """
     labels = labels_of(identity)
     given = dict(labels)

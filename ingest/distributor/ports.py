@@ -30,13 +30,17 @@ class Placement(Protocol):
     """Maps series to replica sets."""
 
     def replica_sets(self, tenant: str, placements: Sequence[str]) -> list[ReplicaSet | NoReplicaSet]:
-        """Return one replica set for each placement string. All sets are computed from the same snapshot of
-        the ring.
+        """Return one replica set for each placement string.
+
+        All sets are computed from the same snapshot of the ring.
         """
         ...
 
     def divide(self, tenant: str, tokens: I64) -> tuple[Sequence[ReplicaSet | NoReplicaSet], I64]:
-        """Return the distinct replica sets of these ring tokens, and for each token the index of its set."""
+        """Map ring tokens to replica sets.
+
+        Returns the distinct replica sets, and an array with the index of each token's set.
+        """
         ...
 
 

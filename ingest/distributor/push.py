@@ -367,7 +367,10 @@ class Distributor:
     def _has_new_series(
         item: _Item, groups: Sequence[FastPathGroup | PreparedGroup], known: CachedSeries, limiter: SeriesLimiter
     ) -> bool:
-        """Return whether a profile has series that must be registered, and store its series in ``item``."""
+        """Return whether a profile has series that must be registered.
+
+        If it has, all of the profile's series are stored in ``item``.
+        """
         kinds = limiter.era(), groups[0].sample_types, groups[0].period_type, hash(tuple(item.placements))
         if known.registered == kinds and kinds[0]:
             return False

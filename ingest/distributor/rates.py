@@ -1,8 +1,8 @@
 """Per-tenant rate limiting with one token bucket shared by all distributors.
 
 A push costs the bytes of its labels and decompressed profiles. The bucket is in a shared store
-(:class:`TokenBucketStore`). A distributor leases what a push needs plus a tenth of a second's rate, and serves the
-following pushes from that lease, so most pushes need no round trip.
+(:class:`TokenBucketStore`). A distributor leases the bytes that a push needs, plus the bytes that the rate allows in a
+tenth of a second. It serves the following pushes from that lease, so most pushes need no round trip.
 
 Guarantees, with N distributors and a rate and burst in bytes:
 
@@ -17,7 +17,7 @@ Bytes are not refunded if a push is rejected later, because they have been read.
 The bucket is shared because a fixed share per distributor would throttle tenants that use a single connection. A
 request is accepted or rejected as a whole, so retries are not charged twice.
 
-The default burst is much larger than Pyroscope's 2 MiB, which is smaller than the largest profile that it allows.
+The default burst is much larger than Pyroscope's 2 MiB, because 2 MiB is less than Pyroscope's own profile size limit.
 """
 
 from __future__ import annotations
@@ -115,8 +115,9 @@ class RateLimiter:
         return None
 
     def charge(self, tenant: str, more_bytes: int, limits: Limits) -> None:
-        """Charge the tenant for the bytes by which a push exceeded its declared size. The push is never rejected for
-        this.
+        """Charge the tenant for the bytes by which a push exceeded its declared size.
+
+        This extra charge never causes the push to be rejected.
         """
         if more_bytes > 0 and limits.ingestion_rate_bytes_per_second:
             account = self._account(tenant)

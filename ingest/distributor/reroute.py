@@ -182,7 +182,10 @@ class Rerouter:
         return None
 
     def _placed(self, instance: str, raw: bytes, wait: PushWait) -> list[Write] | NoReplicaSet:
-        """Return one write per replica set that currently owns some of the record's groups. Raises RecordError."""
+        """Split a record by the replica sets that currently own its sample groups, and return one write per set.
+
+        Raises RecordError.
+        """
         if raw.startswith(SAMPLES_MAGIC):
             return self._placed_samples(instance, raw, wait)
         record = decode_record(raw)

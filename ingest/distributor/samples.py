@@ -326,7 +326,7 @@ class _RejectedSamples:
 
 
 def _numbered(request: SentSamples, kind: SentSamples | SentHistograms, numbers: I64) -> NumberedSamples[Any]:
-    """Return the floats or the histograms of a request."""
+    """Return a request's float samples or its histograms, whichever ``kind`` is, with their series numbers."""
     values: Any = kind.values
     periods = None if request.deltas is None else np.repeat(request.deltas, np.diff(kind.offsets))
     return NumberedSamples(numbers, kind.offsets, kind.times_ms, values, periods)

@@ -67,9 +67,9 @@ class SeriesRegistry(Protocol):
 
 @lru_cache(maxsize=4096)
 def series_of(sample_types: tuple[SampleType, ...], period_type: SampleType, placement: str) -> GroupSeries:
-    """Return the series of a sample group that has these sample types.
+    """Return the series that a sample group is written to, one per sample type.
 
-    ``placement`` is the string form of the group's labels that is used for placement on the ring.
+    ``placement`` is the group's labels as a string, in the form that is used for placement on the ring.
     """
     labels_hash = xxhash.xxh64_intdigest(placement.encode("utf-8", "surrogatepass"))
     names = _type_names(sample_types, period_type)

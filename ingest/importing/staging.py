@@ -58,7 +58,7 @@ class Staging:
             self._write()
 
     def days(self, rule_for: Callable[[Labels], str]) -> Iterator[tuple[Sequence[BlockMeta], float]]:
-        """Yield, for each day, its blocks and the fraction of all samples that they contain.
+        """Yield one pair per day: the day's blocks, and the day's fraction of all samples.
 
         A day's blocks are deleted when the iterator advances.
         """

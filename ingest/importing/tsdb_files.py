@@ -121,7 +121,7 @@ class Index:
     def _all_series(self, data: Bytes, table: int) -> I64:
         """Return the references of all series.
 
-        The index lists all series in the postings of the empty label, which are the first entry of the postings table.
+        The postings list of the empty label contains all series. It is the first entry in the postings table.
         """
         count, start, end = self._section(data, table, "table of postings")
         if not count:

@@ -99,7 +99,7 @@ class PrometheusView(ApiView):
         return get_metrics(self.tenants())
 
     def matching(self, request: Request) -> list[Labels]:
-        """Return the label sets that the request selects, by default those of the last day."""
+        """Return the label sets that the request selects. The default time range is the last day."""
         chosen = self.given(request).getlist("match[]") or ["{}"]
         alternatives = [group for text in chosen for group in selected(text)]
         return self.source().label_sets(alternatives, *self.bounds(request))

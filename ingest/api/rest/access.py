@@ -164,7 +164,7 @@ class AccessLogView(AdministrationView):
 
 
 def _novelty(tenant: str) -> dict[str, object]:
-    """Return response fields with a warning if the tenant does not exist yet, because its name may be misspelt."""
+    """Return the response fields that warn about a new tenant, because its name may be misspelt."""
     found = new_tenant(tenant)
     return {"tenant_is_new": found is not None, "similar_tenant": found.similar if found else ""}
 

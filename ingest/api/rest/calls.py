@@ -37,13 +37,14 @@ class CallsQuery(shapes.SelectorQuery):
 
 
 def call_selection(tenants: tuple[str, ...], query: dict[str, Any]) -> Selection:
-    """Return the selection of validated parameters."""
+    """Build a selection from validated query parameters."""
     return Selection(tenants, query["matchers"], query["profile_type"], query["from"], query["until"])
 
 
 class PerCallResponse(serializers.Serializer):
-    """Averages per call. Only data that has both profiles and call counts is used; without such data,
-    values are null.
+    """Averages per call.
+
+    They are based only on data that has both profiles and call counts. If there is no such data, they are null.
     """
 
     calls = serializers.FloatField(help_text="Number of calls that the averages are based on.")
@@ -95,7 +96,7 @@ class CallsResponse(shapes.QueryResponse):
 
 
 class DenominatorResponse(shapes.QueryResponse):
-    """A number of calls, with the selector and range that select the samples of those calls."""
+    """The number of calls, with the selector and time range that match the samples of those calls."""
 
     calls = serializers.FloatField(
         allow_null=True, help_text="Null if values per call cannot be computed; `notes` says why."
@@ -115,7 +116,10 @@ class CallsView(ApiView):
 
     @extend_schema(operation_id="calls", parameters=[CallsQuery], responses={200: CallsResponse, **_ERRORS})
     def get(self, request: Request) -> HttpResponse:
-        """List a service's routes and tasks with their rate, and their CPU time, waiting and queries per call."""
+        """List a service's routes and tasks.
+
+        Each entry has the call rate, and the CPU time, wait time and SQL queries per call.
+        """
         selection = call_selection(self.tenants(), self.read_query(CallsQuery))
         found = get_call_costs().table(selection, processes.get_limits(self.tenants()[0]).release_label)
         table = found.value

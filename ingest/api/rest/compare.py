@@ -50,8 +50,9 @@ class CallerSharesResponse(serializers.Serializer):
 
 
 class FindingResponse(serializers.Serializer):
-    """A function whose share changed. On each side, the share is the function's total value divided by that side's
-    total.
+    """A function whose share changed.
+
+    A share is the function's total value divided by the total of that side of the comparison.
     """
 
     function = serializers.CharField()

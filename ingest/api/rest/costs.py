@@ -26,8 +26,9 @@ UNKNOWN_LIBRARY: Final = "unknown"
 
 
 class CostsQuery(shapes.RangeQuery):
-    """Parameters of a cost query, which lists all libraries or functions, or the details of a single library or
-    function.
+    """Parameters of a cost query.
+
+    The query lists either all libraries or functions, or the details of one library or function.
     """
 
     default_seconds = 86_400
@@ -110,8 +111,9 @@ class CostResponse(serializers.Serializer):
 
 
 class CallerResponse(serializers.Serializer):
-    """A caller of the selected library or function. The values of all callers add up to that library's or function's
-    total.
+    """A caller of the selected library or function.
+
+    The values of all callers add up to the total of that library or function.
     """
 
     function = serializers.CharField(
@@ -125,7 +127,7 @@ class CallerResponse(serializers.Serializer):
 
 
 class CostsResponse(shapes.QueryResponse):
-    """The requested cost lists."""
+    """The CPU costs of libraries, functions, services or callers, depending on the query."""
 
     from_ms = serializers.IntegerField(
         help_text="Start of the range that the averages cover. This is later than `from` if the profiles begin later."
@@ -155,7 +157,7 @@ class CostsView(ApiView):
         responses={200: CostsResponse, 400: shapes.ErrorResponse, 503: shapes.ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """List the CPU cores that libraries or functions use across all services.
+        """List the CPU usage of libraries or functions across all services, in cores.
 
         If one library or function is selected, list its services and callers instead.
         """

@@ -69,7 +69,10 @@ class ListedLineResponse(serializers.Serializer):
 
 
 class ListingResponse(serializers.Serializer):
-    """A function's values per line, for one version of its source text. Samples without text are listed per file."""
+    """A function's values per line, for one version of its source code.
+
+    Samples that have no source code are grouped into one listing per file.
+    """
 
     file = serializers.CharField()
     self_value = serializers.IntegerField()
@@ -178,7 +181,7 @@ def _selection(tenants: tuple[str, ...], query: dict[str, Any]) -> Selection:
 
 @dataclass(frozen=True, slots=True)
 class _CodeOrigin:
-    """The repository and the releases of the profiles of a query."""
+    """The repository and the releases that the queried profiles come from."""
 
     repository: Repository | None = None
     is_one_revision: bool = True

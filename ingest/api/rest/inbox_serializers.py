@@ -102,7 +102,7 @@ class InboxResponse(ShownResponse):
 
 
 class HourCountResponse(serializers.Serializer):
-    """Profiles of one hour with the same outcome."""
+    """The number of profiles that had the same outcome in one hour."""
 
     hour_ms = serializers.IntegerField(help_text="Start of the hour.")
     verdict = serializers.ChoiceField(choices=[verdict.value for verdict in PushStatus])

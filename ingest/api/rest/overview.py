@@ -56,7 +56,7 @@ class ServiceResponse(serializers.Serializer):
 
 
 class OverviewResponse(shapes.QueryResponse):
-    """All services, sorted by cores used, highest first."""
+    """All services, sorted by CPU usage, highest first."""
 
     from_ms = serializers.IntegerField()
     until_ms = serializers.IntegerField()

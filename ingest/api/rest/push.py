@@ -102,7 +102,10 @@ class PushView(ApiView):
 
 
 def push_response(result: PushResult, dropped: Mapping[str, int], notes: Sequence[str], **more: str) -> HttpResponse:
-    """Return the response for a push of one file. On success it includes the converter's ``dropped`` and ``notes``."""
+    """Return the response for a push of one file.
+
+    A success response includes ``dropped`` and ``notes``, which come from the conversion of the file.
+    """
     if result.request_rejection is not None:
         later = {} if result.retry_after_seconds is None else {"retry_after_seconds": result.retry_after_seconds}
         return rejection_response(result.request_rejection, push_id=result.push_id, **later)

@@ -58,7 +58,7 @@ _NODES = [
 
 @dataclass(frozen=True, slots=True)
 class _RenderQuery:
-    """One side of a request."""
+    """A parsed query with its time range. A diff request has one for each side."""
 
     profile_type: ProfileType
     selection: Selection

@@ -199,7 +199,7 @@ class PrepareShutdownView(AdministrationView):
 
 
 class UnregisterView(AdministrationView):
-    """Unregistering on shutdown."""
+    """Whether an ingester leaves the ring when it stops."""
 
     @_action("getUnregisterOnShutdown", shapes.UnregisterResponse)
     def get(self, request: Request, instance: str) -> HttpResponse:

@@ -483,7 +483,7 @@ class HeatmapQuery(StepQuery):
 
 
 class ExemplarResponse(serializers.Serializer):
-    """The profile, or span, with the largest value of a bucket."""
+    """The profile or span with the largest value in a heatmap bucket."""
 
     time_ms = serializers.IntegerField()
     profile_id = serializers.CharField()
@@ -556,8 +556,9 @@ def _split_type(matchers: tuple[Matcher, ...]) -> tuple[str | None, tuple[Matche
 
 
 def _check_name(profile_type: ProfileType | None, matchers: tuple[Matcher, ...]) -> None:
-    """Reject a metric name that conflicts with the profile type. The user usually meant such a name as a
-    service name.
+    """Reject a metric name that conflicts with the profile type.
+
+    Usually the user meant to give a service name.
     """
     for one in matchers:
         if profile_type is not None and (one.name, one.op) == ("__name__", "=") and one.value != profile_type.name:

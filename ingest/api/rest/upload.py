@@ -122,7 +122,7 @@ class UploadResponse(shapes.PushResponse):
 
 
 class InspectedGraphResponse(serializers.Serializer):
-    """One sample type of one profile."""
+    """The flame graph for one sample type of a profile."""
 
     labels = serializers.DictField(child=serializers.CharField())
     profile_type = serializers.CharField()

@@ -54,9 +54,9 @@ class CpuLedger:
         """Return the CPU time per stack since the previous call.
 
         ``total_ns`` is the kernel's total for all threads. If it exceeds the sum of the per-thread counters, the
-        difference was used by threads that have exited. Up to two sampling periods of that difference are attributed to
-        the last stack of each exited thread; this also covers short threads that were never sampled. The rest is
-        reported as unsampled.
+        difference was used by threads that have exited. That time is attributed to the last stacks of the exited
+        threads, up to two sampling periods per thread. This also covers short threads that were never sampled. The rest
+        is reported as unsampled.
         """
         times: Counter[Stack] = Counter()
         for account in self._accounts.values():

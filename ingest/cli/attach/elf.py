@@ -15,9 +15,10 @@ _PT_LOAD, _SHT_DYNSYM = 1, 11
 
 
 def symbol_offsets(path: str, names: Collection[str]) -> dict[str, int]:
-    """Return the offset from the load address of each symbol in ``names`` that the file defines.
+    """Look up the symbols in ``names``, and return their offsets relative to the file's load address.
 
-    The result is empty if the file is not a 64-bit little-endian ELF file. Raises OSError.
+    Symbols that the file does not define are omitted. The result is empty if the file is not a 64-bit little-endian ELF
+    file. Raises OSError.
     """
     with open(path, "rb") as file:
         if file.read(len(_MAGIC)) != _MAGIC:

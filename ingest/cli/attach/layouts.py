@@ -47,8 +47,9 @@ RUNTIME_HEADER_BYTES = 512
 
 
 def layout_for(hex_version: int, runtime: bytes) -> StructLayout | None:
-    """Return the layout for a ``sys.hexversion`` and the first bytes of ``_PyRuntime``, or None for an unsupported
-    Python.
+    """Return the struct layout of a Python version, or None if that Python is not supported.
+
+    ``hex_version`` is its ``sys.hexversion``, and ``runtime`` holds the first bytes of its ``_PyRuntime``.
     """
     minor = hex_version >> 16 & 0xFF
     if hex_version & 0xFF != _FINAL_RELEASE:

@@ -46,8 +46,9 @@ def circumstances(owner: int | None) -> Circumstances:
 
 
 def what_it_needs(pid: int, found: Circumstances, command: Sequence[str]) -> str:
-    """Explain why process ``pid`` cannot be read, and how to fix that. ``command`` is the equivalent
-    command as root.
+    """Explain why process ``pid`` cannot be read, and how to fix that.
+
+    ``command`` is the command line that the user is advised to run as root.
     """
     if found.scope >= 3:
         return (

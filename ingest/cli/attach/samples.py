@@ -23,7 +23,10 @@ _THREAD = re.compile(r"(?:Process ([0-9]+) )?Thread ([0-9]+) ")
 
 
 def read_samples(document: bytes, pid: int) -> Samples:
-    """Return the sample count of each stack in each thread. ``pid`` is used for threads whose process is not named."""
+    """Return the sample count of each stack in each thread.
+
+    ``pid`` is the default for threads that py-spy lists without a process id.
+    """
     read: dict[str, Any] = json.loads(document)
     frames = [Frame(one["name"], one["file"] or "", one["line"] or 0) for one in read["shared"]["frames"]]
     samples: Samples = {}

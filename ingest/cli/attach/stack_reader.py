@@ -157,7 +157,7 @@ def open_stack_reader(pid: int, cache: SymbolCache) -> StackReader | None:
 
 
 def _python_symbols(pid: int, cache: SymbolCache) -> dict[str, int]:
-    """Return the addresses of the symbols in the executable or, failing that, in libpython."""
+    """Return the addresses of Python's runtime symbols, from the executable or else from libpython."""
     executable = os.readlink(f"/proc/{pid}/exe")
     found: dict[str, int] = {}
     with open(f"/proc/{pid}/maps", encoding="utf-8", errors="surrogateescape") as maps:
