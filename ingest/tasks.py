@@ -1,4 +1,4 @@
-"""The Celery tasks. Each delegates to a use case; an ingester's tasks return before the work is done.
+"""The Celery tasks. Each task delegates to a use case. An ingester's tasks return before the work is done.
 
 Responses go to a Redis list per caller, so no result backend is needed. Pushes are also task messages, but ingesters
 consume those directly (:mod:`ingest.adapters.write_path.push_queue`).

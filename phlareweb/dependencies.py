@@ -66,7 +66,7 @@ def server_needs(requirements: Path) -> Needs:
 
 
 def client_needs(requirements: Path) -> Needs:
-    """Return the packages of ``phlare``. ``phlare run`` needs none."""
+    """Return the packages that the ``phlare`` command needs. Its subcommand ``phlare run`` needs no packages."""
     pins = [pin for pin in server_needs(requirements).pins if pin.name in CLIENT_MINIMUMS]
     return Needs("client", pins, CLIENT_MINIMUMS)
 
@@ -146,7 +146,7 @@ def _is_satisfied(needs: Needs, folders: Iterable[str]) -> bool:
 
 
 def _private_prefix() -> Path:
-    """Return the path of the private environment for the current environment and Python version."""
+    """Return the path of the private virtual environment. The path depends on ``sys.prefix`` and the Python version."""
     if (_site_packages(Path(sys.prefix)) / _LINK).exists():
         return Path(sys.prefix)
     name = f"{zlib.crc32(os.fsencode(sys.prefix + sys.version)):08x}"

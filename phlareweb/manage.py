@@ -56,7 +56,7 @@ def run(argv: Sequence[str]) -> None:
 
 
 def share_kernels(checkout: Path, cache: Path) -> None:
-    """Make a checkout's kernel cache folder a symlink to ``cache``, unless the checkout's folder already exists.
+    """Create the checkout's kernel cache folder as a symlink to ``cache``, unless that folder already exists.
 
     A symlink is used because it also takes effect in tests and scripts, which load kernels without calling this
     function.

@@ -1,7 +1,8 @@
 """A pytest plugin that enforces a CPU time budget on a test, or on a function that it calls.
 
-Projects enable it in their ``conftest.py``. It is not registered as an entry point, because pytest would then rewrite
-the assertions of every module in the package wherever it is installed, which takes a minute.
+Projects enable it in their ``conftest.py``. The plugin is deliberately not registered as an entry point. With an entry
+point, pytest would rewrite the assertions in all of this package's modules, in every environment that has the package.
+That takes a minute.
 
 The plugin measures process CPU time over all threads, so a busy machine does not cause failures. Tests without the
 ``cpu_budget`` marker are unaffected.

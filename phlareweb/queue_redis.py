@@ -15,7 +15,7 @@ _HINT = "Write zone-a=redis://host-a:6379/0,zone-b=redis://host-b:6379/0. Write 
 
 
 def queue_redis(env: Environment, main_url: str, zone: str) -> tuple[Mapping[str, str], str]:
-    """Return the additional Redis servers as ``{name: URL}``, and which server hosts this process's queue.
+    """Return the additional Redis servers as ``{name: URL}``, and the name of the server with this process's queue.
 
     If several names have the same URL, only the alphabetically first name is used, so that the ring shows which
     ingesters share a server.

@@ -14,9 +14,10 @@ from phlareweb.env import Environment, Problem, ProblemId
 
 
 def variable_name(info: LimitInfo) -> str:
-    """Return the environment variable for a limit.
+    """Return the name of the environment variable for a limit.
 
-    The name is derived from the column name, without a unit suffix, because a duration is written with its unit.
+    The name is derived from the limit's database column. It has no ``_ns`` suffix, because the value of a duration
+    includes its own unit.
     """
     return "PHLARE_LIMIT_" + info.column.upper()
 

@@ -1,1 +1,1 @@
-"""The hash ring in Redis: the store, the cached client that readers use, and the lifecycler of an instance."""
+"""The hash ring in Redis: the store, a caching client for readers, and the lifecycler for an instance's membership."""

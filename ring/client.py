@@ -3,10 +3,10 @@
 A background thread reloads the whole ring when it changes, and between changes polls only the heartbeats. Changes are
 announced on a pub/sub channel. If a message is missed, the next poll detects the change by the ring's revision number.
 
-While Redis is unavailable no instance can send heartbeats, so the clock against which heartbeats are compared is
-frozen: the last snapshot stays in use and no instance becomes unhealthy. The clock stays frozen for a grace period
-after Redis recovers, so that live instances can send a heartbeat. If Redis has lost its data, the previously known
-instances count as present during the grace period.
+While Redis is unavailable, no instance can send heartbeats. The client therefore freezes the clock that it uses to
+compute heartbeat ages. The last snapshot stays in use and no instance becomes unhealthy. The clock stays frozen for a
+grace period after Redis recovers, so that live instances can send a heartbeat. If Redis has lost its data, the
+previously known instances count as present during the grace period.
 """
 
 from __future__ import annotations

@@ -150,7 +150,7 @@ class Lifecycler:
         return self._wait_for(lambda: self._left, timeout_seconds)
 
     def finish(self, timeout_seconds: float, unregister: bool | None = None, clear_tokens: bool | None = None) -> bool:
-        """Wait for the configured final sleep, then leave the ring and stop the thread.
+        """Sleep for the configured ``final_sleep_seconds``, then leave the ring and stop the thread.
 
         Returns False if the write to the ring timed out. ``unregister`` and ``clear_tokens`` override the
         configuration. Tokens are cleared only when unregistering, because an instance that stays registered must return

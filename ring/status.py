@@ -63,7 +63,7 @@ class RingStatus:
 
     @property
     def ownership_spread(self) -> float:
-        """Largest relative deviation of an instance's ownership from the mean of its zone."""
+        """The largest relative difference between an instance's share of the ring and the mean share in its zone."""
         worst = 0.0
         for zone in self.zones:
             shares = [instance.ownership for instance in self.instances if instance.zone == zone and instance.tokens]

@@ -19,9 +19,7 @@ _UNSEEN = "\ufeff\u200b\u200e\u200f\u2060"
 
 
 def _written_with(decimal_mark: str, group_mark: str) -> re.Pattern[str]:
-    """Return the regular expression for numbers with the given decimal mark and the thousands separator
-    ``group_mark``.
-    """
+    """Return a regular expression for numbers that use ``decimal_mark`` and the thousands separator ``group_mark``."""
     groups = rf"[1-9][0-9]{{0,2}}(?:(?P<mark>[{group_mark}{_GROUP_MARKS}])[0-9]{{3}}(?:(?P=mark)[0-9]{{3}})*)"
     return re.compile(rf"(?P<whole>[0-9]+|{groups})(?:{re.escape(decimal_mark)}(?P<fraction>[0-9]+))?")
 
@@ -43,7 +41,7 @@ def readings(text: str) -> tuple[str, ...]:
 
 
 def in_plain_digits(text: str) -> tuple[str, ...]:
-    """Rewrite non-ASCII digits and exponents, which the parsers do not accept, as plain ASCII digits."""
+    """Convert non-ASCII digits to ASCII, and expand exponent notation. The parsers accept neither form."""
     digits = "".join(str(decimal(one)) if one.isdecimal() else one for one in text)
     return (_EXPONENT.sub(lambda found: f"{Decimal(found[0]):f}", digits),)
 

@@ -134,7 +134,7 @@ def parse_period(text: str) -> float | None:
 
 
 def parse_stored_duration(text: str) -> float | None:
-    """Parse a stored duration in seconds, or return None. Its decimal mark is always a point."""
+    """Parse a stored duration into seconds, or return None if it is invalid. The decimal mark is always a point."""
     text = text.strip().lower()
     if len(text) > _MAX_CHARS:
         return None
@@ -145,7 +145,7 @@ def parse_stored_duration(text: str) -> float | None:
 
 
 def parse_time_ns(text: str, now_ns: int, zone: tzinfo = UTC) -> int | None:
-    """Parse a timestamp in Unix nanoseconds (from 0 to the largest int64), or return None if ``text`` is invalid.
+    """Parse a time into Unix nanoseconds (from 0 to the largest int64), or return None if ``text`` is invalid.
 
     ``now``, ``now-1h30m``, ``2h ago`` and ``30 min`` are relative to ``now_ns``, and are clamped at 1970. A date
     without a time zone is in ``zone``. The unit of a Unix time (s, ms, µs or ns) is inferred from its magnitude.
@@ -239,7 +239,7 @@ def _months_or_minutes(text: str) -> tuple[str, ...]:
 
 
 def _days(text: str) -> tuple[str, ...]:
-    """Return the possible ISO forms of a time whose date is written like 01/02/2027 or 31.1.27."""
+    """Convert a date such as 01/02/2027 or 31.1.27 to ISO format. Return one result per possible interpretation."""
     found = _OTHER_DATE.fullmatch(text)
     if found is None:
         return ()

@@ -29,7 +29,10 @@ from ingest.wiring.calls import get_call_costs
 
 @require_safe
 def calls(request: HttpRequest) -> HttpResponse:
-    """Show the costs per call of the service in the selector ``query``, or of the first service that counts calls."""
+    """Show one service's costs per call.
+
+    The selector in the ``query`` parameter chooses the service. The default is the first service that counts calls.
+    """
     return fleet_page(request, "calls", RANGES, {"from": "now-1h"}, _filled)
 
 

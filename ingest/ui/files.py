@@ -1,4 +1,4 @@
-"""Context of the upload page: supported formats, the tools that create them, and value types."""
+"""The template context of the upload page: supported formats, the tools that create them, and value types."""
 
 from __future__ import annotations
 

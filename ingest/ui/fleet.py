@@ -49,7 +49,7 @@ class FleetPage:
         return dict(query.validated_data)
 
     def value(self, result: QueryResult[T]) -> T:
-        """Return the value of a query result, and add a notice if it is incomplete or approximate.
+        """Return the value of a query result. Add a notice to the page if the result is incomplete or approximate.
 
         Raises UnavailableError if an incomplete result has no data.
         """
@@ -84,7 +84,7 @@ def fleet_page(
 ) -> HttpResponse:
     """Render the template ``name`` with the context that ``fill`` returns, or with an error message.
 
-    ``ranges`` maps the start times that the page offers to their titles.
+    ``ranges`` lists the time ranges that the page offers, as a mapping from start time to title.
     """
     given = {**defaults, **{key: value for key, value in request.GET.items() if value}}
     context: dict[str, Any] = {"nav": name, "given": given, "now": datetime.now(UTC)}

@@ -1,4 +1,4 @@
-"""The Services page: cores and memory of each service, with small charts."""
+"""The Services page: the CPU and memory usage of each service, with small charts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Context of every page: navigation, base path, and content security policy."""
+"""The template context that all pages share: navigation, base path, and content security policy."""
 
 from __future__ import annotations
 

@@ -39,8 +39,8 @@ def explore(request: HttpRequest) -> HttpResponse:
 def graph(request: HttpRequest) -> HttpResponse:
     """Show a PromQL expression as a chart and a table.
 
-    A URL with Prometheus' parameter ``g0.expr``, as written by the template function ``graphLink``, is redirected to
-    the equivalent URL with ``query``.
+    The template function ``graphLink`` writes URLs with Prometheus' parameter ``g0.expr``. Such a URL is redirected to
+    the equivalent URL with the parameter ``query``.
     """
     if "g0.expr" in request.GET:
         renamed = {"query": request.GET["g0.expr"], "tenant": request.GET.get("tenant")}

@@ -41,7 +41,10 @@ def check_block(block: Block) -> None:
 
 
 def _check_totals(block: Block, totals: I64) -> None:
-    """Raise BlockDamagedError unless the stack totals match the sample totals. ``totals`` is int64[series]."""
+    """Raise BlockDamagedError unless the precomputed stack totals match the sample totals.
+
+    ``totals`` is an int64 array with one sample total per series.
+    """
     kinds = block.series.kinds()
     for first, end in pairwise(kinds.tolist()):
         node_self = np.zeros(block.node_count, np.int64)
@@ -59,8 +62,8 @@ def _add_expected(expected: U64, table: Any) -> None:
 def _counted(block: Block) -> tuple[U64, I64]:
     """Read all rows, and return two arrays of per-series totals.
 
-    The first array has the row count and the sums of the high and low halves of the profile ids. The second array has
-    the sum of the values.
+    The first array has three numbers per series: the row count, the sum of the profile ids' high halves, and the sum of
+    their low halves. The second array has the sum of each series' values.
     """
     meta, groups = block.meta, block.row_groups()
     found = np.zeros((3, meta.stats.series), np.uint64)

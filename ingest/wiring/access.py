@@ -50,7 +50,7 @@ def _new_token_table() -> TokenTable:
 def _renew_copy() -> None:
     """Update the copy of the tokens in Redis as soon as the transaction commits.
 
-    Without this update, a revoked token would work throughout a database outage that began before the next poll.
+    Otherwise, if the database went down before the next poll, a revoked token would work throughout the outage.
     """
     transaction.on_commit(lambda: _new_token_table().refresh())
 
@@ -66,7 +66,7 @@ def access_problems() -> list[str]:
 
 
 def new_tenant(tenant: str) -> NewTenant | None:
-    """Return None if `tenant` exists, otherwise a NewTenant that may suggest a similar existing name.
+    """Return a NewTenant, or None if `tenant` already exists. The NewTenant may suggest a similar existing name.
 
     Raises django.db.DatabaseError.
     """

@@ -153,7 +153,8 @@ class Attention:
 def get_attention(tenant: str, person: str, may_silence: bool = False) -> Attention:
     """Return the current findings for a user. With `may_silence`, alerts have a link that silences them.
 
-    If one source of findings fails, the failure is reported in `unknown`, and the other findings are still returned.
+    If one source of findings fails, the failure is reported in the result's `unknown` field, and the other findings are
+    still returned.
     """
     now_ms, unknown = _now_ms(), []
 

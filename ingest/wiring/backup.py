@@ -76,7 +76,7 @@ def mark_copy_as_older() -> None:
 
 
 def flush(actor: Actor) -> None:
-    """Upload everything that was acknowledged. Raises BackupError, StorageError and OSError."""
+    """Upload all acknowledged pushes to the bucket. Raises BackupError, StorageError and OSError."""
     if is_running():
         flush_running(actor)
     else:

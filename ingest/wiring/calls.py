@@ -1,4 +1,4 @@
-"""Wires up costs per call."""
+"""Wires up the service that computes costs per call."""
 
 from __future__ import annotations
 

@@ -83,7 +83,10 @@ class StorageMaintenance:
         return False
 
     def compare_with_catalogue(self) -> None:
-        """Add the blocks and deletions that only the bucket has, report missing blocks, and remove stale uploads."""
+        """Update the catalogue from the bucket, report missing blocks, and remove stale uploads.
+
+        The update adds the blocks and deletions that exist only in the bucket.
+        """
         bucket = blocks_bucket()
         try:
             pairing = read_pairing(bucket)

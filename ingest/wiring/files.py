@@ -39,12 +39,15 @@ def get_readers() -> ReaderProcesses:
 
 
 def get_upload_times() -> RedisUploadTimes:
-    """Return the record of when recent uploads first arrived."""
+    """Return the store that records the first arrival time of each recent upload."""
     return once("upload_times", lambda: RedisUploadTimes(get_redis()))
 
 
 def read_file(function: Callable[..., T | Rejection], data: bytes, *arguments: Any) -> T | Rejection:
-    """Return ``function(data, *arguments)``. `function` must be served by :mod:`ingest.adapters.files.file_reader`."""
+    """Return ``function(data, *arguments)``.
+
+    `function` must be one of the functions listed in :mod:`ingest.adapters.files.file_reader`.
+    """
     if len(data) * (_GZIP_RATIO if data.startswith(_COMPRESSED_MAGIC) else 1) < LARGE_BYTES:
         return function(data, *arguments)
     return get_readers().call(function, data, *arguments)

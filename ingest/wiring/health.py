@@ -79,7 +79,7 @@ def _check_blocks(client: redis.Redis) -> str:
 
 
 def get_source_probe() -> Callable[[str], str]:
-    """Return a function that sends a probe query to a source."""
+    """Return a function that sends a probe query to an ingester or a worker."""
     return once(
         "source_probe", lambda: partial(service_checks.read_from, processes.get_redis(), processes.read_address)
     )

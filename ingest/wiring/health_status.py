@@ -54,7 +54,7 @@ def uptime_seconds() -> float:
 
 
 def patience_seconds() -> float:
-    """Return how old the last periodic run may be before the scheduler or worker counts as down."""
+    """Return the number of seconds without a periodic run after which the scheduler or worker counts as down."""
     return float(_ROUNDS * settings.INGEST.tick_seconds + _ROUND_SECONDS)
 
 
@@ -185,8 +185,9 @@ def _service_checks() -> HealthChecks:
 
 
 def _shards(known: TenantSettings) -> Shards:
-    """Return the shuffle shard for which to check that pushes are accepted. With multi-tenancy, the whole ring is
-    checked.
+    """Return the shuffle shard that the health check tests for writability.
+
+    With multi-tenancy, the whole ring is tested.
     """
     if not settings.INGEST.multitenancy_enabled:
         return Shards(DEFAULT_TENANT, known.write_size(DEFAULT_TENANT) or 0)

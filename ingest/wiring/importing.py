@@ -22,8 +22,9 @@ from ingest.promql.series import Labels
 
 @contextmanager
 def importer(tenant: str, labels: Labels) -> Iterator[Importer]:
-    """Yield an importer for a tenant. If no other import is running, first remove the files that killed
-    imports left.
+    """Yield an importer for a tenant.
+
+    An import that is killed leaves temporary files behind. These are removed first, unless another import is running.
     """
     limits = limits_in_force(tenant)
     policy = ImportPolicy(limits, periods_of(limits_of_metrics(limits)), labels, time.time_ns())

@@ -135,7 +135,7 @@ def rebuild_from_bucket(bucket: Bucket, progress: Callable[[Sequence[str]], Iter
 
 
 def accept(actor: Actor) -> RebuildResult:
-    """End an incident by pairing this database with the configured bucket in their current state."""
+    """End an incident by accepting the current state of this database and the configured bucket, and pairing them."""
     before = read_pairing(blocks_bucket())
     rebuilt = recover_database()
     if before.bucket is not None and before.bucket.database_id != before.database.database_id:

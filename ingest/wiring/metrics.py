@@ -29,7 +29,7 @@ def _querier() -> Querier:
 
 
 def get_metrics(tenants: tuple[str, ...]) -> AllMetrics:
-    """Return the metrics of these tenants, for one request."""
+    """Return a source of these tenants' stored metrics and profile metrics. The source is meant for one request."""
     profiles = ProfileMetrics(processes.get_querier(), processes.get_history(), tenants)
     return AllMetrics(profiles, StoredSamples(_querier, tenants))
 
@@ -40,7 +40,7 @@ def get_call_counts() -> CallCounts:
 
 
 def get_comparer() -> PerCallComparer:
-    """Return the comparer of selections, which uses call counts where they exist."""
+    """Return the service that compares two selections of profiles. It uses call counts where they exist."""
     return PerCallComparer(processes.get_querier(), get_call_counts())
 
 

@@ -101,7 +101,7 @@ def _redis(timeout_seconds: float, **options: Any) -> redis.Redis:
 
 
 def named_redis(name: str, timeout_seconds: float, **options: Any) -> redis.Redis:
-    """Return a new client for the main Redis or for a named queue Redis."""
+    """Return a new client for the Redis server ``name``: the main server, or an additional server for push queues."""
     if name == MAIN_REDIS:
         url, socket_options = settings.REDIS_URL, settings.REDIS_SOCKET_OPTIONS
     else:
@@ -150,7 +150,7 @@ def read_address(instance: str) -> str:
 
 
 def get_placement() -> RingPlacement:
-    """Return the placement of series on the ring."""
+    """Return the object that maps each series to its replica set on the ring."""
     return RingPlacement(get_ring(), get_tenant_settings().write_size)
 
 

@@ -1,4 +1,4 @@
-"""Wires up the handling of orphaned ingester queues and of the queues of older versions."""
+"""Wires up the handling of orphaned ingester queues, and of queues that older server versions created."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ TICK_TTL_SECONDS = 3600
 
 
 def get_queues() -> dict[str, RedisQueues]:
-    """Return access to the ingester queues on each Redis, by name."""
+    """Return one accessor for the ingester queues per Redis server, keyed by server name."""
     return {name: RedisQueues(client, settings.INGEST.payload_keep_seconds) for name, client in queue_clients().items()}
 
 
 def get_orphans() -> dict[str, Orphans]:
-    """Return the handler of orphaned queues on each Redis, by name."""
+    """Return one handler for orphaned queues per Redis server, keyed by server name."""
 
     def build(name: str, queues: RedisQueues) -> Orphans:
         deadline_seconds = settings.INGEST.push_deadline_seconds

@@ -65,7 +65,7 @@ def endpoint_for(endpoint: ReceiverEndpoint, tenant: str) -> ReceiverEndpoint | 
 
 
 def named_for(receiver: ReceiverInfo, tenant: str) -> ReceiverInfo:
-    """Return the identity under which a receiver's state is stored for a tenant.
+    """Return the identity that is used to store a receiver's state for this tenant.
 
     Each tenant's own Alertmanager has a separate identity.
     """
@@ -103,8 +103,8 @@ def listed() -> Sequence[tuple[ReceiverInfo, ReceiverState]] | None:
 def listed_for(tenants: Sequence[str]) -> Sequence[tuple[ReceiverInfo, ReceiverState]] | None:
     """Like :func:`listed`, but return only the receivers that get the alerts of `tenants`. Raises UnavailableError.
 
-    If several of the tenants have their own Alertmanager, only one Alertmanager is listed. A failing Alertmanager is
-    preferred.
+    If several of the tenants have their own Alertmanager, only one Alertmanager is listed: a failing one, if there is
+    any.
     """
     known = listed()
     if known is None:

@@ -19,7 +19,7 @@ _COPY_TIMEOUT_SECONDS = 1.0
 
 
 def get_redis_of_copies() -> redis.Redis:
-    """Return the Redis client for the copies of database records."""
+    """Return the client for the Redis copies of API tokens and tenant settings, which originate in the database."""
     seconds = _COPY_TIMEOUT_SECONDS
     return once(
         "redis_of_copies", lambda: redis_client(settings.REDIS_URL, seconds, seconds, **settings.REDIS_SOCKET_OPTIONS)

@@ -33,7 +33,10 @@ def get_verifier(is_thorough: bool) -> Verifier:
 
 
 def report_damage(reasons: Mapping[str, str]) -> None:
-    """Report damaged blocks, keyed by folder, to the health status. Does nothing if the server is stopped."""
+    """Report damaged blocks to the health status. Does nothing if the server is stopped.
+
+    ``reasons`` maps each block's folder to a description of the damage.
+    """
     notes = [f"{folder.rpartition('/')[2]} {reason}" for folder, reason in reasons.items()]
     if notes:
         with suppress(redis.RedisError):

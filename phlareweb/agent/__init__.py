@@ -1,4 +1,6 @@
-"""Profiles Python programs. ``phlare run`` needs no change to a program; this is the interface for code.
+"""Profiles Python programs.
+
+``phlare run`` profiles a program without code changes. Use this module to control the profiler from code:
 
 >>> from phlareweb import agent
 >>> agent.start("checkout")

@@ -72,9 +72,7 @@ class CallerFinder:
 
 
 class _Account:
-    """The samples and CPU time that have not been reported yet, for one thread or for a pool of threads with the same
-    name.
-    """
+    """The unreported samples and CPU time of one thread, or of a pool of threads that share a name."""
 
     def __init__(self) -> None:
         self.sampled: Samples = {}  #: weight and count
@@ -125,7 +123,7 @@ class CpuAttribution:
     def add_native_sample(self, thread: int, keys: Sequence[SampleKey], weight: int) -> None:
         """Add a sample of a native library's thread, divided equally among the stacks in ``keys``.
 
-        The sample is also used to attribute the CPU time of threads that the sampler does not know.
+        The CPU time of threads that are unknown to the sampler is also divided among these samples.
         """
         for key in keys:
             self.add_sample(thread, key, weight // len(keys))
@@ -139,7 +137,10 @@ class CpuAttribution:
         account.has_ended = has_ended
 
     def take(self, names: Mapping[int, str], is_last: bool) -> Samples:
-        """Return the CPU time per stack since the last call. ``names`` has the ``thread`` label of Python threads."""
+        """Return the CPU time per stack since the last call.
+
+        ``names`` maps the id of each Python thread to its ``thread`` label.
+        """
         samples: Samples = {}
         if (unknown := self._threads.pop((UNKNOWN_THREADS, ()), None)) is not None:
             unknown.settle(samples, None, is_last=True)

@@ -1,4 +1,4 @@
-"""Memory in use and its peak, from sampled allocations and the kernel's count of resident memory."""
+"""Estimates current and peak memory usage from sampled allocations and the kernel's count of resident memory."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class ResidentMemory(NamedTuple):
 
 
 def read_resident_memory() -> ResidentMemory:
-    """Return the resident memory of this process; zeros without ``/proc``."""
+    """Return the resident memory of this process, or zeros if ``/proc`` is unavailable."""
     try:
         with open("/proc/self/status", "rb") as file:
             sizes = {words[0]: int(words[1]) << 10 for words in map(bytes.split, file) if words[-1:] == [b"kB"]}
@@ -31,7 +31,7 @@ def read_resident_memory() -> ResidentMemory:
 
 
 class SampledHeap:
-    """The sampled blocks that are in use, by stack."""
+    """Tracks the sampled memory blocks that have not been freed, grouped by the stack that allocated them."""
 
     def __init__(self) -> None:
         self._blocks: dict[int, tuple[SampleKey, int, int]] = {}

@@ -55,9 +55,7 @@ def AgentMiddleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[Htt
                 durations.append(now_ns() - start_ns)
 
     async def process_view_async(*arguments: Any) -> None:
-        """The asynchronous version of ``process_view``, which saves Django from running the synchronous version in a
-        thread.
-        """
+        """The asynchronous version of ``process_view``. Django would run the synchronous version in a thread."""
         process_view(*arguments)
 
     async def respond_async(request: Any) -> Any:

@@ -57,7 +57,10 @@ class StackSampler(ABC):
         """
 
     def enter_call(self, labels: ActiveLabels, /) -> object:
-        """Set the labels of a request or task, and measure the calling thread's CPU time for them, if supported."""
+        """Set the labels of a request or task.
+
+        If the sampler supports it, also start measuring the calling thread's CPU time for these labels.
+        """
         return current.set(labels)
 
     def leave_call(self, labels: ActiveLabels, /) -> object:
@@ -112,7 +115,10 @@ def stack_of(frame: FrameType | None) -> Stack:
 
 
 def fingerprint_of(frame: FrameType | None) -> Hashable:
-    """Return a value that identifies the stack from ``frame`` outwards, for as long as its code objects exist."""
+    """Return a value that identifies the stack from ``frame`` outwards.
+
+    The value is valid for as long as the code objects of the stack exist.
+    """
     parts: list[int] = []
     while frame is not None and len(parts) < 2 * MAX_FRAMES:
         parts += id(frame.f_code), frame.f_lasti

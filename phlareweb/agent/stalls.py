@@ -1,4 +1,4 @@
-"""Detects event-loop stalls in the watchdog's samples of long-running callbacks."""
+"""Detects event-loop stalls, using the samples that the watchdog takes of long-running callbacks."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ class StallDetector:
             self._report(callback)
 
     def take(self) -> Samples:
-        """Return the time and the number of stalls since the last call, including the time of unfinished stalls."""
+        """Return the duration and number of stalls since the last call. The duration includes unfinished stalls."""
         for callback in self._running.values():
             self._report(callback)
         samples, self._samples = self._samples, {}

@@ -59,7 +59,7 @@ class SuspendedTasks:
         gevent.Greenlet.add_spawn_callback(on_spawn)
 
     def sample(self) -> None:
-        """Add the time since the last call to the stack of each suspended task."""
+        """Record a sample of each suspended task's stack, weighted by the time since the last call."""
         now_ns = time.clock_gettime_ns(time.CLOCK_MONOTONIC)
         elapsed_ns, self._sampled_at_ns = now_ns - self._sampled_at_ns, now_ns
         try:
@@ -78,7 +78,7 @@ class SuspendedTasks:
                 add_sample(self._samples, (stack, pairs + span), elapsed_ns * step, step)
 
     def take(self) -> Samples:
-        """Return the wall time since the last call."""
+        """Return the wall-time samples that were recorded since the last call."""
         samples, self._samples = self._samples, {}
         return samples
 

@@ -172,7 +172,7 @@ def _announced_length(environ: dict[str, Any]) -> int | None:
 
 
 def _send_error(protocol: HTTPProtocol, status: HTTPStatus, code: ConnectCode, reason: Reason, message: str) -> None:
-    """Send an error in the form that both REST and Connect clients read."""
+    """Send an error response in a format that both REST and Connect clients understand."""
     headers = [("Content-Type", "application/json"), ("Phlare-Reason", reason.value), ("Connection", "close")]
     if status is HTTPStatus.SERVICE_UNAVAILABLE:
         headers.append(("Retry-After", str(_RETRY_AFTER_SECONDS)))

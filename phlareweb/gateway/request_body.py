@@ -63,7 +63,7 @@ class BodyBuffer:
             self.used_bytes -= self._sizes.pop(body, 0)
 
     def bodies(self) -> list[RequestBody]:
-        """Return a snapshot of the bodies."""
+        """Return a list of the request bodies that are currently in the buffer."""
         with self._lock:
             return list(self._sizes)
 

@@ -74,7 +74,10 @@ class ForkedProcess:
         self._code: int | None = None
 
     def poll(self) -> int | None:
-        """Return the exit code, the negated signal number if the process was killed, or None if it is running."""
+        """Return the exit code, or None if the process is still running.
+
+        If a signal killed the process, the exit code is the negated signal number.
+        """
         return self._wait(os.WNOHANG)
 
     def wait(self) -> int | None:
@@ -178,8 +181,8 @@ class Forks:
     ) -> ForkedProcess | subprocess.Popen[bytes] | None:
         """Fork a process that runs a ``python -m MODULE ...`` command.
 
-        Returns None if the command cannot be forked, in which case the caller must execute it. If the command starts
-        the fork server itself, the prestarted fork server is returned if it is usable.
+        Returns None if the command cannot be forked, in which case the caller must execute it. If ``command`` is the
+        fork server's own command, returns the prestarted fork server, provided that it is usable.
         """
         if tuple(command) == FORK_SERVER:
             return self._take_ahead(environment)

@@ -11,10 +11,10 @@
 Invariants:
 
 * a process starts only when every process of an earlier start stage is READY or DONE, so Redis comes first;
-  ``overlaps_stages`` lets later ones begin sooner;
-* on stop, a process is terminated only when all processes of earlier stop stages have exited, so pushes stop before the
-  ingesters that store them, and Redis ends last;
-* once stopping, nothing is started any more.
+  ``overlaps_stages`` lets later stages start without waiting for a process;
+* on stop, a process is terminated only when all processes of earlier stop stages have exited, so pushes end before the
+  ingesters stop, and Redis stops last;
+* once shutdown has begun, no process is started.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Speeds up imports for ``up`` and its processes. It runs before the other imports and loads nothing large.
 
 Python normally caches bytecode next to each module. If the folder is read-only or ``PYTHONDONTWRITEBYTECODE`` is set,
-each of eight processes would compile 1600 modules at every start. In that case the bytecode is cached in the data
-directory, or else in the user's cache.
+each of eight processes would compile 1600 modules at every start. In that case this module redirects the bytecode cache
+to the data directory, or else to the user's cache folder.
 """
 
 from __future__ import annotations

@@ -67,7 +67,8 @@ def may_lose_a_shard(snapshot: Snapshot, now_ms: int, rejecting: Collection[str]
     """Return whether any tenant's shuffle shard may have too few working instances for a quorum.
 
     The members of a shard depend on the tenant's name, so this function assumes the worst case: that the failed
-    instances are all in the same shard. With zone awareness, only failures in different zones add up.
+    instances are all in the same shard. With zone awareness, all failed instances in one zone count as a single
+    failure.
     """
     rules, healthy = snapshot.rules, snapshot.healthy(WRITE, now_ms).tolist()
     storing: dict[str, list[bool]] = {}  # per zone, or per instance without zones: which members accept writes

@@ -77,7 +77,10 @@ class Snapshot:
         self._shards = SizeBoundedCache[tuple[str, int], Snapshot](SHARDS_MAX_BYTES)
 
     def updated(self, ring: RingDesc) -> Snapshot:
-        """Return a snapshot of the ring's next version, given in ``ring``. Caches that are still valid are reused."""
+        """Return a snapshot of ``ring``, which is the next version of this ring.
+
+        Caches that are still valid are reused.
+        """
         change = self.ring.compare(ring)
         if change is Change.EQUAL:
             return self
@@ -145,13 +148,14 @@ class Snapshot:
     # ---------------------------------------------------------------------------------------------------- health
 
     def healthy(self, operation: Operation, now_ms: int) -> Bools:
-        """Return bool[N]: which instances can serve ``operation`` at ``now_ms``."""
+        """Return one boolean per instance, which is true if the instance can serve ``operation`` at ``now_ms``."""
         fresh = now_ms - self._heartbeats <= self.rules.heartbeat_timeout_ms
         return fresh & self._in_state(operation)
 
     def steady_until(self, now_ms: int) -> int:
-        """Return the time until which every instance's health stays as it is at ``now_ms``, assuming no new
-        heartbeats.
+        """Return the next time at which a heartbeat expires, assuming that no new heartbeats arrive.
+
+        No instance's health changes between ``now_ms`` and that time.
         """
         last = self._heartbeats + self.rules.heartbeat_timeout_ms  # [N], when each heartbeat expires
         return int(last[last >= now_ms].min(initial=_ALWAYS - 1))

@@ -56,7 +56,7 @@ class InstancePlan:
     queue_redis: str = MAIN_REDIS
 
     def written_over(self, entry: Instance) -> Instance:
-        """Return a copy of ``entry`` in which the fields that come from the instance's settings are updated."""
+        """Return a copy of ``entry`` with the address, zone, versions and queue Redis from these settings."""
         return replace(entry, addr=self.addr, zone=self.zone, versions=self.versions, queue_redis=self.queue_redis)
 
 
@@ -258,7 +258,10 @@ def leave(membership: Membership, found: Instance | None, ring_ms: int) -> Step:
 
 
 def finish(membership: Membership, unregister: bool | None = None) -> tuple[Instruction, ...]:
-    """Return the final instructions, to run once all data is safe. ``unregister`` overrides the plan."""
+    """Return the final instructions, to run once all data is safe.
+
+    If ``unregister`` is given, it overrides the plan's ``unregister_on_shutdown`` setting.
+    """
     wanted = membership.plan.unregister_on_shutdown if unregister is None else unregister
     return (Remove(membership.plan.id, "left"),) if wanted else ()
 

@@ -33,9 +33,10 @@ def in_order(changes: Iterable[SizeChange]) -> tuple[SizeChange, ...]:
 
 
 def size_at(own: Sequence[SizeChange], defaults: Sequence[SizeChange], at_ms: int) -> int:
-    """Return the shard size in effect at ``at_ms``, from the history of the tenant's size and of the default size.
+    """Return the shard size in effect at ``at_ms``.
 
-    Before the first change the size is unknown, so 0 (the whole ring) is returned.
+    ``own`` is the history of the tenant's shard size, and ``defaults`` is the history of the default size. Before the
+    first change the size is unknown, so 0 (the whole ring) is returned.
     """
     size = _latest(own, at_ms)
     if size is None:

@@ -1,8 +1,8 @@
-"""Spread-minimizing tokens: computed instead of random, so that all instances own almost the same share of the ring.
+"""Spread-minimizing tokens, which give all instances almost the same share of the ring. They are computed, not random.
 
 An instance is identified by its zone and the number at the end of its id. Instance 0 of a zone gets 512 evenly spaced
-tokens. Each further instance repeatedly splits the largest range of the instance with the largest share, until the
-shares are equal. The same zone and number always give the same tokens.
+tokens. Each further instance repeatedly finds the instance with the largest share and splits that instance's largest
+range, until the shares are equal. The same zone and number always give the same tokens.
 
 All tokens of a zone are congruent to the zone's index modulo 8, so tokens of different zones cannot collide. Each
 zone's tokens are a shifted copy of the first zone's tokens.

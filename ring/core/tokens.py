@@ -21,7 +21,9 @@ PLACEMENT_CACHE_ENTRIES = 65_536
 
 
 def fnv1_32(data: bytes, start: int = _FNV_OFFSET_BASIS) -> int:
-    """Return the 32-bit FNV-1 hash (multiply, then xor) of ``data``. ``start`` continues the hash of a prefix.
+    """Return the 32-bit FNV-1 hash (multiply, then xor) of ``data``.
+
+    To continue from the hash of a prefix, pass that hash as ``start``.
 
     FNV-1a mixes better, but existing profile databases use FNV-1, and a key should have the same token everywhere.
     """

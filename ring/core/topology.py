@@ -35,12 +35,12 @@ class Topology:
 
     @cached_property
     def index_of(self) -> dict[str, int]:
-        """Instance id -> index."""
+        """A mapping from instance id to the instance's index."""
         return {instance_id: index for index, instance_id in enumerate(self.ids)}
 
     @cached_property
     def zone_array(self) -> I32:
-        """``zone_of`` as int32[N]."""
+        """The zone index of each instance (``zone_of``), as an int32 array."""
         return np.array(self.zone_of, np.int32)
 
     @cached_property
@@ -70,7 +70,10 @@ class Topology:
 
     @cached_property
     def owned(self) -> I64:
-        """int64[N]: the number of ring positions that each instance owns. Each zone is treated as a separate ring."""
+        """The number of ring positions that each instance owns, as an int64 array.
+
+        Each zone is treated as a separate ring.
+        """
         owned = np.zeros(len(self.ids), np.int64)
         for zone in range(len(self.zones)):
             tokens, owner = self.of_zone(zone)
@@ -79,7 +82,7 @@ class Topology:
         return owned
 
     def of_zone(self, zone: int) -> tuple[U32, I32]:
-        """Return the tokens of one zone's instances and their owners."""
+        """Return the tokens in one zone, and the owner of each token."""
         return self._zone_tokens[zone]
 
     def part(self, indexes: Sequence[int]) -> Topology:
@@ -114,7 +117,7 @@ class Topology:
         return position if position < len(self.tokens) else 0
 
     def search_all(self, keys: U32) -> I64:
-        """Return :meth:`search` for each of ``keys``, int64[len(keys)]."""
+        """Return an int64 array with the result of :meth:`search` for each key."""
         positions = np.searchsorted(self.tokens, keys, side="right").astype(np.int64, copy=False)
         positions[positions == len(self.tokens)] = 0
         return positions

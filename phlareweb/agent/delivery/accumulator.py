@@ -35,11 +35,11 @@ class ProfileAccumulator:
 
 
 def aligned(series: Sequence[tuple[LabelPairs, ProcessProfile]]) -> list[tuple[LabelPairs, ProcessProfile]]:
-    """Give all additive profiles with the same labels a common time range that covers all of their ranges.
+    """Extend profiles that have the same labels to one common time range. Gauge profiles are left unchanged.
 
-    The original ranges can differ, because a process omits a profile type in any second in which that type has no
-    samples. The server divides CPU time and queries by the call count of the same time step, so these profiles must
-    fall into the same step.
+    The common range covers all the original ranges. These can differ, because each second a process sends only the
+    profile types that have samples. The server divides CPU time and queries by the call count of the same time step, so
+    these profiles must fall into the same step.
     """
     starts: dict[LabelPairs, int] = {}
     ends: dict[LabelPairs, int] = {}

@@ -27,7 +27,7 @@ _reported: set[str] = set()
 
 
 def report_once(text: str) -> None:
-    """Write a line to stderr unless it has been written before, by this process or by its parent before the fork.
+    """Write a line to stderr, unless this process has already written it or its parent wrote it before the fork.
 
     Never raises.
     """

@@ -1,6 +1,6 @@
 """Selects the source text that is sent with a profile. Runs in the uploader, never in the profiled program.
 
-The text is sent in the ``system_name`` of pprof functions, which Python frames do not otherwise use:
+The text is sent in the ``system_name`` field of pprof functions. Python frames do not otherwise use this field:
 
     source:<digest of the file>
     source:<digest of the file>:<first line number>\\n<text>      for hot code
@@ -33,7 +33,7 @@ SystemNames = Mapping[Frame, str]
 
 
 def system_names(profile: ProcessProfile, read: Callable[[str], SourceFile | None]) -> SystemNames:
-    """Return the ``system_name`` value for each frame whose source file the function ``read`` can supply."""
+    """Return each frame's ``system_name`` value. A frame is omitted if ``read`` returns None for its source file."""
     frames = {frame for stack, _ in profile.samples for frame in stack}
     files = {path: file for path in {path for _, path, _ in frames} if (file := read(path)) is not None}
     hot = _hot_functions(profile)

@@ -52,9 +52,9 @@ class UploadQueue:
     def flush(self, seconds: float) -> PushError | None:
         """Retry immediately, and wait up to ``seconds`` for the queue to empty. If requests remain, return the reason.
 
-        The wait ends early if the server is unreachable. Time that the current attempt has already taken counts towards
-        the timeout. If the server has already been unresponsive for longer than the timeout, this method therefore
-        returns immediately.
+        The wait ends early if the server is unreachable. The timeout is measured from the start of the current attempt.
+        This method therefore returns immediately if the server has already been unresponsive for longer than the
+        timeout.
         """
         with self._changed:
             if not self._requests:

@@ -243,9 +243,9 @@ def _why_database_is_damaged() -> str | None:
 def _must_migrate() -> bool:
     """Return whether ``migrate`` must run.
 
-    Migration is needed if the database's schema is older than the code, or if its content is older than the bucket. The
-    result is also True if the database is unavailable, so that ``migrate`` reports the error. An S3 bucket is not
-    checked here but later by a worker, so that startup neither waits for S3 nor imports the S3 client.
+    Migration is needed if the database's schema is older than the code, or if the database's content is older than the
+    bucket. The result is also True if the database is unavailable, so that ``migrate`` reports the error. An S3 bucket
+    is not checked here but later by a worker, so that startup neither waits for S3 nor imports the S3 client.
     """
     try:
         executor = MigrationExecutor(connection)
@@ -341,10 +341,10 @@ def _supervisor(processes: list[Process], options: Options, reloads: bool, forks
 
 
 def _has_first_kernels() -> bool:
-    """Return whether ingesters can start: the kernels that they need first are compiled, and the compiler is still
-    running.
+    """Return whether ingesters can start.
 
-    If the compiler process had died, each ingester would compile the remaining kernels itself.
+    The kernels that ingesters need first must be compiled, and the compiler process must still be running. If that
+    process had died, each ingester would compile the remaining kernels itself.
     """
     return not kernel_cache.missing(compilation.first_kernel_modules()) and compilation.is_under_way()
 
