@@ -43,12 +43,12 @@ class FrameFilter:
 
     @property
     def included(self) -> list[NameTest]:
-        """One predicate on UTF-8 function names per include condition."""
+        """Return one predicate for each include condition. Each takes a UTF-8 function name."""
         return _tests(self.include_names, self.include_regexes)
 
     @property
     def excluded(self) -> list[NameTest]:
-        """One predicate on UTF-8 function names per exclude condition."""
+        """Return one predicate for each exclude condition. Each takes a UTF-8 function name."""
         return _tests(self.exclude_names, self.exclude_regexes)
 
 

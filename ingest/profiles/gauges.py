@@ -74,12 +74,12 @@ def hold_ends(process: U64, time_ns: I64, duration_ns: I64, now_ns: int = 0) -> 
 
 
 def duration_ends(process: U64, time_ns: I64, duration_ns: I64, now_ns: int) -> I64:
-    """Like :func:`hold_ends`, but for summed profile types such as CPU time, where a profile covers exactly its
-    duration.
+    """Like :func:`hold_ends`, but for summed profile types, such as CPU time.
 
-    A profile without a duration covers one nanosecond. Summed profiles do not record which labels came from samples, so
-    ``process`` identifies a series instead of a process. A series can be absent from the process's next profile, so the
-    newest profile of a series is extended for a shorter time than the newest profile of a gauge.
+    Such a profile covers exactly its duration, or one nanosecond if it has none. Summed profiles do not record which
+    labels came from samples, so ``process`` identifies a series instead of a process. The newest profile of a series is
+    extended to ``now_ns``, but the next profile counts as overdue sooner than for a gauge. The reason is that the
+    process's next profile may not contain this series.
     """
     distinct_process, _, index = distinct_timestamps(process, time_ns)
     is_newest = _is_newest(distinct_process)[index] & (duration_ns >= _MIN_DURATION_NS) & (duration_ns <= MAX_GAP_NS)
@@ -106,7 +106,7 @@ def distinct_timestamps(process: U64, time_ns: I64) -> tuple[U64, I64, I64]:
 
 
 def process_of(labels: Labels) -> int:
-    """Return the process id of a series, which is the fingerprint of the series' labels excluding the sample labels."""
+    """Return the id of the process that sent a series: the fingerprint of its labels without the sample labels."""
     of_samples = {LABEL_SAMPLE_LABELS, *sample_label_names(label_value(labels, LABEL_SAMPLE_LABELS))}
     return fingerprint(tuple(pair for pair in labels if pair[0] not in of_samples))
 
@@ -117,11 +117,10 @@ def sample_label_names(value: str) -> list[str]:
 
 
 def with_unmarked_samples(process: U64, time_ns: I64, series: I64, labels_of: Callable[[int], Labels]) -> U64:
-    """Return the process of each row, also for old series that were stored before the label ``__sample_labels__``
-    existed.
+    """Return the process of each row, corrected for old series.
 
-    An old series A belongs to the same process as series B if A has all the labels of B, and every timestamp of A also
-    occurs in B.
+    Old series were stored before the label ``__sample_labels__`` existed. An old series A belongs to the same process
+    as series B if A has all the labels of B, and every timestamp of A also occurs in B.
     """
     by_time = np.sort(time_ns)
     if not np.any(by_time[1:] == by_time[:-1]):

@@ -100,7 +100,10 @@ def _by_name(name: str) -> str:
 
 
 def _native(name: str, binary: str) -> str:
-    """Return the library of a native frame: its shared object, else its C++ namespace, else the executable."""
+    """Return the library of a native frame.
+
+    This is the frame's shared object if it has one, otherwise its C++ namespace, otherwise the executable.
+    """
     base = binary.replace("\\", "/").rpartition("/")[2]
     if name.endswith("_[k]") or _KERNEL.match(base):
         return "native:kernel"

@@ -12,9 +12,7 @@ from ingest.profiles.frame_filter import FrameFilter
 
 
 class ExemplarKind(StrEnum):
-    """Whether an exemplar of a timeline point is a profile or a span. The same choice determines what a
-    heatmap counts.
-    """
+    """Whether a timeline's exemplars are profiles or spans. Also determines which of the two a heatmap counts."""
 
     NONE = "none"
     INDIVIDUAL = "individual"  #: a profile

@@ -78,8 +78,8 @@ def with_number(operator: str, vector: Vector, number: F64, notes: Notes, *, is_
 def _result(named: Vector, operator: str, left: Operand, right: Operand, notes: Notes, as_number: bool) -> Vector:
     """Apply an operator to two operands whose series are already aligned.
 
-    The result takes its labels from the vector ``named``, and has values only in the (series, step) cells where
-    ``named`` has values. For a comparison without ``bool``, the result's values also come from ``named``.
+    The vector ``named`` provides the result's labels. The result has a value only where ``named`` has one, by series
+    and step. For a comparison without ``bool``, the result's values also come from ``named``.
     """
     with np.errstate(all="ignore"):
         values = (ARITHMETIC.get(operator) or COMPARISONS[operator])(left.values, right.values)
@@ -126,7 +126,8 @@ def between_vectors(
 ) -> Vector:
     """Apply an operator to the matching series of two vectors.
 
-    Raises QueryError if there are more matches than the query's cardinality allows.
+    Raises QueryError if the series match more often than the query allows, for example many-to-one without
+    ``group_left`` or ``group_right``.
     """
     if matching.fill_left is not None or matching.fill_right is not None:
         left, right = _filled(left, right, matching)

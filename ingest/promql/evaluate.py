@@ -283,7 +283,7 @@ class Evaluator:
     # -------------------------------------------------------------------------------------------------- selectors
 
     def _latest(self, node: ast.VectorSelector, steps: I64, *, are_times: bool = False) -> Iterator[Vector]:
-        """Evaluate an instant selector, yielding pages of series with each series' latest value at each step.
+        """Evaluate an instant selector page by page. At each step, a series has the value of its latest sample.
 
         If ``are_times`` is true, the values are the samples' timestamps in seconds.
         """

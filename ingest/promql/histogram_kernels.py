@@ -52,7 +52,8 @@ def _coarser(key: float, shift: int) -> float:
 def _common_threshold(heads: F64, offsets: I64, keys: F64, terms: I64, threshold: float) -> float:
     """Return the smallest zero threshold that is at least ``threshold`` and does not split a bucket.
 
-    Only the buckets of terms with a lower zero threshold are considered.
+    ``terms`` are the rows of the histograms to add. A histogram's buckets are considered only if its own zero threshold
+    is lower.
     """
     is_settled = False
     while not is_settled:
@@ -107,7 +108,11 @@ def _unite(into: F64, size: int, keys: F64, first: int, end: int, shift: int) ->
 
 @kernel
 def _lay_out(heads: F64, offsets: I64, keys: F64, terms: I64, head: F64, into: F64) -> tuple[int, int]:
-    """Set the schema, hint, threshold and keys of a sum. Return the key count (-1 if ``into`` is full) and outcome."""
+    """Choose the layout of a sum of histograms: its schema, reset hint, zero threshold and bucket keys.
+
+    Returns the number of keys, or -1 if they do not fit in ``into``. Also returns the outcome: PLAIN, RECONCILED or
+    INCOMPATIBLE.
+    """
     schema, threshold, least, customs = np.inf, 0.0, np.inf, 0
     for row in terms:
         schema = min(schema, heads[row, SCHEMA])
@@ -141,7 +146,7 @@ def add_up(
     heads: F64, offsets: I64, keys: F64, counts: F64, terms: I64, weights: F64, low: I64, high: I64, done: int,
     into_heads: F64, into_offsets: I64, into_keys: F64, into_counts: F64, lost: F64, outcomes: I64,
 ) -> int:  # fmt: skip
-    """Compute the weighted sum of the histograms in each window, in a bucket layout that fits all of its terms.
+    """Compute the weighted sum of the histograms in each window. The sum's bucket layout fits all these histograms.
 
     Starts at window ``done`` and returns the first window whose buckets did not fit, or ``len(low)``. ``into_heads``
     must initially be zero, and ``lost`` must be as long as the bucket arrays.
@@ -182,7 +187,7 @@ def add_up(
 
 @kernel
 def find_ranks(offsets: I64, counts: F64, ranks: F64, totals: F64, from_top: I64, places: I64, shares: F64) -> None:
-    """For each histogram, find the bucket that contains the given rank, and the fraction of that bucket below it.
+    """Find the bucket that contains each histogram's rank, and the fraction of the bucket that is below the rank.
 
     If the rank is not reached, the result is the last bucket visited and a fraction of NaN.
     """

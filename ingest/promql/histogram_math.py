@@ -65,7 +65,10 @@ def totals(table: Histograms, terms: I64, low: I64, high: I64, *, are_means: boo
 
 
 def pairwise_sums(table: Histograms, left: I64, right: I64, sign: float) -> HistogramSums:
-    """Return ``left + sign * right`` for these rows of the table."""
+    """Return ``left + sign * right`` for each pair of histograms.
+
+    ``left`` and ``right`` are row numbers in ``table``.
+    """
     low = 2 * np.arange(len(left))
     return add_up(table, np.column_stack((left, right)).ravel(), np.tile([1.0, sign], len(left)), low, low + 2)
 

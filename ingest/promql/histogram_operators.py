@@ -26,10 +26,11 @@ class Operand(NamedTuple):
 def with_histograms(
     floats: Vector, paired: Flags, operator: str, left: Operand, right: Operand, notes: Notes, *, as_number: bool
 ) -> Vector:
-    """Add to an operator's result the (series, step) cells in which at least one operand is a histogram.
+    """Apply an operator wherever at least one operand is a histogram, and merge the results into ``floats``.
 
-    ``floats`` is the result for the cells with two float operands. ``paired`` marks the cells in which both operands
-    have a value. Most operators are undefined for histograms, and give no result in those cells.
+    ``floats`` is the result for the (series, step) cells with two float operands. ``paired`` marks the cells in which
+    both operands have a value. Most operators are undefined for histograms, and give no result in a cell that has a
+    histogram.
     """
     lefts, rights = (Vector(floats.labels, one.values, paired, one.histograms) for one in (left, right))
     is_left, is_right = lefts.is_histogram, rights.is_histogram

@@ -44,7 +44,7 @@ class Notes:
         self._infos[f"PromQL info: {message}"] = None
 
     def repeat(self, infos: Sequence[str]) -> None:
-        """Add the infos of an earlier result."""
+        """Add the informational messages of an earlier result."""
         self._infos.update(dict.fromkeys(infos))
 
     def warn_of(self, message: str, labels: Sequence[Labels], cells: Flags) -> None:
@@ -53,7 +53,7 @@ class Notes:
             self.warn(_about(message, name))
 
     def inform_of(self, message: str, labels: Sequence[Labels], cells: Flags) -> None:
-        """Like :meth:`warn_of`, but add infos."""
+        """Like :meth:`warn_of`, but add informational messages instead of warnings."""
         for name in _names(labels, cells):
             self.inform(_about(message, name))
 

@@ -278,9 +278,9 @@ def stacked(vectors: Sequence[Vector]) -> Vector:
 
 
 def some_of(cells: Flags, mask: Flags) -> Flags:
-    """Filter the true entries of the boolean array ``cells``, and return the result as a copy.
+    """Return a copy of the boolean array ``cells`` in which only the entries selected by ``mask`` stay true.
 
-    ``mask`` has one entry per true entry of ``cells``, in order, and specifies whether that entry stays true.
+    ``mask`` has one entry per true entry of ``cells``, in order.
     """
     found = cells.copy()
     found[cells] = mask

@@ -187,7 +187,10 @@ def reduce_windows(operation: int, values: F64, low: I64, high: I64, result: F64
 
 @kernel
 def sum_rows(values: F64, present: Flags, groups: I64, sums: F64, lost: F64, has_any: Flags) -> None:
-    """Add each row's present values to its group's row. The output arrays must initially be zero."""
+    """Add each row of ``values`` to its group's row in ``sums``, skipping the steps where ``present`` is false.
+
+    The output arrays must initially be zero.
+    """
     for row in range(values.shape[0]):
         group = groups[row]
         for step in range(values.shape[1]):
@@ -249,7 +252,10 @@ def increases(
 def regressions(
     times: I64, values: F64, low: I64, high: I64, origins: I64, slopes: F64, intercepts: F64, present: Flags
 ) -> None:
-    """Fit a least-squares line to each window. The intercept is at the window's entry in ``origins``."""
+    """Fit a least-squares line to each window.
+
+    The intercept is the line's value at the window's time in ``origins``.
+    """
     for row in range(low.shape[0]):
         for step in range(low.shape[1]):
             first, stop = low[row, step], high[row, step]

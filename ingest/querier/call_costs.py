@@ -1,5 +1,6 @@
-"""Computes the cost per call: a table of a service's routes and tasks, and the call count for a per-call
-flame graph.
+"""Computes the cost per call of a service's routes and tasks.
+
+The result is either a table, or the call count by which a flame graph is divided to show values per call.
 """
 
 from __future__ import annotations
@@ -58,7 +59,7 @@ class CallCosts:
         self._releases = releases
 
     def table(self, sel: Selection, release_label: str) -> QueryResult[CallTable]:
-        """Return the table for a selection of one service's CPU time."""
+        """Return the cost-per-call table. ``sel`` must select the CPU time of one service."""
         assert sel.profile_type is not None
         results: list[QueryResult[Any]] = []
         counted = self._counted(sel, (release_label,) if release_label else (), (QUERIES,), results)
@@ -118,7 +119,7 @@ class CallCosts:
 
 
 def call_table(counted: CountedCalls, cpu: ProfileType, release_label: str, release: Release | None) -> CallTable:
-    """Sum the series by handler."""
+    """Build the cost-per-call table by summing the series of each handler (route or task)."""
     table = CallTable(counted.source, counted.start_ms, counted.end_ms, release=release)
     if counted.source is CallSource.NONE:
         return replace(table, notes=(counted.problem,))
@@ -149,7 +150,7 @@ def call_table(counted: CountedCalls, cpu: ProfileType, release_label: str, rele
 
 
 def _with_zero_queries(counted: CountedCalls) -> CountedCalls:
-    """Fill in query counts of zero for processes that sent no query counts, provided that another process sent some.
+    """Fill in zeros for processes that sent no database query counts, provided that another process sent such counts.
 
     A profiler that reports call durations also counts queries, but it sends no query profile if the count is zero.
     """
@@ -177,9 +178,10 @@ def _per_call(series: Sequence[CallSeries], cpu: ProfileType) -> PerCall:
 def _changes(
     counted: CountedCalls, cpu: ProfileType, label: str, release: Release
 ) -> tuple[dict[Handler, ReleaseCosts], tuple[str, ...]]:
-    """Return the costs of the handlers that were called in both releases.
+    """Return each handler's cost per call before and after ``release``, and any notes for the user.
 
-    A note is added if the costs of all these handlers changed together.
+    Only handlers that were called in both releases are included. A note is added if the handlers without a significant
+    change of their own changed significantly as a group.
     """
     left, right = (
         replace(counted, series=tuple(one for one in counted.series if label_value(one.process, label) == value))

@@ -1,4 +1,4 @@
-"""Matches profiled costs with call counts, by process, handler and time step.
+"""Matches profiled costs with call counts, by process, handler (route or task) and time step.
 
 Call counts come from the ``calls`` profiles, or else from a counter metric that the tenant has configured. A cost per
 call is correct only if the cost and the count cover the same processes and the same time. Each series therefore marks
@@ -194,8 +194,9 @@ def names_one_service(matchers: Iterable[Matcher]) -> bool:
 
 
 def _is_of_service(matcher: Matcher) -> bool:
-    """Return whether a matcher is for the service name or a private label. Call counts are not required to have these
-    labels.
+    """Return whether a matcher is on the service name or on a private (``__``) label.
+
+    Call counts are not required to have these labels.
     """
     return matcher.name == LABEL_SERVICE_NAME or matcher.name.startswith("__")
 
@@ -207,7 +208,7 @@ def _lacks(names: Collection[str]) -> str:
 
 
 class _Reader:
-    """Runs the profile queries for one result, and collects their reports on queried and missing sources."""
+    """Runs the profile queries for one :class:`CountedCalls`, and records which sources were queried or missing."""
 
     def __init__(self, querier: Querier, sel: Selection, empty: CountedCalls) -> None:
         self._querier = querier
@@ -239,7 +240,7 @@ class _Reader:
         return [(dict(labels), line) for labels, line in totals.items()]
 
     def result(self, value: CountedCalls) -> QueryResult[CountedCalls]:
-        """Return ``value`` with the combined report of all queries."""
+        """Wrap ``value`` in a query result, with the combined source report and profile count of all queries so far."""
         sources = together([one.sources for one in self._results])
         return QueryResult(value, sources, sum(one.profiles for one in self._results))
 

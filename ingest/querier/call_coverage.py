@@ -1,8 +1,8 @@
 """Finds the time steps in which a process's profiles and its call counts cover the same time.
 
-A cost per call is correct only for such steps. If counting starts or stops within a step, that step has all of its cost
-but only some of its calls. The steps next to a gap in the counts are therefore excluded, like the gap itself. All
-arrays have one entry per step.
+A cost per call is correct only for such steps. If counting starts or stops within a step, the step's whole cost is
+recorded, but only some of its calls are. A gap in the counts is therefore excluded together with the steps next to it.
+All arrays have one entry per step.
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ def covered_by_profile(handlers: Iterable[HandlerSteps], has_samples: Mask, step
     """Return a mask of the steps that a process's ``calls`` profiles cover.
 
     ``has_samples`` marks the steps in which the process has any cost. A process sends no count for an interval in which
-    no call ended, so a step without counts is not necessarily a gap. The step is a gap only if it contains samples from
-    a handler, and these samples cannot belong to a call that was still running.
+    no call ended, so a step without counts is not necessarily a gap. Such a step is a gap only if it has handler
+    samples that cannot be explained by a call that was still running.
     """
     handlers = list(handlers)
     has_calls = np.any([one.calls > 0 for one in handlers] or [np.zeros_like(has_samples)], axis=0)
@@ -47,7 +47,7 @@ def covered_by_profile(handlers: Iterable[HandlerSteps], has_samples: Mask, step
 
 
 def covered_by_metric(has_samples: Mask, has_rate: Mask) -> Mask:
-    """Return a mask of the steps in which a process has both profiles and samples of the counter metric.
+    """Return a mask of the steps in which a process has both profile samples and a rate from the counter metric.
 
     The first and last step of the process's life are excluded, because scraping and profiling do not start and stop at
     the same time.
@@ -65,7 +65,7 @@ def longest_run(mask: Mask) -> tuple[int, int]:
 def _in_flight(handler: HandlerSteps, is_active: Mask, step_ns: int) -> Mask:
     """Return the steps whose samples could belong to calls that were still running.
 
-    The duration of such calls is estimated as the mean duration of the next calls that the handler completed.
+    Such a call is assumed to last as long, on average, as the next calls that the handler completed.
     """
     steps, ends = np.arange(len(is_active)), np.flatnonzero(handler.calls > 0)
     if not len(ends):

@@ -1,7 +1,7 @@
 """Finds the number of calls by which a flame graph's values are divided to get values per call.
 
 The cost-per-call table can skip individual time steps of individual processes, but a flame graph query cannot. The
-selection is therefore narrowed to one selector and one time range that match exactly the samples of the counted calls.
+flame graph's selector and time range are therefore narrowed until they match exactly the samples of the counted calls.
 """
 
 from __future__ import annotations
@@ -32,9 +32,10 @@ class Denominator:
 
 
 def denominator_of(counted: CountedCalls, sel: Selection) -> Denominator:
-    """Narrow a selection to the samples of counted calls, and to the longest range without missing counts.
+    """Return the number of calls in a selection, and the selection narrowed to the samples of those calls.
 
-    If the selection has both requests and tasks, the tasks are excluded.
+    The time range is narrowed to the longest interval in which no call counts are missing. If the selection has both
+    requests and tasks, the tasks are excluded.
     """
     kind = sel.profile_type
     assert kind is not None

@@ -27,7 +27,10 @@ def total_of(series: Iterable[CallSeries], profile_type: ProfileType) -> float:
 
 
 def _without_counts(series: Iterable[CallSeries], profile_type: ProfileType) -> Iterator[tuple[CallSeries, F64]]:
-    """Yield the values of each series that belongs to a handler, with zeros in the steps that have call counts."""
+    """Yield each series that belongs to a handler, together with the values for which it has no call counts.
+
+    The values are 0 in the steps that do have call counts.
+    """
     for one in series:
         if one.handler is not None and profile_type in one.values:
             yield one, one.values[profile_type] * ~one.covered

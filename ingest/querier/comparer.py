@@ -1,4 +1,4 @@
-"""Compares two selections by function and, where calls are counted, by the cost per call of each route or task."""
+"""Compares two selections by function. If calls are counted, also compares each route's or task's cost per call."""
 
 from __future__ import annotations
 

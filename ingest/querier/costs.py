@@ -1,8 +1,9 @@
 """CPU cost of libraries and functions across all services, with a breakdown by service and caller.
 
-Costs are summed where file names are still known: when a head or block is read, and when a roll-up is written. The
-per-function roll-ups cannot be used. Function names alone do not distinguish Python's ``json`` from ``pickle``, and the
-totals of one library's functions overlap.
+Costs are summed while the functions' file names are still available: when a head or block is read, and when a roll-up
+is written. The per-function roll-ups cannot be used, for two reasons. A function name alone does not identify its
+library, such as Python's ``json`` or ``pickle``. Also, the totals of a library's functions overlap, so they cannot be
+summed.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ _compute: Any = pc
 
 @dataclass(frozen=True, slots=True)
 class CostQuery:
-    """A cost query over the profiles of all CPU profile types. Its selection must not specify a profile type."""
+    """A query for CPU costs. It covers all CPU profile types, so its selection must not specify a profile type."""
 
     selection: Selection
     choice: CostFilter
@@ -47,7 +48,7 @@ class CostQuery:
 
 @dataclass(frozen=True, slots=True)
 class Cost:
-    """One row of a cost list, in average cores.
+    """The average CPU usage, in cores, of one library, function, service or caller. One row of a :class:`CostList`.
 
     If the row describes a caller, its values are the cost of the called function or library, not of the caller itself.
     """
@@ -71,7 +72,7 @@ class CostList:
 
 @dataclass(frozen=True, slots=True)
 class CostReport:
-    """The cost lists that a cost query returns."""
+    """The result of a :class:`CostQuery`: total CPU usage, and rankings by library, function, service or caller."""
 
     from_ms: int  #: start of the averaging period; after the start of the range if the profiles begin later
     cores: float  #: total of all services
@@ -125,7 +126,8 @@ def _one_type_a_service(
 ) -> tuple[dict[str, ProfileType], list[int], dict[ProfileType, list[str]]]:
     """Choose one CPU profile type per service. If a service has several types, choose the type with most CPU time.
 
-    Returns the chosen type by service, the CPU time of each service, and the services to exclude from each type.
+    Returns three values: each service's chosen type, each service's CPU time, and for each type the services to exclude
+    because another type was chosen for them.
     """
     seen = [
         (row["self"], row["service"], one)
@@ -154,14 +156,14 @@ def _leaving_out(sel: Selection, services: Sequence[str]) -> Selection:
 
 @dataclass(frozen=True, slots=True)
 class _Lister:
-    """Builds the cost lists of a view."""
+    """Builds each :class:`CostList` that the query's :class:`CostView` needs."""
 
     query: CostQuery
     range_ns: int
     types: dict[str, ProfileType]  #: by service
 
     def of(self, table: Costs) -> tuple[Cost | None, dict[str, CostList]]:
-        """Return the total cost of the selected library or function, and the cost lists."""
+        """Return the cost of the requested library or function, if any, and the rankings for ``CostReport.lists``."""
         choice = self.query.choice
         if choice.view is CostView.LIBRARIES:
             return None, {"libraries": self._list(table, ("library",), self.query.order)}

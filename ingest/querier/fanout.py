@@ -228,8 +228,8 @@ class QueryFanout:
     ) -> Collection[ReadReply]:
         """Fetch profile timestamps from the parts in ``wanted``.
 
-        ``wanted`` maps each part to the processes whose profiles in that part alternate in time with their profiles in
-        other parts.
+        ``wanted`` maps each part to its interleaved processes. A process is interleaved if its profiles in this part
+        alternate in time with its profiles in other parts.
         """
         selections = (
             (read.source, msgspec.structs.replace(_selection(read), interleaved=u64_bytes(wanted[read.part_id])))
@@ -279,7 +279,9 @@ class QueryFanout:
     def _query_ingesters(
         self, reading: ReadSources, request: ReadRequest, ahead: ReadOp | None = None
     ) -> dict[str, ReadReply]:
-        """Query the ingesters. With minimized reads, query only a quorum, which together has every acknowledged write.
+        """Query the ingesters. With minimized reads, query only a quorum.
+
+        Every acknowledged write is on at least one ingester of the quorum.
 
         The preferred replicas also run the ``ahead`` operation, which saves a round trip if the replicas agree.
         """
@@ -301,7 +303,7 @@ class QueryFanout:
         return self._record_replies(reading, responses)
 
     def _has_block_outside(self, quorum: Collection[str], reading: ReadSources, request: ReadRequest) -> bool:
-        """Return whether the request needs a bucket block that was written by an available ingester outside ``quorum``.
+        """Return whether an available ingester outside ``quorum`` wrote a bucket block that the request needs.
 
         If so, querying that ingester too is faster than reading the block from the bucket. The ingester usually still
         has the block, which saves a request to a worker. The ingester also reports its heads. If only its block were

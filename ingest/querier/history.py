@@ -60,7 +60,7 @@ class RollupCatalogue(Protocol):
         """Return the timestamp of the oldest profile in the tenant's roll-ups, or None if there are no roll-ups."""
 
     def without_rollup(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[tuple[int, int]]:
-        """Find the blocks in the range that have no roll-up, and return each block's oldest and newest profile time."""
+        """Return the oldest and newest profile timestamp of each block that is in the range and has no roll-up."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -357,7 +357,7 @@ def _step_of(sums: HourSums, query: HistoryQuery) -> int:
 
 
 def _with_weights(found: Sequence[HourSums]) -> list[HourSums]:
-    """Return one roll-up's hourly sums of a gauge, filling in the time weight and coverage where they are missing.
+    """Fill in the time weight and coverage of a gauge's hourly sums where missing. ``found`` is from one roll-up.
 
     Roll-ups written by early versions have neither value. Each hour of such a roll-up is treated as fully covered by
     the profiles of a single process.

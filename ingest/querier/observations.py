@@ -68,7 +68,7 @@ def observing(merge: ReadRequest, step_ms: int) -> ReadRequest:
 def sums_of(replies: Iterable[ReadReply], weight: float) -> list[FunctionSums]:
     """Return the per-function sums from all replies.
 
-    For a gauge, ``weight`` is non-zero and the sums are rescaled to that weight.
+    For a gauge, ``weight`` is non-zero and each sum is multiplied by its own weight divided by ``weight``.
     """
     return [
         FunctionSums(one.names, i64_column(one.cell), i64_column(one.function), _total(one, weight))

@@ -25,7 +25,7 @@ def check_step(step_ms: int) -> None:
 def over_time(
     sel: Selection, op: ReadOp, bounds: tuple[int, int], step_ms: int, group_by: tuple[str, ...]
 ) -> ReadRequest:
-    """Return the request for the rows that contribute to the points of a range.
+    """Build the read request for a timeline or heatmap. The request selects every row that contributes to a point.
 
     Raises QueryRejectedError if a gauge would have too many points.
     """

@@ -47,7 +47,8 @@ Steps = tuple[float | None, ...]
 class Amount:
     """The average usage in a range, and in an earlier period for comparison.
 
-    Both averages cover the same amount of profiled time. A value is None if there are too few profiles.
+    A value is None if its period has too few profiles. The earlier period needs about as much profiled time as the
+    range.
     """
 
     now: float | None = None
@@ -60,7 +61,7 @@ class Amount:
 
     @property
     def has_risen(self) -> bool:
-        """Whether the increase exceeds normal fluctuation."""
+        """Whether usage rose by more than the fraction ``_RISE`` of the earlier usage. Less is normal noise."""
         return self.rise > _RISE * (self.before or 0)
 
 
@@ -102,15 +103,15 @@ class Overview:
 
     @property
     def cores(self) -> float:
-        """The cores that all services use together."""
+        """Total CPU usage of all services, in cores."""
         return sum(one.cores.now or 0 for one in self.services)
 
     @property
     def memory(self) -> float | None:
         """The total memory in use by all services, equal to the total of their combined flame graph.
 
-        The value is None if the services ran at different times, because their individual averages then do not add up
-        to the total. ``services.js`` applies the same rule.
+        The value is None if the services ran at different times, because their averages then cannot be summed.
+        ``services.js`` applies the same rule.
         """
         total = sum(one.memory_contribution for one in self.services)
         parts = [one.memory.now for one in self.services if one.memory.now is not None]
@@ -167,7 +168,7 @@ def overview(
 def _cpu(
     querier: Querier, steps: Selection, step_ms: int, release_label: str, results: list[QueryResult[Any]]
 ) -> Mapping[str, _Points]:
-    """Return each service's CPU timeline, covering ``steps`` and a preceding period of the same length.
+    """Return each service's CPU timeline for the selection ``steps`` and for the equally long period before it.
 
     The query results are appended to ``results``.
     """
@@ -179,7 +180,10 @@ def _cpu(
 
 
 def _first_ms(querier: Querier, steps: Selection, step_ms: int, timelines: Mapping[str, _Points]) -> int:
-    """Return the time of the first profile in ``steps``, rounded up. Without profiles, return the end of ``steps``."""
+    """Return the time of the first profile in the selection ``steps``, rounded up.
+
+    If there are no profiles, return the end of the selection.
+    """
     ends = (time_ms for lines in timelines.values() for time_ms in lines.steps if time_ms >= steps.start_ms)
     end_ms, fine_ms = min(ends, default=steps.end_ms), max(MS_PER_SECOND, step_ms // _FINE_STEPS)
     first_step = replace(steps, start_ms=end_ms - step_ms + fine_ms, end_ms=end_ms)
@@ -218,9 +222,9 @@ def _releases(
 
 
 def _memory(querier: Querier, sel: Selection, results: list[QueryResult[Any]]) -> Mapping[str, tuple[Amount, float]]:
-    """Return each service's memory in use, now and before, and its contribution to the total of all services.
+    """Return two values per service: its memory in use, and its contribution to the total of all services.
 
-    The query results are appended to ``results``.
+    The first value also has the earlier usage. The query results are appended to ``results``.
     """
     earlier = replace(sel, start_ms=2 * sel.start_ms - sel.end_ms, end_ms=sel.start_ms - 1)
     found = [querier.gauge_averages(one, (LABEL_SERVICE_NAME,)) for one in (earlier, sel)]
@@ -240,14 +244,15 @@ def _memory(querier: Querier, sel: Selection, results: list[QueryResult[Any]]) -
 
 @dataclass(slots=True)
 class _Points:
-    """The timeline of one service: for each timestamp in Unix milliseconds, the value per release."""
+    """The timeline of one service. Maps each timestamp, in Unix milliseconds, to the value of each release."""
 
     steps: dict[int, dict[str, float]] = field(default_factory=lambda: defaultdict(dict))
 
     def cores(self, start_ms: int, range_ns: int) -> Amount:
         """Return the average CPU usage in cores within the range, and the average before the range for comparison.
 
-        Both averages are computed over the same number of steps with profiles.
+        Both averages represent the same number of steps with profiles. The earlier average is computed from the latest
+        such steps before the range, and is None if there are too few of them.
         """
         used = sorted((time_ms, sum(step.values())) for time_ms, step in self.steps.items())
         now = [value for time_ms, value in used if time_ms > start_ms]
@@ -264,7 +269,7 @@ class _Points:
         return tuple(None if step is None else sum(step.values()) / unit for step in found)
 
     def times_by_release(self) -> dict[str, list[int]]:
-        """Return the ascending timestamps of each release."""
+        """Return the timestamps at which each release has profiles, in ascending order."""
         seen: dict[str, list[int]] = defaultdict(list)
         for time_ms in sorted(self.steps):
             for release in self.steps[time_ms].keys() - {""}:

@@ -142,7 +142,7 @@ def _compacted_alone(parts: Sequence[PartDigest]) -> list[NDArray[np.bool_]]:
 
 
 def _compare(parts: Sequence[PartDigest], rotation: int, ahead: Collection[str]) -> ReadPlan:
-    """Compare, for each series, the digests of the owners (the instances that wrote the parts).
+    """Compare the owners' digests of each series. An owner is the instance that wrote a part.
 
     If the digests are equal, the series is read from one owner. If they differ, the series is marked as disputed, and
     is compared row by row later.
@@ -176,8 +176,9 @@ def _first_holder(held: NDArray[np.bool_], order: Sequence[int]) -> I64:
 
 
 def _cells_with_overlap(parts: Sequence[PartDigest], cell: I64, cells: int) -> NDArray[np.bool_]:
-    """Mark the (series, ingester) pairs for which the ingester has two parts that overlap in time and so may share
-    rows.
+    """Mark each (series, ingester) pair in which two of the ingester's parts overlap in time.
+
+    Such parts may contain the same rows.
     """
     low = np.concatenate([part.min_time_ns for part in parts])
     high = np.concatenate([part.max_time_ns for part in parts])
@@ -283,9 +284,8 @@ def _first_claims(ordered: Sequence[PartIdentities]) -> list[NDArray[np.bool_]]:
 def _series_of_several_owners(ordered: Sequence[PartIdentities], claims: Sequence[NDArray[np.bool_]]) -> U64:
     """Return the series whose rows are read from more than one ingester.
 
-    The rows of these series must be requested individually, by identity. If each ingester returned the whole series
-    instead, a row that arrives between planning and reading would be counted twice, because it is stored on all
-    replicas.
+    The rows of these series must be requested individually, by identity. A row that arrives between planning and
+    reading is stored on all replicas, so it would be counted twice if each ingester returned the whole series.
     """
     owners = sorted({part.owner for part in ordered})
     seen: list[U64] = []

@@ -62,7 +62,7 @@ def merge_gauges(
     """Return the time series of a gauge for each label group.
 
     A step gets a point if it contains a profile, or if profiles cover at least half of the step. All groups are
-    averaged over the same time, namely the time that is covered by the profiles of any group. The groups therefore add
+    averaged over the same time: the time during which at least one group has a valid profile. The groups therefore add
     up to the ungrouped series.
 
     The ``limit`` largest groups are returned, largest first. A ``limit`` of 0 or None returns all groups.

@@ -41,8 +41,9 @@ class ReadSet:
 
     @property
     def needed(self) -> int:
-        """The number of :meth:`groups` that must respond for the result to include every acknowledged write. At least
-        1.
+        """The number of :meth:`groups` that must respond, so that the result includes every acknowledged write.
+
+        The number is at least 1.
         """
         if self.zones:
             zones = len(set(self.zones.values()))

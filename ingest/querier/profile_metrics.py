@@ -181,7 +181,7 @@ def _lies_in(span: Span, point: HistoryPoint) -> bool:
 
 
 def _of_function(name: str, one: ProfileType, parts: Iterable[tuple[int, Sequence[HistoryPoint]]]) -> tuple[I64, F64]:
-    """Return a function metric's samples in time order. ``parts`` are pairs of step length and points."""
+    """Return a function metric's samples in time order. Each entry of ``parts`` is a step length and its points."""
     value_at, columns = _OF_FUNCTIONS[name], []
     for step_ms, points in parts:
         ends = np.array([point.timestamp_ms + step_ms for point in points], np.int64)

@@ -125,7 +125,7 @@ def _binary_frame(table: _ByteReader, strings: list[str], tree: StackTree) -> in
 
 
 def _binary_samples(samples: _ByteReader, frames: list[int | None], tree: StackTree) -> Iterator[tuple[int, int]]:
-    """Yield the node and the number of samples of each record."""
+    """Yield a pair for each record: the tree node of its stack, and its number of samples."""
     stacks: dict[bytes, list[int]] = {}  # by thread: the root, then the node at each frame of its last sample
     while samples:
         stack = stacks.setdefault(samples.take(_THREAD_BYTES), [ROOT])

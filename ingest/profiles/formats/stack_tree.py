@@ -62,7 +62,10 @@ class StackTree:
         return index
 
     def read_names(self, layout_of: Callable[[Iterable[str]], Callable[[str], tuple[str, str, int]]]) -> None:
-        """Split all frame names into function, file and line, using the parser that ``layout_of`` selects for them."""
+        """Split each frame name into function, file and line.
+
+        ``layout_of`` is called once with all names, and returns the parser to use.
+        """
         read = layout_of(name for name, _, _, _ in self._frame_keys)
         self._frame_keys = [(*read(name), 0) for name, _, _, _ in self._frame_keys]
 

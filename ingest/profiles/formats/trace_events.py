@@ -215,7 +215,7 @@ def _add(tree: StackTree, node: int, start_ns: int, end_ns: int, track: Track | 
 
 
 def _matched(events: list[SpanEvent], tree: StackTree, skipped: Counter[str]) -> list[_Span]:
-    """Return the spans of the events of one thread."""
+    """Convert one thread's events to spans, pairing each begin event with its end event."""
     timestamps_ns = [_ns(event.ts) for event in events]
     in_order = sorted(range(len(events)), key=timestamps_ns.__getitem__)
     found: list[_Span] = []

@@ -100,7 +100,7 @@ def with_type_strings(
 
 
 def mapping_fields(start: U64, limit: U64, offset: U64, filename: U32, build_id: U32, flags: U32) -> U64:
-    """Return the pprof fields 1 to 10 of mappings, uint64[M, 10]; the ids are 1 + index."""
+    """Return a uint64[M, 10] array with pprof fields 1 to 10 of each mapping. A mapping's id is its index plus 1."""
     records = np.empty((len(start), 10), np.uint64)
     records[:, 0] = np.arange(1, len(start) + 1)
     records[:, 1] = start
@@ -114,7 +114,7 @@ def mapping_fields(start: U64, limit: U64, offset: U64, filename: U32, build_id:
 
 
 def function_fields(name: U32, system_name: U32, filename: U32, start_line: I64) -> U64:
-    """Return the pprof fields 1 to 5 of functions, uint64[F, 5]; the ids are 1 + index."""
+    """Return a uint64[F, 5] array with pprof fields 1 to 5 of each function. A function's id is its index plus 1."""
     records = np.empty((len(name), 5), np.uint64)
     records[:, 0] = np.arange(1, len(name) + 1)
     records[:, 1] = name

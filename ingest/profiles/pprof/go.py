@@ -7,9 +7,9 @@
 heap profiles. If that may have happened, the missing frames are recovered from the other stacks of the profile.
 
 Stacks of more than 24 frames are grouped by the 24 frames nearest the root. Each group has eight windows of 16 frames,
-starting 1 to 8 frames from the root. If the 16 root frames of a group equal a window of another group, the first group
-is truncated, and its missing frames are the other group's frames between that window and the root. Such links are
-followed from group to group, at most 56 times.
+starting 1 to 8 frames from the root. If the 16 root frames of group A equal a window of group B, then A was truncated.
+A's missing frames are B's frames between that window and the root. Such links are followed from group to group, at most
+56 times.
 
 Nothing is repaired if the links form a cycle, or if a window is ambiguous because it occurs at the same depth in groups
 with different root frames. The result depends only on the content of the stacks, and repairing is idempotent.

@@ -180,7 +180,7 @@ def may_be_cut(raw: U8, strings: I64, types: I64, selected: I64, samples: I64) -
 @leaf
 @kernel
 def _digest_frames(refs: I64, first: int, last: int, locations: U64) -> Any:
-    """Return both digest lanes of the frames ``refs[first:last]``."""
+    """Return the digest of the frames ``refs[first:last]``, as two 64-bit halves."""
     hi, lo = SEED_HI, SEED_LO
     for index in range(first, last):
         hi = absorb_hi(hi, locations[refs[index], 0])
@@ -192,8 +192,8 @@ def _digest_frames(refs: I64, first: int, last: int, locations: U64) -> Any:
 def _root_groups(selected: I64, samples: I64, refs: I64, locations: U64, seed: Any) -> Any:
     """Group the selected stacks by their root frames.
 
-    Returns the group of each stack (int64[n], -1 for shallow stacks) and the end offset of one stack per group
-    (int64[G]).
+    Returns two arrays. The first (int64[n]) has the group of each stack, or -1 for a shallow stack. The second
+    (int64[G]) has, for each group, the offset in ``refs`` at which its first stack ends.
     """
     groups = np.full(len(selected), -1, np.int64)
     ends = np.empty(len(selected), np.int64)

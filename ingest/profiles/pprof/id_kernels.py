@@ -60,7 +60,7 @@ def _find(table: Any, records: I64, count: int, ident: int, seed: Any) -> int:
 
 @kernel
 def _without_unknown_functions(locations: I64, lines: I64) -> None:
-    """Remove the lines that refer to missing functions from their locations."""
+    """Remove from each location the lines whose function is missing."""
     used = 0
     for row in range(len(locations) - 1):
         first = locations[row, 4]
@@ -74,12 +74,11 @@ def _without_unknown_functions(locations: I64, lines: I64) -> None:
 
 @kernel
 def _mapping_shifts(mappings: I64) -> I64:
-    """Return the offset (int64[M]) that makes each mapping's addresses the same in every
-    process.
+    """Return, for each mapping, the shift that makes its addresses the same in every process (int64[M]).
 
     Loaders put libraries and most programs at random addresses, so each process would otherwise add its own frames and
-    symbols to storage. Files are rebased to the start of the randomised range. Mappings with function names are rebased
-    to 0, so their few remaining addresses are file offsets.
+    symbols to storage. A randomised address becomes its file offset plus ``RANDOM_START``. In mappings with function
+    names, the few remaining addresses become plain file offsets.
     """
     shifts = np.zeros(len(mappings), np.int64)
     for row in range(len(mappings)):

@@ -195,10 +195,12 @@ def merge_rows(
 ) -> Any:
     """Sum the samples that share a group, node, span and trace, and sort the rows by group and node.
 
-    ``nodes`` and ``groups`` are int64[n], one entry per selected sample; samples of group -1 are skipped. Returns
-    (first row of each group int64[G + 1], node uint32[r], span uint64[r], trace uint64[r, 2] (no rows if ``traces`` has
-    none), values int64[r * T], digests uint64[G, 2]). The values of a group are one block, ordered by sample type. The
-    digest of a group does not depend on the order of its samples.
+    ``nodes`` and ``groups`` are int64[n], one entry per selected sample; samples of group -1 are skipped.
+
+    Returns six arrays: each group's first row (int64[G + 1]); each row's node (uint32[r]), span (uint64[r]) and trace
+    (uint64[r, 2]); the values (int64[r * T]); and each group's digest (uint64[G, 2]). The trace array has no rows if
+    ``traces`` has none. The values of a group are one block, ordered by sample type. The digest of a group does not
+    depend on the order of its samples.
     """
     count = len(selected)
     table = empty_table(count)
@@ -249,7 +251,7 @@ def merge_rows(
 def _ordered(firsts: I64, nodes: I64, groups: I64, node_starts: I64, offsets: I64) -> I64:
     """Return the position of each row after sorting by group and node.
 
-    Uses two counting sorts, which overwrite the arrays of start offsets.
+    Uses two counting sorts, which overwrite ``node_starts`` and ``offsets``.
     """
     by_node = np.empty(len(firsts), np.int64)
     for row in range(len(firsts)):

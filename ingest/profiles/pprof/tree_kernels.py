@@ -33,7 +33,7 @@ _FIRST_NODES = 512  # initial capacity of the node table
 
 @kernel
 def _intern(digests: U64, wanted: U8, rows: I64, sources: I64, seed: Any) -> int:
-    """Number the distinct wanted records in order of first appearance. Return how many there are.
+    """Assign numbers to the distinct records marked in ``wanted``, in order of first appearance. Return the count.
 
     digests: uint64[n, 2]. wanted: uint8[n]. ``rows`` receives the number of each wanted record, and ``sources``
     receives the first record with each number.
@@ -180,7 +180,10 @@ def _copied_strings(raw: U8, strings: I64, sources: Any) -> Any:
 
 @kernel
 def _mark_texts(records: I64, sources: I64, first: int, last: int, wanted: U8) -> None:
-    """Mark the strings that the records at ``sources`` refer to in columns ``first`` to ``last``."""
+    """Mark in ``wanted`` the strings that are used by the records listed in ``sources``.
+
+    Columns ``first`` to ``last`` of a record are its string indices.
+    """
     for source in sources:
         for column in range(first, last + 1):
             wanted[records[source, column]] = 1
@@ -199,7 +202,7 @@ def _numbers(records: I64, sources: Any, column: int) -> I64:
 def _texts(records: I64, sources: Any, column: int, rows: I64, sentinels: int) -> Any:
     """Return one column's string indices for the rows listed in ``sources``.
 
-    The indices are renumbered for the new string table, and preceded by as many zeros as ``sentinels`` says.
+    The indices are renumbered for the new string table. ``sentinels`` is the number of zeros to prepend.
     """
     result = np.zeros(sentinels + len(sources), np.uint32)
     for index in range(len(sources)):
@@ -331,7 +334,11 @@ def emit_symbols(
 def _location_columns(
     locations: I64, lines: I64, sources: I64, line_offsets: I64, mapping_rows: I64, function_rows: I64
 ) -> Any:
-    """Return the mapping, address and folded columns of the locations ``sources``, and their two line columns."""
+    """Return five columns for the locations listed in ``sources``.
+
+    The first three are each location's mapping, address and folded flag. The last two are each line's function and line
+    number.
+    """
     mapping = np.zeros(len(sources), np.uint32)
     address = np.empty(len(sources), np.uint64)
     folded = np.empty(len(sources), np.uint8)

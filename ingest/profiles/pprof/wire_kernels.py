@@ -69,8 +69,9 @@ def _packed_count(raw: U8, start: int, end: int) -> Any:
 @leaf
 @checked_kernel
 def _count_sample(raw: U8, position: int, end: int, header: I64) -> Any:
-    """Count the location references, values and labels of one sample in the header; return ``end`` or a negative
-    status.
+    """Count one sample's location references, values and labels, and add the counts to ``header``.
+
+    Returns ``end`` or a negative status.
     """
     while position < end:
         tag = np.int64(raw[position])
@@ -106,7 +107,7 @@ def _count_sample(raw: U8, position: int, end: int, header: I64) -> Any:
 @leaf
 @checked_kernel
 def _count_lines(raw: U8, position: int, end: int, header: I64) -> Any:
-    """Count the lines of one location in the header; return ``end`` or a negative status."""
+    """Count one location's lines, and add the count to ``header``. Return ``end`` or a negative status."""
     while position < end:
         tag = read_tag(raw, position, end)
         field, wire_type, position = (tag & LOW) >> 3, tag & 7, tag >> 32
@@ -169,7 +170,7 @@ def count_records(raw: U8, header: I64) -> Any:
 @leaf
 @checked_kernel
 def _scalars(raw: U8, position: int, end: int, row: I64, fields: int) -> Any:
-    """Read a message of varint fields 1 to ``fields`` into ``row``. Return ``end`` or a negative status.
+    """Read a message's varint fields, numbered 1 to ``fields``, into ``row``. Return ``end`` or a negative status.
 
     Absent fields leave their entry in ``row`` unchanged.
     """

@@ -66,7 +66,7 @@ class Counts(NamedTuple):
 
     @property
     def widths(self) -> tuple[tuple[int, ...], tuple[int, ...], tuple[int, ...]]:
-        """Lengths of the 8-byte, the 4-byte and the 1-byte columns, each in order."""
+        """Three tuples of column lengths, for the 8-byte, 4-byte and 1-byte columns. Each tuple is in column order."""
         (
             strings, string_bytes, functions, mappings, locations, lines, nodes, samples, values, spans, groups, texts,
             text_bytes, refs, traces,
@@ -277,7 +277,7 @@ def _slices(widths: Sequence[int]) -> list[slice]:
 
 
 def cut(raw: bytes, lengths: Iterable[int]) -> Iterator[bytes]:
-    """Yield consecutive pieces of ``raw`` of these lengths; the caller has checked that they fit."""
+    """Split ``raw`` into consecutive pieces with the given lengths. The caller has checked that the pieces fit."""
     start = 0
     for length in lengths:
         yield raw[start : start + length]

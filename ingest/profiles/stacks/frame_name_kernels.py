@@ -90,11 +90,11 @@ def format_address_names(
     string_bytes: U8,
     keep_places: bool,
 ) -> Any:
-    """Return (offsets int64[n + 1], bytes uint8) of generated names for ``locations`` (int64[n]).
+    """Generate a name for each of ``locations`` (int64[n]). Return the names' offsets (int64[n + 1]) and bytes (uint8).
 
-    A name has the form ``libc.so.6+0x9a3f1``, or ``[app]`` if only the file is known, ``0x9a3f1`` if only the address
-    is known, and ``[unknown]`` if both are unknown. With ``keep_places`` the build id is appended, as described in
-    :mod:`ingest.profiles.stacks.native_frames`.
+    A name has the form ``libc.so.6+0x9a3f1``. It is ``[app]`` if only the file is known, ``0x9a3f1`` if only the
+    address is known, and ``[unknown]`` if both are unknown. With ``keep_places`` the build id is appended, as described
+    in :mod:`ingest.profiles.stacks.native_frames`.
     """
     most = 0
     for location in locations:

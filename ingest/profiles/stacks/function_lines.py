@@ -54,9 +54,9 @@ class FunctionFrames:
         self.line_numbers: list[int] = np.maximum(symbols.line_number[self._lines], 0).tolist()  #: per frame
 
     def sums(self, keys: Sequence[Key]) -> dict[Key, tuple[int, int]]:
-        """Return the self and total value by key, given one key per frame. Zero totals are omitted.
+        """Return the self and total value of each key. ``keys`` has one key per frame.
 
-        A stack counts once towards the total of a key, even if it is recursive.
+        Keys with a zero total are omitted. A stack counts once towards a key's total, even if the stack is recursive.
         """
         symbols = self.symbols
         numbers = {key: number for number, key in enumerate(dict.fromkeys(keys))}

@@ -63,14 +63,14 @@ multiply_fold: Any = intrinsic(_multiply_fold_intrinsic)
 
 @kernel
 def hash_pair(left: Any, right: Any, seed: Any) -> Any:
-    """Return a 32-bit hash, as uint64, of two uint64 numbers."""
+    """Hash two uint64 numbers. Return the 32-bit hash as a uint64."""
     mixed = multiply_fold(np.uint64(left) ^ seed ^ _MIX_A, np.uint64(right) ^ seed ^ _MIX_B)
     return multiply_fold(mixed ^ _MIX_C, seed ^ _MIX_A) & _LOW32
 
 
 @kernel
 def hash_bytes(data: U8, start: Any, size: Any, seed: Any) -> Any:
-    """Return a 32-bit hash, as uint64, of ``data[start:start + size]``."""
+    """Hash ``data[start:start + size]``. Return the 32-bit hash as a uint64."""
     mixed = seed ^ _MIX_A
     position = start
     end = start + size
@@ -111,7 +111,10 @@ def empty_table(rows: int) -> U64:
 
 @inlined_kernel
 def seek(slots: U64, code: Any, slot: Any) -> Any:
-    """Return the first slot at or after ``slot`` that is empty or has the hash ``code``. Both arguments are uint64."""
+    """Return the first slot at or after ``slot`` that is empty or has the hash ``code``.
+
+    ``code`` and ``slot`` are uint64.
+    """
     mask = np.uint64(len(slots) - 1)
     slot &= mask
     while slots[slot] != _ZERO and slots[slot] >> _SHIFT32 != code:
@@ -127,7 +130,7 @@ def row_at(slots: U64, slot: Any) -> Any:
 
 @inlined_kernel
 def entry(code: Any, row: Any) -> Any:
-    """Return the value of a slot for a row with this hash."""
+    """Pack a hash and a row number into the value that a slot stores."""
     return code << _SHIFT32 | np.uint64(row + 1)
 
 

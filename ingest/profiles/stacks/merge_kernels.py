@@ -131,7 +131,7 @@ def merge_symbols(
 def merge_packed(
     source: Any, other_maps: U32, node_map: U32, done: I64, seed: np.uint64, counts: I64, tables: Any
 ) -> int:
-    """Like :func:`merge_symbols`, but ``source`` is the arguments of :func:`symbol_columns`.
+    """Like :func:`merge_symbols`, but ``source`` is a tuple of the arguments for :func:`symbol_columns`.
 
     Passing one array per column would take as long as merging a small profile.
     """

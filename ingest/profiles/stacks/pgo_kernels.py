@@ -19,8 +19,8 @@ def cut_to_leaves(
 ) -> tuple[U32, U32, I64]:
     """Return the parent, location and value of each node in the tree of truncated stacks, root first.
 
-    Each stack with a value is truncated to its ``keep_locations`` innermost locations (all if below 1). ``leaf_shift``
-    is added to the location index of the leaf.
+    Each stack with a value is truncated to its innermost locations. ``keep_locations`` is the number to retain, and a
+    value below 1 disables truncation. ``leaf_shift`` is added to the location index of the leaf.
     """
     most = 1
     longest = 1

@@ -191,7 +191,7 @@ def function_names(symbols: Symbols) -> list[str]:
 
 
 def string_contents(symbols: Symbols, strings: U32) -> list[bytes]:
-    """Return the content of the given ``strings``, uint32[n], in their order."""
+    """Return the bytes of each string whose index is in ``strings`` (uint32[n]), in the same order."""
     offsets, data = gather_bytes(symbols.string_offsets, symbols.string_bytes, strings)
     whole = data.tobytes()
     bounds = offsets.tolist()

@@ -164,7 +164,11 @@ def used_depth_first(parents: U32, used: Any) -> U32:
 
 @kernel
 def new_nodes(parents: U32, order: U32) -> tuple[U32, U32]:
-    """Return the index in ``order`` of each old node (uint32[N], NONE if absent), and the new parents (uint32[n])."""
+    """Renumber the nodes by their position in ``order``.
+
+    Returns a uint32[N] map from old to new nodes, with NONE for nodes not in ``order``. Also returns the parent of each
+    new node (uint32[n]).
+    """
     node_map = np.full(len(parents), _NONE, np.uint32)
     new_parents = np.empty(len(order), np.uint32)
     for index in range(len(order)):

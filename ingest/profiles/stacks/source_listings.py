@@ -53,8 +53,8 @@ class _Version(NamedTuple):
 def listings_of_function(profile: StackProfile, name: str, limit: int) -> tuple[Listing, ...]:
     """Return the listings of a function, largest first.
 
-    ``limit`` is the maximum number of lines without source text in each listing. Two versions of a file share a listing
-    if the function's text and position are the same in both versions.
+    Each listing has at most ``limit`` lines that lack source text. Two versions of a file share a listing if the
+    function's text and position are the same in both versions.
     """
     frames = FunctionFrames(profile, name)
     symbols = frames.symbols

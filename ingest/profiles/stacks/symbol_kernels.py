@@ -27,7 +27,10 @@ _ONE = np.uint64(1)
 
 @kernel
 def slot_limit(slots: U64) -> Any:
-    """Return the maximum rows for ``slots``. A load factor of 5/8 limits a probe to one or two cache lines."""
+    """Return how many rows the hash table ``slots`` may hold.
+
+    A load factor of 5/8 limits a probe to one or two cache lines.
+    """
     return slots.shape[0] * 5 // 8
 
 

@@ -55,7 +55,7 @@ def _nearest_retained(parents: U32, retained: NDArray[np.bool_]) -> I64:
 
 
 def _with_other(symbols: Symbols, parents: U32) -> Symbols:
-    """Return the symbols with a node ``other`` below each of ``parents``, in the unknown mapping."""
+    """Return the symbols with an ``other`` node added below each of ``parents``. Its frame uses the unknown mapping."""
     name = OTHER.encode()
     string, function = symbols.string_count, len(symbols.function_name)
     location = len(symbols.location_mapping)

@@ -35,7 +35,10 @@ class LimitRow:
 def limit_rows(
     defaults: Limits, own: Mapping[str, int | str], in_force: Limits, used: Mapping[str, int]
 ) -> tuple[LimitRow, ...]:
-    """Return one row per limit, in display order. ``own`` and ``used`` are keyed by ``Limits`` field name."""
+    """Return one row per limit, in display order.
+
+    ``own`` has the tenant's overrides, and ``used`` its current usage. Both are keyed by ``Limits`` field name.
+    """
     return tuple(
         LimitRow(
             name=info.column,

@@ -125,7 +125,10 @@ def _notes(trace: _Trace, dropped: Counter[str]) -> tuple[str, ...]:
 
 
 def _add_profiles(trace: _Trace, tree: StackTree, tracks: Tracks | None) -> Counter[str] | None:
-    """Add the V8 CPU profiles and return the counts of missing items, or None if the trace has no CPU profile."""
+    """Add the trace's V8 CPU profiles to ``tree``.
+
+    Returns a counter with the number of missing nodes, or None if the trace has no CPU profile.
+    """
     threads = [one for one in _threads(trace.trace_events) if one.samples]
     if not threads:
         return None
@@ -174,7 +177,7 @@ def _roots(
 
 
 def _missing_nodes(thread: _Thread) -> list[Node]:
-    """Return a placeholder for each node that is referenced but not defined in any chunk, as a child of the root.
+    """Return a placeholder for each node that is referenced but never defined. Placeholders are children of the root.
 
     If none of the sampled nodes is defined, the trace is corrupt rather than missing a chunk, and no placeholders are
     returned.
