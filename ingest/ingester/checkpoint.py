@@ -23,8 +23,8 @@ from ingest.storage.wal.format import RecordKind
 class CheckpointPlan:
     """The plan for a WAL checkpoint.
 
-    The checkpoint retains the records of every head that has no block at planning time, even if the block is written
-    before the checkpoint finishes.
+    If a head has no block at planning time, the checkpoint retains its records, even if the block is written before the
+    checkpoint finishes.
     """
 
     number: int  #: the checkpoint replaces the segments up to this one

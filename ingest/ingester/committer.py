@@ -1,7 +1,7 @@
 """Group commit: one fsync for all messages that arrived together, then one ack per message.
 
-Writers run on their own threads and are serialised by one lock. Heads and WAL therefore need no write lock of their
-own, sealing cannot overtake an append, and a commit needs no thread hand-over.
+Writers run on their own threads and are serialised by one lock. The heads and the WAL therefore need no write lock of
+their own, and a head cannot be sealed ahead of a running append. A commit also needs no hand-over to another thread.
 """
 
 from __future__ import annotations

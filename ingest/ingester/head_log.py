@@ -172,9 +172,9 @@ class HeadLog:
     def truncate(self) -> None:
         """Delete the checkpoint and the oldest WAL segments if they are no longer needed.
 
-        A file is still needed in two cases. In the first, it has records of a head that has no block yet. In the
-        second, it has the HEAD_OPEN marker of a head that already has a block, and that head's records continue in
-        later segments. In both cases, only a new checkpoint can free the space. Raises WalWriteError or OSError.
+        A file is still needed if it has records of a head that has no block yet. A file with a head's HEAD_OPEN marker
+        is also needed after the block is written, if the head's records continue in later segments. In both cases, only
+        a new checkpoint can free the space. Raises WalWriteError or OSError.
         """
         number = self._replaceable()
         if number is None or self._written_marks(number):
@@ -294,7 +294,7 @@ class HeadLog:
         return number if number >= max(wal.first_segment, self._checkpoint + 1) else None
 
     def _written_marks(self, number: int) -> tuple[HeadMark, ...]:
-        """Return the HEAD_WRITTEN markers that a checkpoint needs in order to replace the segments up to ``number``.
+        """Return the HEAD_WRITTEN markers for a checkpoint that replaces the segments up to ``number``.
 
         A head needs such a marker if its block is already written, and it has records both in the replaced segments and
         in later segments.
@@ -328,8 +328,8 @@ class HeadLog:
 def _replaced(extent: Extent, number: int) -> Extent:
     """Return a copy of ``extent``, updated for a checkpoint that has replaced the segments up to ``number``.
 
-    ``extent`` maps each segment to the bytes that a head has in it. The bytes in the replaced segments are attributed
-    to the checkpoint.
+    ``extent`` describes one head: it maps each segment number to the size of the head's records in that segment. The
+    bytes in the replaced segments are attributed to the checkpoint.
     """
     moved: Extent = {}
     for segment, size in extent.items():

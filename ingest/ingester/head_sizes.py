@@ -52,8 +52,8 @@ class HeadSizes:
         """Measure the heads in ``grown``, and return the heads that should be sealed.
 
         A head should be sealed if it exceeds ``head_max_bytes``. In addition, if all open heads together exceed half of
-        ``heads_max_bytes``, the largest are sealed until the rest use at most three eighths of that limit. Because of
-        this margin, the next scan of all heads is needed only after they have grown by an eighth of the limit.
+        ``heads_max_bytes``, the largest are sealed until the rest use at most three eighths of that limit. The heads
+        can then grow by an eighth of the limit before they must all be scanned again.
         """
         for head in grown:
             self.measure(head)

@@ -134,7 +134,7 @@ class LocalBlocks:
         self._waiting.pop(path.name, None)
 
     def waiting_since_ns(self) -> list[int]:
-        """Return, for each block that is not uploaded, when its first profile arrived."""
+        """Return one timestamp per block that is not uploaded yet: the arrival time of the block's first profile."""
         return list(self._waiting.values())
 
     def uploaded(self) -> list[str]:

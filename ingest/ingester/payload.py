@@ -25,9 +25,7 @@ class ReceivedPayload:
     admissions: list[Admission | None] = field(default_factory=list)  #: None for a damaged record
 
     def cut_to(self, admission: Admission) -> Buffer | None:
-        """Return the bytes of the records that have the given :class:`Admission`, or None if there are no
-        such records.
-        """
+        """Return the bytes of the records classified as ``admission``, or None if there are no such records."""
         wanted = [one is admission for one in self.admissions]
         if all(wanted):
             return self.payload if wanted else None
@@ -66,11 +64,11 @@ def admit_all(
     half_range_ns: int,
     window_ns_of: Callable[[str], int],
 ) -> dict[str, TenantTimes]:
-    """Classify every record, in order, as in order, out of order or too old.
+    """Classify the records one after another as in-order, out-of-order or too old.
 
-    Returns the updated times of the tenants that have in-order records. The groups of a record come from one profile,
-    and normally have the same timestamp. If their timestamps differ, the earliest is used, so that no part of an
-    in-order record is older than the end of a sealed head.
+    Returns the updated ``TenantTimes`` of each tenant that has in-order records. The sample groups of a record come
+    from one profile, and normally have the same timestamp. If their timestamps differ, the earliest is used, so that no
+    part of an in-order record is older than the end of a sealed head.
     """
     changed: dict[str, TenantTimes] = {}
     windows: dict[str, int] = {}
@@ -107,7 +105,7 @@ def _admit(
 
 
 def tenant_bytes(received: Iterable[ReceivedPayload], admission: Admission) -> dict[str, int]:
-    """Return the number of bytes per tenant in the records that have the given :class:`Admission`."""
+    """Return, for each tenant, the total size in bytes of its records that are classified as ``admission``."""
     sizes: dict[str, int] = {}
     for one in received:
         for record, view, found in zip(one.records, one.views, one.admissions, strict=True):

@@ -171,8 +171,7 @@ class ReplayMemoryLimiter:
     """Limits the memory of heads during a WAL replay, by writing sealed heads as blocks.
 
     The replay's limit is half of the total memory limit for heads. In normal operation, heads are sealed at that same
-    threshold, so the heads that were open before the crash fit within the limit once the sealed heads have been
-    written.
+    threshold, so the heads that were open before the crash fit within it. Writing the sealed heads is therefore enough.
     """
 
     def __init__(self, bound_bytes: int, write_blocks: Callable[[], int], held_bytes: Callable[[], int]) -> None:

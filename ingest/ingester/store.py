@@ -200,7 +200,7 @@ class IngesterStore:
             self._seal(head_log, [head.tenant for head in head_log.open_heads()], why)
 
     def truncate_log(self) -> None:
-        """Delete the WAL segments that contain only records of heads that have been written as blocks."""
+        """Delete the WAL segments whose records have all been written to blocks."""
         for head_log in self._head_logs.values():
             head_log.truncate()
 
@@ -323,17 +323,15 @@ class IngesterStore:
     def _oldest_sample_ms(self, tenant: str) -> int:
         """Return the oldest timestamp that is accepted for a tenant's metric samples.
 
-        This is the tenant's newest timestamp minus the out-of-order window or half of a head's maximum age, whichever
-        is larger.
+        This is the tenant's newest timestamp minus a margin. The margin is the out-of-order window or half of a head's
+        maximum age, whichever is larger.
         """
         newest_ns = max((part.max_time_ns for part in self.sample_parts(tenant)), default=None)
         reach_ns = max(self._window_ns_of(tenant), self._config.head_max_age_ns // 2)
         return -(2**62) if newest_ns is None else (newest_ns - reach_ns) // 1_000_000
 
     def _recall_heads(self) -> None:
-        """After a replay, initialise the head sizes and each tenant's admission times from the heads and
-        local blocks.
-        """
+        """Measure the replayed heads, and initialise each tenant's ``TenantTimes`` from its heads and local blocks."""
         for head_log in self._head_logs.values():
             for head in head_log.heads():
                 self._sizes.measure(head)
@@ -351,7 +349,7 @@ class IngesterStore:
         return sum(head.memory_bytes for head_log in self._head_logs.values() for head in head_log.heads())
 
     def _log(self, admission: Admission, received: Sequence[ReceivedPayload]) -> str:
-        """Append the records that were classified as the given :class:`Admission` to the WAL for that class.
+        """Append the records classified as ``admission`` to the corresponding WAL.
 
         Returns an error message, or an empty string on success.
         """

@@ -1,4 +1,4 @@
-"""Tracks the compilation of the kernels that the server needs before it can start. Does not import numba.
+"""Tracks the compilation of the kernels that are required at server startup. Does not import numba.
 
 ``manage.py compile_kernels`` holds a lock on the cache while it runs. Other processes then wait for that command,
 instead of spending minutes compiling the same kernels. If the lock is free, a process compiles kernels on demand.

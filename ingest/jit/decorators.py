@@ -94,8 +94,8 @@ def _compiled(function: Kernel, *, boundscheck: bool, inline: str = "never") -> 
 def _for_any_number(compiled: Kernel) -> Kernel:
     """Prevent numba from specializing a kernel for literal arguments.
 
-    By default it compiles the kernel again for each constant, even a loop variable's initial value. Where a constant
-    matters, LLVM inlines the kernel and propagates it anyway.
+    By default, numba recompiles the kernel for each constant argument, even for a loop variable's initial value. Where
+    a constant matters, LLVM inlines the kernel and propagates the constant anyway.
     """
     dispatcher: Any = compiled
     template = dispatcher.get_call_template
@@ -110,7 +110,10 @@ def _for_any_number(compiled: Kernel) -> Kernel:
 
 
 def _reject_size(source: Any, target: Any) -> Any:
-    """Return the implementation that raises when a kernel assigns an array to a slice of a different size."""
+    """Return a function that raises ValueError.
+
+    The function is called when a kernel assigns an array to a slice of a different size.
+    """
 
     def reject(source: Any, target: Any) -> None:
         raise ValueError("an array was copied over a part of another size")

@@ -1,4 +1,4 @@
-"""Finds cached and missing kernels without importing numba, which takes a second.
+"""Finds cached and missing kernels. Does not import numba, because that import takes a second.
 
 Each kernel module has a cache directory that is named after a hash. The hash covers the module's source, all project
 files that the module imports directly or indirectly, and the compiler versions. Stale code is therefore never loaded.
@@ -48,7 +48,7 @@ def core_kernel_modules() -> list[str]:
 
 
 def needs(modules: Iterable[str]) -> dict[str, set[str]]:
-    """Return, for each of the given kernel modules, the other given modules that it imports directly or indirectly."""
+    """Map each kernel module to its direct and indirect imports. Only imports that are in ``modules`` are listed."""
     names = {source_file(name): name for name in modules}
     return {name: {names[path] for path in _dependencies(file) & names.keys()} - {name} for file, name in names.items()}
 

@@ -10,8 +10,8 @@ Kernel = TypeVar("Kernel")
 def leaf(compiled: Kernel) -> Kernel:
     """Disable reference counting in a kernel that neither allocates nor returns arrays.
 
-    The caller holds references to the arguments. Counting costs two atomic instructions per array and call. In message
-    decoding, where each call reads only a few bytes, reference counting took two thirds of the time.
+    The caller holds references to the arguments. Reference counting costs two atomic instructions per array in each
+    call. In message decoding, where each call reads only a few bytes, reference counting took two thirds of the time.
     """
     dispatcher: Any = compiled
     dispatcher.targetoptions["_nrt"] = False

@@ -51,7 +51,10 @@ OCTAVE: Final = _octave()
 
 
 class Buckets(NamedTuple):
-    """The non-empty buckets of several histograms, including zero buckets, in ascending order per histogram."""
+    """The non-empty buckets of several histograms, in ascending order per histogram.
+
+    A histogram's zero bucket (the bucket around the value 0) is included unless it is empty.
+    """
 
     rows: I64  #: each bucket's histogram index
     lower: F64
@@ -100,7 +103,11 @@ class Histograms:
         return cls(heads.reshape(count, HEAD_NUMBERS), offsets, keys, counts)
 
     def to_bytes(self) -> bytes:
-        """Serialize, little-endian: the histogram count and bucket counts (u64), then heads, keys and counts (f64)."""
+        """Serialize the histograms in little-endian byte order.
+
+        First come the number of histograms and each histogram's number of buckets, as u64. The heads, keys and counts
+        follow as f64.
+        """
         numbers = (one.astype("<f8", copy=False).tobytes() for one in (self.heads, self.keys, self.counts))
         return b"".join((np.append(len(self), self.sizes).astype("<u8").tobytes(), *numbers))
 
@@ -190,7 +197,10 @@ class Histograms:
 
 
 def bounds(indices: I64, schemas: I64) -> F64:
-    """Return the upper bounds of exponential buckets. Only buckets beyond the largest float end at infinity."""
+    """Return the upper bounds of exponential buckets.
+
+    A bound is infinite only if the bucket lies beyond the largest float.
+    """
     finest = indices << (FINEST - schemas)
     with np.errstate(over="ignore", under="ignore"):
         found = np.ldexp(OCTAVE[finest & (len(OCTAVE) - 1)], finest >> FINEST)

@@ -71,7 +71,7 @@ def read_histograms(found: Fields, series: int) -> tuple[SentHistograms | None, 
 
 
 def _floats(fields: Fields, number: int) -> tuple[I64, F64]:
-    """Return the histogram index and the value of each element of a repeated double field."""
+    """Decode a repeated double field. Return two arrays: each element's histogram index, and each element's value."""
     found = fields.repeated(number, FIXED64)
     sizes, rests = np.divmod(found.end - found.first, 8)
     if rests.any():

@@ -179,7 +179,10 @@ def _exemplars(found: Fields, labels_of: Callable[[Fields, int], Iterable[Labels
 
 
 def _numbered(texts: list[bytes], labels: Fields, messages: int) -> tuple[I64, I64]:
-    """Return the symbol indexes of all label names and values, and the offset at which each message's indexes begin."""
+    """Return the symbol table indexes of all label names and values, as one flat array.
+
+    Also returns the offset in that array at which each message's indexes begin.
+    """
     names, bounds = labels.lists(messages)
     if (np.diff(bounds) % 2).any() or (names.view(np.uint64) >= len(texts)).any():
         raise MalformedMessageError

@@ -150,7 +150,7 @@ def _histograms(draft: UncheckedHistograms, is_good: Flags) -> Histograms:
 
 
 def _custom(draft: UncheckedHistograms, is_custom: Flags) -> tuple[I64, F64, F64]:
-    """Return the histogram index, key and count of every bucket of the custom-bucket histograms."""
+    """Return all custom buckets as three arrays: each bucket's histogram index, its key and its count."""
     selected = is_custom[draft.bound_rows]
     sizes = np.bincount(draft.bound_rows[selected], minlength=len(is_custom))
     keys = np.insert(draft.bounds[selected], np.cumsum(sizes)[is_custom], np.inf)
@@ -167,7 +167,7 @@ def signed(zigzag: I64) -> I64:
 
 
 def running_sums(numbers: I64, offsets: I64) -> I64:
-    """Return the cumulative sums within each run that ``offsets`` delimits."""
+    """Return the cumulative sums of ``numbers``, restarting at each index in ``offsets``."""
     sums = offsets_of(numbers)
     found: I64 = sums[1:] - np.repeat(sums[offsets[:-1]], np.diff(offsets))
     return found

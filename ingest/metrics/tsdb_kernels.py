@@ -120,7 +120,7 @@ def read_series(
 ) -> tuple[int, int]:
     """Read the label symbols and chunk references of series entries.
 
-    ``symbols`` and ``chunks`` must have one element per byte of the entries.
+    The output arrays ``symbols`` and ``chunks`` must each have as many elements as the entries have bytes.
     """
     symbol = chunk = 0
     for index in range(starts.shape[0]):
@@ -243,7 +243,7 @@ def _skip_start_time(data: Any, bit: int, end: int, header: int, sample: int) ->
     """Skip a sample's start timestamp, if there is one, and return the next bit offset.
 
     The top bit of the chunk's ``header`` is set if the first sample has a start timestamp, stored as a varint. The
-    other bits give the index of the sample from which on every sample has a start timestamp.
+    other bits give a sample index: that sample and all later samples have a start timestamp.
     """
     if sample == 0 and header & 0x80:
         while _bits(data, bit, 1, end):
@@ -318,9 +318,9 @@ def _bits_of(number: float) -> int:
 
 @checked_kernel
 def _read_layout(data: Any, at: int, end: int, head: Any, layout: Any) -> tuple[int, int]:
-    """Read the bucket layout of a histogram chunk. Return the number of rows written (-1 on error) and the next offset.
+    """Read a histogram chunk's bucket layout. Return the number of rows written (-1 on error) and the next bit offset.
 
-    ``layout`` receives the side and index of each bucket, then BOUND and the float bits of each custom bound.
+    ``layout`` receives one (side, index) row per bucket, followed by one (BOUND, float bits) row per custom bound.
     """
     exponent, bit, rows = _bits(data, 8 * at, 8, end), 8 * at + 8, 0
     if exponent == 255:
@@ -356,7 +356,7 @@ def _read_layout(data: Any, at: int, end: int, head: Any, layout: Any) -> tuple[
 
 @checked_kernel
 def measure_histograms(data: Any, starts: Any, ends: Any, widths: Any) -> tuple[int, int]:
-    """Fill ``widths`` with each chunk's number of buckets plus custom bounds."""
+    """Count the buckets and the custom bounds of each chunk, and write the sum of both counts to ``widths``."""
     head, layout = np.zeros(HEAD_NUMBERS, np.int64), np.empty((2 * _MAX_BUCKETS, 2), np.int64)
     for index in range(starts.shape[0]):
         widths[index] = _read_layout(data, starts[index], ends[index], head, layout)[0]

@@ -9,8 +9,9 @@ from ingest.profiles.tenant import MAX_TENANT_BYTES
 
 
 class DebugFileRecord(models.Model):
-    """The state of one binary's debug information, identified by tenant and build ID. The data itself is in
-    the bucket.
+    """The state of one binary's debug information.
+
+    A row is identified by tenant and build ID. The debug information itself is in the bucket.
     """
 
     tenant = models.CharField(max_length=MAX_TENANT_BYTES)

@@ -38,9 +38,9 @@ def is_shard_size(size: int) -> None:
 class Tenant(models.Model):
     """The settings of one tenant that override the defaults.
 
-    One column per row of :data:`ingest.profiles.tenant_limits.limit_table.LIMIT_TABLE` is added below; null means the
-    default. Change rows through :mod:`ingest.adapters.tenants.tenant_records`, which writes the history that all
-    processes poll.
+    The model has one column for each limit in :data:`ingest.profiles.tenant_limits.limit_table.LIMIT_TABLE`. These
+    columns are added below; null means the default. Change rows through :mod:`ingest.adapters.tenants.tenant_records`,
+    which writes the history that all processes poll.
     """
 
     name = models.CharField(

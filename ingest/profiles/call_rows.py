@@ -20,7 +20,7 @@ UNKNOWN: Final = "\N{EN DASH}"
 class PerCall:
     """The average costs of one call.
 
-    A value is None unless some process reported both that cost and its call counts.
+    A cost is known only if some process reported both that cost and call counts. Otherwise it is None.
     """
 
     calls: float
@@ -42,7 +42,7 @@ class PerCall:
 
 
 class CostVerdict(StrEnum):
-    """The result of testing a handler's CPU time and queries per call for a significant change."""
+    """Whether a handler's cost per call (CPU time and number of queries) changed significantly."""
 
     SLOWER = "slower"
     FASTER = "faster"

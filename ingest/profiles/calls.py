@@ -1,7 +1,8 @@
-"""The profile types that count calls, SQL queries and event-loop stalls, and the labels that name a call's handler.
+"""Defines the profile types for counts of calls, SQL queries and event-loop stalls, and the handler labels.
 
-A call is one request or one run of a task. Counts are stored as ordinary additive profiles, with the same labels as the
-process's CPU profile. Selectors, roll-ups, retention and deduplication therefore need no special handling for counts.
+A call is one request or one run of a task. Its handler is the route or task. Counts are stored as ordinary additive
+profiles, with the same labels as the process's CPU profile. Selectors, roll-ups, retention and deduplication therefore
+need no special handling for counts.
 """
 
 from __future__ import annotations

@@ -105,6 +105,9 @@ def running_maximum(key: I64 | U64, value: I64) -> I64:
 
 
 def ranges(first: I64, count: I64) -> tuple[I64, I64]:
-    """Expand integer ranges. Return two arrays with one entry per integer: the index of its range, and its value."""
+    """Expand integer ranges.
+
+    Returns two arrays: the index of the range that each integer belongs to, and the integers themselves.
+    """
     index = np.repeat(np.arange(len(first)), count)
     return index, np.arange(len(index)) - np.repeat(np.cumsum(count) - count - first, count)

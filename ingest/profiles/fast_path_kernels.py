@@ -107,8 +107,8 @@ def _tables(raw: U8, header: I64) -> Any:
 def _named(types: I64, header: I64, samples: I64, labels: I64, members: I64, digests: U64, reserved: U64) -> I64:
     """Return the string indices that describe the profile's types and label groups, as one flat array.
 
-    The sample types come first, then the period type. Each group follows as the separator -1 and the group's label
-    names and values.
+    The sample types come first, then the period type. The groups follow. Each group starts with the separator -1,
+    followed by its label names and values.
     """
     rows = np.empty(2 * len(types) + 2 + len(members) + 2 * len(labels), np.int64)
     for index in range(len(types)):
@@ -189,7 +189,7 @@ def _documents(raw: U8, strings: I64, mappings: I64, before: U8, after: U8) -> A
 
 @kernel
 def _with_texts(raw: U8, strings: I64, digests: U64, added: U8, rows: I64) -> Any:
-    """Return the bytes, rows and digests of the string table with the strings in ``added`` appended."""
+    """Append the strings in ``added`` to the string table. Return the new table's bytes, rows and digests."""
     texts = np.empty(len(raw) + len(added), np.uint8)
     copy_bytes(texts, 0, raw, 0, len(raw))
     copy_bytes(texts, len(raw), added, 0, len(added))
@@ -325,8 +325,8 @@ def read_profile(
 ) -> Any:  # fmt: skip
     """Decode, validate and normalise a profile. Return empty arrays if it needs the slow path.
 
-    Returns the three column arrays (by width), a uint64[G, 3] with the row count and digest of each group, and the
-    strings of the types and group labels.
+    Returns five arrays. The first three contain the columns, grouped by element width. The fourth is a uint64[G, 3]
+    with each group's row count and digest. The fifth contains the strings of the types and group labels.
 
     raw: uint8[n], read-only. reserved: as for ``group_samples``. language: as declared by the agent, or -1. before,
     after: bytes to wrap each build id in; empty to leave it unchanged. report: int64[REPORT_SIZE], zeroed.

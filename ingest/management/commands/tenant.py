@@ -124,8 +124,9 @@ class Command(CommandWithExamples):
         self._show_shard(name, int(own.get(SHARD_SIZE, settings.LIMITS.ingestion_tenant_shard_size)))
 
     def _show_shard(self, name: str, size: int) -> None:
-        """Print the ingesters in the tenant's shard for the shard size ``size``, even if that size has not taken effect
-        yet.
+        """Print the ingesters in the tenant's shard.
+
+        ``size`` is the shard size to use, even if that size has not taken effect yet.
         """
         config: RingConfig = settings.RING
         client = redis_client(settings.REDIS_URL, _TIMEOUT_SECONDS, _TIMEOUT_SECONDS)

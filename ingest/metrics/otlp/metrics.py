@@ -159,7 +159,10 @@ class _Conversion:
     def _points(
         self, kind: int, data: Fields, texts: Sequence[Sequence[str]], owners: Sequence[_Target]
     ) -> tuple[_Points, I64]:
-        """Return the supported data points of one metric kind, and the row of each point in ``data``."""
+        """Return the supported data points of one metric kind.
+
+        Also returns, for each point, the index of its metric in ``data``.
+        """
         inner = data.inner(2 * MAX_SERIES)
         is_counter = inner.of(3, VARINT).numbers(len(data)) > 0
         metrics = [
@@ -345,7 +348,7 @@ def _by_message(fields: Fields, messages: int) -> list[str]:
 
 
 def _lists(fields: Fields, messages: int) -> tuple[I64, I64]:
-    """Return the start and element count of each message's packed fixed64 list."""
+    """Locate each message's packed fixed64 list. Return the lists' start offsets and their numbers of elements."""
     starts, sizes = np.zeros((2, messages), np.int64)
     starts[fields.message], sizes[fields.message] = fields.first, (fields.end - fields.first) // 8
     return starts, sizes

@@ -31,8 +31,9 @@ _EVENLY: Final = 0.25
 def causes(
     tree: SharedTree, load: EqualLoad, grown: Collection[str], shrunk: Collection[str], smallest_change: float
 ) -> tuple[set[str], set[str]]:
-    """Return the functions in ``grown`` and ``shrunk`` whose change is a cause, not a side effect of another function's
-    change.
+    """Return the functions in ``grown`` and in ``shrunk`` that caused a change.
+
+    Functions that changed only as a side effect of another function are omitted.
     """
     before, after = load.totals
     is_candidate = np.array([name in grown or name in shrunk for name in tree.names], np.bool_)
@@ -46,8 +47,9 @@ def causes(
 def _new(tree: SharedTree, side: int) -> NDArray[np.bool_]:
     """Return a bool[F] mask of the functions that are absent or nearly absent on ``side``.
 
-    A nearly absent function is not marked if, on the other side, almost all of its value comes from a completely new
-    callee. Such a function is not new: it used to be cheap and rarely sampled, and now it calls something expensive.
+    There is one exception: a nearly absent function whose value on the other side comes almost entirely from a
+    completely new callee. Such a function is not marked, because it is not new: it used to be cheap and rarely sampled,
+    and now it calls something expensive.
     """
     was, now = (tree.of_functions(tree.totals[at]) for at in (side, 1 - side))
     is_new = was < ABSENT
@@ -88,8 +90,9 @@ def _grown(
 
 
 def _grew_itself(tree: SharedTree, function: int, before: F64, after: F64) -> bool:
-    """Return whether a function's growth is mostly in its own code, or is spread evenly over its own code and its
-    callees.
+    """Return whether a function is responsible for its own growth.
+
+    This is the case if most of the growth is in its own code, or if its own code and its callees grew evenly.
     """
     mine = tree.functions == function
     inside = np.flatnonzero(mine[tree.parents] & ~mine)

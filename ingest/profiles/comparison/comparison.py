@@ -228,8 +228,8 @@ def _findings(tree: SharedTree, load: EqualLoad, signs: FunctionSigns, smallest_
 def _as_cause(tree: SharedTree, one: FunctionChange) -> FunctionChange:
     """Mark a function as a cause of the change.
 
-    If a change of load distorts the function's share of the whole profile, also record what share of its main caller's
-    total the function has on each side.
+    A change of load can distort the function's share of the whole profile. In that case, also record the function's
+    share of its main caller, for both sides.
     """
     is_distorted = abs(one.load_points) > _DISTORTED * abs(one.code_points)
     if not is_distorted or one.change in (ChangeKind.NEW, ChangeKind.GONE):

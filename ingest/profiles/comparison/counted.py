@@ -24,11 +24,10 @@ class HandlerShares(NamedTuple):
     right: F64
 
     def possible(self, left_share: float) -> tuple[float, float]:
-        """Return the range of shares that an unchanged function can have on the right side, given its share on the
-        left.
+        """Return the lowest and highest share that an unchanged function can have on the right side.
 
-        The result is a range because the handlers' shares have changed by different factors, and the handlers that call
-        the function are unknown.
+        ``left_share`` is its share on the left side. The result is a range because the handlers' shares have changed by
+        different factors, and it is unknown which handlers call the function.
         """
         order = np.argsort(np.arctan2(self.right, self.left))
 

@@ -67,8 +67,8 @@ def plain_shares(tree: SharedTree) -> EqualLoad:
 def equal_load(tree: SharedTree, process_ratio: float | None) -> EqualLoad:
     """Estimate how the load of each handler has changed, and remove that effect from the shares.
 
-    ``process_ratio`` is the right side's total per process and second, divided by the same figure for the left side. It
-    is None if unknown.
+    ``process_ratio`` compares the usage per process and per second: it is the right side's usage divided by the left
+    side's. It is None if unknown.
     """
     scale = _unchanged_scale(tree)
     is_dispatcher = _dispatchers(tree)
@@ -87,14 +87,14 @@ def equal_load(tree: SharedTree, process_ratio: float | None) -> EqualLoad:
 def _common_factor(ratios: F64, sizes: F64, default: float) -> float:
     """Return the typical factor by which the parts of a handler have changed, as a weighted median.
 
-    For each part, ``ratios`` has its new value divided by its old value, and ``sizes`` has its fraction of the handler.
+    ``ratios`` has each part's new value divided by its old value. ``sizes`` has each part's fraction of the handler.
     ``default`` is included in the median with a small weight, to break ties.
     """
     return _weighted_median(np.append(ratios, default), np.append(np.minimum(sizes, _MAX_VOTE), _DEFAULT_VOTE))
 
 
 class _LoadFactors:
-    """Estimates, for each node of the call tree, the factor by which a change of load has scaled the node's share."""
+    """Estimates each call tree node's load factor: how much a change of load has scaled the node's share."""
 
     def __init__(
         self,
@@ -184,9 +184,9 @@ def _dispatchers(tree: SharedTree) -> NDArray[np.bool_]:
 
 
 def _unchanged_scale(tree: SharedTree) -> float:
-    """Return the factor by which the share of unchanged code differs between the two profiles.
+    """Return the share of unchanged code on the right side, divided by its share on the left side.
 
-    The factor is estimated as the weighted median of the after/before ratios of all functions.
+    This factor is estimated as the weighted median of the after/before ratios of all functions.
     """
     nodes = np.arange(len(tree.parents))
     before, after = (tree.by_function(nodes, tree.own(totals)) for totals in tree.totals)

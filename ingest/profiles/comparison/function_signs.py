@@ -81,8 +81,8 @@ def _shares(totals: F64) -> Ratios:
 class _Callers:
     """Measures each function's cost relative to the rest of the work that its callers do.
 
-    If a function has several callers, each caller is weighted by the fraction of its time that it spends in the
-    function. The ratio then stays the same when load moves from one caller to another.
+    If a function has several callers, they are weighted. A caller's weight is the fraction of the caller's time that is
+    spent in the function. The ratio then stays the same when load moves from one caller to another.
     """
 
     functions: I64  #: int64[E], the column of each call edge's function

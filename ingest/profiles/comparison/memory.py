@@ -1,4 +1,4 @@
-"""Compares memory in use per process and in bytes.
+"""Compares the memory usage of each process, in bytes.
 
 Comparing shares would not reveal a leak. Shares barely change when a process's largest function grows, and the other
 processes dilute any change that remains.
@@ -60,7 +60,8 @@ class _Level(NamedTuple):
 def memory_change(left: Sequence[StepSeries], right: Sequence[StepSeries]) -> MemoryChange | None:
     """Compare each process of the right side with its baseline. Return None if no process changed.
 
-    A process counts as changed if its average is clearly outside the range of its baseline's averages.
+    A baseline is a set of processes on the left side. A process counts as changed if its average memory usage is
+    clearly above or below the average of every process in its baseline.
     """
     changes: list[tuple[_Level, _Level]] = []
     compared = list(_with_baselines(_levels(left), _levels(right)))
@@ -95,8 +96,8 @@ def differs(left_bytes: float, right_bytes: float, noise: float = 0.0) -> bool:
 def responsible_function(left: StackProfile, left_bytes: float, right: StackProfile, right_bytes: float) -> str:
     """Return the function whose self memory accounts for more than half of a change, or else an empty string.
 
-    The profiles are scaled to ``left_bytes`` and ``right_bytes``, so each may be an average over any period and any
-    number of processes.
+    The profiles are scaled to ``left_bytes`` and ``right_bytes``, so each profile may be an average over any period and
+    any number of processes.
     """
     change: dict[str, float] = defaultdict(float)
     for profile, signed_bytes in ((left, -left_bytes), (right, right_bytes)):
@@ -127,7 +128,7 @@ def memory_sentence(change: MemoryChange) -> str:
 
 
 def _levels(processes: Sequence[StepSeries]) -> list[_Level]:
-    """Return the memory usage of each process that has enough data points, in ascending order."""
+    """Return the memory usage of each process that has enough data points, lowest average first."""
     found = []
     for one in processes:
         count = len(one.values)
@@ -141,7 +142,7 @@ def _levels(processes: Sequence[StepSeries]) -> list[_Level]:
 
 
 def _with_baselines(left: Sequence[_Level], right: Sequence[_Level]) -> Iterator[tuple[_Level, Sequence[_Level]]]:
-    """Pair each process on the right side with its baseline on the left side, in ascending order.
+    """Pair each process on the right side with its baseline on the left side, preserving the ascending input order.
 
     In order of preference, the baseline is the same process, the service's processes on the same host, or all processes
     of the service. A process is skipped if its service is missing from the left side. But if the two sides have no

@@ -64,7 +64,7 @@ class CallTotals(NamedTuple):
 
 
 class CallSide(NamedTuple):
-    """The call totals of one side of a comparison: per step in time order, and per instance."""
+    """The call totals of one side of a comparison, per time step (in time order) and per instance."""
 
     steps: CallTotals
     instances: CallTotals
@@ -143,8 +143,8 @@ def _mean_call(calls: float, cpu_ns: float, queries: float) -> MeanCall:
 def _points(totals: F64, calls: F64, wholes: F64) -> F64:
     """Return each handler's change in cost per call, in percentage points of the total cost.
 
-    The change is weighted by the handler's traffic. The weight is computed for both sides of the comparison, and the
-    larger weight is used.
+    The change is weighted by the handler's traffic. Each side of the comparison gives its own weight, and the larger of
+    the two is used.
     """
     before, after = totals / calls
     weights = calls / np.where(wholes > 0, wholes, np.inf)[:, None]

@@ -105,13 +105,16 @@ def _permutations(left: int, right: int, rng: np.random.Generator) -> F64:
 
 
 def _differences(numerators: F64, denominators: F64, assignments: F64) -> tuple[F64, F64]:
-    """Return the difference of each ratio between the sides, and its standard error, float64[permutations, m]."""
+    """Return how much each ratio differs between the sides, and the standard error of that difference.
+
+    Both arrays are float64[permutations, m].
+    """
     left, right = (_ratio_and_variance(numerators, denominators, side) for side in (1 - assignments, assignments))
     return right[0] - left[0], np.sqrt(left[1] + right[1])
 
 
 def _ratio_and_variance(top: F64, bottom: F64, side: F64) -> tuple[F64, F64]:
-    """Return each ratio in the observations of one side, and the variance of that estimate."""
+    """Estimate each ratio from the observations of one side. Return the estimates and their variances."""
     count = side.sum(axis=1)[:, None]
     whole = np.maximum(side @ bottom, _NOTHING)
     ratio = (side @ top) / whole

@@ -9,7 +9,7 @@ from ingest.profiles.stacks.columns import StackProfile
 
 
 def query_source(left: StackProfile, left_calls: float, right: StackProfile, right_calls: float) -> str:
-    """Return the ``file:line`` whose number of queries per call grew most, or "" if that line is unknown.
+    """Return the ``file:line`` with the largest increase in queries per call, or "" if that line is unknown.
 
     ``left`` and ``right`` must be profiles of query counts that still have their source locations. Editing a file
     shifts its line numbers, so the lines of the two sides are matched by function and by queries per call, not by line

@@ -25,7 +25,7 @@ _SEED: Final = 1
 
 
 class Observed(NamedTuple):
-    """The ratios of one side of a comparison: per non-empty step in time order, and per instance."""
+    """The ratios of one side of a comparison, per non-empty time step (in time order) and per instance."""
 
     steps: Ratios
     instances: Ratios
@@ -50,7 +50,7 @@ def significant_signs(left: Observed, right: Observed, intervals: int, least: F6
 
 
 def lasts(left: Ratios, right: Ratios) -> NDArray[np.bool_]:
-    """Return whether the difference in each ratio is persistent, given the ratios per step.
+    """Return, for each ratio, whether the difference between the sides is persistent. Inputs have one row per step.
 
     A difference is temporary if it is absent in the last period, as after a warm-up or a finished job. A periodic job
     that happens to run at the end of one side is temporary too. Such a job is recognized by two signs: the difference

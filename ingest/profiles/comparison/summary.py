@@ -26,7 +26,7 @@ _RESOURCES: Final = {
 
 
 def sentence(comparison: Comparison, profile_type: ProfileType, smallest_change: float, release: str = "") -> str:
-    """Return a summary of the largest change in cost per call and of the main responsible function.
+    """Return a summary that names the largest change in cost per call, and the function that is mainly responsible.
 
     If nothing changed, the summary says so. If the right side of the comparison is a release, ``release`` is its name.
     """
@@ -55,7 +55,10 @@ def sentence(comparison: Comparison, profile_type: ProfileType, smallest_change:
 
 
 def caveat(comparison: Comparison) -> str:
-    """Return a note on what the comparison cannot detect without call counts, or "" if the verdict is not affected."""
+    """Return a note on what the comparison cannot detect without call counts.
+
+    Returns "" if that limitation does not affect the verdict.
+    """
     if comparison.verdict is not ComparisonVerdict.LOAD:
         return ""
     return "Without call counts per route, a handler that got slower as a whole looks the same."

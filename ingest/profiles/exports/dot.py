@@ -108,11 +108,11 @@ def dot_graph(profile: StackProfile, unit: str, max_functions: int = 0, title: s
 
 
 def _calls(parents: I64, ranks: I64) -> tuple[I64, I64, NDArray[np.bool_]]:
-    """Return each node's caller and callee as int64[N] arrays, and a bool[N] mask of the calls that skip hidden nodes.
+    """Return the call that each node represents, as two int64[N] arrays (caller and callee) and a bool[N] mask.
 
-    Caller and callee are -1 if the node represents no visible call. ``ranks`` is int64[N], the index of each node's
-    function among the visible functions, or -1 if the function is hidden. A visible node's caller is its nearest
-    visible ancestor.
+    The mask marks the calls that skip hidden nodes. Caller and callee are -1 if the node represents no visible call.
+    ``ranks`` (int64[N]) gives each node's index in the list of visible functions, or -1 if the node's function is
+    hidden. A visible node's caller is its nearest visible ancestor.
     """
     shown = ranks >= 0
     shown[0] = True

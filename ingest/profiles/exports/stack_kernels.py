@@ -12,7 +12,10 @@ from ingest.profiles.stacks.columns import I64, U32
 
 @kernel
 def spelled_size(parents: U32, names: U32, values: I64, sizes: I64) -> Any:
-    """Return the size of the expanded stacks: the sum of ``sizes`` over all frames of all stacks with a value."""
+    """Return the total size of the expanded stacks.
+
+    ``sizes`` gives the size of a frame for each name. Only stacks with a non-zero value are counted.
+    """
     paths = np.zeros(len(parents), np.int64)
     total = np.int64(0)
     for node in range(1, len(parents)):

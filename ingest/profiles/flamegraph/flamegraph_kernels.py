@@ -137,7 +137,7 @@ def last_child_first(child_offsets: I64, children: U32) -> U32:
 
 @kernel
 def number_names(order: U32, names: U32, name_numbers: I64, first: int) -> U32:
-    """Assign consecutive numbers to names, starting at ``first``, as the nodes in ``order`` use them.
+    """Number the names consecutively from ``first``, in the order of their first use by the nodes in ``order``.
 
     ``name_numbers`` receives the numbers, and must be -1 for names that have no number yet. Returns the newly numbered
     names in order.
@@ -202,7 +202,10 @@ def lay_out(
 
 @kernel
 def folded_lines(parents: U32, names: U32, values: I64, name_offsets: I64, name_bytes: U8) -> tuple[U32, I64, U8]:
-    """Return the nodes with a value, and their stacks (root first, joined by ``;``) as offsets and bytes."""
+    """Return the nodes that have a value, and their folded stacks as an offset array and a byte array.
+
+    A folded stack lists its names root first, joined by ``;``.
+    """
     lengths = np.zeros(len(parents), np.int64)
     count = 0
     for node in range(1, len(parents)):

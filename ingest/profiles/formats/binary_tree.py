@@ -138,8 +138,8 @@ def _open(open_nodes: list[Open], entry: Open) -> None:
 def _join(tree: StackTree, parent: int, prefix: bytes, node: _Node, factor: int) -> tuple[int, bytes, int]:
     """Add a trie node to ``tree``.
 
-    A trie node's text may end in the middle of a frame name. The result therefore has three parts: the tree node of the
-    last complete frame, the incomplete frame name that follows it, and the trie node's number of children.
+    A trie node's text may end in the middle of a frame name. The result is therefore a tuple: (tree node of the last
+    complete frame, incomplete name of the next frame, number of children in the trie).
     """
     *whole, rest = (prefix + node.name).split(b";")
     for name in whole:

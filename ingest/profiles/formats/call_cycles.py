@@ -51,8 +51,8 @@ class CycleRoute:
 class CycleBudgets:
     """The recorded times of one strongly connected component of the call graph, in nanoseconds.
 
-    The time that enters the component equals the time that leaves it. Each function's total lies between the time that
-    leaves the component through that function and the time that enters the whole component.
+    The time that enters the component equals the time that leaves it. A function's total is at least the time that
+    leaves the component through that function. It is at most the time that enters the whole component.
     """
 
     totals: dict[int, int]
@@ -63,8 +63,9 @@ class CycleBudgets:
 
 
 class StepLimit:
-    """Limits the number of computation steps spent on one file, which would be quadratic in the file size
-    if unlimited.
+    """Limits the number of computation steps spent on one file.
+
+    Without a limit, that number would be quadratic in the file size.
     """
 
     def __init__(self, steps: int) -> None:
@@ -235,9 +236,10 @@ def _steps_towards(end: int, callers: dict[int, set[int]]) -> dict[int, tuple[in
 
 
 def _correct_totals(routes: list[CycleRoute], budgets: CycleBudgets, limit: StepLimit) -> None:
-    """Adjust and split routes until each function's total time equals the time of the routes that contain the function.
+    """Adjust and split routes so that they reproduce each function's recorded total time.
 
-    Correcting one function does not change the total of any other function.
+    The times of the routes that contain a function must add up to its total. Correcting one function does not change
+    the total of any other function.
     """
     missing = dict(budgets.totals)
     for route in routes:

@@ -54,7 +54,7 @@ def estimate_tree(functions: Sequence[FunctionStats], max_splits: int) -> list[C
 
 
 def invented_ns(functions: Sequence[FunctionStats], nodes: Sequence[CallNode]) -> int:
-    """Return the time of stacks that contain a call which is not in the graph."""
+    """Return the total time of the invented stacks. A stack is invented if one of its calls is not in the graph."""
     is_invented: list[bool] = []
     for node in nodes:
         if node.parent == NO_CALLER:
@@ -87,7 +87,7 @@ class _TreeBuilder:
         return self._nodes
 
     def _collect_edges(self, component: list[int]) -> None:
-        """Index, by caller, the edges that end in a strongly connected component.
+        """Collect the edges whose callee is in the given strongly connected component, and index them by caller.
 
         The time on edges from outside the component is capped at the callee's total time.
         """
@@ -162,11 +162,10 @@ class _TreeBuilder:
         return CycleBudgets(totals, entries, exits, edges, callers)
 
     def _match(self, arrivals: Counter[int], routes: list[CycleRoute]) -> Iterator[tuple[int, CycleRoute, int]]:
-        """Distribute the time that arrives from each calling node among the routes through a strongly connected
-        component.
+        """Distribute each calling node's time among the routes through a strongly connected component.
 
-        The arriving time must equal the total time of the routes. Large amounts are divided proportionally. The
-        remainders are matched to routes in order of size, so that few additional stacks are created.
+        The times in ``arrivals`` must add up to the total time of the routes. Large amounts are divided proportionally.
+        The remainders are matched to routes in order of size, so that few additional stacks are created.
         """
         whole_ns = arrivals.total()
         routes = sorted(routes, key=lambda route: -route.time_ns)

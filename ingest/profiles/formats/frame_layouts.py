@@ -51,7 +51,7 @@ def of_python(text: str) -> Place:
 
 
 def layout_of(names: Iterable[str]) -> Callable[[str], Place]:
-    """Detect the layout of a file's frames, and return its parser."""
+    """Detect the layout of a file's frames, and return the parser for that layout."""
     ends = [name for name in names if name.endswith((")", *"0123456789"))]
     for like, exact, source, layout in (
         (_LIKE_PY_SPY, _PY_SPY, _SOURCE_OF_PY_SPY, of_py_spy),

@@ -244,7 +244,7 @@ class _Names:
 
 
 def _nodes(names: _Names, root: int, tree: StackTree) -> list[int]:
-    """Return the node of each stack of a thread."""
+    """Add a thread's stacks to ``tree``, and return the tree node of each stack."""
     frames = _frames(names, tree)
     stacks = names.stacks
     nodes: list[int] = []

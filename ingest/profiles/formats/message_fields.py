@@ -123,7 +123,7 @@ class Fields:
         return self.inside(self.raw, self.spans, max_fields)
 
     def offsets(self, messages: int) -> I64:
-        """Return the position of each message's first field, followed by the end position of the last message."""
+        """Return the index of each message's first field, followed by the index after the last message's fields."""
         return self.message.searchsorted(np.arange(messages + 1))
 
     def numbers(self, messages: int) -> I64:
@@ -160,7 +160,10 @@ class Fields:
         return rows
 
     def spans_of(self, messages: int) -> I64:
-        """Return the span of one field per message as int64[2, messages], with zeros where the field is absent."""
+        """Return the start and end of the field's content in each message, as int64[2, messages].
+
+        Both are 0 for a message in which the field is absent.
+        """
         found = np.zeros((2, messages), np.int64)
         found[:, self.message] = self.spans
         return found

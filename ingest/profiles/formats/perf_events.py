@@ -19,7 +19,7 @@ _NO_NAME = re.compile(r"[^A-Za-z0-9]+")
 
 
 def counted_by(event: str) -> str:
-    """Return the profile name for an event, without PMU and modifiers, such as ``page_faults``."""
+    """Return the profile name for an event, such as ``page_faults``. The PMU and the modifiers are removed."""
     event = _MODIFIERS.sub("", event)
     with_unit = _WITH_UNIT.fullmatch(event)
     if with_unit:

@@ -133,7 +133,10 @@ def _periods_note(weighted: SampleType) -> str:
 def _add_tracks(
     tracks: Tracks, trees: dict[str, StackTree], timed_samples: dict[str, dict[tuple[str, str], list[tuple[int, int]]]]
 ) -> None:
-    """Add one track per event and thread. ``timed_samples`` has (time, node) pairs by event, program and thread."""
+    """Add one track for each combination of event and thread.
+
+    ``timed_samples`` contains lists of (time, node) pairs, keyed first by event and then by (program, thread).
+    """
     for event, threads in timed_samples.items():
         tree, named = trees[event], f" · {event}" if len(trees) > 1 else ""
         add_timed_samples([

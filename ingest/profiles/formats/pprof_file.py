@@ -62,7 +62,10 @@ _SINCE_START = {
 
 
 def describe_pprof(data: bytes, limits: Limits) -> tuple[str, tuple[str, ...]] | Rejection:
-    """Return the name and notes for a profile that is stored unchanged, or a rejection if it cannot be read."""
+    """Return a profile's name and notes, or a rejection if the profile cannot be read.
+
+    Used for profiles that are stored unchanged.
+    """
     try:
         decoded = _decoded(read_pprof(data, limits))
         name = profile_name(decoded, {})
@@ -226,7 +229,7 @@ def _pruned(message: PprofMessage, is_dropped: NDArray[np.bool_]) -> tuple[Pprof
 
     Also returns the number of stacks that changed. As in pprof, matching functions at the root of a stack are not
     dropped. If a location has inlined calls, the outermost matching function is removed together with the functions
-    inlined into it, and its callers remain. Both lines and stacks are stored leaf first.
+    inlined into it. The callers of that function remain. Both lines and stacks are stored leaf first.
     """
     locations, samples = message.locations, message.samples
     line_offsets = locations.line_offsets

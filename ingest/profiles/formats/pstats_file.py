@@ -95,7 +95,7 @@ def _notes(functions: Sequence[FunctionStats], nodes: Sequence[CallNode], hints:
 def _call_graph(rows: dict[Any, Any], is_sampled: bool) -> tuple[list[Any], list[FunctionStats]]:
     """Return the key and the statistics of each function.
 
-    A function that appears only as a caller gets the time that it spent in its callees.
+    If a function appears only as a caller, its total time is set to the time spent in its callees.
     """
     indexes = {key: index for index, key in enumerate(rows)}
     functions = [FunctionStats() for _ in rows]

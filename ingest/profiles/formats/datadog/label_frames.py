@@ -45,7 +45,7 @@ def with_frames_as_labels(decoded: DecodedProfile, sets: Collection[str]) -> Dec
 
 
 def _frames(decoded: DecodedProfile, sets: Collection[str]) -> tuple[np.ndarray, I64]:
-    """Return a mask of the stack entries that are marker frames, and the string index of each marker frame's name."""
+    """Find the marker frames. Return a mask over the stack entries, and the string index of each frame's name."""
     names = _set_names(decoded, decoded.functions[:, 1], sets)
     name_of_function = dict(zip(decoded.functions[names > 0, 0].tolist(), names[names > 0].tolist(), strict=True))
     first_lines = decoded.locations[:, _FIRST_LINE]

@@ -66,9 +66,10 @@ class _Samples:
 
 
 def convert_file(data: bytes, name: str, upload: DatadogUpload) -> list[tuple[Family, bytes]]:
-    """Convert an uncompressed pprof file to one pprof message per family that has non-zero values.
+    """Split an uncompressed pprof file into one pprof message per family of sample types.
 
-    If all values are zero, return one empty profile. Raises ConversionError.
+    Families whose values are all zero are skipped. If the whole file has only zeros, return one empty profile. Raises
+    ConversionError.
     """
     decoded = decode_pprof(data)
     if isinstance(decoded, Rejection):
@@ -239,7 +240,7 @@ def _summed(decoded: DecodedProfile, upload: DatadogUpload, labels: I64, counts:
 def _numbered(rows: I64, offsets: I64) -> tuple[I64, list[bytes]]:
     """Split ``rows`` into slices at ``offsets``, and deduplicate the slices.
 
-    Returns an id for each slice, and the bytes of the slice for each distinct id.
+    Returns an id for each slice, and a list of the distinct slices as bytes, indexed by id.
     """
     data, width = np.ascontiguousarray(rows).tobytes(), _ID_BYTES * (rows.shape[1] if rows.ndim > 1 else 1)
     numbers: dict[bytes, int] = {}

@@ -132,9 +132,9 @@ def _ids_of(classes: Mapping[int, JfrClass], *names: str) -> tuple[int, ...]:
 
 
 class _Layouts:
-    """Collects the compiled layout of each JFR class that a decoding kernel may encounter, sorted by class id.
+    """Collects the compiled layouts of the JFR classes that a decoding kernel may encounter.
 
-    A layout is the list of steps needed to read a value of the class.
+    A layout is the list of steps needed to read a value of the class. The layouts are returned sorted by class id.
     """
 
     def __init__(self, classes: Mapping[int, JfrClass]) -> None:
@@ -155,7 +155,7 @@ class _Layouts:
         self._rows.append((type_id, first, len(self._steps), kind))
 
     def tables(self) -> tuple[I64, I64, I64]:
-        """Return the ids, int64[T], the classes, int64[T, CLASS_COLUMNS], and the steps, int64[S, 3]."""
+        """Return the class ids (int64[T]), the classes (int64[T, CLASS_COLUMNS]) and the steps (int64[S, 3])."""
         rows = np.array(sorted(self._rows), np.int64).reshape(-1, 1 + kernels.CLASS_COLUMNS)
         steps = np.array(self._steps, np.int64).reshape(-1, 3)
         return rows[:, 0].copy(), rows[:, 1:].copy(), steps

@@ -34,7 +34,7 @@ NULL, EMPTY, REFERENCE, UTF8, UTF16, LATIN1 = range(6)
 
 @checked_kernel
 def read_varint(raw: U8, position: int, end: int) -> Any:
-    """Return (value as int64, position after it) of a compressed integer."""
+    """Read a compressed integer. Return its value as int64 and the position after it."""
     value = np.uint64(0)
     shift = np.uint64(0)
     while position < end:
@@ -51,7 +51,7 @@ def read_varint(raw: U8, position: int, end: int) -> Any:
 
 @checked_kernel
 def read_fixed(raw: U8, position: int, end: int, size: int) -> Any:
-    """Return (value as int64, position after it) of a big-endian integer of ``size`` bytes, sign extended."""
+    """Read a signed big-endian integer of ``size`` bytes. Return its value as int64 and the position after it."""
     if end - position < size:
         return np.int64(0), -CUT_OFF
     value = np.int64(np.int8(raw[position])) if size else np.int64(0)

@@ -215,7 +215,7 @@ def _functions(count: int) -> FunctionColumns:
 
 
 def _locations(function: I64, line: I64) -> LocationColumns:
-    """Return locations of one line each."""
+    """Build the location columns, with exactly one source line per location."""
     count = len(line)
     return LocationColumns(
         mapping=np.ones(count, np.uint32),

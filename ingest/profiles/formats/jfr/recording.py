@@ -301,7 +301,8 @@ def _in_nanoseconds(chunk: ChunkColumns, kind: I64, value: I64) -> I64:
 def _weighted(kind: I64, value: I64, weight_bits: I64) -> tuple[I64, I64]:
     """Apply the sampling weights.
 
-    For each recorded event, returns the number of real events that it represents, and the total value of those events.
+    A recorded event may represent several real events. Returns, for each recorded event, the number of real events and
+    their total value.
     """
     is_sampled = np.array([bool(one.weight_field) for one in EVENT_TYPES])[kind]
     if not is_sampled.any():

@@ -183,7 +183,7 @@ def _dictionary(data: bytes, tables: Fields) -> Dictionary:
 
 
 class _Table(NamedTuple):
-    """The byte ranges of the rows of one dictionary table.
+    """One table of the dictionary, stored as the byte range of each row.
 
     Storing ranges takes less memory than storing parsed fields.
     """

@@ -41,7 +41,10 @@ def sound_stacks(dictionary: Dictionary) -> OtlpStacks:
 
 
 def _all_below(columns: I64, bound: int) -> Bools:
-    """Return whether all values of each row are valid indexes below ``bound``. 0 means unset and is always valid."""
+    """Return, for each row, whether all its values are valid indexes below ``bound``.
+
+    The value 0 means unset and is always valid.
+    """
     sound: Bools = np.logical_and.reduce((columns >= 0) & (columns < max(bound, 1)), axis=1)
     return sound
 

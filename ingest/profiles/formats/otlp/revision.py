@@ -89,8 +89,8 @@ class RevisionSamples:
     def _makes_sense(self, revision: Revision) -> bool:
         """Return whether all samples are valid under ``revision``.
 
-        A sample must have values or timestamps, and if it has both, their numbers must be equal. Its attributes must be
-        distinct, and its attributes and link must exist in the dictionary.
+        A sample must have values or timestamps. If it has both, it must have as many values as timestamps. Its
+        attributes must be distinct, and its attributes and link must exist in the dictionary.
         """
         count = len(self.time_count)
         attributes, offsets = self.fields.repeated(revision.attributes).lists(count)
