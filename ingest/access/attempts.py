@@ -74,7 +74,10 @@ class AttemptLimiter:
 
 
 class LogThrottle:
-    """Allows one log entry per client address and period, and limits the total number of entries per period."""
+    """Throttles log entries.
+
+    In each period, it allows one entry per client address, and a limited number of entries in total.
+    """
 
     def __init__(self, period_seconds: float, most: int, max_sources: int = MAX_SOURCES) -> None:
         """Create the throttle. ``most`` is the maximum number of entries per ``period_seconds`` across all clients."""

@@ -16,8 +16,8 @@ def resolve_tenants(principal: Principal, named: tuple[str, ...]) -> tuple[str, 
     """Return the tenants that a request applies to. ``named`` holds the tenants in the request's header, if any.
 
     Without a header, use the session's tenant. If the session has no tenant, use the only tenant that the principal can
-    access. The result is a ``missing_tenant`` rejection if the principal can access several tenants, and a
-    ``forbidden`` rejection if it can access none.
+    access. If the principal can access several tenants, return a ``missing_tenant`` rejection. If it can access none
+    and is not an operator, return a ``forbidden`` rejection.
     """
     if named:
         return named

@@ -89,7 +89,10 @@ def count_denied(reason: str) -> None:
 
 
 def source_address(meta: Mapping[str, Any]) -> str:
-    """Return the client address: the last X-Forwarded-For entry behind a trusted proxy, otherwise the peer address."""
+    """Return the client address.
+
+    Behind a trusted proxy, this is the last X-Forwarded-For entry. Otherwise it is the peer address.
+    """
     if settings.BEHIND_TLS_PROXY:
         forwarded = str(meta.get("HTTP_X_FORWARDED_FOR", "")).rpartition(",")[2].strip()
         if forwarded:

@@ -75,7 +75,7 @@ class ProfileDeletionAdmin(EditableAdmin):
 
     @display(description="removed from the bucket", ordering="removed_ms")
     def removed(self, row: ProfileDeletion) -> str:
-        """Return the time at which the profiles were removed from the last block."""
+        """Return the time at which the deletion finished, meaning that no block contained the profiles any more."""
         return local_time_ns(row.removed_ms * NS_PER_MS) if row.removed_ms else "in progress"
 
     def get_fields(self, request: HttpRequest, obj: ProfileDeletion | None = None) -> Any:

@@ -44,7 +44,7 @@ class FormattedChange:
 
 
 def shown_limits(tenant: Tenant, now: datetime, effective: Limits, used: Mapping[str, int]) -> list[FormattedLimit]:
-    """Format every limit. ``used`` is keyed by ``Limits`` field. Raises ``django.db.DatabaseError``."""
+    """Format every limit. ``used`` maps ``Limits`` field names to usage. Raises ``django.db.DatabaseError``."""
     own, latest = tenant.own_limits(), _latest_changes(tenant.name)
     rows: list[FormattedLimit] = []
     for info in LIMIT_TABLE:

@@ -116,7 +116,10 @@ def _received() -> _Received | None:
 
 
 def _tenants(received: _Received | None) -> dict[str, Any]:
-    """Return the tenants that have data, settings or tokens. A new tenant can have data and no blocks yet."""
+    """Return a summary of the tenants that have data, settings or tokens.
+
+    A new tenant can have data even though it has no blocks yet.
+    """
     works = Q(revoked_at=None) & (Q(expires_at=None) | Q(expires_at__gt=Now()))
     tokens = dict(
         ApiToken.objects.filter(works)

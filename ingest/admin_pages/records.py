@@ -77,7 +77,7 @@ class BlockRecordAdmin(ReadOnlyAdmin):
 
     @display(description="state", ordering="state")
     def state_with_time(self, block: BlockRecord) -> str:
-        """Return the lifecycle state, with the time of deletion."""
+        """Return the block's lifecycle state, with the time of its deletion or compaction if there is one."""
         match BlockState(block.state):
             case BlockState.KEPT:
                 return "stored"

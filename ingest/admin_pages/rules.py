@@ -44,7 +44,7 @@ class RuleGroupForm(forms.ModelForm):
         self.initial.setdefault("text", _EXAMPLE if is_new else yaml_text(group_document(decoded(self.instance))))
 
     def clean_text(self) -> Any:
-        """Parse the YAML into rule groups. The form of an existing group accepts only that group."""
+        """Parse the YAML into rule groups. When an existing group is edited, the YAML must define only that group."""
         text = self.cleaned_data["text"]
         try:
             groups = (parse_group(text),) if self.instance.pk else parse_groups(text)

@@ -39,7 +39,7 @@ SERIES = "max_global_series_per_tenant"
 
 
 def _rows_of(group: str) -> list[Any]:
-    """Lay out a group of limits: two numeric fields per row, and one text field per row."""
+    """Lay out a group of limits in rows. Numeric fields are placed two per row; each text field gets its own row."""
     infos = [info for info in LIMIT_TABLE if info.group == group]
     texts = [info.column for info in infos if info.kind is LimitKind.TEXT]
     numbers = [info.column for info in infos if info.kind is not LimitKind.TEXT]
@@ -90,7 +90,7 @@ class TenantAdmin(EditableAdmin):
         return HttpResponseRedirect(reverse("admin:ingest_tenant_change", args=[tenant.pk]))
 
     def get_queryset(self, request: HttpRequest) -> QuerySet[Tenant]:
-        """Return tenants with their storage and token counts."""
+        """Return the tenants, annotated with their stored bytes, newest profile time and number of tokens."""
         rows = BlockRecord.objects.filter(tenant=OuterRef("name")).exclude(state=BlockState.GONE)
         blocks = rows.order_by().values("tenant")
         tokens = ApiToken.objects.filter(tenant=OuterRef("name"), revoked_at=None).order_by().values("tenant")
@@ -228,7 +228,7 @@ class TenantAdmin(EditableAdmin):
 
     @action(description="Preview retention", url_path="preview-retention", permissions=["view"])
     def preview_retention(self, request: HttpRequest, object_id: str) -> HttpResponse:
-        """Show the blocks that a retention period and rules would delete, and when, without saving anything."""
+        """Preview retention settings without saving them: show which blocks they would delete, and when."""
         tenant = self.get_object(request, object_id)
         if tenant is None:
             return self._get_obj_does_not_exist_redirect(request, self.opts, object_id)

@@ -77,7 +77,7 @@ class RingActions:
         return self._audited(actor, action, instance, act)
 
     def prepare_shutdown(self, actor: Actor, instance: str) -> ActionResult:
-        """Make the ingester's next shutdown upload everything, unregister and discard its tokens."""
+        """Tell the ingester to upload everything, unregister and discard its ring tokens at its next shutdown."""
         return self._audited(
             actor,
             RingAction.PREPARE_SHUTDOWN,

@@ -55,7 +55,7 @@ class RedisFault:
 
 @dataclass(frozen=True, slots=True)
 class Shards:
-    """Specifies the tenant shard for which the health check tests whether writes are possible."""
+    """The tenant shard that the health check uses to test whether writes are possible."""
 
     tenant: str = ""
     size: int = 0  #: number of ingesters in the shard; 0 means all

@@ -101,7 +101,7 @@ def judge(facts: HealthFacts) -> HealthStatus:
 def judge_without(facts: HealthFacts, read_only: Collection[str] = (), stopped: Collection[str] = ()) -> HealthStatus:
     """Predict the health status after a change to the ring.
 
-    The ingesters in `read_only` are assumed to become read-only, and the ingesters in `stopped` to leave the ring.
+    Assumes that the ingesters in `read_only` become read-only, and that the ingesters in `stopped` leave the ring.
     """
     members = [one for one in facts.ring.instances if one.id not in stopped]
     return _judge(_with_read_only(facts, members, {one.id for one in members if one.read_only}.union(read_only)))
@@ -161,11 +161,11 @@ def _in(found: Mapping[str, Condition], wanted: Collection[Condition]) -> frozen
 
 
 def _since(facts: HealthFacts, verdict: HealthStatus) -> int | None:
-    """Return the time since which the installation has had its current status, or None if no known failure explains it.
+    """Return the time at which the current status began, or None if no known failure explains the status.
 
-    The time is found by a binary search over past states. Each past state is reconstructed from the failures that still
-    exist and had already begun; repaired failures are ignored. The reconstructed health therefore only gets worse over
-    time, as the binary search requires.
+    The time is found by a binary search over past states. The state at a past time is reconstructed from those current
+    failures that had begun by then. Failures that have since been repaired are ignored. The reconstructed health
+    therefore only gets worse over time, as the binary search requires.
     """
 
     def is_as_now(at_ms: int) -> bool:

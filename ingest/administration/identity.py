@@ -140,16 +140,15 @@ class Pairing:
 
     @property
     def is_behind(self) -> bool:
-        """Whether the database is out of date, so that its catalogue and deletions must still be recovered from the
-        bucket.
-        """
+        """Whether the database is out of date. If so, its catalogue and deletions must be recovered from the bucket."""
         if self.bucket is None or self.incident is Incident.WRONG_BUCKET:
             return False
         return self.bucket.sequence > self.database.sequence
 
     @property
     def is_consistent(self) -> bool:
-        """Whether the database matches the bucket, so that it is safe to delete the objects that the database marks as
-        obsolete.
+        """Whether the database matches the bucket.
+
+        If so, it is safe to delete the objects that the database marks as obsolete.
         """
         return self.incident is None and not self.is_behind

@@ -16,7 +16,7 @@ log = structlog.get_logger(__name__)
 
 
 class PeriodicRunner:
-    """Runs one periodic task in this process, never concurrently and with at least half a period between runs."""
+    """Runs one periodic task in this process. Runs never overlap, and are at least half a period apart."""
 
     def __init__(self, period_seconds: float, clock_seconds: Callable[[], float]) -> None:
         self._pause_seconds = period_seconds / 2

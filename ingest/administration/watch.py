@@ -35,10 +35,10 @@ class HealthWatch:
     ) -> None:
         """Create the watcher.
 
-        ``collect`` is the function that collects the health facts. ``first`` is the initial set of facts, which is used
-        until that function returns for the first time. ``speaks`` returns whether this process should log changes, so
-        that processes that share a log do not write duplicate entries. ``prepare`` is called once on the background
-        thread, before the first check.
+        ``collect`` is the function that collects the health facts. ``first`` holds the facts to use until ``collect``
+        has returned for the first time. ``speaks`` returns whether this process should log changes. It prevents
+        duplicate entries when several processes share a log. ``prepare`` is called once on the background thread,
+        before the first check.
         """
         self._collect = collect
         self._period_seconds = period_seconds

@@ -96,8 +96,8 @@ def files_of(config: AlertmanagerConfig) -> Mapping[str, str]:
     """Return the files that Alertmanager loads, keyed by relative path. Raises InvalidConfigError.
 
     Go names a template after its file, so each template file retains its base name. Each template is placed in a
-    separate folder, for two reasons. Two templates may have the same base name. And if the configuration listed the
-    file name itself, Alertmanager would treat that name as a glob pattern.
+    separate folder, for two reasons. First, two templates may have the same base name. Second, the configuration can
+    then list ``<folder>/*`` instead of the file name. Alertmanager would treat a listed file name as a glob pattern.
     """
     sections = _document(config.alertmanager_config, "The configuration")
     if unknown := sections.keys() - _SECTIONS:

@@ -22,7 +22,7 @@ _state = msgspec.msgpack.Decoder(AttentionState)
 
 
 def stored_since(since_ms: int) -> dict[str, int]:
-    """Return the time of each tenant's newest stored profile, for tenants that have profiles since `since_ms`."""
+    """Return the time of each tenant's newest stored profile. Tenants with no profile since `since_ms` are omitted."""
     with database(UnavailableError):
         rows = BlockRecord.objects.filter(max_time_ns__gte=since_ms * 1_000_000).order_by().values_list("tenant")
         return {tenant: last_ns // 1_000_000 for tenant, last_ns in rows.annotate(Max("max_time_ns"))}

@@ -38,7 +38,7 @@ _SAVE_STATE = f"UPDATE {_TABLE} SET state = %s, due_ms = %s WHERE id = %s AND to
 
 
 def groups_of(tenants: Iterable[str], namespace: str | None = None) -> Sequence[StoredRuleGroup]:
-    """Return the rule groups of `tenants`, in order. Raises UnavailableError."""
+    """Return the rule groups of `tenants`, sorted by tenant, namespace and name. Raises UnavailableError."""
     rows = RuleGroup.objects.filter(tenant__in=tenants).exclude(definition="")
     with database(UnavailableError):
         now_ms = database_now_ns() // NS_PER_MS
@@ -116,7 +116,10 @@ def _changes(sql: str, *values: int | bytes) -> bool:
 
 
 def _now_ms() -> int:
-    """Estimate the database's current time from the local clock. The clocks' offset is measured once per second."""
+    """Estimate the database's current time from the local clock.
+
+    The offset between the two clocks is measured once per second.
+    """
     return (_ahead_ns(database_now_ns, int(time.monotonic())) + time.monotonic_ns()) // NS_PER_MS
 
 
@@ -148,7 +151,10 @@ def is_latest(kept: StoredRuleGroup) -> bool:
 
 
 def firing() -> Sequence[StoredRuleGroup]:
-    """Return the groups that have firing alerts, each with the current time. Raises RetryLaterError."""
+    """Return the groups that have firing alerts. Raises RetryLaterError.
+
+    Each group's ``now_ms`` is set to the database's current time.
+    """
     with database(RetryLaterError):
         now_ms = database_now_ns() // NS_PER_MS
         return [

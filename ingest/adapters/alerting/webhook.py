@@ -100,7 +100,10 @@ def _beginning(response: urllib3.BaseHTTPResponse) -> str:
 
 
 def _why(error: urllib3.exceptions.HTTPError) -> str:
-    """Describe a connection failure using the underlying error, because urllib3's messages contain the secret URL."""
+    """Describe a connection failure.
+
+    The description is based on the underlying error, because urllib3's own messages contain the secret URL.
+    """
     if isinstance(error, urllib3.exceptions.TimeoutError) and not isinstance(
         error, urllib3.exceptions.NewConnectionError
     ):

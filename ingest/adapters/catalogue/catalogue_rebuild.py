@@ -63,7 +63,10 @@ def rebuild_catalogue(
 
 
 def discard_interrupted_compactions(bucket: Bucket) -> None:
-    """Clean up after a restore: delete all compaction jobs, and the rows of their fully uploaded output blocks.
+    """Clean up interrupted compactions after a restore.
+
+    Deletes all compaction jobs. Also deletes the catalogue rows of pending roll-ups, and of pending output blocks that
+    were fully uploaded.
 
     A job may have finished after the database was backed up. Its output blocks are then the only copy of their
     profiles, but their rows are still pending, so retention would delete the blocks as abandoned uploads. A catalogue

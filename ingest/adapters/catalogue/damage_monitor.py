@@ -70,8 +70,10 @@ class DamageMonitor:
         return bool(damaged)
 
     def scan(self) -> None:
-        """Report blocks that have missing files, and blocks that are not in the catalogue because their ``meta.json``
-        is damaged.
+        """Find and report damaged blocks.
+
+        A block is reported if some of its files are missing, or if a damaged ``meta.json`` keeps it out of the
+        catalogue.
 
         Lists the bucket once, and downloads only the blocks that appear to be damaged.
         """

@@ -83,7 +83,7 @@ class DatabaseCopy:
             postgresql_programs.restore(source, tables)
 
     def blocks(self) -> Mapping[str, bool]:
-        """Return each catalogued block's folder, together with a flag that says whether queries may read the block."""
+        """Map the folder of each block in the catalogue to whether queries may read that block."""
         with database(BackupError):
             return {
                 f"{prefix}/{ulid}": state in _READABLE

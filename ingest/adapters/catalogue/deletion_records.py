@@ -49,9 +49,10 @@ _DELETIONS = (
 
 
 def new_deletion(tenant: str, matchers: Sequence[Matcher], start_ns: int, end_ns: int) -> ProfileDeletion:
-    """Return an unsaved deletion of the tenant's matching profiles with ``start_ns <= time < end_ns``.
+    """Return a new, unsaved deletion.
 
-    Raises ValidationError if the deletion is not allowed, and django.db.DatabaseError.
+    It covers the tenant's profiles that match ``matchers`` and lie in the range ``start_ns <= time < end_ns``. Raises
+    ValidationError if the deletion is not allowed. Can also raise django.db.DatabaseError.
     """
     now_ns = database_now_ns()
     if not start_ns < end_ns <= now_ns + COMMIT_MS * NS_PER_MS:  # allow for clock skew
@@ -103,13 +104,13 @@ def list_deletions(tenant: str | None) -> Sequence[ProfileDeletion]:
 
 
 def deletions_in(tenant: str, start_ns: int, end_ns: int) -> tuple[Deletion, ...]:
-    """Return the deletions in ``start_ns <= time < end_ns``. Raises django.db.DatabaseError."""
+    """Return the deletions that overlap ``start_ns <= time < end_ns``. Raises django.db.DatabaseError."""
     rows = rows_of(_DELETIONS, tenant, start_ns, end_ns)
     return tuple(Deletion(_matchers(selector), *times) for selector, *times in rows)
 
 
 def metric_deletions_in(tenant: str, start_ns: int, end_ns: int) -> tuple[Deletion, ...]:
-    """Return the deletions in a range that apply to metrics. Raises django.db.DatabaseError."""
+    """Return the deletions that overlap a time range and apply to metrics. Raises django.db.DatabaseError."""
     found = deletions_in(tenant, start_ns, end_ns)
     return tuple(one for one in found if names_metrics(matchers_from_json(one.matchers)))
 

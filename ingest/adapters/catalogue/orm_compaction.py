@@ -97,7 +97,7 @@ class OrmCompaction:
         return [block for block in found if block.ulid not in quarantined], busy
 
     def to_rewrite(self) -> Mapping[str, Sequence[CompactionCandidate]]:
-        """Return, by tenant, the blocks to rewrite because they may contain deleted profiles.
+        """Return each tenant's blocks that may contain deleted profiles and must therefore be rewritten.
 
         Skips blocks that are in a job or that regular compaction will process anyway. Marks a deletion as finished once
         no affected block remains.
@@ -330,7 +330,7 @@ class OrmCompaction:
         return deletions_in(tenant, start_ns, end_ns)
 
     def _neighbours(self, job: CompactionJob) -> tuple[str, ...]:
-        """Return the compacted blocks that overlap a job's level-1 source blocks but are not part of the job.
+        """Return the compacted blocks outside a job that overlap the time range of the job's level-1 source blocks.
 
         Blocks that retention has marked for deletion are included, because their roll-ups remain.
         """

@@ -50,8 +50,9 @@ class OrmRetention:
         now_ns: int,
         waited_since_ns: Mapping[BlockState, int],
     ) -> Sequence[str]:
-        """Return the sorted names of the tenants whose blocks may be due for a state change, or whose settings are
-        invalid.
+        """Return the sorted names of the tenants that retention must check.
+
+        A tenant is included if its blocks may be due for a state change, or if its settings are invalid.
 
         The number of queries depends on the number of distinct retention settings, not on the number of tenants.
         """
@@ -110,9 +111,7 @@ class OrmRetention:
         return limits
 
     def _by_setting(self) -> Iterator[tuple[Limits, QuerySet]]:
-        """Yield each distinct retention setting in use, together with the catalogue rows of the tenants that have that
-        setting.
-        """
+        """Group the catalogue rows by their tenants' retention settings. Yield ``(limits, rows)`` for each group."""
         defaults = dict.fromkeys(_COLUMNS.values())
         others = Tenant.objects.exclude(**defaults)
         yield self._for_these(settings.LIMITS), self._records.objects.exclude(tenant__in=others.values("name"))

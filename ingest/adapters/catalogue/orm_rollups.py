@@ -104,7 +104,10 @@ class OrmRollups:
         return first
 
     def without_rollup(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[tuple[int, int]]:
-        """Return the times of the oldest and newest profile of each block in the range that has no roll-up."""
+        """Find the blocks in the range that have no roll-up.
+
+        For each block, return the times of its oldest and newest profile.
+        """
         has_one = RollupRecord.objects.filter(ulid=OuterRef("ulid"), state=BlockState.KEPT)
         rows = _in_range(BlockRecord.objects, tenant, start_ns, end_ns).filter(~Exists(has_one))
         with database(UnavailableError):
@@ -151,7 +154,8 @@ def swap_rollups(tenant: str, outputs: Sequence[str], since_ms: int) -> None:
     """Make the roll-ups of the ``outputs`` blocks visible, and mark the roll-ups of replaced blocks as superseded.
 
     Call this function after replacing the blocks, in the same transaction. A pending roll-up cannot have expired at
-    that point: it was registered after its block, so the block would have expired first and made the replacement fail.
+    that point. It was registered after its block, so the block would have expired first, and replacing the blocks would
+    then have failed.
 
     The function handles all replaced blocks of the tenant, not only the source blocks of this job. That is necessary
     because workers of earlier versions replace blocks without superseding their roll-ups.

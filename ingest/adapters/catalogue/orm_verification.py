@@ -35,7 +35,7 @@ class OrmVerification:
             return {row.ulid: _listed(row) for records in _DESCRIBED for row in records.objects.filter(ulid__in=ulids)}
 
     def readable(self, after: str, most: int) -> Sequence[str]:
-        """Return one page of the ULIDs of blocks that are visible or may become visible again.
+        """Return one page of block ULIDs. Only blocks that are visible, or may become visible again, are listed.
 
         `most` is the page size, and `after` is the ULID after which the page starts.
         """

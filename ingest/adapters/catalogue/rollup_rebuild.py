@@ -20,8 +20,10 @@ def rebuild_rollups(bucket: Bucket) -> tuple[str, ...]:
     Returns one message per unreadable roll-up. Raises BucketError and django.db.DatabaseError.
 
     Rebuild the block catalogue first, because a roll-up is marked as superseded if its block is superseded. A roll-up
-    whose block has been deleted is marked as visible. This function can run while workers are active, because a worker
-    adds a roll-up's row before uploading the roll-up, and makes the row visible only afterwards.
+    whose block has been deleted is marked as visible.
+
+    This function can run while workers are active. That is safe because a worker first adds a roll-up's row, then
+    uploads the roll-up, and only then makes the row visible.
     """
     everything = {key for key in bucket.list("") if key.endswith((f"/{FUNCTIONS_1H}", f"/{FLAMEGRAPHS_1H}"))}
     keys = sorted(key for key in everything if key.endswith(f"/{FUNCTIONS_1H}"))

@@ -57,7 +57,7 @@ class HealthProbe:
 
 
 class HealthLogLeader:
-    """Elects one web process to log the health status, among the processes that share a metrics folder."""
+    """Elects a leader among the web processes that share a metrics folder. The leader logs the health status."""
 
     def __init__(self, metrics_folder: str) -> None:
         self._lock = DirectoryLock(Path(metrics_folder, "health"))

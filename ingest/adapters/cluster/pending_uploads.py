@@ -1,7 +1,8 @@
-"""Tracks, in a Redis sorted set, the age of the oldest data that each ingester has not uploaded yet.
+"""Tracks the age of the oldest data that each ingester has not uploaded yet.
 
-Queries must look back far enough to read that data from the ingesters, even after an unexpectedly long bucket outage.
-The entry of a dead ingester is not removed, because its data has still not been uploaded.
+The timestamps are stored in a Redis sorted set. Queries must look back far enough to read that data from the ingesters,
+even after an unexpectedly long bucket outage. The entry of a dead ingester is not removed, because its data has still
+not been uploaded.
 """
 
 from __future__ import annotations

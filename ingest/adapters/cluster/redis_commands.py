@@ -93,7 +93,10 @@ class RedisIngesters:
         return ActionResult(ActionOutcome.NO_ANSWER, f"{waited}; the request was withdrawn and will not run.")
 
     def _liveness_check(self, instance: str) -> Callable[[], bool]:
-        """Return a function that returns False once a previously reporting ingester stops reporting its status."""
+        """Return a function that checks whether the ingester is still alive.
+
+        The function returns False only if it has seen a recent status of the ingester before, and now finds none.
+        """
         was_alive = False
 
         def ask() -> bool:

@@ -84,7 +84,7 @@ class RingPlacement:
         return [found]
 
     def divide(self, tenant: str, tokens: I64) -> tuple[list[ReplicaSet | NoReplicaSet], I64]:
-        """Return the distinct replica sets for ``tokens``, and for each token the index of its set."""
+        """Return two values: the distinct replica sets of ``tokens``, and each token's index into that list of sets."""
         size = self._shard_size(tenant)
         if size is None:
             return [_SETTINGS_UNKNOWN], np.zeros(len(tokens), np.int64)
@@ -136,7 +136,7 @@ class RingReaders:
     def __init__(
         self, ring: RingClient, sizes: TenantSettings, unuploaded: PendingUploads, lookback_seconds: float
     ) -> None:
-        """Create the lookup. ``lookback_seconds`` must be at least the time from a write until its data is uploaded."""
+        """Create the lookup. ``lookback_seconds`` must cover the delay between a write and the upload of its data."""
         self._ring = ring
         self._sizes = sizes
         self._unuploaded = unuploaded
@@ -165,7 +165,7 @@ class RingReaders:
         return ReadSet(tuple(readable), tuple(missing), zones, rules.replication_factor)
 
     def _shard(self, snapshot: Snapshot, now_ms: int, tenant: str) -> Snapshot:
-        """Return the sub-ring of the ingesters that may hold data of the tenant that has not been uploaded yet."""
+        """Return the sub-ring to query for a tenant: the ingesters that may still have to upload some of its data."""
         oldest_ms = self._unuploaded.oldest_ms(snapshot.ring.instances.keys())
         waiting_ms = 0 if oldest_ms is None else now_ms - oldest_ms + _CLOCKS_DIFFER_MS
         lookback_ms = max(self._lookback_ms, waiting_ms)

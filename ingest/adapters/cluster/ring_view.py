@@ -59,7 +59,7 @@ class RingView:
         self._payload_ttl_seconds = payload_keep_seconds
 
     def status(self, rejecting: Collection[str] = ()) -> RingStatus:
-        """Return the ring's membership. ``rejecting`` lists the ingesters that report that they reject writes."""
+        """Return the ring's membership. ``rejecting`` lists the ingesters whose status says they reject writes."""
         ring = self._ring
         return ring_status(
             ring.snapshot,

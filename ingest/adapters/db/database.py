@@ -41,8 +41,9 @@ def rows_of(sql: str, *values: str | int) -> list[tuple[Any, ...]]:
 
 @contextmanager
 def database(trouble: Callable[[str], Exception]) -> Iterator[None]:
-    """Renew a broken connection, and re-raise any DatabaseError in the ``with`` block as the exception class
-    ``trouble``.
+    """Renew a broken connection, and translate database errors.
+
+    A DatabaseError in the ``with`` block is re-raised as an exception of the class ``trouble``.
     """
     try:
         renew()

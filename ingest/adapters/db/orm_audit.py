@@ -70,7 +70,10 @@ class OrmAuditLog:
 
 
 def record_access(actor: Actor, action: AccessAction, tenant: str, detail: str) -> None:
-    """Record a completed or rejected action in the caller's transaction. Raises django.db.DatabaseError."""
+    """Record a completed or rejected action in the audit log.
+
+    The entry is written in the caller's transaction. Raises django.db.DatabaseError.
+    """
     most, kind = _bound_of(action)
     AuditEntry.objects.create(
         actor=_sanitized(actor.name, 150),

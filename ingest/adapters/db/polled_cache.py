@@ -81,7 +81,7 @@ class PolledCache(ABC, Generic[T]):
         return True
 
     def _exchange(self, is_fresh: bool) -> None:
-        """Synchronize the cache with its copy in Redis, by overwriting the older records with the newer records."""
+        """Synchronize the cache with its copy in Redis. Whichever has the newer records overwrites the other."""
         if self._copy is None:
             return
         own = self._dated()

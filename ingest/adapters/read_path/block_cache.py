@@ -30,7 +30,7 @@ MAX_SAMPLE_CACHE_BYTES = 32 << 20
 
 
 def claim_folder(parent: Path) -> tuple[DirectoryLock, Path]:
-    """Lock the first unused numbered folder under ``parent``. Return the lock and the path for cached blocks.
+    """Lock the first numbered subfolder of ``parent`` that is not in use. Return the lock and a path for cached blocks.
 
     Folders are reused, so the next process cleans up the files that a killed process left behind.
     """

@@ -1,8 +1,10 @@
 """Sends read requests to ingesters and block workers through Redis.
 
-Each request is stored under a key, a Celery message refers to it, and all replies to a query arrive in one list.
-Requests are not embedded in the messages, because a request that lists individual rows can be large and Celery's
-transport wraps message bodies in base64 and JSON.
+Each request is stored under a Redis key, and a Celery message refers to that key. All replies to a query arrive in one
+Redis list.
+
+Requests are not embedded in the messages, because Celery's transport wraps message bodies in base64 and JSON, and a
+request can be large if it lists individual rows.
 """
 
 from __future__ import annotations

@@ -74,7 +74,10 @@ class WriteTimes:
         self._failed_seconds = -_PAUSE_SECONDS
 
     def note(self, earliest_ms: Mapping[str, int]) -> None:
-        """Record each tenant's earliest stored timestamp. If Redis fails, a later call retries."""
+        """Record a write. ``earliest_ms`` maps each tenant to the earliest sample timestamp in that write.
+
+        If Redis fails, a later call retries.
+        """
         with self._noting:
             owed = self._owed
             for tenant, time_ms in earliest_ms.items():
@@ -91,11 +94,12 @@ class WriteTimes:
                 owed.clear()
 
     def since(self, tenant: str, mark: int, meanwhile: Callable[[], object] | None = None) -> tuple[int, int | None]:
-        """Return the current write sequence number, and a lower bound on the timestamps of samples written since
-        ``mark``.
+        """Report how far back in time the writes since ``mark`` reach.
 
-        ``mark`` is a sequence number from an earlier call. The lower bound is None if nothing was written. The callback
-        ``meanwhile`` runs while this method waits for the response from Redis. Raises UnavailableError.
+        ``mark`` is a write sequence number from an earlier call. Returns two values: the current sequence number, and a
+        lower bound on the timestamps of the samples written since ``mark``. The lower bound is None if nothing was
+        written. The callback ``meanwhile`` runs while this method waits for the response from Redis. Raises
+        UnavailableError.
         """
         # Each query uses its own connection, so that a stalled connection does not block other queries.
         try:

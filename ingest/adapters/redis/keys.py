@@ -83,7 +83,7 @@ def read_queue(instance: str) -> str:
 
 
 def read_queue_beside(queue: str) -> str:
-    """Return the name of the read queue of the ingester that owns the given push queue."""
+    """Given the name of an ingester's push queue, return the name of its read queue."""
     return f"{queue}{_READ_SUFFIX}"
 
 
@@ -197,5 +197,5 @@ def upload_key(tenant: str, digest: str) -> str:
 
 
 def replica_key(tenant: str) -> str:
-    """Key prefix for the elected replica of each of a tenant's Prometheus HA clusters."""
+    """Prefix of a tenant's HA tracker keys. Each key stores the elected replica of one Prometheus HA cluster."""
     return f"{_PREFIX}phlare:replica:{tenant}"

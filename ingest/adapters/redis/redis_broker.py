@@ -1,6 +1,6 @@
 """A kombu transport that makes Celery use the same Redis URL parsing and connection classes as the rest of the code.
 
-Kombu parses URLs differently (it does not understand ``?db=3``, and drops the password of a Unix socket), and stays
+Kombu parses URLs differently: it does not understand ``?db=3``, and drops the password of a Unix socket. It also stays
 connected to a server that has become a replica.
 """
 

@@ -74,7 +74,7 @@ class _ServerCheckMixin:
             raise OutdatedServerError(version)
 
     def _signed_in(self, check_health: bool) -> str:
-        """Authenticate and return the server's version, or "" if the user may not query it."""
+        """Authenticate and return the server's version. Return "" if the Redis user may not query the version."""
         connection: Any = self
         connection.handshake_metadata = None
         try:

@@ -1,9 +1,9 @@
 """A copy of database records in Redis, for processes that start during a database outage.
 
 The copy is in Redis because pushes need Redis anyway, and web processes have no persistent disk. After each database
-poll, a process writes its records to Redis unless Redis has newer records, judged by the database's clock. The copy is
-therefore only seconds old, and is restored quickly if Redis loses it. The copy is signed, so write access to Redis is
-not enough to forge a token.
+poll, a process writes its records to Redis unless Redis has newer records. Their age is measured by the database's
+clock. The copy is therefore only seconds old, and is restored quickly if Redis loses it. The copy is signed, so write
+access to Redis is not enough to forge a token.
 """
 
 from __future__ import annotations
@@ -75,8 +75,9 @@ class RedisCopy(Generic[T]):
             self._offer([self._key], [*arguments, _encoded(own.records)])
 
     def later_than(self, at_ms: int) -> RecordsSnapshot[T] | None:
-        """Return the records stored in Redis, or None unless they are newer than ``at_ms``, correctly signed and
-        decodable.
+        """Return the records stored in Redis if they are newer than ``at_ms``.
+
+        Returns None if they are missing, are not newer, have a wrong signature or cannot be decoded.
         """
         found: Any = self._client.hmget(self._key, ["at_ms", "signature", "content"])
         stored_ms, signature, content = found

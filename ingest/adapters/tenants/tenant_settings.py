@@ -101,7 +101,7 @@ class TenantSettings(PolledCache[TenantRecords]):
         return self.limits(tenants[0]) if len(tenants) == 1 else strictest(list(map(self.limits, tenants)))
 
     def overrides(self) -> Mapping[str, Mapping[str, int | str]]:
-        """Return each tenant's overrides, keyed by field of Limits. Empty before the first load."""
+        """Return each tenant's overrides, keyed by ``Limits`` field name. The result is empty before the first load."""
         known = self._known
         if known is None:
             return {}

@@ -1,8 +1,8 @@
 """An in-memory cache of API tokens, refreshed from the database by a polling thread.
 
-A push never queries the database: :meth:`TokenTable.find` is a hash and a dictionary lookup. Creating or revoking a
-token takes effect within seconds. During a database outage the last known tokens apply, even in a newly started process
-(:mod:`ingest.adapters.redis.redis_copy`).
+A push never queries the database: :meth:`TokenTable.find` only hashes the token and looks it up in a dictionary.
+Creating or revoking a token takes effect within seconds. During a database outage the last known tokens apply, even in
+a newly started process (:mod:`ingest.adapters.redis.redis_copy`).
 """
 
 from __future__ import annotations

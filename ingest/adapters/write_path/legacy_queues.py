@@ -90,9 +90,10 @@ class LegacyQueues:
         return sum(self._take(queue) for queue in queues)
 
     def take_marks(self, instances: Iterable[str]) -> None:
-        """Move these ingesters' timestamps of their oldest pending upload from the unprefixed key to this ring's key.
+        """Move the pending-upload timestamps of `instances` from the unprefixed key to this ring's key.
 
-        A running ingester would publish its timestamp again, but an ingester that is down cannot.
+        Each timestamp is the time of the oldest data that an ingester has not uploaded yet. A running ingester would
+        publish its timestamp again, but an ingester that is down cannot.
         """
         earlier, ids = UNUPLOADED_KEY.removeprefix(self._prefix), list(instances)
         marked: Any = self._client.zrange(earlier, 0, -1)

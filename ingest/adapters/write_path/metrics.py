@@ -169,7 +169,7 @@ def count_hint(ingester: str, skipped: str = "") -> None:
 
 
 def show_redis(share: float, depths: Mapping[str, int]) -> None:
-    """Set the gauges for Redis memory and queue lengths. ``depths`` maps each ingester to its queued pushes."""
+    """Set the gauges for Redis memory and queue lengths. ``depths`` maps each ingester to its push queue length."""
     _REDIS_SHARE.set(share)
     for ingester, depth in depths.items():
         _QUEUED.labels(ingester).set(depth)

@@ -36,7 +36,7 @@ class Orphans:
     ) -> None:
         """Manage the orphaned ``queues`` on the Redis server named ``redis_name``.
 
-        ``earlier`` is the object that migrates the messages which old versions left in unprefixed queues.
+        Old versions may have left messages in unprefixed queues. The ``earlier`` object migrates those messages.
         """
         self._redis_name = redis_name
         self._ring = ring

@@ -53,8 +53,9 @@ def parse_push_message(raw: bytes) -> PushMessage | None:
 
 
 class PushQueue(QueueReader):
-    """Dequeues messages, fetches their payloads, passes the payloads to ``write`` and sends the acks, all on one
-    thread.
+    """Consumes a push queue on a single thread.
+
+    The thread dequeues messages, fetches their payloads, passes the payloads to ``write`` and sends the acks.
     """
 
     def __init__(

@@ -1,4 +1,4 @@
-"""The push inbox in Redis: a bounded set of rows for each of a bounded number of tenants.
+"""The push inbox in Redis. Both the number of tenants and the number of rows per tenant are limited.
 
 Layout, for a tenant:
 
@@ -19,7 +19,8 @@ restarts from the clock, so clients that follow an inbox miss nothing.
 Pushes do not depend on the inbox. A background thread writes a few times per second, and rows that Redis does not
 accept are counted and dropped.
 
-Pushes are grouped by cause and problems are listed separately, so a healthy fleet cannot hide one failing agent.
+Pushes are grouped by cause, and pushes with problems are listed separately. Successful pushes from many healthy agents
+therefore cannot hide one failing agent.
 """
 
 from __future__ import annotations

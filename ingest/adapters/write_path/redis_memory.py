@@ -133,5 +133,8 @@ class RedisMemory:
 
 
 def share_of(memory: dict[str, Any], bound_bytes: int) -> float:
-    """Return the used fraction of memory from ``INFO memory``. ``bound_bytes`` applies if maxmemory is not set."""
+    """Return the memory usage of Redis as a fraction of its limit.
+
+    ``memory`` is the output of ``INFO memory``. The limit is ``maxmemory``, or ``bound_bytes`` if that is not set.
+    """
     return float(memory["used_memory"]) / (int(memory.get("maxmemory", 0)) or bound_bytes)

@@ -113,7 +113,10 @@ class RedisPublisher:
         return plan.late | failed
 
     def discard(self, payload_names: Sequence[str]) -> None:
-        """Queue payloads for deletion by the ack reader's next poll, which saves one round trip per batch."""
+        """Queue payloads for deletion.
+
+        The ack reader deletes them in its next poll, which saves one round trip per batch.
+        """
         self._discarded.extend(payload_names)
 
     def take_discarded(self) -> list[str]:

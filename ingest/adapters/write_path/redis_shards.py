@@ -49,8 +49,8 @@ class RedisShardMonitor:
     def name_for(self, instance: str) -> str:
         """Return the name of the Redis server to which this process sends an ingester's pushes.
 
-        If this process has no URL for the ingester's own server, return the main Redis, from which every ingester also
-        reads.
+        If this process has no URL for the ingester's own server, return the name of the main Redis. Every ingester also
+        reads from the main Redis.
         """
         found = self._ring().get(instance)
         return found.queue_redis if found is not None and found.queue_redis in self.clients else MAIN_REDIS
@@ -60,7 +60,7 @@ class RedisShardMonitor:
         return self.memories[name].unavailable_since_ms is not None
 
     def depths(self) -> Counter[str]:
-        """Return each ingester's queued pushes as of the last poll, summed over all servers."""
+        """Return the number of queued pushes per ingester at the last poll, summed over all servers."""
         total: Counter[str] = Counter()
         for memory in self.memories.values():
             total.update(memory.depths)

@@ -59,7 +59,7 @@ class RedisTotals:
         return [one[_RUN_CHARS:] if one and one.startswith(run) else b"" for one in found]
 
     def swap(self, tenant: str, changes: Sequence[tuple[str, bytes, bytes]]) -> list[bool]:
-        """Compare-and-swap each ``(name, expected, new)`` total, and return which swaps succeeded."""
+        """Update totals by compare-and-swap. Each change is ``(name, expected, new)``. Return which swaps succeeded."""
         done: list[bool] = []
         try:
             run = self._run()

@@ -7,8 +7,8 @@ Credentials are checked in this order:
    Otherwise the header holds a user's name and password.
 3. The session of a signed-in user. For unsafe methods, the request must also have the CSRF token.
 
-Passwords and sessions work only behind Django's middleware: the push endpoint and gRPC accept only tokens. Requests
-are authenticated when access control is on. Requests for administration are always authenticated.
+Passwords and sessions work only behind Django's middleware: the push endpoint and gRPC accept only tokens.
+Administration requests are always authenticated; other requests are authenticated only when access control is on.
 
 Submitted credentials are never stored or echoed. This includes unknown user names, because a password may have been
 typed into the wrong field.

@@ -85,7 +85,7 @@ def read(codec: Codec, body: bytes) -> list[RawSeries]:
 
 
 def _count_fields(body: bytes) -> None:
-    """Reject a request that has too many protobuf fields, before it is parsed.
+    """Count the protobuf fields of a request before it is parsed, and reject the request if there are too many.
 
     Parsing would turn each field, which can be as small as two bytes, into a 50-byte object.
     """

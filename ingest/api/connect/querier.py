@@ -98,7 +98,7 @@ def get_profile_stats(call: RpcCall, _request: types_pb2.GetProfileStatsRequest)
 
 
 def analyze_query(call: RpcCall, request: querier_pb2.AnalyzeQueryRequest) -> RpcResponse:
-    """Estimate how much data a query would read. ``query`` may give the profile type as its metric name."""
+    """Estimate how much data a query would read. In ``query``, the metric name may be a profile type."""
     matchers = tuple(_with_type(one) for one in all_of([request.query])) if request.query.strip() else ()
     result = processes.get_querier().cost(Selection(call.tenants, matchers, None, request.start, request.end))
     cost = result.value
@@ -126,8 +126,9 @@ def _scope(name: str, held: DataStats) -> querier_pb2.QueryScope:
 
 
 def _with_type(matcher: Matcher) -> Matcher:
-    """Convert a ``__name__`` matcher into a profile type matcher if its value is a profile type, that is,
-    has a colon.
+    """Convert a ``__name__`` matcher into a profile type matcher if its value is a profile type.
+
+    A value counts as a profile type if it contains a colon.
     """
     is_type = matcher.name == "__name__" and matcher.op == "=" and ":" in matcher.value
     return replace(matcher, name=LABEL_PROFILE_TYPE) if is_type else matcher

@@ -1,7 +1,9 @@
 """Querier methods that return time series and heatmaps.
 
-A heatmap takes two queries, because a tenant may have millions of values. A timeline may have one point after the end
-of the range, so that rounding loses no row.
+A heatmap takes two queries: one finds the minimum and maximum value, and one counts the values per bucket. The values
+are not fetched, because a tenant may have millions of them.
+
+A timeline may have one point after the end of the range, so that no row is lost when times are rounded to steps.
 """
 
 from __future__ import annotations

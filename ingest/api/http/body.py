@@ -54,8 +54,9 @@ def read_body(environ: Mapping[str, Any], max_bytes: int) -> bytes | Rejection:
 
 
 def copy_body(environ: Mapping[str, Any], sink: IO[bytes], max_bytes: int, magic: bytes) -> Rejection | None:
-    """Stream a large body to ``sink``. Return a rejection if it is too large, truncated or does not start with
-    ``magic``.
+    """Stream a large body to ``sink``.
+
+    Returns a rejection if the body is too large, is truncated, or does not start with ``magic``.
     """
     allow_body(max_bytes)
     announced = content_length(environ)

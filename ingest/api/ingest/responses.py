@@ -104,7 +104,7 @@ def _rejection_of(result: PushResult) -> Rejection:
     """Summarize the errors of a push as one rejection.
 
     The rejection describes the first server failure or, if there is none, the first rejected profile. Its message also
-    counts the remaining errors.
+    says how many more profiles had the same outcome.
     """
     failed = [item for item in result.items if item.outcome is Outcome.FAILED]
     bad = failed or [item for item in result.items if item.outcome is Outcome.REJECTED]

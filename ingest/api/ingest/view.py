@@ -2,8 +2,8 @@
 
 Like the push endpoint, it has a high request rate, so it is a plain Django view without REST framework.
 
-The endpoint is more lenient than Pyroscope's: it accepts long lines, and gzip for every format. .NET clients send
-sample types that contain a dash. Pyroscope rejects these types; here the dash is replaced with an underscore.
+The endpoint is more lenient than Pyroscope's: it accepts long lines, and it accepts gzip for every format. .NET clients
+send sample types that contain a dash. Pyroscope rejects these types; here the dash is replaced with an underscore.
 """
 
 from __future__ import annotations

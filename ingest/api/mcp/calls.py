@@ -1,4 +1,4 @@
-"""The ``cost_per_call`` tool: the CPU time, waiting and queries of one request or task."""
+"""The ``cost_per_call`` tool: the CPU time, wait time and number of queries per request or task."""
 
 from __future__ import annotations
 

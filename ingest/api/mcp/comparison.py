@@ -78,7 +78,7 @@ def compare(caller: Caller, args: Compare) -> TextBuilder:
 def _base_of(caller: Caller, args: Compare, after: Selection) -> Selection:
     """Return the selection for the baseline.
 
-    ``after`` is the selection that is compared with the baseline. It supplies any values that the arguments omit.
+    ``after`` is the other side of the comparison. Values that the arguments omit are derived from ``after``.
     """
     matchers = matchers_of(args.base) or after.matchers
     if not any(one.name == LABEL_SERVICE_NAME for one in matchers):

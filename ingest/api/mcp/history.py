@@ -93,8 +93,8 @@ def function_history(caller: Caller, args: FunctionHistory) -> TextBuilder:
 def _outlived(selection: Selection, wanted: str) -> Selection:
     """Return the selection with a profile type added, even if the selected range has only roll-ups.
 
-    Roll-ups remain after their profiles have been deleted or have left the queryable range. The stored types cannot be
-    looked up then, so ``wanted`` must be a complete profile type id.
+    Roll-ups remain after their profiles have been deleted or have left the queryable range. In that case the stored
+    profile types cannot be looked up, so ``wanted`` must be a complete profile type id.
     """
     try:
         return typed(selection, wanted)

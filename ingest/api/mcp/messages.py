@@ -2,12 +2,12 @@
 
 Two generations of clients are supported. Since protocol version 2026-07-28, each request carries its version in
 ``params._meta`` and repeats routing information in headers for proxies. Older clients begin with an ``initialize``
-handshake. This server stores no state for the handshake, so it issues no session id. One old protocol version allowed
-batches of messages; they are rejected.
+handshake. This server stores no state for the handshake, so it issues no session id. Batches of messages are rejected,
+although one old protocol version allowed them.
 
 Without sessions the protocol has only five methods, so the SDK's server is not used. That server needs an event loop,
-42 MB and 3 s of CPU time per web process, against 0.4 MB and 0.06 s here. It also installs a second package named
-``multipart``. The tests use the SDK's client.
+and costs 42 MB of memory and 3 s of CPU time per web process. This module costs 0.4 MB and 0.06 s. The SDK also
+installs a second package named ``multipart``. The tests use the SDK's client.
 """
 
 from __future__ import annotations

@@ -56,7 +56,7 @@ def why_no_data(caller: Caller, args: WhyNoData) -> TextBuilder:
 
 
 def _stored(selection: Selection) -> list[str]:
-    """Report whether the range has matching profiles, and if not, which ranges and services have data."""
+    """Report whether the range has matching profiles. If not, report which time range and services do have data."""
     querier, what = processes.get_querier(), shown(selector_text(selection.matchers))
     between = span(selection.start_ms, selection.end_ms)
     if complete(querier.series(selection, (LABEL_SERVICE_NAME,))):
