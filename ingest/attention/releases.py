@@ -104,7 +104,7 @@ def judge_releases(
 
 
 def _current(found: Mapping[str, ReleaseAssessment], now_ms: int) -> Iterator[tuple[str, ReleaseAssessment]]:
-    """Yield the newest release of each service."""
+    """Yield the newest release of each service, unless it is too old to be reported."""
     newest: dict[str, int] = {}
     for one in found.values():
         newest[one.service] = max(newest.get(one.service, 0), one.first_seen_ms)

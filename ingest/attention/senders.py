@@ -19,8 +19,8 @@ from ingest.time_units import MS_PER_HOUR
 _MOST_ALONE: Final = 3
 _HOURS_OF_DAY: Final = 24
 _DAYS_OF_WEEK: Final = 7
-#: Tolerances in hours: a usual pause may begin this much earlier or later than on another day, and may end this much
-#: later.
+#: Tolerances in hours: regular downtime may begin this much earlier or later than on another day, and may end this
+#: much later.
 _STOP_TOLERANCE: Final = 2
 _START_TOLERANCE: Final = 1
 #: Hours of history that are needed to recognize a weekly pause.

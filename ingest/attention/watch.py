@@ -47,7 +47,7 @@ class AttentionState(msgspec.Struct, frozen=True, omit_defaults=True):
     stalls: tuple[Finding, ...] = ()
     rollbacks: tuple[Finding, ...] = ()  #: separate for the same reason
     releases: dict[str, ReleaseAssessment] = {}
-    charts: dict[str, Sparkline] = {}  #: alert charts, keyed by finding subject
+    charts: dict[str, Sparkline] = {}  #: alert charts, keyed by ``alert_subject``
 
     def is_due(self, last_push_ms: int, now_ms: int, pause_ms: int) -> bool:
         """Return whether another check is due.

@@ -21,7 +21,8 @@ class CommitDelay:
     """Decides when the queued pushes of one process are prepared and sent.
 
     The next batch waits until the number of queued pushes reaches the recent peak of concurrent pushes. The delay lasts
-    at most twice the duration of a batch, counted from the start of the previous batch.
+    at most twice the duration of a batch, counted from the start of the previous batch. ``FULL_BATCH_PUSHES`` and
+    ``MAX_DELAY_SECONDS`` cap these two values.
 
     Threads call these methods without a lock. A lost update only changes the size of one batch.
     """

@@ -488,8 +488,8 @@ def _over_budget(budget: RequestBudget, limits: Limits) -> Rejection:
 
 def _too_many_bytes(limits: Limits) -> Rejection:
     message = (
-        f"The profiles of the request have more than {limits.ingestion_body_limit_bytes} bytes together once "
-        "decompressed (ingestion_body_limit_bytes); nothing was stored."
+        f"The total decompressed size of the request's profiles exceeds {limits.ingestion_body_limit_bytes} bytes "
+        "(ingestion_body_limit_bytes); nothing was stored."
     )
     return Rejection(Reason.BODY_SIZE_LIMIT_EXCEEDED, message)
 

@@ -181,7 +181,7 @@ def _if_busy(sender: Sender) -> str:
     """
     if sender.client in SEES_NO_FORKS:
         return (
-            f"{_EXPECTED} If the program is busy, its work is done by forked processes, such as the workers "
+            f"{_EXPECTED} If the program is busy, its work probably runs in forked processes, such as the workers "
             "of gunicorn --preload, Celery or a process pool. This agent does not profile forks. "
             f"{IN_EACH_FORK} `phlare attach PID --children` shows all of the processes now."
         )

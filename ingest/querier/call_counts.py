@@ -231,7 +231,7 @@ class _Reader:
         if len(groups) * empty.steps > _MAX_CELLS:
             message = (
                 f"The selector matches {len(groups)} combinations of route and process, which is too many. "
-                "Select fewer, or a shorter range."
+                "Narrow the selector or the time range."
             )
             raise QueryRejectedError(Rejection(Reason.QUERY_LIMIT, message))
         totals: dict[Labels, F64] = defaultdict(lambda: np.zeros(empty.steps))

@@ -52,7 +52,9 @@ def source_notes(counted: CountedCalls) -> tuple[str, ...]:
     if counted.process_labels == (LABEL_SERVICE_NAME,):
         notes.append("The figures are correct only if the counter and the profiles come from the same processes.")
     if any(one.handler == WHOLE_SERVICE for one in counted.series):
-        notes.append("The counter and the profiles share no route label, so background work counts towards calls.")
+        notes.append(
+            "The counter and the profiles have no route label in common, so the cost per call includes background work."
+        )
     return (" ".join(notes),)
 
 

@@ -86,7 +86,7 @@ def timed_rows(
 
 
 def timestamps_of(selection: PartSelection, part: Part, rows: Rows) -> TimestampsReply:
-    """Return the first and last timestamps of each process in ``rows``.
+    """Return the first two and the last two timestamps of each process in ``rows``.
 
     If a process's profiles in this part alternate in time with its profiles in another part, all of its timestamps are
     returned.

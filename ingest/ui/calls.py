@@ -31,7 +31,8 @@ from ingest.wiring.calls import get_call_costs
 def calls(request: HttpRequest) -> HttpResponse:
     """Show one service's costs per call.
 
-    The selector in the ``query`` parameter chooses the service. The default is the first service that counts calls.
+    The selector in the ``query`` parameter chooses the service. The default is the first service that counts calls,
+    or else the first with CPU profiles.
     """
     return fleet_page(request, "calls", RANGES, {"from": "now-1h"}, _filled)
 

@@ -12,7 +12,7 @@ from ingest.profiles.reasons import Rejection
 
 
 def tenants_of_page(request: HttpRequest, scope: Scope) -> tuple[str, ...] | Rejection:
-    """Return the tenants in the query string, or else the session's tenant."""
+    """Return the tenants in the query string, or else those that :func:`tenants_of` finds in the request."""
     if settings.INGEST.multitenancy_enabled and request.GET.get("tenant"):
         request.META["HTTP_X_SCOPE_ORGID"] = request.GET["tenant"]
     return tenants_of(request, scope)

@@ -211,8 +211,8 @@ def dismiss(tenant: str, person: str, finding: str) -> None:
 def _has_profiles(tenant: str) -> bool:
     """Return whether the tenant has recent profiles. Raises QueryRejectedError and UnavailableError.
 
-    This query is used if the push inbox is disabled. The periodic analysis cannot be used instead, because it sees
-    profiles only once they are in a block.
+    This query is used if the push inbox is disabled or lists no profiles. The periodic analysis cannot be used instead,
+    because it sees profiles only once they are in a block.
     """
     now_ms = _now_ms()
     return bool(whole(processes.get_querier().profile_types((tenant,), now_ms - _FIRST_MS, now_ms)))

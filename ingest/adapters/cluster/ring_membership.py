@@ -118,7 +118,7 @@ def _replica_sets(
 
 
 def _unordered(found: ReplicaSet | NoReplicaSet) -> Hashable:
-    """Return a key that is equal for replica sets with the same ingesters."""
+    """Return a key that identifies a replica set regardless of the order of its ingesters."""
     if isinstance(found, ReplicaSet):
         return frozenset(found.instances), found.max_errors, frozenset(found.absent)
     return found

@@ -4,8 +4,9 @@ The state consists of a token bucket, the active series, and the elected Prometh
 atomic script that uses the server's clock. Keys expire once they are no longer relevant.
 
 A tenant's series are stored as 64-bit numbers in Redis sets. Each time window has its own *generation* of sets. Each
-set has at most a few hundred members, so that Redis uses its compact encoding of 8 bytes per member; a large set takes
-seven times as much. The number of sets in a generation is derived from the series limit when the generation starts.
+set should have at most a few hundred members, so that Redis uses its compact encoding of 8 bytes per member; a large
+set takes seven times as much. The number of sets in a generation is derived from the series limit when the
+generation starts, up to 4 096.
 """
 
 from __future__ import annotations

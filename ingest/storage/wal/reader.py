@@ -166,8 +166,9 @@ class Replay:
                 self._files.close(fd)
 
     def _settle(self, damage: WalDamage, segment: _Segment, fd: int) -> WalDamage:
-        """Copy the damaged range to quarantine. If the range is at the end of the newest segment, truncate
-        the segment.
+        """Handle a damaged range if the reader repairs the log.
+
+        A range that may hold data is copied to quarantine. A range at the end of the newest segment is truncated.
         """
         if not self._repair:
             return damage

@@ -268,7 +268,6 @@ def _malformed(why: str) -> Rejection:
 def _too_much_growth(request_bytes: int) -> Rejection:
     return Rejection(
         Reason.BODY_SIZE_LIMIT_EXCEEDED,
-        f"The profiles of the request would grow to more than {MAX_GROWTH} times the request's "
-        f"{request_bytes} bytes when the shared symbols are copied into each profile; nothing was stored. "
-        "Send fewer profiles at once.",
+        f"Copying the shared symbols into each profile would expand this request of {request_bytes} bytes more than "
+        f"{MAX_GROWTH} times; nothing was stored. Send fewer profiles at once.",
     )
