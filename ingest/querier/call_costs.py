@@ -199,7 +199,9 @@ def _changes(
     if common is None:
         return found, ()
     means = (quantity(round(one.cpu_ns), cpu.sample_unit) for one in (common.left, common.right))
-    note = "The routes and tasks without a significant change of their own are {} together: from {} to {} per call."
+    note = (
+        "Some routes and tasks did not change significantly one by one. Combined, they are {}: from {} to {} per call."
+    )
     return found, (note.format(_verdict(common), *means),)
 
 

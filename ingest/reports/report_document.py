@@ -243,7 +243,7 @@ def _handlers(report: Report, calls: CallTable, style: Style) -> Section:
     if any(one.is_rough for one in listed):
         sentences.append(ROUGH_NOTE)
     if rest := len(calls.rows) - len(listed):
-        sentences.append(f"Not listed: {rest} more with less CPU time.")
+        sentences.append(f"Not listed: {counted(rest, 'other handler')} with less CPU time.")
     return Section(
         "Cost of routes and tasks",
         sentences=sentences,

@@ -37,7 +37,7 @@ def sentence(comparison: Comparison, profile_type: ProfileType, smallest_change:
         return "There is too little data to compare."
     if comparison.verdict is ComparisonVerdict.EQUAL:
         subject = "No function" if comparison.handlers is None else "No cost per call changed, and no function"
-        return f"{subject} changed significantly by {_percent(smallest_change)} of {resource} or more."
+        return f"{subject} changed significantly (threshold: {_percent(smallest_change)} of {resource})."
     if comparison.verdict is ComparisonVerdict.LOAD:
         one = _most_shifted(comparison)
         shares = f"from {_percent(one.left_share)} to {_percent(one.right_share)} of {resource}"

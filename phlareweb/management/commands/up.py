@@ -272,7 +272,7 @@ def _redis_command(data_dir: Path) -> tuple[str, ...]:
 
 @contextmanager
 def _lock(run_dir: Path) -> Iterator[None]:
-    """Take an exclusive lock on the data directory. The kernel releases it however the process ends."""
+    """Take an exclusive lock on the data directory. The kernel releases it even if the process crashes."""
     run_dir.mkdir(parents=True, exist_ok=True)
     with open(run_dir / "up.lock", "a+", encoding="ascii") as file:
         try:

@@ -76,7 +76,7 @@ def test_a_renamed_function_is_no_regression() -> None:
 def test_equal_releases_are_equal() -> None:
     found, summary = compared(BASE, {stack: 3 * value for stack, value in BASE.items()})
     assert (found.verdict, found.findings, found.why_unsure) == (ComparisonVerdict.EQUAL, (), "")
-    assert summary == "No function changed significantly by 1 % of CPU or more."
+    assert summary == "No function changed significantly (threshold: 1 % of CPU)."
 
 
 def test_insufficient_data_is_reported_and_not_treated_as_equal() -> None:
