@@ -12,7 +12,11 @@ import time
 import pyroscope
 
 #: Pause between iterations. Half a core is enough to profile the program.
-PAUSE_SECONDS = 0.06
+PAUSE_SECONDS = 0.2
+#: CPU time per request. The agent does not read a stack and its tags atomically, so a sample at a request boundary can
+#: get the other request's tag. Timed requests keep the share of such samples small on a fast machine too.
+FAST_SECONDS = 0.08
+SLOW_SECONDS = 0.16
 
 
 def work_until(deadline: float) -> None:
@@ -23,13 +27,17 @@ def work_until(deadline: float) -> None:
 
 
 def handle_fast_route() -> None:
+    end = time.thread_time() + FAST_SECONDS
     with pyroscope.tag_wrapper({"route": "/fast"}):
-        count_to(200_000)
+        while time.thread_time() < end:
+            count_to(200_000)
 
 
 def handle_slow_route() -> None:
+    end = time.thread_time() + SLOW_SECONDS
     with pyroscope.tag_wrapper({"route": "/slow"}):
-        add_squares(600_000)
+        while time.thread_time() < end:
+            add_squares(600_000)
 
 
 def count_to(limit: int) -> int:
