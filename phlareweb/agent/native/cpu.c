@@ -117,11 +117,12 @@ static bool log_native_sample(struct thread *worker, int64_t weight_ns) {
 }
 
 bool log_cpu_sample(struct thread *thread, int64_t weight_ns) {
+    uint64_t sequence = thread->meters.sequence;
+    if (sequence % 2) return false;
     uint64_t meter = thread->meters.running_labels;
-    if (meter == METER_SWITCHING) return false;
     struct event *event = log_stack(EVENT_CPU, thread->tid, thread->state, MAX_FRAMES);
     /* A polled thread may switch while its stack is read. The event then keeps the weight 0. */
-    if (!event || thread->meters.running_labels != meter) return false;
+    if (!event || thread->meters.sequence != sequence) return false;
     event->value = (int64_t)meter;
     event->count = samples_twice ? weight_ns / 2 : weight_ns;
     event->detail = thread->state && thread->state == collecting_state;

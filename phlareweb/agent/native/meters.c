@@ -39,14 +39,16 @@ static struct meters *begin_switch(uint64_t labels) {
     struct meter *next = labels ? meter_of(meters, labels) : NULL;
     if (next && ++next->calls > MAX_METERED_CALLS) next = NULL;
     if (next == meters->running) return NULL;
-    meters->running_labels = METER_SWITCHING;
+    meters->sequence |= 1;
     charge(meters, read_clock(CLOCK_THREAD_CPUTIME_ID));
     meters->running = next;
     return meters;
 }
 
 static void end_switch(struct meters *meters) {
-    if (meters) meters->running_labels = meters->running ? meters->running->labels : 0;
+    if (!meters) return;
+    meters->running_labels = meters->running ? meters->running->labels : 0;
+    meters->sequence = (meters->sequence | 1) + 1;
 }
 
 void switch_meter(uint64_t labels) { end_switch(begin_switch(labels)); }

@@ -104,9 +104,6 @@ uint64_t stack_fingerprint(void); /* of the calling thread; needs the GIL */
 /* ---------------------------------------------------------------------------------------------------------- meters.c */
 
 #define METER_SLOTS 16
-/* The value of `running_labels` while the meter and the thread's labels may disagree. A sample taken then would move a
- * whole sampling period into or out of a route whose other time is exact, so it is left out. */
-#define METER_SWITCHING 1
 
 struct meters {
     struct meter {
@@ -115,6 +112,9 @@ struct meters {
     } slots[METER_SLOTS], *running;
     int64_t since_ns;                /* the thread's CPU clock when `running` was last charged */
     _Atomic uint64_t running_labels; /* for samples, which are taken without the GIL */
+    /* A sequence lock: odd while the meter and the thread's labels may disagree. A sample that overlaps a switch would
+     * move a whole sampling period into or out of a route whose other time is exact, so it is left out. */
+    _Atomic uint64_t sequence;
 };
 
 struct thread;
