@@ -86,7 +86,7 @@ def test_an_unreadable_ring_blocks_readiness_and_restarts_the_minimum_duration(c
         assert (member.why_not_ready() or "").startswith("The ring cannot be read: ")
         cluster.server.start()
         # The entry was lost with the server; the heartbeat that is due brings it back.
-        eventually(lambda: "Waiting for 1.0 s" in (member.why_not_ready() or ""), "well again, and waiting once more")
+        eventually(lambda: "another 1.0 s" in (member.why_not_ready() or ""), "the minimum duration restarts")
         clock.seconds += 1
         assert member.why_not_ready() is None
     finally:

@@ -136,7 +136,7 @@ FAULTS = {
         facts(snapshot([])), HealthState.DOWN, NONE, NONE, ["No ingester has joined", "docs/deployment.md"],
     ),
     "one of three joined": (
-        facts(snapshot(spaced("A"))), HealthState.DOWN, NONE, ALL, ["has 1 instance: 2 copies are needed"]
+        facts(snapshot(spaced("A"))), HealthState.DOWN, NONE, ALL, ["has 1 instance: 2 replicas are needed"]
     ),
     "one is enough": (facts(snapshot(spaced("A"), 1)), HealthState.OK, ALL, ALL, []),
     "nobody joined yet": (facts(snapshot([]), is_young=True), HealthState.STARTING, NONE, NONE, ["No ingester"]),

@@ -232,7 +232,7 @@ def test_constantly_changing_sources_end_in_a_clear_error() -> None:
     def fault(source: str, request: ReadRequest) -> ReadReply | None:
         return ReadReply(gone=["head-a"]) if request.op is ReadOp.MERGE else None
 
-    with pytest.raises(UnavailableError, match="moved"):
+    with pytest.raises(UnavailableError, match="blocks changed while the query was running"):
         Cluster(three(1), fault=fault).read()
 
 
