@@ -43,7 +43,7 @@ print(json.dumps({
 }))
 """
 
-#: URLs by screenshot name, with a row's name as the placeholder for its id.
+#: URLs by screenshot name. A placeholder such as ``{tenant}`` stands for the id of that row.
 PAGES = {
     "overview": "/admin/",
     "tenants": "/admin/ingest/tenant/",
@@ -73,7 +73,7 @@ PAGES = {
 
 @pytest.fixture(scope="module")
 def pages(cluster: Cluster) -> dict[str, str]:
-    """The URLs, for existing rows: a superuser, a tenant with a limit override, a token and a block."""
+    """The URLs, with the ids of real rows: a superuser, a tenant with a limit override, a token and a block."""
 
     def is_uploaded() -> bool:
         _, body, _ = cluster.request("GET", "/api/v1/ring")

@@ -58,8 +58,9 @@ def troubled(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 def open_shop(cluster: Cluster) -> None:
-    """Push an hour of the demo, shifted so that its slower release began 15 minutes ago. Newer releases are not
-    evaluated.
+    """Push an hour of the demo, shifted so that its slower release began 15 minutes ago.
+
+    The server does not evaluate a release in its first minutes.
     """
     now_ns, turn_ns = time.time_ns(), 2 * ROLLOUT_SECONDS * NS_PER_SECOND
     end_ns = now_ns // turn_ns * turn_ns + ROLLOUT_SECONDS * NS_PER_SECOND + 15 * MINUTES_NS

@@ -1,5 +1,6 @@
-"""Two recordings of real programs show the API's figures, both pushed on the diff page and as files on the
-upload page.
+"""Comparisons of two recordings of real programs show the same figures as the API.
+
+The recordings are compared as pushed profiles on the diff page, and as files on the upload page.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The diff page against a real database: its main paths, each of its states, by pointer and by keys."""
+"""The diff page against a real database: its main workflows and all its states, with pointer and keyboard."""
 
 from __future__ import annotations
 
@@ -121,7 +121,7 @@ def test_graph_table_and_search_use_the_same_comparison_mode(page: Page) -> None
         page.get_by_role("searchbox", name=controls.SEARCH).locator("visible=true").fill("^serve$")
         change, a, b = page.locator(".changes tbody tr").first.locator("td").all_inner_texts()[:3]
         graph = page.locator(".diff-overlay")
-        for _ in range(5):  # to the only frame of this function
+        for _ in range(5):  # move down to the only frame of this function
             graph.press("ArrowDown")
         live_text = graph.locator(".flame-live")
         expect(live_text).to_contain_text(f"serve: total A {a}, B {b}, ")

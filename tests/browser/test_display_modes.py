@@ -64,7 +64,7 @@ KEPT = """() => {
 def test_print_uses_the_light_theme_whatever_the_screen_theme(open_page: OpenPage) -> None:
     page = open_page(theme="dark")
     explore(page, query=CHECKOUT, type=CPU)
-    expect(page.locator("#releases li").first).to_be_visible()  # drawn last, as the timeline's marks
+    expect(page.locator("#releases li").first).to_be_visible()  # drawn last, like the timeline's marks
     page.evaluate(KEPT)
     dark = page.evaluate("drawn()")
     page.emulate_media(media="print")

@@ -1,4 +1,4 @@
-"""Explore in Chromium against a real cluster with the demo's profiles: clicked, typed, linked to, gone back from."""
+"""Explore in Chromium against a real cluster with the demo's profiles: clicks, typing, links and the back button."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def record_requests(page: Page) -> list[str]:
 
 
 def drag(page: Page, chart: Locator, start: float, end: float) -> None:
-    """Drag over a part of a chart, from and to these shares of its width."""
+    """Drag across a chart from ``start`` to ``end``, given as fractions of its width."""
     box = chart.bounding_box()
     assert box is not None
     middle = box["y"] + box["height"] / 2
@@ -39,7 +39,7 @@ def drag(page: Page, chart: Locator, start: float, end: float) -> None:
 
 def test_one_lands_on_the_flame_graph_of_the_first_service(page: Page) -> None:
     explore(page)
-    # In this order, with whatever other tests of the package have pushed between them.
+    # The order is fixed, but services that other tests have pushed may appear in between.
     expect(page.locator("#services .name")).to_contain_text(
         ["All services", "billing", "catalog", "checkout", "storefront"]
     )
@@ -241,7 +241,7 @@ def test_a_selector_is_written_with_the_labels_and_values_there_are(page: Page) 
     field.press("ArrowDown")
     field.press("Enter")
     expect(field).to_have_value('{region="eu-west"}')
-    assert paths == ["labels", "labels/region/values"]  # and not once more with each letter
+    assert paths == ["labels", "labels/region/values"]  # no further request per keystroke
     field.press("Enter")
     has_state(page, query='{region="eu-west"}')
     loaded(page)

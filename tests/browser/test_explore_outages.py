@@ -29,7 +29,8 @@ def test_while_redis_hangs_one_message_is_shown_and_the_old_graph_stays(open_pag
     page = open_page(expected=("503", "504"))
     explore(page, query=CHECKOUT, type=CPU)
     facts = page.locator("#facts").inner_text()
-    api(cluster, "series")  # for one second, the next query needs no Redis request before it waits for ingesters
+    # For one second after this call, the next query needs no Redis request before it waits for ingesters.
+    api(cluster, "series")
     with cluster.halted("redis"):
         page.get_by_role("button", name=controls.REFRESH).click()
         everything = re.compile("services, the timeline and the flame graph.*Redis")

@@ -1,4 +1,7 @@
-"""The exported page, opened from a file in Chromium, has a graph, tooltips, zoom and search, and executes no name."""
+"""The exported page, opened from a file in Chromium, has a graph, tooltips, zoom and search.
+
+Function names are never executed as code.
+"""
 
 from __future__ import annotations
 

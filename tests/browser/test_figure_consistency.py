@@ -1,4 +1,4 @@
-"""Every page that shows a quantity shows the same figure, which is also that of a model of the pushed data.
+"""All pages show the same figure for a quantity, and that figure matches a model of the pushed data.
 
 The data has several pods, gaps, a service that stops, a rollback and rejected pushes.
 """
@@ -190,7 +190,7 @@ def expect_diff(page: Page, profile_type: str, times: dict[str, str], amounts: d
 
 
 def test_memory_of_a_service_that_stopped(page: Page, shop: Shop) -> None:
-    minutes = (66, 5)  # no multiple of any step
+    minutes = (66, 5)  # not a multiple of any step
     times = shop.range(minutes)
     services = {name: memory_text(shop.memory(minutes, service_name=name)) for name in ("payments", "checkout")}
     pods = {pod: memory_text(shop.memory(minutes, pod=pod)) for pod in ("payments-a", "payments-b", "payments-c")}

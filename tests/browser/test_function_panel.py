@@ -118,7 +118,7 @@ def test_a_click_on_a_frame_opens_its_function_with_all_callers(page: Page) -> N
     state = {"query": CHECKOUT, "type": CPU, "from": str(now_ms - DAY_MS // 24), "until": str(now_ms)}
     explore(page, **state, view="flame", steps='[{"kind": "focus", "name": "place_order"}]')
     canvas, tooltip = page.locator("#flame canvas"), page.locator("#flame .flame-tooltip strong")
-    for x in range(20, 1000, 40):  # along the callees of place_order
+    for x in range(20, 1000, 40):  # move the pointer along the callees of place_order
         canvas.hover(position={"x": x, "y": 50})
         if tooltip.all_inner_texts() == ["show_cart"]:
             break
@@ -159,7 +159,7 @@ def test_each_version_of_the_source_has_its_own_costs_and_markup_stays_text(page
     expect(source.locator("[open] tbody tr")).to_have_text(
         ["10def price():", f"11300 ms 30.0 %300 ms    note = '{MARKUP}'", "12600 ms 60.0 %600 ms    return 2"]
     )
-    expect(source.get_by_role("link")).to_have_count(0)  # the lines are of two revisions
+    expect(source.get_by_role("link")).to_have_count(0)  # the lines come from two revisions
     source.get_by_label("Release").select_option(label=MARKUP)
     expect(source.locator("summary")).to_have_count(1)
     expect(source.get_by_role("link", name="Line 12")).to_have_attribute(

@@ -1,4 +1,4 @@
-"""Every page in both themes, on a phone and on a wall: nothing serious for axe, no sideways scroll, a quiet console."""
+"""Every page in both themes, from phone to 4K: no serious axe violation, horizontal scrolling or console message."""
 
 from __future__ import annotations
 
@@ -33,27 +33,27 @@ PAGES = [
     "accounts/login/",
 ]
 SCREENS = (390, 844), (1440, 900)
-#: Pages whose first heading is for screen readers alone.
+#: Pages whose first heading is only for screen readers.
 WITHOUT_TITLE = {"explore", "diff"}
-#: The texts of cells that end beyond the window, or have more than three lines in less than a third of it.
+#: Returns the texts of cells that overflow the window, or wrap to over three lines in under a third of its width.
 MISPLACED = """cells => cells.filter((one) => {
   const { right, width, height } = one.getBoundingClientRect();
   return right > innerWidth || (width < innerWidth / 3 && height > 70);
 }).map((one) => one.textContent)"""
-#: The height of the page while an element is empty, and while it has a long text.
+#: Returns the page's height with an element empty, and with a long text in it.
 HEIGHTS = """one => ['', 'a name and a number, '.repeat(9)].map((text) => {
   one.textContent = text;
   return document.body.scrollHeight;
 })"""
-#: Pages that use all of a wall of 4K.
+#: Pages that use the full width of a 4K screen.
 FILLED = {"explore", "status"}
-#: 1280 pixels at 400 %, where WCAG asks for one column (success criterion 1.4.10).
+#: 1280 pixels at 400 % zoom, where WCAG requires a single column (success criterion 1.4.10).
 FOUR_TIMES: ViewportSize = {"width": 320, "height": 256}
 
 
 @pytest.fixture(scope="module", autouse=True)
 def _trouble(cluster: Cluster) -> None:
-    """Something to show where trouble is shown."""
+    """Send an invalid push, so that pages have a problem to show."""
     body = cluster.request("POST", "/api/v1/profiles?__name__=process_cpu&service_name=broken", b"no profile")
     assert body[0] == 400
 
@@ -61,7 +61,7 @@ def _trouble(cluster: Cluster) -> None:
 def settled(page: Page, path: str) -> None:
     """Open a page and wait until it has requested its data."""
     page.goto(f"/{path}")
-    if page.locator("#status").count() and path != "upload":  # which has no status before there is a file
+    if page.locator("#status").count() and path != "upload":  # upload has no status until a file is chosen
         has_status(page, "loaded", "live")
 
 
@@ -92,7 +92,7 @@ def test_it_fits_every_screen_and_nothing_is_serious_for_axe_in_either_theme(ope
 
 
 def on_both_screens(page: Page, name: str) -> None:
-    """Show a page on a phone, then on a desk."""
+    """Show a page at phone size, then at desktop size, and assert that it fits the width of both."""
     for size in SCREENS:
         page.set_viewport_size(in_pixels(size))
         picture(page, f"{name}-{size[0]}")

@@ -94,7 +94,7 @@ def test_switching_tenants_in_another_tab_does_not_affect_an_open_page(open_page
     expect(page).to_have_url(re.compile("tenant=team-b"))
     with page.expect_popup() as opened:
         page.evaluate("window.open('/limits')")
-    other = opened.value  # of the session's tenant, which is then added to the URL
+    other = opened.value  # opens with the session's tenant, which is then added to the URL
     expect(other).to_have_url(re.compile("tenant=team-b"))
     expect(other.locator("#figures")).to_contain_text("team-b")
     page.get_by_role("combobox", name="Tenant").fill("team-a")

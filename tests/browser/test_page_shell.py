@@ -21,7 +21,7 @@ def test_every_page_is_reached_from_the_bar_by_keyboard_alone(page: Page) -> Non
     expect(page.get_by_role("link", name="Skip to content")).to_be_focused()
 
     def names(count: int) -> list[str]:
-        """Return what has the focus after each of so many steps."""
+        """Press Tab ``count`` times, and return the text of the focused element after each press."""
         found = []
         for _ in range(count):
             page.keyboard.press("Tab")
@@ -105,7 +105,7 @@ def test_a_long_wait_says_so_and_can_be_cancelled(page: Page) -> None:
 
 
 def test_static_files_are_content_hashed_compressed_and_cached_indefinitely(open_page: OpenPage) -> None:
-    page = open_page(is_own=True)  # another may have them still
+    page = open_page(is_own=True)  # a reused page may have the files cached
     found = {}
 
     def look(response) -> None:  # type: ignore[no-untyped-def]

@@ -86,7 +86,7 @@ def test_three_values_are_shown_side_by_side_and_a_row_leads_to_its_lines(
     page.get_by_label("Compare by").select_option("route")
     expect(page.locator("#across figcaption")).to_have_text(["/cart", "/checkout", "/search"])
     rows = page.locator("#across tbody tr")
-    # each accounts for nearly all of one route
+    # Each of these functions accounts for nearly all of one route.
     expect(rows.first).to_contain_text(re.compile("search_products|place_order"))
     row = rows.filter(has_text="search_products")
     top = api(cluster, "top", query=CPU + '{service_name="checkout", route="/search"}')

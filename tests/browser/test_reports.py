@@ -16,7 +16,7 @@ from tests.support.browser.explore_page import CHECKOUT, CPU, explore
 
 @pytest.fixture
 def offline(browser: Browser) -> Iterator[Page]:
-    """A phone without network and without JavaScript, on which a page must request no other resource."""
+    """A phone-sized page without network or JavaScript. The document must request no other resource."""
     page = browser.new_page(offline=True, java_script_enabled=False, viewport={"width": 390, "height": 844})
     requested: list[str] = []
     page.on("request", lambda one: requested.append(one.url))

@@ -181,7 +181,7 @@ def test_an_unreadable_file_is_rejected_with_a_message(
     page.goto("/upload")
     bring(page, files[name])
     expect(page.locator("#file-list")).to_contain_text(said)
-    expect(page.get_by_role("button", name=controls.RETRY)).to_have_count(0)  # the file stays as it is
+    expect(page.get_by_role("button", name=controls.RETRY)).to_have_count(0)  # a retry would send the same file
     picture(page, f"upload-{name.partition('.')[0]}")
 
 
@@ -203,7 +203,7 @@ def test_reading_can_be_cancelled_and_adding_a_file_does_not_cancel_it(page: Pag
     page.locator("#picker").set_input_files(files["before.folded"])
     has_status(page, "loading")
     page.unroute("**/api/v1/inspect?**")
-    page.locator("#picker").set_input_files(files["after.folded"])  # both are read now
+    page.locator("#picker").set_input_files(files["after.folded"])  # both files are read now
     expect(page.locator("#compare")).to_be_visible(timeout=PATIENCE_MS)
     expect(page.locator("#file-list .notice")).to_have_count(0)
     page.route("**/api/v1/inspect?**", lambda route: held.append(route))

@@ -14,7 +14,7 @@ def true_costs(output: str) -> dict[str, float]:
 
 
 def score(true: dict[str, float], shown_seconds: Callable[[str], float]) -> float:
-    """Return the share of the CPU time that is shown on the function that used it. Excess time lowers it."""
+    """Return the share of CPU time that is attributed to the right function. Over-reported time lowers the score."""
     shown = {function: shown_seconds(function) for function in true}
     right = sum(min(true[function], shown[function]) for function in true)
     return right / max(sum(true.values()), sum(shown.values()))

@@ -24,8 +24,8 @@ class ReceivedSample:
 
     sample_type: str
     functions: tuple[str, ...]  #: innermost first
-    lines: tuple[int, ...]  #: of the functions
-    labels: Mapping[str, str]  #: of the series and of the sample
+    lines: tuple[int, ...]  #: the line number in each function
+    labels: Mapping[str, str]  #: series labels and sample labels
     time_ns: int
     value: int
 
@@ -39,7 +39,7 @@ class ProfileReceiver(ThreadingHTTPServer):
         self.samples: list[ReceivedSample] = []
 
     def phlare_run(self, *options: str) -> list[str]:
-        """Return the words that precede a command to profile it."""
+        """Return the ``phlare run`` arguments to put before a command to profile it."""
         return [sys.executable, "-m", "ingest.cli", "run", "--url", self.url, *options, "--"]
 
     def profile(self, command: Sequence[str], *options: str, **variables: str) -> subprocess.CompletedProcess[str]:
@@ -60,7 +60,7 @@ class ProfileReceiver(ThreadingHTTPServer):
         ]
 
     def total(self, sample_type: str, function: str = "", **labels: str) -> int:
-        """Return the sum of :meth:`select`."""
+        """Return the total value of the samples that :meth:`select` returns."""
         return sum(one.value for one in self.select(sample_type, function, **labels))
 
     def cpu_seconds(self, function: str = "", **labels: str) -> float:
@@ -107,7 +107,7 @@ def _decode(data: bytes, series_labels: Mapping[str, str]) -> Iterator[ReceivedS
 
 @contextmanager
 def receiving() -> Iterator[ProfileReceiver]:
-    """Serve while the block lasts."""
+    """Run a receiver for the duration of the ``with`` block."""
     with ProfileReceiver() as receiver:
         threading.Thread(target=receiver.serve_forever, args=[0.02], daemon=True).start()
         try:
@@ -117,12 +117,12 @@ def receiving() -> Iterator[ProfileReceiver]:
 
 
 def environment(**variables: str) -> dict[str, str]:
-    """Return the variables of a test program."""
+    """Return the environment variables for a test program."""
     return {**clean_environment(), "PYTHONPATH": str(ROOT), **variables}
 
 
 def run(command: Sequence[str], **variables: str) -> subprocess.CompletedProcess[str]:
-    """Run a command in the folder of the programs, to its end."""
+    """Run a command in the ``programs`` folder and wait for it to exit."""
     return subprocess.run(
         command, cwd=PROGRAMS, env=environment(**variables), capture_output=True, text=True, timeout=240
     )

@@ -23,7 +23,7 @@ from tests.support.cluster.queue_redis import QueueRedis
 #: The mean CPU time of the two handlers.
 _REQUEST_SECONDS = 0.009
 _UWSGI = ("uwsgi", "--master", "--die-on-term", "--processes", "2", "--module", "measured:django_app()")
-#: Commands in the environment's ``bin`` folder, without the address at their end.
+#: Commands in the environment's ``bin`` folder, without their last argument, the listen address.
 WEB_SERVERS = {
     "gunicorn": ("gunicorn", "measured:django_app()", "--workers", "2", "--bind"),
     "gunicorn-threads": ("gunicorn", "measured:django_app()", "--threads", "4", "--bind"),

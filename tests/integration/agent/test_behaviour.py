@@ -13,7 +13,7 @@ from tests.support.cluster.cluster import wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
-#: This interpreter, those that pyenv has from 3.12 on, and those in the variable, separated by colons.
+#: This interpreter, pyenv's interpreters from 3.12 on, and the colon-separated paths in PHLARE_TEST_PYTHONS.
 PYTHONS = [
     sys.executable,
     *sorted(map(str, Path.home().glob(".pyenv/versions/3.1[2-5].*[0-9]/bin/python"))),

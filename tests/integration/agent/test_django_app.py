@@ -1,5 +1,6 @@
-"""A project that adds ``phlareweb.agent`` and sets PHLARE_AGENT_URL: its views and tasks are in the flame graphs, under
-every server that forks.
+"""Profiling of a Django project that adds ``phlareweb.agent`` and sets PHLARE_AGENT_URL.
+
+Its views and tasks appear in the flame graphs under every forking server.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
 PROJECT = Path(__file__).parent / "project"
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
-#: How long a request keeps a processor busy: of it the sampler sees some, however busy the machine is.
+#: The CPU time of a request. Long enough that the sampler catches some of it, however busy the machine is.
 BURN_MS = 400
 
 
@@ -35,7 +36,7 @@ def cluster(shared_cluster: Cluster) -> Cluster:
 
 
 def environment(cluster: Cluster, service: str, **more: str) -> dict[str, str]:
-    """The variables of a profiled project; only the address is needed, the others make the test quick and exact."""
+    """Return a profiled project's environment. The agent needs only the URL; the rest makes the test fast and exact."""
     return {
         **clean_environment(),
         "PYTHONPATH": f"{PROJECT}{os.pathsep}{ROOT}",
@@ -51,7 +52,7 @@ def environment(cluster: Cluster, service: str, **more: str) -> dict[str, str]:
 
 @contextmanager
 def running(command: list[str], environment: dict[str, str], log: Path) -> Iterator[subprocess.Popen[bytes]]:
-    """Run a server for as long as the block lasts, and end it as a service manager does."""
+    """Run a server for the duration of the ``with`` block, then stop it with SIGTERM as a service manager does."""
     with log.open("wb") as output:
         process = subprocess.Popen(command, cwd=PROJECT, env=environment, stdout=output, stderr=subprocess.STDOUT)
     try:
@@ -77,7 +78,7 @@ def is_up(url: str) -> bool:
 
 
 def totals(cluster: Cluster, selector: str, profile_type: str = CPU) -> dict[str, int]:
-    """Return the totals of all functions of the flame graph of the last minutes."""
+    """Return the total of each function in the flame graph of the last 30 minutes."""
     query = urlencode({"profile_type": profile_type, "query": selector, "from": "now-30m"})
     status, body, _ = cluster.request("GET", f"/api/v1/flamegraph?{query}")
     assert status == 200, body

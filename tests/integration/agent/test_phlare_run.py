@@ -1,4 +1,4 @@
-"""`phlare run`: all work of any Python program is in the flame graphs, in the functions that did it and by labels."""
+"""`phlare run`: flame graphs show all work of any Python program, under the right functions and labels."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def cluster(shared_cluster: Cluster) -> Cluster:
 
 
 def functions(cluster: Cluster, selector: str, profile_type: str) -> dict[str, int]:
-    """Return functions by their own values, the largest first, as `phlare top` does."""
+    """Return each function's self value from `phlare top`, largest first."""
     command = [PYTHON, "-m", "ingest.cli", "top", selector, "--type", profile_type, "--json"]
     url = f"http://127.0.0.1:{cluster.port}"
     output = subprocess.run([*command, "--url", url], cwd=ROOT, capture_output=True, text=True, timeout=60, check=True)
@@ -68,7 +68,7 @@ def test_a_program_may_start_its_profiler_itself(cluster: Cluster) -> None:
 def test_nobody_but_the_server_is_called(cluster: Cluster, tmp_path: Path) -> None:
     calls = tmp_path / "calls"
     watched = (require("strace"), "-f", "-e", "trace=connect", "-o", str(calls))
-    # In front of `phlare run`, so that it follows the uploader too.
+    # strace wraps `phlare run`, so that it traces the uploader too.
     profiled = Profiled(cluster, "run-calls", (*watched, *below_phlare_run(cluster, "run-calls").before))
 
     profiled.run(PYTHON, "work.py", "forked pool", "0.2")
@@ -97,7 +97,7 @@ def test_the_function_that_allocates_leaks_or_waits_ranks_first(
     cluster: Cluster, kind: str, profile_type: str, function: str
 ) -> None:
     options = () if kind == "locking" else ("--memory",)
-    # What leaks is in use until the program ends, not after.
+    # Leaked memory is in use only until the program ends, so upload while it runs.
     variables = {"PHLARE_AGENT_UPLOAD_SECONDS": "1"}
     below_phlare_run(cluster, f"run-{kind}", *options).run(PYTHON, "work.py", kind, "3", **variables)
 

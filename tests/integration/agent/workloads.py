@@ -24,7 +24,7 @@ PATHS = os.pathsep.join([str(PROGRAMS), str(PROGRAMS.parent / "project"), str(RO
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 SECONDS = 1.0
 PYTHON = sys.executable
-#: For parts of one second: a sample at every tick of the kernel.
+#: Samples at every kernel tick, for work that lasts a fraction of a second.
 MANY_SAMPLES = {"PHLARE_AGENT_SAMPLE_RATE": "500"}
 
 
@@ -34,12 +34,12 @@ class Profiled:
 
     cluster: Cluster
     service: str
-    before: Sequence[str] = ()  #: what stands before each command
+    before: Sequence[str] = ()  #: the prefix of each command
     variables: Mapping[str, str] = field(default_factory=dict)
-    said: list[str] = field(default_factory=list)  #: lines of the commands that ran to their end, and of the profiler
+    said: list[str] = field(default_factory=list)  #: stderr lines of completed commands and of the profiler
 
     def start(self, *command: str, **more: str) -> subprocess.Popen[str]:
-        """Start a command in the folder of the programs."""
+        """Start a command in the ``programs`` folder."""
         variables = {**clean_environment(), "PYTHONPATH": PATHS, "WORK_SECONDS": str(SECONDS), **self.variables, **more}
         return subprocess.Popen(
             [*self.before, *command],
@@ -51,14 +51,14 @@ class Profiled:
         )
 
     def run(self, *command: str, **more: str) -> None:
-        """Run a command to its end."""
+        """Run a command and assert that it succeeds."""
         program = self.start(*command, **more)
         _, output = program.communicate(timeout=120)
         assert program.returncode == 0, output
         self.said.extend(output.splitlines())
 
     def seen(self, labels: str = "") -> float:
-        """Return the processor seconds that the server has for ``burn`` and what it calls."""
+        """Return the CPU seconds that the server reports for ``burn`` and its callees."""
         selector = f'{{service_name="{self.service}", {labels}}}'
         query = urlencode({"profile_type": CPU, "query": selector, "from": "now-30m"})
         status, body, _ = self.cluster.request("GET", f"/api/v1/flamegraph?{query}")
@@ -69,7 +69,7 @@ class Profiled:
 
 
 def below_phlare_run(cluster: Cluster, service: str, *options: str) -> Profiled:
-    """Return what starts commands below `phlare run`."""
+    """Return a ``Profiled`` that starts commands under `phlare run`."""
     url = f"http://127.0.0.1:{cluster.port}"
     return Profiled(
         cluster, service, (PYTHON, "-m", "ingest.cli", "run", "--url", url, "--service", service, *options, "--")
@@ -84,7 +84,7 @@ class Script:
     labels = ""
 
     def work(self, profiled: Profiled) -> float:
-        """Run it; returns the processor seconds of its work."""
+        """Run the script and return the CPU seconds of its work."""
         profiled.run(PYTHON, *self.arguments)
         return SECONDS
 
@@ -93,13 +93,13 @@ class Script:
 class Server:
     """A web server that is terminated right after its requests."""
 
-    command: tuple[str, ...]  #: without the port behind it
-    path: str  #: without the amount of work behind it
+    command: tuple[str, ...]  #: the port or listen address is appended
+    path: str  #: the amount of work is appended
     labels: str
-    per_second: int = 1  #: units of that amount
+    per_second: int = 1  #: units of that amount per CPU second
 
     def work(self, profiled: Profiled) -> float:
-        """Run it; returns the processor seconds of its work."""
+        """Start the server, send requests, and return the CPU seconds of their work."""
         port = free_port()
         place = str(port) if "uvicorn" in self.command else f"127.0.0.1:{port}"
         variables = {"DJANGO_SETTINGS_MODULE": "shop.settings", **MANY_SAMPLES}
@@ -124,19 +124,19 @@ class Server:
 
 @dataclass(frozen=True)
 class Worker:
-    """A prefork pool of Celery that is terminated right after its tasks."""
+    """A Celery prefork pool that is terminated right after its tasks."""
 
     application: str
     task: str
-    database: int  #: of the cluster's Redis, in which its broker is alone
+    database: int  #: a database of the cluster's Redis that only this worker's broker uses
 
     @property
     def labels(self) -> str:
-        """Of its samples."""
+        """The label matchers that select the task's samples."""
         return f'task="{self.task}", queue="orders"'
 
     def work(self, profiled: Profiled) -> float:
-        """Run it; returns the processor seconds of its work."""
+        """Start the worker, send tasks, and return the CPU seconds of their work."""
         broker = f"redis+socket://{redis_socket(profiled.cluster.data_dir)}?virtual_host={self.database}"
         variables = {"BROKER": broker, "SHOP_BROKER": broker}
         command = ("-m", "celery", "-A", self.application, "worker", "-Pprefork", "-c2", "-Qorders", "-lWARNING")

@@ -123,7 +123,7 @@ def test_display_only_exports_contain_real_data(cluster: Cluster, start_ms: int,
 
 
 def test_profiles_drilldown_reads_pushed_profiles(cluster: Cluster, start_ms: int) -> None:
-    """The calls of Grafana's app: JSON with both key styles, times in milliseconds, ``max-nodes``."""
+    """Send the requests of Grafana's app: JSON with both key styles, times in milliseconds, and ``max-nodes``."""
     end_ms = start_ms + RANGE_MS
 
     def call(method: str, body: dict) -> dict:

@@ -177,7 +177,7 @@ def test_instant_and_range_queries_match_prometheus(pair: Pair) -> None:
     found: dict[str, str | None] = {}
     free = f"{1000 - round(1000 * pair.timestamp) % 1000}ms"
     for expression in (line.replace("FREE", free) for line in EXPRESSIONS):
-        # Groups, as of ``topk by``, come in the order in which their targets happened to be scraped first.
+        # The order of groups, as in ``topk by``, depends on which target happened to be scraped first.
         is_ordered = expression.startswith(("sort", "topk(", "bottomk("))
         at = {"query": expression, "time": pair.timestamp}
         found[expression] = difference(pair, "query", at, are_ordered=is_ordered)

@@ -280,7 +280,7 @@ def test_a_bomb_is_rejected_by_every_method_over_connect_grpc_web_and_grpc(serve
 
 
 def many_small_bombs(codec: str, count: int) -> list[bytes]:
-    """Return streams that are each too small for the ratio limit."""
+    """Return compressed streams that are each too small to trigger the compression ratio limit."""
     return [compressed(codec, bytes(MIB))] * count
 
 

@@ -1,4 +1,7 @@
-"""The commands of docs/operations.md back up a running database and restore it elsewhere, with every profile once."""
+"""The commands of docs/operations.md back up a running database and restore it elsewhere.
+
+The restored database has every profile exactly once.
+"""
 
 from __future__ import annotations
 

@@ -158,7 +158,7 @@ def test_two_perf_events_stay_separate(
 
 
 def without_nodes(events: list[Any], chunk: int) -> list[Any]:
-    """Return a recording's events without the functions that one further chunk defines."""
+    """Return a recording's events after removing the function definitions (``nodes``) of the chunk at this index."""
     profiles = [event["args"].get("data", {}).get("cpuProfile", {}) for event in events if "args" in event]
     del [one for one in profiles if one.get("nodes")][chunk]["nodes"]
     return events

@@ -166,7 +166,7 @@ def test_every_total_matches_the_reference_tool_of_its_format(ran: Run, tmp_path
 
     assert ran.functions.keys() <= {kind for kind, total in expected.items() if total}
     shown = {kind: ran.program.totals(kind).get("total", 0) for kind in expected}
-    assert shown == pytest.approx(expected, rel=1e-6)  # fractions of nanoseconds and of weights
+    assert shown == pytest.approx(expected, rel=1e-6)  # allows for fractional nanoseconds and weights
 
 
 def totals_in_pprof(file: Path, types: dict[str, str]) -> Counter[str]:

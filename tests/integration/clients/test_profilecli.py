@@ -23,7 +23,7 @@ SELECTOR = '--query={service_name="by-profilecli"}'
 
 
 class Profilecli:
-    """The program in a folder of its own."""
+    """Runs profilecli in its own working directory."""
 
     def __init__(self, cluster: Cluster, folder: Path) -> None:
         self.url = f"http://127.0.0.1:{cluster.port}"

@@ -1,4 +1,7 @@
-"""PostgreSQL, Redis, S3, nginx, two versions of web, three ingesters, two workers and beat, started as deploy/ says."""
+"""Tests of a whole deployment, started as deploy/ describes.
+
+It has PostgreSQL, Redis, S3, nginx, two versions of web, three ingesters, two workers and beat.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A real cluster whose only worker has more to read for one tenant than it can finish during the test."""
+"""Query fairness on a real cluster. One tenant gives the only worker more reads than it can finish during the test."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.support.cluster.stored_blocks import OF_TENANTS, put_hours
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(500)]
 
-#: Slices of a query that runs much longer than this test.
+#: Enough slices for the query to run much longer than this test.
 SLICES = 500
 
 

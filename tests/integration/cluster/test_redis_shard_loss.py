@@ -129,8 +129,9 @@ def test_pushes_continue_while_the_main_redis_hangs(cluster: Cluster) -> None:
 def test_messages_on_a_redis_other_than_the_one_in_the_ring_reach_the_ingester(
     cluster: Cluster, servers: dict[str, QueueRedis]
 ) -> None:
-    """A process that knows only the main Redis writes there, and a queue remains on the Redis that the ingester moved
-    from.
+    """Messages can end up on the wrong Redis.
+
+    A process that knows only the main Redis writes there. An ingester that moved leaves a queue on its former Redis.
     """
     wait_until_well(cluster)
     with client_of(cluster) as main, servers["zone-a"].client() as own, servers["zone-b"].client() as former:

@@ -46,7 +46,7 @@ SETTINGS = {
 @dataclass
 class Scene:
     cluster: Cluster
-    redis: QueueRedis  #: of ingester-0
+    redis: QueueRedis  #: the queue Redis of ingester-0
     webhook: Script
 
     def push(self, time_ms: int | None = None, mark: str = "mark") -> int:

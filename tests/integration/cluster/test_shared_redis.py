@@ -23,7 +23,7 @@ RING = "second"
 #: The pattern of a Redis key that contains its ring's name.
 OF_THE_RING = re.compile(rf"{RING}/.+|phlare:ring:{RING}(:history)?|phlare:(payload|acks|reply):{RING}/.+")
 DATABASE = 3
-#: "Within seconds": a delay that agents' retries hide.
+#: The limit for "within seconds". Agents' retries hide a delay of this length.
 RESUMED_SECONDS = 15.0
 
 

@@ -69,7 +69,7 @@ class Project:
         self.containers: dict[str, Container] = {}
 
     def up(self, *names: str) -> None:
-        """Start these services, or all that do not run, in the order of their dependencies; wait for each."""
+        """Start the named services, or all that are not running, in dependency order. Wait for each."""
         wanted = names or self._services.keys() - self.containers.keys()
         order = TopologicalSorter({name: set(self._services[name].get("depends_on", ())) for name in wanted})
         order.prepare()

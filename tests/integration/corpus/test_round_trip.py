@@ -160,7 +160,7 @@ def fold_sha256(stacks: dict[tuple[str, ...], int]) -> str:
 
 
 class Sums(NamedTuple):
-    """A flame graph as the independent reader describes one."""
+    """A flame graph's summary, in the independent reader's format."""
 
     total: int
     stacks: int

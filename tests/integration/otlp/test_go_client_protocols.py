@@ -1,4 +1,7 @@
-"""connect-go, which profilecli and Grafana are built with: the same responses over Connect, gRPC-Web and gRPC."""
+"""A connect-go client gets the same responses over Connect, gRPC-Web and gRPC.
+
+profilecli and Grafana are built with this library.
+"""
 
 from __future__ import annotations
 

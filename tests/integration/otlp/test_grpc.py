@@ -1,4 +1,4 @@
-"""gRPC by real web processes: pushes and queries, a client at the wrong port, and a stop in the middle of a call."""
+"""gRPC against real web processes: pushes, queries, a client on the wrong port, and a shutdown during a call."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 
 @pytest.fixture(scope="module")
 def two_processes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """A cluster whose two web processes share the port of gRPC."""
+    """A cluster whose two web processes share the gRPC port."""
     made = Cluster(tmp_path_factory.mktemp("grpc") / "data", grpc_port=free_port(), arguments=("--web-workers=2",))
     made.start()
     try:

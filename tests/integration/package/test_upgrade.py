@@ -21,9 +21,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(150
 
 
 def is_part(expected: Any, got: Any, within: int) -> bool:
-    """Return whether the new response contains the old response, with numbers equal to ``within``. Additions are
-    allowed.
-    """
+    """Return whether ``got`` contains all of ``expected``. Integers may differ by ``within``; new keys are allowed."""
     if isinstance(expected, dict):
         return isinstance(got, dict) and all(is_part(value, got.get(name), within) for name, value in expected.items())
     if isinstance(expected, list):
@@ -32,7 +30,7 @@ def is_part(expected: Any, got: Any, within: int) -> bool:
 
 
 def unpack_data(folder: Path) -> None:
-    """Make the data folder of the release in ``folder``."""
+    """Extract the data folder of 0.5.0 into ``folder``."""
     with tarfile.open(RELEASE / "data.tar.xz") as archive:
         # Debian 12's Python has no extraction filters yet.
         archive.extraction_filter = getattr(tarfile, "data_filter", None)

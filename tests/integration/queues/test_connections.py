@@ -57,7 +57,7 @@ def test_a_blocking_read_continues_on_the_new_primary(pair: Replicated) -> None:
             try:
                 return reader.blpop(["list"], 15)
             except redis.ConnectionError:
-                continue  # the name had not been moved yet
+                continue  # the URL did not point to the new primary yet
 
     with ThreadPoolExecutor(1) as threads:
         waiting = threads.submit(read)

@@ -1,4 +1,4 @@
-"""Hints stop at 50 % of Redis' memory and pushes at 90 %, regardless of the queues."""
+"""Regardless of the queues, hints are no longer written at 50 % of Redis' memory, and pushes are rejected at 90 %."""
 
 from __future__ import annotations
 

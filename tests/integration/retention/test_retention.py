@@ -28,7 +28,7 @@ ENVIRONMENT = {
     "PHLARE_LOCAL_RETENTION_SECONDS": "0",
     "PHLARE_QUERY_DEADLINE_SECONDS": "4",
     "PHLARE_RETENTION_INTERVAL_SECONDS": "1",
-    "PHLARE_RETENTION_DELAY_SECONDS": "25",  # a command reverts the mark, and takes seconds to start
+    "PHLARE_RETENTION_DELAY_SECONDS": "25",  # leaves time to start the command that reverts the deletion mark
 }
 
 

@@ -24,7 +24,7 @@ PREFIX = "clusters/one"
 REPLICAS = 3
 #: Six data files and meta.json.
 OBJECTS_A_BLOCK = 7
-#: The first block of an ingester has many.
+#: Each ingester's first block has MANY_PROFILES profiles.
 PROFILES, MANY_PROFILES = 20, 300
 
 

@@ -86,7 +86,7 @@ class Up:
 
 @pytest.fixture
 def start(tmp_path: Path) -> Iterator[Callable[..., Up]]:
-    """Return a function that runs the command on the test's data directory with one ingester, to be quick."""
+    """Return a function that runs the command on the test's data directory. It starts only one ingester, for speed."""
     runs: list[Up] = []
     data_dir = tmp_path / "data"
 

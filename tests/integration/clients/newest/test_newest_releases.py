@@ -27,7 +27,7 @@ from tests.support.cluster.cluster import ROOT, Cluster, wait_for
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 
 PAGE = ROOT / "docs" / "versions.md"
-#: Prefixes of profile types, whose periods differ.
+#: Only prefixes of profile types, because the period part differs between profilers.
 CPU, WALL, IN_USE = "process_cpu:cpu:nanoseconds:", "wall:wall:nanoseconds:", "memory:inuse_space:bytes:"
 #: Profilers estimate from a few hundred samples. A wrong unit or interval is off by a factor of two at least.
 TOLERANCE = 0.2

@@ -1,10 +1,10 @@
-"""How ``data.tar.xz`` and ``answers.json`` were made. Run in a checkout of 0.5.0 (commit 9c0aceb), with its tests:
+"""Records ``data.tar.xz`` and ``answers.json``. Run it in a checkout of 0.5.0 (commit 9c0aceb), with its tests:
 
     PYTHONPATH=. python path/of/record.py path/of/output
 
-A cluster takes profiles for two tenants, from a real agent and from files. Half of them are in blocks when every
-process is killed, the others only in the logs of the ingesters. What the cluster answered just before is what must be
-answered by whatever opens the folder later.
+A cluster receives profiles for two tenants, from a real agent and from files. When all processes are killed, half of
+the profiles are in blocks and the rest are only in the ingesters' WALs. Any later version that opens the data folder
+must return the responses that the cluster gave just before the kill.
 """
 
 from __future__ import annotations
@@ -98,7 +98,7 @@ def push_recordings(cluster: Cluster, token: str, number: str, time_ms: int) -> 
 
 
 def questions(cluster: Cluster, tokens: dict[str, str], started_ms: int) -> list[dict[str, object]]:
-    """Ask everything about everything."""
+    """Query each tenant's labels, services, series, profile types and flame graphs. Return requests and responses."""
     asked = []
     spread = {"from": str(started_ms - 60_000), "until": str(started_ms + 1_800_000)}
     for tenant, token in tokens.items():

@@ -1,10 +1,10 @@
-"""What somebody wrote against 0.5.0, with the standard library: it goes on running as it stands.
+"""A user's script for 0.5.0, using only the standard library. It must keep working unchanged.
 
     python script.py DATA_DIR     # in the folder of manage.py
 
-Opens the data folder, which that release wrote, with that release's settings, flags, commands and routes, and compares
-what it finds with what the release answered. Memory in use alone was summed over all profiles then, and is an average
-now, rounded by each source. Ends with 1, and a line for each difference, when there are any.
+Opens a data folder written by 0.5.0, uses that release's settings, flags, commands and routes, and compares the results
+with that release's responses. The one exception is in-use memory: 0.5.0 summed it over all profiles, and it is now an
+average that each source rounds. If there are differences, prints a line for each and exits with status 1.
 """
 
 import http.client
@@ -66,7 +66,7 @@ def request(method, path, token="", body=None, **headers):
 
 
 def is_part(expected, got, within):
-    """Whether all that was answered is still answered, numbers ``within`` so much; more may have come to it."""
+    """Return whether ``got`` contains all of ``expected``. Integers may differ by ``within``; new keys are allowed."""
     if isinstance(expected, dict):
         return isinstance(got, dict) and all(is_part(value, got.get(name), within) for name, value in expected.items())
     if isinstance(expected, list):
