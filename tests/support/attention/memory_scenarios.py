@@ -1,7 +1,8 @@
-"""Simulated memory of services whose truth is known. Sizes, periods, noise and the profile interval are random.
+"""Simulated memory use of services that are known to be healthy or leaking.
 
-A scenario returns the processes of one service at the resolution at which the check reads them. The noise is an
-assumption: 0.5 to 3 % per profile, and 0.3 to 1 % that drifts over about an hour.
+Sizes, periods, noise and the profile interval are random. A scenario produces the processes of one service at the
+resolution at which the check reads them. The noise is an assumption: 0.5 to 3 % per profile, and 0.3 to 1 % that drifts
+over about an hour.
 """
 
 from __future__ import annotations

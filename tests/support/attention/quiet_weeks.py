@@ -1,7 +1,7 @@
-"""Services as they are when nothing is wrong: busy by hour and weekday, never twice the same, deployed and restarted.
+"""Simulated healthy services, with daily and weekly load cycles, random noise, deployments and restarts.
 
-The numbers are assumptions: equal hours of a service differ by 3 to 10 % from hour to hour, in which neighbours are
-alike, and by 1 to 4 % from week to week.
+The noise levels are assumptions: a service's load varies by 3 to 10 % per hour, with adjacent hours correlated, and by
+1 to 4 % from week to week.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ DAY = 24
 
 @dataclass(frozen=True)
 class Service:
-    """Cores of a service, and memory and cores of each of its pods, by hour; NaN while a pod is not there."""
+    """Hourly CPU cores of a service, and hourly memory and cores of each pod. NaN while a pod is not running."""
 
     cores: Hours
     memory: NDArray[np.float64]  #: a row for each pod
     pod_cores: NDArray[np.float64]
 
     def says_load(self, hour: int) -> bool:
-        """Whether the page says of the end of an hour that the service takes more than usual."""
+        """Whether the page reports unusually high load at the end of an hour."""
         return unusual(self.cores[hour - LOAD_HOURS : hour]) is not None
 
     def says_memory(self, hour: int) -> bool:
@@ -71,14 +71,14 @@ def quiet_service(rng: np.random.Generator, weeks: int) -> Service:
 
 
 def _drift(rng: np.random.Generator, hours: int, spread: float, alike: float) -> Hours:
-    """Return noise around 0 in which neighbouring hours are alike."""
+    """Return zero-mean noise in which adjacent hours have the correlation ``alike``."""
     last = rng.normal(0, spread)
     steps = rng.normal(0, spread * np.sqrt(1 - alike**2), hours)
     return np.array([last := alike * last + step for step in steps])
 
 
 def _pod(rng: np.random.Generator, load: Hours, start: int, end: int, is_new: bool) -> tuple[Hours, Hours]:
-    """Return memory and cores of a pod that ran for some hours: it fills its caches, then follows the load."""
+    """Return a pod's hourly memory and cores. Its memory grows as its caches fill, then follows the load."""
     held, cores = np.full(len(load), np.nan), np.full(len(load), np.nan)
     age = np.arange(end - start) + (0 if is_new else HOURS_OF_WEEK)
     cores[start:end] = load[start:end] * np.exp(_drift(rng, end - start, 0.05, 0.7))
@@ -89,6 +89,6 @@ def _pod(rng: np.random.Generator, load: Hours, start: int, end: int, is_new: bo
 
 
 def times_said(says: list[bool]) -> int:
-    """Return how many sentences hours make: one that goes on, or comes back within half a day, is the same."""
+    """Count the distinct findings in hourly flags. A finding that continues or recurs within 12 hours counts once."""
     said = np.flatnonzero(says)
     return int((np.diff(said, prepend=-DAY) > DAY // 2).sum())

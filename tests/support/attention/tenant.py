@@ -64,7 +64,7 @@ class Tenant:
         return self.sources.querier()
 
     def findings(self, minutes_ago: int = 0) -> list[Finding]:
-        """Return the findings of a first check that runs ``minutes_ago``."""
+        """Return the findings of a check that runs ``minutes_ago`` and has no previous state."""
         querier = self.querier()
         history = cast("History", _HourlySums(querier))
         watch = AttentionWatch(querier, querier, history, Releases(querier, history), lambda *_: None)

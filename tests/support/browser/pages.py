@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 from playwright.sync_api import Browser, Page, ViewportSize
 
-#: Timeout for a test's expectations. A busy machine may need this long, and a met expectation returns at once.
+#: Timeout for Playwright's ``expect``. A busy machine may need this long, and a passing check returns at once.
 PATIENCE_MS = 60_000
 
 
@@ -62,7 +62,7 @@ class TrackedPage:
 
 
 class PagePool:
-    """Lends pages to a test, each with its own cookies, and takes them back afterwards."""
+    """A pool of pages, each with its own cookies. Tests acquire pages, which are released after each test."""
 
     def __init__(self, browser: Browser) -> None:
         self._browser = browser
@@ -94,7 +94,7 @@ class PagePool:
         return one.page
 
     def take_back(self) -> None:
-        """Take back a test's pages. Fails if a page had unexpected errors or requests."""
+        """Release a test's pages. Fails if a page had unexpected errors or requests."""
         given, self._given = self._given, []
         for one in given:
             if one.is_own:

@@ -1,4 +1,4 @@
-"""The status in the header of a page."""
+"""Checks the status indicator in the page header."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import re
 
 from playwright.sync_api import Page, expect
 
-#: A busy machine may need this long, and a met expectation returns at once.
+#: A busy machine may need this long, and a passing check returns at once.
 PATIENCE_MS = 120_000
 
 

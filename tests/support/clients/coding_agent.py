@@ -1,6 +1,6 @@
-"""The client of the official SDK of the Model Context Protocol, as coding agents use it, without a model.
+"""Drives the official Model Context Protocol SDK's client as a coding agent does, but without a model.
 
-The SDK is imported where it is used: that takes more than a second, in each process that collects tests.
+The SDK is imported lazily, because the import would take more than a second in each process that collects tests.
 """
 
 from __future__ import annotations

@@ -45,7 +45,7 @@ class Program:
         return set(self.ask("LabelValues", {"name": name, "matchers": [self.selector()]}).get("names", []))
 
     def totals(self, profile_type: str, **labels: str) -> dict[str, int]:
-        """Return the sum of the values of each name in the flame graph."""
+        """Return each function's total value, summed over its nodes in the flame graph."""
         request = {"profileTypeID": profile_type, "labelSelector": self.selector(**labels), "maxNodes": 100_000}
         graph = self.ask("SelectMergeStacktraces", request).get("flamegraph", {})
         names, totals = graph.get("names", []), dict[str, int]()

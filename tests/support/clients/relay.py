@@ -32,7 +32,7 @@ class Relay:
     passed: list[RelayedRequest] = field(default_factory=list)
 
     def of(self, path: str) -> list[RelayedRequest]:
-        """Return the requests of a path."""
+        """Return the recorded requests for a URL path."""
         return [one for one in self.passed if one.path == path]
 
 

@@ -93,7 +93,7 @@ def maven_jar(artifact: str, sha256: str) -> Path:
 
 
 def java_classes(source: Path) -> Path:
-    """Return a folder with the classes of a source file."""
+    """Compile a Java source file and return the folder with its classes."""
     javac = require("javac")
     return cached_build(
         "classes", source.read_bytes(), lambda folder: run([javac, "-d", str(folder), str(source)], folder)
@@ -101,7 +101,7 @@ def java_classes(source: Path) -> Path:
 
 
 def go_program(source: Path) -> Path:
-    """Return the program built from a folder with a Go module."""
+    """Build the Go module in ``source`` and return the executable."""
     go = require("go")
     content = b"".join(path.read_bytes() for path in sorted(source.glob("*")))
 
@@ -112,7 +112,7 @@ def go_program(source: Path) -> Path:
 
 
 def node_project(source: Path) -> Path:
-    """Return a copy of a folder with a Node project, with the packages its lock file names."""
+    """Return a copy of the Node project in ``source``, with the packages of its lock file installed."""
     npm = require("npm")
     require("node")
     content = b"".join(path.read_bytes() for path in sorted(source.glob("*")))

@@ -118,7 +118,7 @@ class Cluster:
         try:
             self.wait_until_ready(timeout_seconds)
         except BaseException:
-            self.kill_everything()  # nobody was given it who could
+            self.kill_everything()  # start() failed, so the caller will not stop the cluster
             raise
         return time.monotonic() - started
 
@@ -175,7 +175,7 @@ class Cluster:
         return self._supervisor.wait(timeout_seconds)
 
     def kill_everything(self) -> None:
-        """kill -9 of the supervisor and of every process below it."""
+        """Send SIGKILL to the supervisor and all its descendants."""
         assert self._supervisor is not None
         victims = self._below()
         for pid in [self._supervisor.pid, *(process.pid for process in victims)]:
@@ -213,7 +213,7 @@ class Cluster:
         return self._supervisor.pid
 
     def kill(self, role: str) -> None:
-        """kill -9 of all processes of a role."""
+        """Send SIGKILL to all processes of a role."""
         for pid in self.processes().get(role, []):
             _kill(pid)
 

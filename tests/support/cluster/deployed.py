@@ -64,13 +64,13 @@ class Deployment:
         self._running: dict[str, LaunchedProcess | subprocess.Popen[bytes]] = {}
 
     def manage(self, *arguments: str, on: str = "web-0") -> str:
-        """Run a command on the host of a process; returns what it printed."""
+        """Run a management command in the environment of the process ``on``, and return its output."""
         done = launcher.manage(arguments, {**self._environment(on), "PHLARE_ROLE": ""})
         assert done.returncode == 0, done.stderr[-4000:]
         return done.stdout
 
     def start(self, name: str, **changed: str) -> None:
-        """Start a process by the command of its unit."""
+        """Start a process with the command from its systemd unit."""
         command = read_unit(_unit_of(name), instance=name, host=name).command[1:]
         if name in WEBS:
             command += ("--host", _LOOPBACK, "--port", str(self.ports[name]), "--workers", "1")

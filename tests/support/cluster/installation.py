@@ -89,7 +89,7 @@ class Installation:
 
     @property
     def bin(self) -> Path:
-        """The folder of the commands."""
+        """The virtual environment's ``bin`` directory."""
         return self.folder / "env" / "bin"
 
     @property

@@ -51,11 +51,11 @@ def repetitive_file(size: int) -> bytes:
 
 @dataclass
 class UploadImpact:
-    """The measurements."""
+    """Push latencies, HTTP statuses and peak memory, measured during large uploads."""
 
-    seconds: list[float] = field(default_factory=list)  #: of each push
+    seconds: list[float] = field(default_factory=list)  #: latency of each push
     statuses: set[int] = field(default_factory=set)
-    most_bytes: int = 0  #: resident memory of the web process
+    most_bytes: int = 0  #: peak resident memory of the web process
 
     def percentile(self, percent: float) -> float:
         """Return a percentile of the push latency, in seconds."""

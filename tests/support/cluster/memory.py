@@ -14,7 +14,7 @@ MIB = 1 << 20
 class Memory:
     """Memory of one process in bytes."""
 
-    pss: int  #: resident pages, each divided by the number of processes that share it: adds up over processes
+    pss: int  #: resident pages, each divided by the number of processes that share it; can be summed over processes
     rss: int  #: resident pages
     peak_rss: int  #: peak ``rss``
 

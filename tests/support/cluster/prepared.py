@@ -19,8 +19,9 @@ _PARTS = ("phlareweb.sqlite3", "static")
 
 
 def prepare(data_dir: Path, environment: dict[str, str]) -> None:
-    """Add missing tables and static files to a data directory. An earlier release's or a restored directory keeps its
-    own tables.
+    """Copy the database and the static files into a data directory, if they are missing.
+
+    A directory that was restored, or written by an earlier release, keeps its own database.
     """
     missing = [part for part in _PARTS if not (data_dir / part).exists()]
     if not missing:

@@ -32,7 +32,7 @@ class QueueRedis:
 
     @property
     def pid(self) -> int:
-        """The id of its process."""
+        """The server's process id."""
         return self._process.pid
 
     def start(self) -> None:
@@ -42,7 +42,7 @@ class QueueRedis:
         eventually(self._responds, "Redis answers", 90)
 
     def kill(self) -> None:
-        """kill -9."""
+        """Kill the server with SIGKILL."""
         self._process.kill()
         self._process.wait()
 

@@ -37,7 +37,7 @@ class StrictS3:
     objects: dict[str, bytes] = field(default_factory=dict)
     assumed: list[dict[str, str]] = field(default_factory=list)  #: requests for a role's credentials
     refused: list[str] = field(default_factory=list)
-    parts: dict[str, dict[int, bytes]] = field(default_factory=dict)  #: of incomplete multipart uploads
+    parts: dict[str, dict[int, bytes]] = field(default_factory=dict)  #: parts of incomplete multipart uploads
 
     def __post_init__(self) -> None:
         certificate, key = self._certificate()

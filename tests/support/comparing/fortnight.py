@@ -1,4 +1,4 @@
-"""Two weeks of services in memory, a profile an hour: what they take is known, so a report can be checked."""
+"""Two weeks of hourly in-memory profiles. The services' CPU use is known, so a report can be checked."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ _HOUR_NS = MS_PER_HOUR * 1_000_000
 
 @dataclass
 class Fortnight:
-    """Hours count from the start of the last week."""
+    """Builds two weeks of profiles. Hour 0 is the start of the second week, and the first week's hours are negative."""
 
     rows: list[Row] = field(default_factory=list)
     end_ms: int = END_MS
     tenant: str = "anonymous"
 
     def run(self, service: str, hours: range, cores: Mapping[str, float] = USUAL, **labels: str) -> Fortnight:
-        """Add a service that takes so many cores in each of these hours. A function is on line 78 of its own file."""
+        """Add a service that uses ``cores`` in each of ``hours``. Each function is on line 78 of its own file."""
         values = {name: round(one * _HOUR_NS) for name, one in cores.items()}
         stacks = {("serve", name): value for name, value in values.items()}
         frames = {name: (("serve", "app.py", 3), (name, f"{name}.py", 78)) for name in values}
@@ -43,7 +43,7 @@ class Fortnight:
         return self
 
     def release(self, service: str, hour: int, cores: Mapping[str, float] = SLOWER, **labels: str) -> Fortnight:
-        """Add a service whose version 1.5 follows 1.4 at an hour."""
+        """Add a service that is upgraded from version 1.4 to 1.5 at ``hour``."""
         self.run(service, range(-168, hour), version="1.4", **labels)
         return self.run(service, range(hour, 168), cores, version="1.5", **labels)
 

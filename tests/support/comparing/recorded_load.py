@@ -1,7 +1,7 @@
-"""Successive profiles of real processes, cut into two releases: equal ones, or one with a slower function.
+"""Splits successive profiles of real processes into two releases, optionally with a slower function in the second.
 
-``tests/recordings/varying_load.parquet`` was recorded by :mod:`tests.bench.varying_load`: six processes, ten hours, a
-profile a minute.
+``tests/recordings/varying_load.parquet`` was recorded by :mod:`tests.bench.varying_load`: six processes for ten hours,
+with one profile per minute.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from tests.support.profiles.stack_model import build_profile, node_path, plain
 
 RECORDING = Path(__file__).resolve().parents[2] / "recordings" / "varying_load.parquet"
 MINUTES_OF_STEP = 2
-#: What a sample is worth: slower functions have a fraction more.
+#: The value of one sample. Samples of a slowed function are scaled up by a fraction of this.
 SAMPLE = 1000
 
 
@@ -46,12 +46,12 @@ class RecordedLoad:
         self.node = np.array([node_of[plain(*stack)] for stack in self.stacks])
 
     def share(self, function: str) -> float:
-        """Return the share of a function in everything."""
+        """Return the fraction of all samples that have the function on their stack."""
         on_it = self.on_stack[:, self.functions.index(function)]
         return float((self.samples @ on_it).sum() / self.samples.sum())
 
     def slower(self, function: str, points: float) -> NDArray[np.float64]:
-        """Return what each stack costs when a function is so much slower that its share grows by these points."""
+        """Return per-stack cost factors that raise the function's share by ``points`` percentage points."""
         share = self.share(function)
         wanted = share + points / 100
         factor = wanted * (1 - share) / (share * (1 - wanted))
@@ -75,7 +75,7 @@ class RecordedLoad:
     def releases(
         self, rng: random.Random, pods: int, minutes: int, cost: NDArray[np.float64] | float = 1.0
     ) -> tuple[Side, Side]:
-        """Return two releases that ran one after the other, on some of the processes each."""
+        """Return two consecutive releases, each on its own random subset of the processes."""
         start = rng.randrange(self.minutes - 2 * minutes + 1)
         chosen = [rng.sample(range(self.pods), pods) for _ in range(2)]
         return self.side(chosen[0], start, minutes), self.side(chosen[1], start + minutes, minutes, cost)

@@ -1,4 +1,4 @@
-"""Sides of a comparison, spelled out as stacks."""
+"""Builds the sides of a comparison from literal stacks."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ Stacks = Mapping[str, int]
 
 
 def side(steps: Sequence[Stacks]) -> Side:
-    """Return a side with one instance that did this in each step; a stack is names joined by ``;``."""
+    """Return a single-instance side from the stack values of each step. A stack is function names joined by ``;``."""
     merged = Counter[str]()
     for step in steps:
         merged.update(step)
@@ -34,7 +34,7 @@ def side(steps: Sequence[Stacks]) -> Side:
 
 
 def steady(stacks: Stacks, steps: int = 12) -> Side:
-    """Return a side that does nearly the same in each step."""
+    """Return a side whose values are nearly the same in each step."""
     return side([
         {stack: value + (7 * at + 3 * place) % 5 for place, (stack, value) in enumerate(stacks.items())}
         for at in range(steps)

@@ -82,7 +82,10 @@ class Traffic:
         counting: tuple[float, float] = (0, math.inf),
         **labels: str,
     ) -> Traffic:
-        """Add a process with Poisson arrivals, which counts calls in the intervals that start within ``counting``."""
+        """Add a process whose calls arrive as a Poisson process.
+
+        The process reports call counts only for the intervals that start within ``counting``.
+        """
         process = tuple(sorted({"service_name": "shop", **labels}.items()))
         calls = [call for route in routes for call in self._calls(process, route, *during)]
         self.ledger += calls

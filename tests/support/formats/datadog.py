@@ -61,7 +61,7 @@ def recorded(name: str) -> tuple[bytes, str]:
 
 
 def event(tags: str = "service:shop", **fields: object) -> Part:
-    """Return the part with the event."""
+    """Return the ``event`` part of a multipart request."""
     times = {"start": "2026-01-02T03:04:05.000000006Z", "end": "2026-01-02T03:05:05Z"}
     return "event", json.dumps({**times, "tags_profiler": tags, "family": "python", **fields}).encode()
 

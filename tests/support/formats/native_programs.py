@@ -25,8 +25,8 @@ class Program:
     stripped: Path
     debug: Path  #: the separate debug file
     build_id: str
-    address: int  #: of an instruction of ``add`` inside ``load_prices``
-    lines: tuple[int, ...]  #: of the functions at that address, innermost first
+    address: int  #: address of an instruction of ``add``, inlined into ``load_prices``
+    lines: tuple[int, ...]  #: line numbers of the functions at that address, innermost first
 
 
 @cache

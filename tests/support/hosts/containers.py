@@ -35,7 +35,7 @@ sys.stdout.buffer.write(b"%d %s" % (response.status, response.read()))
 
 @dataclass
 class Port:
-    """An HTTP port of a container, as a client at another address of the network reaches it."""
+    """An HTTP port of a container, accessed from another address on the container network."""
 
     namespace: str
     address: str
@@ -63,7 +63,7 @@ class Container:
     """A container that was started."""
 
     image: Image
-    folder: Path  #: holds the ``log``, and in ``upper`` everything written outside volumes
+    folder: Path  #: contains ``log``, and ``upper`` with everything written outside volumes
     environment: Mapping[str, str]
     process: subprocess.Popen[bytes]
 
@@ -119,7 +119,7 @@ class Engine:
         environment: Mapping[str, str],
         volumes: Mapping[str, Path],
     ) -> Container:
-        """Start a new container in place of an earlier one of this name. ``volumes`` are by their mount point."""
+        """Start a new container, replacing any earlier one of this name. ``volumes`` is keyed by mount point."""
         folder = self._folder / name
         shutil.rmtree(folder, ignore_errors=True)
         for part in ("root", "upper", "work"):

@@ -10,7 +10,7 @@ IS_LONG = os.environ.get("PHLARE_CHAOS_HOSTS") == "long"
 CUT_SECONDS = 90.0 if IS_LONG else 14.0
 DELAY_SECONDS = 60.0 if IS_LONG else 6.0
 #: How long a push waits for its quorum. All hosts of a test share one disk and two cores: on a busy machine a flush may
-#: take seconds on every host at once, which no number of replicas helps against.
+#: take seconds on every host at once, so more replicas would not help.
 PUSH_DEADLINE_SECONDS = 5 if IS_LONG else 15
 #: A partition long enough that pushes which need the isolated host are rejected.
 REJECTING_CUT_SECONDS = max(CUT_SECONDS, PUSH_DEADLINE_SECONDS + 3.0)

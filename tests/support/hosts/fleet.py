@@ -160,7 +160,7 @@ class Fleet:
         """Put a host back on the network; nothing runs on it yet."""
         self.network.plug(host)
 
-    # ----------------------------------------------------------------------------------------------- what it says
+    # ------------------------------------------------------------------------------------------ requests and state
 
     def request(
         self,
@@ -225,7 +225,7 @@ class Fleet:
         stamps = [json.loads(line)["time"] for line in self.log(name).splitlines() if line.startswith('{"event')]
         return datetime.fromisoformat(stamps[-1]).timestamp() - path.stat().st_mtime
 
-    # ----------------------------------------------------------------------------------------------------- inside
+    # --------------------------------------------------------------------------------------------------- internals
 
     def _disk(self, host: str) -> Path:
         return self.folder / "disks" / host

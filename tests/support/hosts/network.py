@@ -1,11 +1,11 @@
-"""Hosts on one machine: a network namespace each, joined by a router whose ways can be cut, delayed and unplugged.
+"""Simulates hosts as network namespaces, joined by a router whose links can be cut, delayed and unplugged.
 
 ::
 
     [host 1] eth0 10.99.1.2 ---- 10.99.1.1 host1 [router] host2 10.99.2.1 ---- 10.99.2.2 eth0 [host 2]
 
-Everything lies in namespaces of its own: nothing of the machine's own network is touched, and nothing outlives a
-``destroy``. Names carry the process id of their maker, so that what an earlier, crashed run left behind is recognised
+Everything runs in dedicated namespaces: the machine's own network is not touched, and ``destroy`` removes everything.
+Namespace names contain the id of the process that created them, so that the leftovers of a crashed run are recognised
 and removed. Needs root and iproute2.
 """
 

@@ -74,7 +74,7 @@ class Traffic:
         wait_for(lambda: len(self.acknowledged) >= wanted, timeout_seconds, f"{profiles} more pushes are acknowledged")
 
     def goes_on(self, seconds: float) -> None:
-        """Wait, and require that more pushes are acknowledged meanwhile than were already in flight."""
+        """Sleep, and assert that more pushes were acknowledged meanwhile than were already in flight."""
         before = len(self.acknowledged)
         time.sleep(seconds)
         more = len(self.acknowledged) - before
@@ -145,7 +145,7 @@ class TrafficAudit:
     lost: int  #: acknowledged and not found
     doubled: int  #: found with a count other than 1
     strange: int  #: found but never pushed
-    slowest_seconds: float  #: of the acknowledged pushes
+    slowest_seconds: float  #: longest latency of an acknowledged push
 
     def report(self, scenario: str, **seconds: float) -> None:
         """Print the figures as one JSON line."""
@@ -153,7 +153,7 @@ class TrafficAudit:
         print(json.dumps({"scenario": scenario, **figures, **{k: round(v, 1) for k, v in seconds.items()}}), flush=True)
 
     def assert_nothing_lost_or_doubled(self) -> None:
-        """Assert the guarantee that applies in every scenario."""
+        """Assert that every acknowledged push is stored exactly once, and that nothing else is stored."""
         assert self.acknowledged > 0
         assert (self.lost, self.doubled, self.strange) == (0, 0, 0), self
 

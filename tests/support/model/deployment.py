@@ -37,7 +37,7 @@ class Deployment(Protocol):
         """Make an ingester unreachable."""
 
     def restart(self, ingester: str, *, loses_writes: bool, loses_disk: bool) -> None:
-        """Kill and start a stopped ingester. With ``loses_writes`` it need not get the pushes that it missed."""
+        """Kill and restart a stopped ingester. With ``loses_writes``, the pushes that it missed may be dropped."""
 
     def compact(self) -> None:
         """Run the compaction jobs that are due."""

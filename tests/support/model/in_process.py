@@ -76,7 +76,7 @@ class _Network:
         return dict.fromkeys(self.backlog, AckCode.BACKLOGGED)
 
     def discard(self, payload_names: Sequence[str]) -> None:
-        """Payloads are not stored apart from their messages here."""
+        """Do nothing: this fake does not store payloads separately from their messages."""
 
     def read_set(self, tenant: str) -> ReadSet:
         return ReadSet(INGESTERS, (), {ingester: f"zone-of-{ingester}" for ingester in INGESTERS}, 3)
@@ -184,7 +184,7 @@ class InProcessDeployment:
         period_ns = (self.now_ms - before_ms) * _NS_PER_MS
         settings.LIMITS = replace(settings.LIMITS, compactor_blocks_retention_period_ns=period_ns)
         self._run_retention()
-        # A longer period would bring marked blocks back, so they are deleted before the period is lifted.
+        # A longer retention period would unmark the blocks, so they are deleted before the period is reset.
         self._run_retention()
         settings.LIMITS = _LIMITS
 
@@ -229,7 +229,7 @@ def in_process(folder: Path, now_ms: int) -> Iterator[InProcessDeployment]:
         tenants.refresh()
         distributor = Distributor(network, network.batcher, tenants.limits, deployment.now_ns, 60)
         inbox = InboxBuffer(lambda: deployment.now_ms)
-        # Parts that earlier tests have built use another bucket and clock. None makes the wiring build them again.
+        # Components built by earlier tests use another bucket and clock. None makes the wiring build them again.
         stale = dict.fromkeys(
             ["querier", "metrics_querier", "history", "native_names", "retention", "rollup_retention"]
         )

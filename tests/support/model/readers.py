@@ -1,4 +1,4 @@
-"""Compares each way to read the database with the reference model."""
+"""Compares each read path of the database with the reference model."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Difference:
 
 
 class Readers:
-    """Each public method reads in one way and records how the result differs from the model.
+    """Each public method queries one read path and records how the result differs from the model.
 
     Counters must be exact. Gauges must be exact up to rounding, except from roll-ups.
     """
@@ -165,7 +165,7 @@ class Readers:
         for end_ms, value in self._promql("profile_value", query, MINUTE_MS):
             start_ms = end_ms - MINUTE_MS
             if query.profile_type not in GAUGES:
-                # The definition leaves open to which step the millisecond at a boundary belongs.
+                # The definition does not say which step includes the millisecond at a boundary.
                 expected, other = (_total(selection.rate(start_ms + n, end_ms + n)) / _unit(query) for n in (0, 1))
                 tolerance = abs(expected - other) + 1e-4 * expected
             elif value or selection.covered_ms(start_ms, end_ms) == MINUTE_MS:
@@ -191,7 +191,7 @@ class Readers:
             )
 
     def sql(self, uploaded: list[Row]) -> None:
-        """SQL reads the bucket. It has every ``uploaded`` row once, and may have any other that was pushed."""
+        """Check SQL over the bucket. Each ``uploaded`` row must appear once, and any other pushed row may appear."""
         if not self._deployment.bucket.exists():
             return
         columns = "profile_type, labels['pod'], coalesce(labels['route'], ''), time_ns // 1000000, total_value"
@@ -205,7 +205,10 @@ class Readers:
         self._compare("sql", "profiles", found, dict.fromkeys((pushed & set(found)) | set(map(key, uploaded)), 1))
 
     def _promql(self, metric: str, query: Query, step_ms: int, *more: str) -> Iterator[tuple[int, float]]:
-        """Yield the sum of a metric at each step of the query's first hour that has data, 0 where it has no value."""
+        """Yield each step's timestamp and the metric's sum there, or 0 if it has no value.
+
+        The steps cover up to an hour around a randomly chosen row of the query.
+        """
         rows = self._model.select(query).within(*_range(query))
         if not rows:
             return
@@ -262,7 +265,7 @@ def _tolerance(query: Query) -> float:
 
 
 def _unit(query: Query) -> float:
-    """PromQL has CPU time in seconds."""
+    """Return the divisor that converts to PromQL's unit. PromQL reports CPU time in seconds."""
     return 1e9 if query.profile_type == CPU else 1
 
 

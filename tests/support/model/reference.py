@@ -87,7 +87,7 @@ class Model:
         self.rows = {key: row for key, row in self.rows.items() if not _covers(deletion, row)}
 
     def select(self, query: Query, *, with_expired: bool = False) -> Selection:
-        """Return the data of a query at any time."""
+        """Return the rows that match a query, ignoring its time range."""
         oldest_ms = 0 if with_expired else self.retained_from_ms
         of_type = [r for r in self.rows.values() if r.profile_type == query.profile_type and r.time_ms >= oldest_ms]
         return Selection(of_type, query)
@@ -111,7 +111,7 @@ class Selection:
         return _weighted((row, 1) for row in self.within(start_ms, end_ms) if keep(row))
 
     def rate(self, start_ms: int, end_ms: int) -> Stacks:
-        """Return a counter per second, with each profile spread evenly over its duration."""
+        """Return a counter's per-second rate, with each profile spread evenly over its duration."""
         seconds = (end_ms - start_ms) / 1000
 
         def part(row: Row) -> float:
@@ -121,7 +121,10 @@ class Selection:
         return _weighted((row, part(row) / seconds) for row in self.rows)
 
     def average(self, start_ms: int, end_ms: int, keep: Callable[[Row], bool] = lambda _: True) -> Stacks:
-        """Return a gauge: the integral of what all processes hold, over the time in which any holds a profile."""
+        """Return a gauge's time-weighted average.
+
+        This is the integral over all processes, divided by the time during which any process has a valid profile.
+        """
         covered_ms = self.covered_ms(start_ms, end_ms) or 1
         return _weighted(
             (row, _overlap(row.time_ms, self._holds[row.process][row.time_ms], start_ms, end_ms) / covered_ms)
@@ -130,7 +133,7 @@ class Selection:
         )
 
     def covered_ms(self, start_ms: int, end_ms: int) -> int:
-        """Return for how much of a range any process holds a profile."""
+        """Return the milliseconds of a range during which at least one process has a valid profile."""
         spans = [(t, t + hold) for of_process in self._holds.values() for t, hold in of_process.items()]
         covered_ms, reached_ms = 0, start_ms
         for from_ms, until_ms in sorted(span for span in spans if span[0] < end_ms and span[1] > start_ms):
@@ -172,7 +175,7 @@ def holds(durations: Mapping[int, int]) -> dict[int, int]:
 
 
 def self_and_total(stacks: Stacks, name_of: Callable[[str], str] = str) -> dict[tuple[str, str], float]:
-    """Return the self and the total value of each function, or of what ``name_of`` groups functions by."""
+    """Return the self and total value of each function, or of each group if ``name_of`` maps functions to groups."""
     found: dict[tuple[str, str], float] = defaultdict(float)
     for stack, value in stacks.items():
         found[name_of(stack[-1]), "self"] += value

@@ -45,7 +45,7 @@ class Scenario:
         self._idle_days = itertools.cycle([1, 3] if seed % 2 else [3, 1])
         self._has_two_replicas = False  #: some rows outside the bucket have no third replica
         self._is_compacted = False
-        self._touched: Sequence[Profile | Row] = []  #: by the last operation
+        self._touched: Sequence[Profile | Row] = []  #: the profiles or rows that the last operation touched
 
     def episode(self) -> Iterator[str]:
         """Yield the description of each operation after it has run and the readers have been compared."""
@@ -86,7 +86,10 @@ class Scenario:
         return f"push {len(again)} profiles again"
 
     def _upload_late_replica(self) -> str:
-        """Each replica of a repeated profile is compacted by itself, in a block too small to join the large ones."""
+        """Push two profiles again, and compact after each ingester's upload.
+
+        Each replica is compacted separately, in a block too small to be merged with the large ones.
+        """
         oldest = min(self._pushed, key=lambda profile: profile.time_ms)
         self._push([oldest, self._rng.choice(self._pushed)])
         for ingester in INGESTERS:

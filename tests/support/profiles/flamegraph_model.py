@@ -31,7 +31,7 @@ class Node:
 
 
 def tree_of(sums: dict[tuple[str, ...], int]) -> Node:
-    """Return the tree of stacks of names; its root is called ``total``."""
+    """Build a tree from stacks of function names. Its root is named ``total``."""
     root = Node("total")
     for names, value in sums.items():
         node = root
@@ -49,7 +49,7 @@ def least_total(root: Node, max_nodes: int) -> int:
 
 
 def cut(node: Node, least: int) -> Node:
-    """Return the tree with small children summed into a leaf."""
+    """Return the tree with each node's children smaller than ``least`` summed into one leaf."""
     remaining = Node(node.name, node.value)
     rest = 0
     for child in node.children.values():
@@ -63,7 +63,7 @@ def cut(node: Node, least: int) -> Node:
 
 
 def cut_keeping_other(node: Node, least: int) -> Node:
-    """Return the tree with small children added to their sibling ``other``, which is made when there is none."""
+    """Return the tree with children smaller than ``least`` added to their sibling ``other``, creating it if needed."""
     remaining = Node(node.name, node.value)
     rest = 0
     for child in node.children.values():
@@ -77,7 +77,7 @@ def cut_keeping_other(node: Node, least: int) -> Node:
 
 
 def lay_out(root: Node) -> FlameGraph:
-    """Return the flame graph of an already cut tree."""
+    """Return the flame graph of an already truncated tree."""
     names = ["total"]
 
     def name_all(node: Node) -> None:
@@ -108,7 +108,7 @@ def lay_out(root: Node) -> FlameGraph:
 
 
 def lay_out_two(left: Node, right: Node) -> tuple[list[str], list[list[int]]]:
-    """Return the names and levels of two trees on the same nodes, already cut; names are numbered level by level."""
+    """Return the names and levels of the diff of two already truncated trees. Names are numbered level by level."""
     names = ["total"]
     levels: list[list[int]] = []
     row = [(0, left, 0, right)]

@@ -12,9 +12,9 @@ from ingest.profiles.stacks.projection_kernels import gather_bytes
 
 
 def collapsed(profile: StackProfile) -> list[tuple[str, int]]:
-    """Return each stack by name with its value, as ``root;...;leaf``, sorted by the bytes of the stack.
+    """Return each collapsed stack (``root;...;leaf``) with its value, sorted bytewise by stack.
 
-    Value that belongs to no function at all has the stack ``""``.
+    A value that belongs to no function has the stack ``""``.
     """
     profile = by_name(profile)
     symbols = profile.symbols
@@ -57,7 +57,7 @@ def stacks_of_tree(data: bytes) -> dict[tuple[str, ...], int]:
             shift += 7
 
     path: list[str] = []
-    missing: list[int] = []  # children of each node of the path
+    missing: list[int] = []  # number of unread children of each node on the path
     while data:
         size = number()
         path.append(data[position : position + size].decode())

@@ -1,4 +1,4 @@
-"""Small pprof profiles, written by the generated messages."""
+"""Small pprof profiles, built with the generated protobuf classes."""
 
 from __future__ import annotations
 

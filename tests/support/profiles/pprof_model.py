@@ -50,7 +50,7 @@ Frame = tuple[str, str, int]  # function name, file name, line
 
 @dataclass(frozen=True)
 class Sample:
-    """A stack from the root to the leaf, with its values and labels; a number as label value is a numeric label."""
+    """A stack from the root to the leaf, with its values and labels. An integer label value makes a numeric label."""
 
     stack: tuple[Frame, ...]
     values: tuple[int, ...]

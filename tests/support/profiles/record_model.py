@@ -89,7 +89,7 @@ def with_counts(record: bytes, **changed: int) -> bytes:
 
 
 def uncompressed(record: bytes) -> bytes:
-    """Return the record with its body stored as it is."""
+    """Return the record with its body decompressed."""
     (stored_bytes,) = struct.unpack_from("<I", record, STORED_BYTES_AT)
     stored = record[HEADER_BYTES : HEADER_BYTES + stored_bytes]
     return with_body(record, pa.Codec("zstd").decompress(stored, counts_of(record).body_bytes, asbytes=True))

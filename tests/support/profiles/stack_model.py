@@ -109,7 +109,7 @@ def _with_nodes(symbols: Symbols, parents: list[int], locations: list[int]) -> S
 
 
 def with_build_id(symbols: Symbols, build_id: str) -> Symbols:
-    """Return ``symbols`` whose files all have this build id."""
+    """Return a copy of ``symbols`` in which every mapping with a file name has this build id."""
     data = np.concatenate((symbols.string_bytes, np.frombuffer(build_id.encode(), np.uint8)))
     return replace(
         symbols,
@@ -157,7 +157,7 @@ def stack_sums(stacks: Iterable[Stack]) -> dict[tuple[Location, ...], int]:
 
 
 def read_profile(profile: StackProfile) -> dict[tuple[Location, ...], int]:
-    """Return the stacks of ``profile`` with their values, zeros left out; two nodes of one stack are an error."""
+    """Return the stacks of ``profile`` with their non-zero values. Fails if two such nodes have the same stack."""
     found: dict[tuple[Location, ...], int] = {}
     for node, value in enumerate(profile.node_self.tolist()):
         path = node_path(profile.symbols, node)
@@ -190,7 +190,7 @@ def named_sums(stacks: Iterable[Stack]) -> dict[tuple[str, ...], int]:
 
 
 def check_conventions(symbols: Symbols) -> None:
-    """Assert what every consumer of symbols relies on."""
+    """Assert the invariants that every consumer of symbols relies on."""
     assert symbols.string(0) == ""
     assert (
         symbols.mapping_start[0]

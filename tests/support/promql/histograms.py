@@ -77,7 +77,7 @@ class Histogram:
 
 
 def table_of(histograms: Sequence[Histogram | str]) -> Histograms:
-    """Histograms as columns."""
+    """Convert histograms to their columnar form."""
     some = [Histogram.parse(one) if isinstance(one, str) else one for one in histograms]
     heads = [(one.schema, one.hint, one.threshold, one.zero, one.count, one.sum) for one in some]
     buckets = [bucket for one in some for bucket in sorted(one.buckets.items())]
@@ -100,7 +100,7 @@ def listed(table: Histograms) -> list[Histogram]:
 
 
 def values_of(found: Series | Vector) -> Any:
-    """The values as an array of objects, floats and histograms."""
+    """Return the values as an object array that holds floats and histograms."""
     values = found.values.astype(object)
     if (placed := found.histograms) is not None:
         values[placed.flags] = listed(placed.table[placed.rows[placed.flags]])

@@ -16,12 +16,12 @@ _HISTOGRAM = 4
 _THRESHOLD = 2.0**-128
 #: The scrapes at which one histogram resets, another halves its resolution, and a third ends.
 _RESET, _COARSER, _END = 6, 7, 8
-#: Versions of Prometheus differ in how they extrapolate a counter that was near zero a moment ago.
+#: Rounds before the first scrape. Prometheus versions extrapolate differently if a counter was recently near zero.
 _ROUNDS_BEFORE = 100
 
 
 class NativeExporter:
-    """Observes some values before each scrape."""
+    """An exporter that records new observations before each scrape."""
 
     def __init__(self, port: int) -> None:
         self._chance = random.Random(1)

@@ -23,7 +23,7 @@ from prometheus_client.registry import Collector
 
 from tests.support.cluster.cluster import free_port, wait_for
 
-#: Versions of Prometheus differ in how they extrapolate a counter that was near zero a moment ago.
+#: Rounds before the first scrape. Prometheus versions extrapolate differently if a counter was recently near zero.
 _DAYS_BEFORE = 50
 PROMETHEUS = os.environ.get("PHLARE_PROMETHEUS") or shutil.which("prometheus")
 
@@ -50,7 +50,7 @@ class Api:
 
 
 class Shop(Collector):
-    """A program with metrics, which does the same work before each scrape, and some before the first."""
+    """An exporter that simulates one round of work before each scrape, and several rounds at start-up."""
 
     def __init__(self, port: int) -> None:
         self._port = port
@@ -78,7 +78,7 @@ class Shop(Collector):
         self._thread.join()
 
     def collect(self) -> Iterator[Any]:
-        """Do the work. The registry calls this collector before all others."""
+        """Simulate one round of work. The registry calls this collector before all others."""
         self._work()
         return iter(())
 

@@ -33,7 +33,7 @@ def milliseconds(text: str) -> int:
 
 
 def points(text: str) -> list[Point | None]:
-    """Return the values of a line, None where there is none."""
+    """Parse the values of a series line. A missing sample is None."""
     found: list[Point | None] = []
     for match in re.finditer(rf"{_NATIVE.pattern}|\S+", text):
         token, (first, sign, change, times) = match[0], match.groups()
@@ -101,7 +101,7 @@ class LoadedSeries:
             self.series.setdefault(labels, {})[time_ms] = Histogram(CUSTOM, count=count, sum=total, buckets=buckets)
 
     def select(self, alternatives: Sequence[Sequence[Matcher]], start_ms: int, end_ms: int) -> Series:
-        """Return what matches; see :class:`ingest.promql.series.SeriesSource`."""
+        """Return the matching series; see :class:`ingest.promql.series.SeriesSource`."""
 
         def is_meant(labels: Labels) -> bool:
             values = dict(labels)
@@ -131,7 +131,7 @@ class Case:
     place: str  #: file and line
     query: str
     when: Range
-    lines: tuple[str, ...]  #: what is expected
+    lines: tuple[str, ...]  #: the script lines with the expected result
 
     @property
     def fails(self) -> bool:
@@ -150,7 +150,7 @@ class Case:
 
     @property
     def text(self) -> str | None:
-        """The string that is expected, if one is."""
+        """The expected string, or None if the result is not a string."""
         return next((line[15:-1] for line in self.lines if line.startswith("expect string")), None)
 
     @property

@@ -1,4 +1,4 @@
-"""TSDB blocks that Prometheus' own tool makes."""
+"""Creates TSDB blocks with ``promtool``."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ PROMTOOL = shutil.which("promtool")
 
 
 def blocks_of(text: str, folder: Path, *options: str) -> list[Path]:
-    """Return the blocks with the samples of some OpenMetrics text, which are made in ``folder / "data"``."""
+    """Create blocks from OpenMetrics text in ``folder / "data"``, and return their directories."""
     (folder / "samples.txt").write_text(text)
     command = [str(PROMTOOL), "tsdb", "create-blocks-from", "openmetrics", *options, "samples.txt", "data"]
     subprocess.run(command, cwd=folder, check=True, capture_output=True)
@@ -18,7 +18,7 @@ def blocks_of(text: str, folder: Path, *options: str) -> list[Path]:
 
 
 def crc32c(data) -> int:
-    """Return the checksum that the files of a block have."""
+    """Return the CRC-32C checksum, as used in the files of a block."""
     crc = 0xFFFFFFFF
     for byte in data:
         crc ^= byte

@@ -45,8 +45,9 @@ class HeldPart:
 
 @dataclass
 class CompactingCluster:
-    """Membership, sources and catalogue in one. ``between`` runs after each request to the ingesters or the
-    catalogue.
+    """Implements the membership, sources and catalogue ports.
+
+    ``between`` runs after each request to the ingesters or the catalogue.
     """
 
     parts: dict[str, list[HeldPart]] = field(default_factory=lambda: {owner: [] for owner in OWNERS})
@@ -136,7 +137,7 @@ class CompactingCluster:
         return execute_read(request, [self.bucket[ref.part_id].part.snapshot() for ref in request.blocks])
 
     def read(self, start_ns: int, end_ns: int, rotation: int = 0) -> tuple[dict[str, int], FanoutResult]:
-        """Return how often each profile counts in a query, by the name of its stack, and what the query gathered."""
+        """Query a range. Returns each profile's count, keyed by its stack name, and the fan-out result."""
         gatherer = QueryFanout(self, self, self, 1.0, max_blocks=1000, deletions=lambda *_: self.deletions)
         gathered = gatherer.rows(ReadRequest(ReadOp.MERGE, TENANT, "[]", start_ns, end_ns), rotation)
         profiles = [decode_stack_profile(reply.profile) for reply in gathered.replies if reply.profile]

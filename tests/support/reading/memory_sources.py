@@ -29,7 +29,7 @@ NOW_MS = 1_800_000_000_000
 
 @dataclass
 class MemorySources:
-    """One head for each owner; membership, sources and catalogue in one."""
+    """Implements the membership, sources and catalogue ports, with one head per owner."""
 
     heads: dict[str, Head] = field(default_factory=dict)
     asked: int = 0

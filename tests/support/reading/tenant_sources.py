@@ -1,4 +1,4 @@
-"""Sources in memory of several tenants, each with heads of its own."""
+"""In-memory sources for several tenants, each with its own heads."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.support.reading.memory_sources import NOW_MS, MemorySources
 
 @dataclass
 class TenantSources:
-    """Sources of several tenants; those in ``short_of`` miss an ingester."""
+    """Sources of several tenants. For the tenants in ``short_of``, two ingesters are unavailable."""
 
     of: Mapping[str, MemorySources]
     short_of: Collection[str] = ()

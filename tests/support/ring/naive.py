@@ -11,7 +11,7 @@ from ring.core.states import Operation
 
 
 def clockwise(instances: Iterable[Instance], key: int) -> list[Instance]:
-    """Return the owner of each token, in the order in which they are met from ``key`` on."""
+    """Return the owner of each token, in clockwise order starting after ``key``."""
     circle = sorted(((token, one) for one in instances for token in one.tokens), key=lambda pair: pair[0])
     return [one for token, one in circle if token > key] + [one for token, one in circle if token <= key]
 

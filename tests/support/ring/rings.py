@@ -21,7 +21,7 @@ LETTERS = {"A": "ACTIVE", "P": "PENDING", "J": "JOINING", "L": "LEAVING", "S": "
 def instance(
     instance_id: str, tokens: Iterable[int] = (), state: str = "A", zone: str = "", **fields: object
 ) -> Instance:
-    """Return an instance; ``state`` is a first letter, S for active with an old heartbeat."""
+    """Return an instance. ``state`` is the state's initial letter, or S for ACTIVE with a stale heartbeat."""
     values: dict[str, object] = {
         "heartbeat_ms": NOW_MS - (2 * TIMEOUT_MS if state == "S" else 1000),
         "registered_ms": 1,

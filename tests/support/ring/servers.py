@@ -30,7 +30,7 @@ class Replicated:
 
     @property
     def url(self) -> str:
-        """The URL that is given to users."""
+        """The URL that clients connect to."""
         return f"unix://:{quote(PASSWORD, safe='')}@{self._name}"
 
     def start(self) -> None:

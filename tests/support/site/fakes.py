@@ -1,4 +1,4 @@
-"""A distributor and a querier over a list in memory: the two ports the endpoints talk to, simple enough to be right."""
+"""Simple in-memory fakes of the distributor and the querier, the two ports that the endpoints call."""
 
 from __future__ import annotations
 
@@ -66,9 +66,9 @@ class Row:
 
 @dataclass
 class SampleSink:
-    """Reads metrics and stores none."""
+    """Parses metric pushes and discards the samples."""
 
-    tenants: list[str] = field(default_factory=list)  #: of each push
+    tenants: list[str] = field(default_factory=list)  #: the tenant of each push
 
     def push(
         self, tenant: str, message: bytes, push_id: str, read: Callable[[bytes], SentSamples | Rejection]
@@ -80,7 +80,7 @@ class SampleSink:
 
 @dataclass
 class MemoryDistributor:
-    """Stores what parses. ``script`` replaces the outcome of the next items, to play a failing server."""
+    """Stores every profile that parses. If ``script`` is set, pushes return its outcomes, to simulate failures."""
 
     now_ms: int
     rows: list[Row] = field(default_factory=list)
@@ -130,7 +130,7 @@ class MemoryDistributor:
 
 @dataclass
 class FixedInbox:
-    """An inbox that holds what a test puts into it."""
+    """An inbox with rows that the test adds."""
 
     kept: list[InboxRow] = field(default_factory=list)
     queries: list[str] = field(default_factory=list)
@@ -146,7 +146,7 @@ class FixedInbox:
         return {}
 
     def hours(self, tenant: str, now_ms: int) -> list[HourCount]:
-        """Return a count for each row, all of the hour of ``now_ms``."""
+        """Return a count for each row, all in the hour that contains ``now_ms``."""
         hour_ms = now_ms - now_ms % 3_600_000
         return [
             HourCount(hour_ms, row.document["verdict"], row.document["reason"], row.count, 0)
@@ -173,14 +173,14 @@ class NoTenants:
 
 
 def default_settings() -> TenantSettings:
-    """Return settings that were read and give every tenant the defaults."""
+    """Return already loaded settings that give every tenant the defaults."""
     settings = TenantSettings(DEFAULT_LIMITS, NoTenants(), notes_default=False)
     settings.refresh()
     return settings
 
 
 class UnusedLimits:
-    """Limits of which nothing is taken."""
+    """Reports no usage against any limit: a full token bucket and no active series."""
 
     def level_bytes(self, tenant: str, rate: int, burst: int) -> int:
         return burst
@@ -196,7 +196,7 @@ class MemoryReceivers:
     tests: list[tuple[str, str]] = field(default_factory=list)
 
     def announce(self, receivers: Sequence[ReceiverInfo]) -> None:
-        """It is there whatever workers say."""
+        """Ignore the workers' announcements: the webhook is always listed."""
 
     def listed(self) -> list[tuple[ReceiverInfo, ReceiverState]]:
         record = ReceiverState(
@@ -210,7 +210,7 @@ class MemoryReceivers:
 
 
 class NoProgress:
-    """Knows of no query how far it is."""
+    """A progress tracker that reports no progress for any query."""
 
     def count(self, query: uuid.UUID) -> Progress:
         return Progress(lambda read, blocks: None, 0, lambda: 0)
@@ -220,7 +220,7 @@ class NoProgress:
 
 
 class MemoryCancelledQueries:
-    """What pages say about the queries that they gave up."""
+    """An in-memory set of the queries that pages have cancelled."""
 
     def __init__(self) -> None:
         self.queries: set[uuid.UUID] = set()
@@ -306,7 +306,7 @@ class MemoryQuerier:
         return self._result(build_diff(profiles[0], profiles[1], max_nodes), sum(map(len, sides)))
 
     def compare(self, left: Selection, right: Selection, smallest_change: float) -> QueryResult[Comparison]:
-        """Each profile is a step of its own, and all are of one instance."""
+        """Compare two selections, treating each profile as one step of a single instance."""
         rows = [
             sorted(self._rows("compare", sel, smallest_change), key=lambda row: row.time_ms) for sel in (left, right)
         ]
@@ -392,7 +392,10 @@ def _merged(rows: Sequence[Row]) -> StackProfile:
 
 
 def naive_flamegraph(rows: Sequence[Row]) -> FlameGraph:
-    """Build the graph breadth first from nested dictionaries: self to the left, siblings by name."""
+    """Build the graph breadth first from nested dictionaries.
+
+    A node's self value lies to the left of its children, and siblings are sorted by name.
+    """
     tree: dict = {}
     total = 0
     for row in rows:

@@ -164,7 +164,7 @@ def without_credentials(scene: Scene) -> Responses:
 
 
 def with_unknown_tokens(scene: Scene) -> Responses:
-    """Send a token while the table of tokens could not be read."""
+    """Send a token while the token table is not loaded."""
     scene.settings.ACCESS_ENABLED = True
     with processes.override(token_table=UnreadTokens()):
         return with_header("Authorization", "Bearer phl_" + "x" * 43, b"x")(scene)

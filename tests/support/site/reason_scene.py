@@ -33,9 +33,9 @@ Responses = dict[str, HttpResponse]  #: by endpoint
 
 @dataclass
 class Scene:
-    """A site whose limits, ingesters and credentials a row sets as it needs them."""
+    """A test site whose limits, ingesters and credentials each table row can configure."""
 
-    settings: Any  #: pytest-django's
+    settings: Any  #: pytest-django's ``settings`` fixture
     limits: Limits = DEFAULT_LIMITS
     closed: Rejection | None = None
     clock: Clock = field(default_factory=Clock)
@@ -73,7 +73,7 @@ class Scene:
         )
 
     def push(self, labels: Labels, *profiles: bytes) -> Responses:
-        """Push to every push endpoint; each takes the same labels and profiles, REST only the first profile."""
+        """Push the same labels and profiles to every push endpoint. REST gets only the first profile."""
         request = push_pb2.PushRequest()
         series = request.series.add()
         for name, value in labels:

@@ -93,7 +93,7 @@ class RecordedQueues:
 
 @dataclass
 class MemoryAudit:
-    """Lines of (actor, action, instance, outcome, detail)."""
+    """An in-memory audit log of (actor, action, instance, outcome, detail) tuples."""
 
     lines: list[tuple[str, RingAction, str, str, str]] = field(default_factory=list)
     is_down: bool = False

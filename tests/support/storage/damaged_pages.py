@@ -10,7 +10,7 @@ from ingest.storage.block.reader import Block
 
 
 def damage_pages(block: Block, file: str, groups: Iterable[int], but: Iterable[str] = ()) -> None:
-    """Change a byte in each column of these row groups of a file of the block, ``but`` in those named."""
+    """Corrupt one byte per column in these row groups of a block's file, except in the columns listed in ``but``."""
     path = block.directory / file
     metadata = pq.read_metadata(path)
     data = bytearray(path.read_bytes())

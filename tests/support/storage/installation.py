@@ -67,7 +67,10 @@ class CallSpy:
 
 @dataclass
 class Installation:
-    """``called`` gets the name of each call to the bucket and the database, just before it. It may raise, or kill."""
+    """The system under test, stored in ``folder``.
+
+    ``called`` receives the method name just before each bucket or database call. It may raise or kill the process.
+    """
 
     folder: Path
     new_ulid: Callable[[], str]
@@ -83,7 +86,7 @@ class Installation:
             self.start(owner)
 
     def start(self, owner: str) -> None:
-        """Open an ingester's store. A store that was already open is abandoned, so only its WAL survives."""
+        """Open an ingester's store. A store that was already open is closed first, and only its WAL survives."""
         if owner in self.stores:
             self.stores[owner].close()
         config = StoreConfig(owner, self.folder / owner, 64 * MIB, 512 * MIB, NS_PER_HOUR, MIB, 256 * MIB, 0)

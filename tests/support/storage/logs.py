@@ -9,7 +9,7 @@ from ingest.storage.wal.format import RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES,
 from ingest.storage.wal.reader import Replay, WalDamage, replay
 from ingest.storage.wal.writer import WalWriter
 
-#: Payloads of different lengths, one of them empty; each names itself.
+#: Payloads of different lengths, one of them empty. Each of the others spells out its position.
 PAYLOADS = (b"one" * 9, b"", b"three" * 50, b"four" * 11, b"five")
 
 
@@ -29,7 +29,7 @@ def segment_path(directory: Path, number: int = 1) -> Path:
 
 
 def read_all(directory: Path, **options: object) -> tuple[list[bytes], tuple[WalDamage, ...]]:
-    """Replay to the end; return the payloads and the damages."""
+    """Replay the whole WAL, and return the payloads and the reported damage."""
     run = replay(directory, **options)  # type: ignore[arg-type]
     return payloads_of(run), run.report.damages
 

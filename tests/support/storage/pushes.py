@@ -46,8 +46,9 @@ class Group:
 
     @property
     def profile_id(self) -> bytes:
-        """A profile id whose halves overflow a signed integer. It is a hash, because digests sum the ids and rely on
-        that.
+        """A profile id whose two halves each overflow a signed 64-bit integer.
+
+        The id is a hash, because digests sum the ids and rely on their being hashes.
         """
         halves = hashlib.blake2b(self.number.to_bytes(8, "big"), digest_size=16).digest()
         return bytes([halves[0] | 0x80, *halves[1:8], halves[8] | 0x80, *halves[9:]])
@@ -126,7 +127,7 @@ class Model:
         return True
 
     def select(self, matchers: Sequence[Matcher], start_ns: int, end_ns: int) -> list[Row]:
-        """Return the rows that satisfy all matchers in the range, a missing label being empty."""
+        """Return the rows in the range that satisfy all matchers. A missing label counts as empty."""
         return [
             row
             for row in self.rows
@@ -199,5 +200,5 @@ def by_names(stacks: Mapping[tuple[Location, ...], int]) -> dict[tuple[str, ...]
 
 
 def read_names(profile: StackProfile) -> dict[tuple[str, ...], int]:
-    """Return a merged profile per stack of names."""
+    """Return the sums of a merged profile, keyed by stack of function names."""
     return named_sums(read_profile(profile).items())

@@ -48,7 +48,7 @@ class MemoryRegistry:
 
     clock: Clock
     is_down: bool = False
-    calls: list[int] = field(default_factory=list)  #: the groups in each request
+    calls: list[int] = field(default_factory=list)  #: the number of groups in each request
     last_window: dict[tuple[str, int], int] = field(default_factory=dict)
 
     def active(self, tenant: str) -> int:

@@ -30,7 +30,7 @@ def zigzag(value: float) -> int:
 
 
 def side(number: int, buckets: Mapping[int, float], *, is_float: bool) -> bytes:
-    """The fields of the buckets on one side of zero, by index: spans, then differences or floats."""
+    """Encode the buckets on one side of zero, given by index: first the spans, then the deltas or float counts."""
     indices = sorted(buckets)
     spans: list[list[int]] = []
     for before, index in pairwise([None, *indices]):
@@ -53,7 +53,7 @@ def sides(one: Histogram) -> tuple[dict[int, float], dict[int, float]]:
 
 
 def message(one: Histogram | str, time_ms: int, *, is_float: bool = False) -> bytes:
-    """A ``Histogram`` of remote write: field 4 of a series in version 1, field 3 in version 2."""
+    """Encode a remote write ``Histogram``. It is field 4 of a series in version 1, and field 3 in version 2."""
     one = Histogram.parse(one) if isinstance(one, str) else one
     counts = real(2, one.count) + real(7, one.zero) if is_float else whole(1, one.count) + whole(6, one.zero)
     head = real(3, one.sum) + whole(4, zigzag(one.schema)) + real(5, one.threshold) + whole(14, one.hint)
@@ -64,7 +64,7 @@ def message(one: Histogram | str, time_ms: int, *, is_float: bool = False) -> by
 
 
 def named_histograms(given: Mapping[str, Sequence[tuple[int, Histogram]]]) -> Samples[Histograms]:
-    """As :func:`named` does for floats."""
+    """The histogram equivalent of :func:`named`."""
     floats = named({name: [(time_ms, 0.0) for time_ms, _ in points] for name, points in given.items()})
     table = table_of([one for points in given.values() for _, one in points])
     return Samples(floats.series, floats.offsets, floats.times_ms, table)

@@ -43,7 +43,10 @@ class OneStore(ScriptedIngesters):
 
 
 class MemoryTotals:
-    """See :class:`ingest.distributor.deltas.DeltaTotals`. ``meanwhile`` happens once, between reading and swapping."""
+    """An in-memory :class:`ingest.distributor.deltas.DeltaTotals`.
+
+    Each callback in ``meanwhile`` runs once, between a read and the following swap.
+    """
 
     def __init__(self) -> None:
         self.kept: dict[tuple[str, str], bytes] = {}

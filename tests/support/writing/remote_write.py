@@ -30,7 +30,7 @@ def field(number: int, content: bytes) -> bytes:
 
 
 def series(labels: Mapping[str, str], samples: Sequence[tuple[int, float]], more: bytes = b"") -> bytes:
-    """One series of a request; ``more`` are further fields of it."""
+    """Encode one series of a request. ``more`` holds extra encoded fields of the series."""
     pairs = [field(1, field(1, name.encode()) + field(2, value.encode())) for name, value in labels.items()]
     return field(1, b"".join([*pairs, *_points(samples)]) + more)
 
@@ -86,7 +86,7 @@ def snappy(message: bytes) -> bytes:
 
 
 def named(spelled: Mapping[str, Sequence[tuple[int, float]]]) -> Samples:
-    """Samples of metrics that have a name and nothing else; ``a;pod=b`` has a label as well."""
+    """Return samples from points keyed by metric name. A key such as ``a;pod=b`` adds a label."""
     columns = [point for points in spelled.values() for point in points]
     return Samples(
         [identity_of(_labels(text)) for text in spelled],

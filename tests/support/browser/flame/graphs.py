@@ -49,7 +49,7 @@ def diff_response(left: StackProfile, right: StackProfile) -> Result:
 
 
 def stacks_of(graph: Result) -> Iterator[tuple[tuple[str, ...], int]]:
-    """Yield each path of names with a self value, and that value."""
+    """Yield each stack of function names that has a non-zero self value, with that value."""
     above: list[tuple[int, int, tuple[str, ...]]] = []
     for depth, level in enumerate(graph["levels"]):
         here, end, parent = [], 0, 0

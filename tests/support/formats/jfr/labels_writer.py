@@ -8,7 +8,7 @@ from tests.support.profiles.pprof_model import message, number
 
 
 def labels_snapshot(contexts: Mapping[int, Mapping[str, str]], names: Mapping[int, str]) -> bytes:
-    """Return a LabelsSnapshot message; ``names`` are further strings by number."""
+    """Return a LabelsSnapshot message. ``names`` are extra string table entries, keyed by id."""
     numbers: dict[str, int] = {}
     out = bytearray()
     for context, labels in contexts.items():

@@ -12,7 +12,7 @@ from typing import Any
 from tests.support.formats.jfr.folding import Labels, Stack, Sums
 
 _TIME = "nanoseconds"
-#: Event, field of the value, and the profiles it counts in: name, prefix or type, period type.
+#: Per event type: the field that holds its value, the profile name, and the two sample types (count and value).
 _SIZES = {
     "jdk.ObjectAllocationInNewTLAB": ("tlabSize", "memory", ("alloc_in_new_tlab_objects", "alloc_in_new_tlab_bytes")),
     "jdk.ObjectAllocationOutsideTLAB": (

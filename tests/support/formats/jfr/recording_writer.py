@@ -72,7 +72,7 @@ CLASSES: dict[str, list[tuple[str, str]]] = {
     ],
     "test.Unknown": [("odd", "test.Odd")],
 }
-#: The JDK's own ids are of this kind; 0 and 1 are the metadata and the checkpoints.
+#: Class ids similar to the JDK's. Ids 0 and 1 are reserved for the metadata and the checkpoints.
 IDS = {name: 20 + index for index, name in enumerate(CLASSES)}
 STATES = ("STATE_RUNNABLE", "STATE_SLEEPING", "STATE_PARKED")
 NO_STACK = -1
@@ -95,7 +95,7 @@ class Encoding:
 
     plain: bool = False
     text: int = UTF8
-    first_key: int = 1  #: of the constants of each pool
+    first_key: int = 1  #: key of the first constant in each pool
     checkpoints: int = 1
     checkpoint_last: bool = True
 
@@ -143,7 +143,7 @@ class Writer:
             self.out += content
 
     def odd(self) -> None:
-        """A value of test.Odd, with every kind of field there is."""
+        """Write a value of test.Odd, which has every kind of field."""
         self.inner()
         self.number(2, 4)
         self.inner()
@@ -164,7 +164,7 @@ class Writer:
         self.text("odd")
 
     def event(self, type_id: int, content: Writer) -> None:
-        """Add an event around the content; its size takes four bytes, as the JDK's do."""
+        """Write an event with this content. Its size field is four bytes long, as in the JDK."""
         head = Writer(self.encoding)
         head.number(type_id, 8)
         size = 4 + len(head.out) + len(content.out)
@@ -321,7 +321,7 @@ Element = tuple[str, dict[str, str], list["Element"]]
 
 
 def described(classes: dict[str, list[tuple[str, str]]]) -> Element:
-    """Return the element that describes classes; a field may be of a class that is not defined."""
+    """Return the metadata element that describes the classes. A field may refer to an undefined class."""
     elements: list[Element] = []
     for name, fields in classes.items():
         inside: list[Element] = [("annotation", {"class": "7", "value": name}, [])]

@@ -1,4 +1,4 @@
-"""Requests with OpenTelemetry's metrics."""
+"""Builds OTLP metrics requests."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ RECORDED = Path(__file__).resolve().parents[3] / "recordings" / "opentelemetry-m
 
 
 def request(*metrics: Mapping[str, Any]) -> bytes:
-    """Return a request whose resource has no name."""
+    """Return a request with these metrics and no resource attributes."""
     message = ExportMetricsServiceRequest(resource_metrics=[{"scope_metrics": [{"metrics": metrics}]}])
     return message.SerializeToString()
 

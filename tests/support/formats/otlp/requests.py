@@ -121,7 +121,7 @@ def sample_labels(profile: profile_pb2.Profile) -> list[dict[str, str]]:
 
 
 def folded(profile: profile_pb2.Profile) -> Folded:
-    """Return the sums of a profile of one type by the names of its stacks, root first."""
+    """Return the summed value of each stack of function names, root first. The profile must have one sample type."""
     functions = {one.id: profile.string_table[one.name] for one in profile.function}
     locations = {one.id: [functions[line.function_id] for line in one.line] for one in profile.location}
     sums: Folded = Counter()

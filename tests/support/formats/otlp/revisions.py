@@ -30,9 +30,9 @@ NEVER_PACKED = {_FIELD.TYPE_MESSAGE, _FIELD.TYPE_STRING, _FIELD.TYPE_BYTES}
 
 @cache
 def messages(revision: str) -> Any:
-    """Return the classes of ``current`` (1.10), ``previous`` (1.9) or ``older`` (1.8) messages by their names.
+    """Return a namespace with the message classes of ``current`` (1.10), ``previous`` (1.9) or ``older`` (1.8).
 
-    With the suffix `` unpacked``, repeated numbers are written one by one.
+    With the suffix `` unpacked``, repeated numeric fields use the unpacked encoding.
     """
     revision, _, unpacked = revision.partition(" ")
     numbers = {"current": {}, "previous": PREVIOUS_NUMBERS, "older": OLDER_NUMBERS}[revision]
