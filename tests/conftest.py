@@ -89,7 +89,7 @@ def pytest_make_parametrize_id(val: object) -> str | None:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Mark the tests that may be skipped as external, because ``make test`` runs only what every machine can."""
+    """Mark tests that may be skipped as external, because ``make test`` runs only tests that work on every machine."""
     if _has(item, "skipif") or "corpus_dir" in item.fixturenames:  # type: ignore[attr-defined]
         item.add_marker(pytest.mark.external)
 

@@ -13,8 +13,8 @@ from phlareweb.settings import *  # noqa: E402, F403
 
 PASSWORD_HASHERS = ["django.contrib.auth.hashers.MD5PasswordHasher"]
 
-# Tables are made as the models are. Migrations come to the same, which `make lint` checks, and every cluster runs them.
+# Create tables directly from the models. `make lint` checks that the migrations match, and every cluster runs them.
 DATABASES = {"default": {**DATABASES["default"], "TEST": {"MIGRATE": False}}}  # noqa: F405
 
-# Each test's client would go through a thousand static files otherwise.
+# Without this, each test's client would scan a thousand static files.
 WHITENOISE_AUTOREFRESH = True

@@ -76,8 +76,10 @@ def test_file_names_say_what_is_inside():
 
 
 def test_packages_re_export_nothing():
-    """Imports in an ``__init__.py`` are how cycles begin. What notebooks use is loaded when it is, programs that are
-    profiled have one name to import, and Django looks for tables in one module.
+    """Imports in an ``__init__.py`` cause import cycles.
+
+    There are three exceptions: the notebook API is loaded lazily, profiled programs need a single name to import, and
+    Django looks for models in one module.
     """
     found = [path for path in packages() if len(ast.parse(path.read_bytes()).body) > 1]
     assert set(found) == {ROOT / f"{name}/__init__.py" for name in ("phlareweb", "phlareweb/agent", "ingest/models")}
@@ -95,13 +97,13 @@ def test_nothing_is_left_for_later():
 
 
 def test_no_function_imports_the_project_to_dodge_a_cycle():
-    """Only ``AppConfig.ready`` may: what it imports needs the applications to be loaded."""
+    """Only ``AppConfig.ready`` may do so, because its imports need the Django applications to be loaded."""
     found = [function.place for function in functions() if function.imports & set(PACKAGES)]
     assert [place for place in found if not place.endswith(":ready")] == []
 
 
 def test_unit_tests_are_in_the_folder_of_their_modules():
-    """Those of ``ingest/storage/wal/reader.py`` are in ``tests/unit/storage/wal``."""
+    """For example, the tests of ``ingest/storage/wal/reader.py`` are in ``tests/unit/storage/wal``."""
     tests = ROOT / "tests" / "unit"
     folders = {path.parent.relative_to(tests) for path in tests.rglob("test_*.py")}
     assert [folder for folder in folders if not any((ROOT / top / folder).is_dir() for top in ("ingest", ""))] == []

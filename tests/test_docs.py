@@ -31,7 +31,10 @@ def anchors(page: Path) -> frozenset[str]:
 
 
 def problem_with(page: Path, text: str, target: str) -> str | None:
-    """Return what is wrong with a link, or None. The Python file has to define a name in backticks."""
+    """Return what is wrong with a link, or None.
+
+    If the link text is a name in backticks and the target is a Python file, that file must define the name.
+    """
     path, _, anchor = target.partition("#")
     file = (page.parent / path).resolve() if path else page
     if not file.exists():

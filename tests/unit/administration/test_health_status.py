@@ -31,7 +31,7 @@ def facts(ring: Snapshot | None = None, **more: object) -> HealthFacts:
 
 
 def three(states: str = "AAA", read_only: Sequence[int] = ()) -> Snapshot:
-    """Return a ring with an ingester in each of three zones. S is one that has been silent for long."""
+    """Return a ring with one ingester in each of three zones. State S means no heartbeat for a long time."""
     members = spaced(states, "abc")
     return snapshot(
         [

@@ -1,4 +1,4 @@
-"""What the identities of a database and a bucket mean together."""
+"""How the identities of the database and the bucket determine the incident and the need for recovery."""
 
 from __future__ import annotations
 

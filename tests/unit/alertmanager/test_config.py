@@ -1,4 +1,4 @@
-"""A tenant's configuration reaches Alertmanager as it was meant, unless it names a file of the server."""
+"""A tenant's configuration reaches Alertmanager with its meaning intact, unless it refers to a file on the server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Releases are compared while they are young, more than once, and forgotten when another one follows."""
+"""A recent release is compared repeatedly, and its finding is dropped when the next release begins."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class Scene:
         return QueryResult(self.verdict, SourceReport(), 0)
 
     def analyse(self, after_minutes: int = 0) -> list[str]:
-        """Return what is said."""
+        """Judge the releases and return the texts of the findings that are not withdrawn."""
         now_ms = NOW_MS + after_minutes * MINUTE_MS
         self.known = judge_releases(self, self, self, lambda *_: None, "team-a", "version", now_ms, self.known)  # type: ignore[arg-type]
         return [one.finding.text for one in self.known.values() if one.finding and not one.is_withdrawn]

@@ -1,4 +1,4 @@
-"""A service fell silent when it sent hour by hour and then stopped; pauses that are usual say nothing."""
+"""A service is reported as silent if it sent profiles every hour and then stopped. Recurring pauses are ignored."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ NOW_MS = 1000 * HOUR_MS
 
 
 def hours(text: str) -> Hours:
-    """Return an hour for each letter, in which there are profiles where it is x."""
+    """Return one hour per letter; ``x`` marks an hour with profiles."""
     return np.array([1.0 if letter == "x" else np.nan for letter in text])
 
 

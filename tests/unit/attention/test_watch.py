@@ -9,15 +9,15 @@ import pytest
 from ingest.attention.watch import AttentionState
 
 MINUTE_MS, HOUR_MS = 60_000, 3_600_000
-#: Half past an hour: the next one ends in half an hour.
+#: The time of the last analysis: half past the hour, so the current hour ends 30 minutes later.
 TRIED_MS = 1000 * HOUR_MS + 30 * MINUTE_MS
 
 
 @dataclass
 class Case:
     took_ms: int
-    last_push_after: int  #: minutes after the last look
-    minutes: int  #: since then
+    last_push_after: int  #: minutes from the last analysis to the last push
+    minutes: int  #: minutes since the last analysis
     is_due: bool
 
 

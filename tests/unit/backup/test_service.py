@@ -1,4 +1,4 @@
-"""Backups and restores over real blocks and folders, with a database of one word."""
+"""Backup and restore with real blocks and folders, and a fake database whose content is one word."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``phlare compare`` ends with 1 for a certain change beyond the limit alone, and names stay text in every format."""
+"""``phlare compare`` exits with 1 only for a significant change above the limit. All output formats escape names."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Forks that an agent does not see are found where they run."""
+"""Detection of busy forked processes that the agent does not sample."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tables and amounts, and names that would move a terminal's cursor."""
+"""Formatting of tables and amounts, and of names that would move a terminal's cursor."""
 
 from __future__ import annotations
 

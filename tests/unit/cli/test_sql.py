@@ -94,7 +94,7 @@ def test_errors_are_reported_in_one_sentence(bucket: Path, tmp_path: Path) -> No
 
 
 def test_text_in_another_encoding_is_rejected_by_every_command(bucket: Path) -> None:
-    """As a terminal in Latin-1 sends it: Python keeps such bytes as surrogates."""
+    """A Latin-1 terminal sends bytes that are not valid UTF-8, which Python represents as surrogates."""
     failed = run(bucket, "--service=Gr\udcf6\udcdfe", "FROM profiles")
     assert (failed.exit_code, failed.output) == (1, "Error: Gr\\xf6\\xdfe is not encoded as UTF-8.\n")
     failed = CliRunner().invoke(cli, ["top", '{service_name="Gr\udcf6\udcdfe"}'])

@@ -87,7 +87,7 @@ def test_window_with_a_busy_block_waits_and_its_neighbours_do_not() -> None:
 
 
 def test_unscheduled_old_days_wait_and_are_not_split_into_hours() -> None:
-    before = block("before", 1, -20, 1)  # reaches into the day of the others
+    before = block("before", 1, -20, 1)  # extends into the day of the other blocks
     assert planned([*IMPORTED, before, block("own", 1, -23, -22)], 99) == ["3: before x y"]
     assert planned([*IMPORTED, block("part", 1, 5, 6)], 99, busy=["part"]) == []
 
@@ -113,7 +113,7 @@ def test_small_jobs_go_first_tenants_alternate_and_no_job_starves() -> None:
 
 @dataclass
 class Model:
-    """Blocks as sets of profiles, which are hours since the midnight. Merges what is planned."""
+    """Models a block as a set of profile times, in minutes since midnight, and runs the planned jobs."""
 
     profiles: dict[str, frozenset[int]] = field(default_factory=dict)
     levels: dict[str, int] = field(default_factory=dict)
@@ -156,7 +156,7 @@ class Model:
 def test_planning_ends_loses_nothing_and_leaves_few_blocks(
     heads: list[tuple[int, int]], job_bytes: int, jobs: int
 ) -> None:
-    """Each head: its first minute and how many profiles it has, one a minute. Three replicas of each."""
+    """A head is (first minute, number of profiles), with one profile per minute. Each head has three replicas."""
     model = Model()
     for first, count in heads:
         for _ in range(3):

@@ -16,7 +16,7 @@ A, B, UNKNOWN = "aaaa", "bbbb", "cccc"
 
 @dataclass
 class Scene:
-    """Two binaries with symbols, which are their own names here."""
+    """Two binaries with symbols. Each fake symbol file contains only its build id."""
 
     files: MemoryDebugFiles = field(default_factory=MemoryDebugFiles)
     bucket: MemoryBucket = field(default_factory=MemoryBucket)

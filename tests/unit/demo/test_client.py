@@ -20,7 +20,7 @@ PUSH = Push(load_recordings()[-1], LABELS, TIME_NS)
 
 
 class Waits:
-    """Notes the waits instead of waiting; gives up at wait number ``give_up_at``."""
+    """Records each wait instead of sleeping; gives up at wait number ``give_up_at``."""
 
     def __init__(self, give_up_at: int = 0) -> None:
         self.seconds: list[float] = []

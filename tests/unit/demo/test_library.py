@@ -1,4 +1,4 @@
-"""The recordings decode, whole, with the totals, samples and labels that the index names."""
+"""Each recording decodes completely, with the totals, samples and labels that the index lists."""
 
 from __future__ import annotations
 

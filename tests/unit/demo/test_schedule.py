@@ -1,4 +1,4 @@
-"""What the demonstration pushes when."""
+"""The demo's schedule: which profiles it pushes, and when."""
 
 from __future__ import annotations
 

@@ -44,7 +44,7 @@ def test_concurrent_pushes_never_exceed_the_thread_count() -> None:
         with lock:
             under_way += 1
             most = max(most, under_way)
-        meeting.wait()  # passes only when as many are under way as there are threads
+        meeting.wait()  # passes only when every thread has a push in flight
         with lock:
             under_way -= 1
         return DemoPushResult(True)

@@ -146,7 +146,7 @@ def test_payload_is_retained_until_the_third_replica_acks(batcher: Batcher, wire
 
 def test_decided_push_retains_only_its_payload_for_the_third_replica(batcher: Batcher, wire: Wire) -> None:
     class Watched(PushWait):
-        """Can be referred to weakly."""
+        """A ``PushWait`` that supports weak references."""
 
     waiter = Watched(1)
     gone = weakref.ref(waiter)
@@ -226,7 +226,7 @@ def test_write_behind_an_unacknowledged_batch_sends_its_own_batch(patient: Batch
     assert patient.submit([write])
     assert len(wire.batches) == 1
     clock.now += MAX_LINGER_SECONDS
-    wire.unreachable = dict.fromkeys("abc", AckCode.UNREACHABLE)  # which resolves it
+    wire.unreachable = dict.fromkeys("abc", AckCode.UNREACHABLE)  # this resolves the write
     assert patient.wait(write.wait, 5)
     assert len(wire.batches) == 2
 

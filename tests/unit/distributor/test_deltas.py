@@ -27,7 +27,7 @@ class Scene(OneStore):
         self.totals = MemoryTotals()
 
     def push(self, *metrics: dict[str, Any]) -> PushResult:
-        """Each push is that of another web process."""
+        """Each push goes through a new distributor, as if in another web process."""
         return self.distributor(totals=self.totals).samples.push(TENANT, request(*metrics), "push", read_metrics)
 
     def by_second(self, name: str = "sold_total") -> dict[int, Any]:

@@ -93,7 +93,7 @@ def test_an_ingester_slower_than_the_deadline_fails_the_push_and_keeps_its_paylo
 
 
 def test_a_thousand_series_are_one_message_for_each_ingester_and_batch(willing: ScriptedIngesters) -> None:
-    """A batch is bounded, so a thousand series are two; each names its payload to each of the three ingesters once."""
+    """A thousand series need two batches. Each batch has one message for each of the three ingesters."""
     result = willing.push(*(one_series(number) for number in range(1000)))
     assert Counter(item.outcome for item in result.items) == {Outcome.STORED: 1000}
     assert len(willing.batches) == -(-1000 // MAX_WRITES_A_BATCH) == 2

@@ -1,4 +1,4 @@
-"""The bound on a request's profiles together, once decompressed: one byte more and nothing of the request is stored."""
+"""The limit on a request's total decompressed size. If it is exceeded by one byte, nothing is stored."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ ALONE = ReplicaSet(("a",), 0)
 
 
 class OneIngester:
-    """The ring and the wire to an ingester that stores everything at once."""
+    """A fake ring and publisher with one ingester, which stores everything immediately."""
 
     def __init__(self) -> None:
         numbers = itertools.count()

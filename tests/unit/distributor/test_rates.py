@@ -47,7 +47,7 @@ def test_the_burst_comes_at_once_and_then_the_rate(limiter: RateLimiter, clock: 
     clock.seconds += 1
     assert taken(limiter, 100) == 10
     clock.seconds += 60
-    assert taken(limiter, 100) == 50  # no more than a burst is saved up
+    assert taken(limiter, 100) == 50  # the bucket holds at most one burst
 
 
 def test_rejection_says_when_the_same_push_would_pass(limiter: RateLimiter, clock: Clock) -> None:
@@ -114,7 +114,7 @@ def test_underestimated_push_is_charged_to_the_next_push(limiter: RateLimiter, c
     assert limiter.take("team-a", 100, LIMITS) is None
     limiter.charge("team-a", 4000, LIMITS)
     assert taken(limiter, 100) == 9
-    limiter.charge("team-a", 10 * BURST, LIMITS)  # a debt beyond the burst waits, and nobody waits for ever
+    limiter.charge("team-a", 10 * BURST, LIMITS)  # debt beyond the burst is deferred, so no client waits forever
     clock.seconds += 5
     assert limiter.take("team-a", 100, LIMITS) is None
     assert limiter.take("team-a", 100, LIMITS) is not None
@@ -151,7 +151,7 @@ def test_rate_bounds_hold_for_any_sequence_of_pushes(pushes: list[tuple[int, int
     clock = Clock()
     lender = MemoryTokenBucketStore(clock)
     limiters = [RateLimiter(lender, clock) for _ in range(4)]
-    # The naive bucket has no leases: whoever fits into it must be taken but for what the others hold.
+    # The model bucket has no leases. A push that fits it must be accepted, except for tokens leased to distributors.
     level, total, started = float(BURST), 0, clock.seconds
     held_at_most = len(limiters) * RATE * LEASE_SECONDS
     for number, size, wait_ms in pushes:

@@ -37,7 +37,7 @@ class Tenant:
         return made.push("team-a", series, "push-1").items
 
     def outcome(self, number: int, through: int = 0) -> Outcome:
-        """Push one profile of one series; its number makes the series."""
+        """Push one profile to the series identified by ``number``."""
         (item,) = self.push(one_series(number), through=through)
         return item.outcome
 

@@ -1,4 +1,4 @@
-"""Blocks and files are imported whole, or not at all, and what is left out is counted."""
+"""Blocks and files are imported completely or not at all, and skipped data is counted."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ def target(tmp_path: Path) -> Target:
 
 
 def uneven() -> dict[Labels, list[tuple[int, str]]]:
-    """Series whose times and values need every width that a chunk has. Eighths of a second are exact as text."""
+    """Return series whose times and values need every bit width of a chunk. Eighths of a second are exact as text."""
     random = np.random.default_rng(7)
     series = {}
     for number in range(12):

@@ -23,7 +23,7 @@ WRITTEN = [
     (1_700_000_015_000, Histogram.parse(f"{BOUNDS} count:12 sum:6.5 buckets:[1 0 4 0 7]")),
     (1_700_000_030_000, Histogram.parse(f"{BOUNDS} count:712 sum:6.5 buckets:[1 0 704 0 7]")),
 ]
-#: These as integers and as floats, by the package chunkenc of Prometheus 3.5; each begins with its encoding.
+#: These histograms, encoded as integers and as floats by Prometheus 3.5's chunkenc. Each starts with its encoding.
 _LAYOUT = "00030000ee5ce28c631517fe000000000000161feaaaaa98c55e43fc1388ff0000c5e7f2b400"
 CHUNKS = {
     "integers": bytes.fromhex(f"02{_LAYOUT}4c802800000000000118dbe0ea6312d81f4b0af1598f15d7b4fc"),
@@ -31,7 +31,7 @@ CHUNKS = {
         f"03{_LAYOUT}20040000000000000000000000000000200a0000000000001ff8000000000000200000000000000000000000000000007c"
         "1d4c6a06d81f6b0784d803b4155c8d03cb00"
     ),
-    # By Prometheus 3.16, with a start timestamp that changes at the last sample.
+    # Encoded by Prometheus 3.16, with a start timestamp that changes at the last sample.
     "integers with start times": bytes.fromhex(
         "0500038200ee5c6a517fe000000000000161feaaaaa98c55e43fc1388ff0000c5e7f2b4004c80280000000000011bcace807f83a"
         "98c4b607c95b0ef159878aebda8db9fbec78"
@@ -45,7 +45,7 @@ CHUNKS = {
 STALE = np.uint64(0x7FF0000000000002).view(np.float64)
 XOR2_OFFSETS_MS = [0, 15_000, 30_000, 45_000, 60_000, 75_007, 90_014, 400_000, 9_000_000, 17_600_000]
 XOR2_VALUES = np.array([1, 1, 1, 2.5, STALE, 2.5, 3.5, STALE, -7.25, -7.25])
-#: These samples, which need every prefix of the encoding, by Prometheus 3.16.
+#: These samples, encoded by Prometheus 3.16. They need every prefix of the encoding.
 XOR2_CHUNKS = {
     "plain": bytes.fromhex(
         "04000a0080a0abfef9623ff00000000000009875284dffeff001d580f92010ff80000000001f9fb7b010801100"

@@ -46,8 +46,8 @@ def test_rows_of_one_agent_are_one_sender() -> None:
     [
         (12, 10, True, [Topic.SILENT]),
         (9, 10, True, []),
-        (12, 120, True, []),  # it pushes that seldom
-        (12, 10, False, []),  # another version went on
+        (12, 120, True, []),  # the gap is normal for this push interval
+        (12, 10, False, []),  # another version is still pushing
     ],
 )
 def test_silence_after_regular_pushes_is_reported(

@@ -19,7 +19,7 @@ from ingest.ingester.admission import (
 
 IN_ORDER, LATE, TOO_OLD = Admission.IN_ORDER, Admission.LATE, Admission.TOO_OLD
 HALF = 30
-#: The newest profile is of 1000, the last head ended before 990: V is 990.
+#: The newest profile is at 1000 and the last head ended before 990. V, the earliest in-order time, is 990.
 SEALED = TenantTimes(1000, 990)
 #: Nothing was sealed: V is half a head's age before the newest profile, 970.
 OPEN = TenantTimes(1000)
@@ -28,11 +28,11 @@ OPEN = TenantTimes(1000)
 @pytest.mark.parametrize(
     ("time_ns", "seen", "window_ns", "expected"),
     [
-        # A tenant that has nothing here has no order yet.
+        # For a tenant without data on this ingester, every time is in order.
         (-5, None, 0, IN_ORDER),
         (0, None, 0, IN_ORDER),
         (2**62, None, 100, IN_ORDER),
-        # V from the end of the last sealed head, which is exclusive.
+        # V is the end of the last sealed head, which is exclusive.
         (1001, SEALED, 0, IN_ORDER),
         (1000, SEALED, 0, IN_ORDER),
         (990, SEALED, 0, IN_ORDER),
@@ -40,21 +40,21 @@ OPEN = TenantTimes(1000)
         (900, SEALED, 100, LATE),
         (899, SEALED, 100, TOO_OLD),
         (989, SEALED, 0, TOO_OLD),
-        # V from half the age of a head.
+        # V is half a head's age before the newest profile.
         (970, OPEN, 0, IN_ORDER),
         (969, OPEN, 0, TOO_OLD),
         (969, OPEN, 100, LATE),
         (899, OPEN, 100, TOO_OLD),
-        # A window that ends inside what is in order decides nothing there.
+        # An out-of-order window that ends inside the in-order range has no effect.
         (975, OPEN, 5, IN_ORDER),
         (969, OPEN, 5, TOO_OLD),
-        # A head that was sealed long ago does not hold back what is half a head's age old.
+        # If the last head was sealed long ago, V is still half a head's age before the newest profile.
         (970, TenantTimes(1000, 20), 0, IN_ORDER),
         (969, TenantTimes(1000, 20), 0, TOO_OLD),
-        # Just after sealing the newest profile is in the sealed head: V lies one after it.
+        # Just after sealing, the newest profile is in the sealed head, so V is its time plus one.
         (1000, TenantTimes(1000, 1001), 100, LATE),
         (1001, TenantTimes(1000, 1001), 100, IN_ORDER),
-        # Times before 1970 and windows of decades are numbers like others.
+        # Times before 1970 and windows of decades need no special handling.
         (-10, TenantTimes(5, 5), 2**60, LATE),
     ],
 )

@@ -33,13 +33,13 @@ class Disk:
     [
         (100, 50, 100, []),
         (101, 50, 100, []),
-        # From 0 to 100: the two oldest.
+        # Going from 0 to 100 free takes the two oldest blocks.
         (0, 50, 100, ["a", "b"]),
         (99, 50, 100, ["a"]),
-        # A deletion that frees nothing is the last.
+        # Eviction stops after a deletion that frees nothing.
         (0, 0, 100, ["a"]),
         (0, -1, 100, ["a"]),
-        # It is not enough, but all there is.
+        # All blocks are evicted, even though that does not free enough.
         (0, 10, 100, ["a", "b", "c"]),
         # No minimum of free space.
         (0, 50, 0, []),

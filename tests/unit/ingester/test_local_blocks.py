@@ -24,7 +24,7 @@ def ingesters(tmp_path: Path) -> Ingesters:
 
 
 def with_blocks(ingesters: Ingesters, count: int) -> list[Path]:
-    """Leave so many blocks on the disk, each of one profile; return their directories, oldest first."""
+    """Write ``count`` blocks of one profile each; return their directories, oldest first."""
     store = ingesters.open()
     for number in range(count):
         store.commit([payload(number)])

@@ -20,7 +20,7 @@ from tests.support.storage.stores import TENANT, Ingesters, payload
 
 
 class Catalogue:
-    """Takes blocks unless it is down."""
+    """A fake catalogue that accepts blocks unless it is down."""
 
     def __init__(self) -> None:
         self.is_down = False
@@ -33,7 +33,7 @@ class Catalogue:
 
 
 class Scene:
-    """An ingester whose catalogue is within reach."""
+    """An ingester with a fake catalogue that the test controls."""
 
     def __init__(self, directory: Path, leave_timeout_seconds: float = 60) -> None:
         self.catalogue = Catalogue()

@@ -1,4 +1,4 @@
-"""Queries look back as far as an ingester says that it has data which is not in the bucket."""
+"""Queries look back as far as the oldest data that an ingester reports as not yet uploaded."""
 
 from __future__ import annotations
 

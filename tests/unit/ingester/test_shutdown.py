@@ -48,7 +48,7 @@ def test_the_marker_survives_restarts_until_it_is_taken_back(tmp_path: Path) -> 
 
 
 class RecordingFiles(OsFiles):
-    """Real files; notes what was flushed, and fails the flush with this number."""
+    """Uses real files, records what was flushed, and fails the flush with the given number."""
 
     def __init__(self, failing_sync: int = -1) -> None:
         self.flushed: list[Path] = []

@@ -50,7 +50,7 @@ def write_out(store: IngesterStore, tenant: str = TENANT) -> None:
 
 
 def busy(store: IngesterStore, numbers: range) -> None:
-    """Fill the log with a tenant whose heads all get their blocks."""
+    """Fill the WAL with a tenant whose heads are all written to blocks."""
     for number in numbers:
         assert store.commit([payload(number)]) == [STORED]
         if number % 10 == 9:
@@ -258,7 +258,7 @@ def test_every_profile_a_killed_process_had_acknowledged_is_there_once(tmp_path:
             found = held(store, tenant)
             assert found.keys() >= wanted, "what was acknowledged is there"
             assert set(found.values()) == {1}
-        # The last one may have been committed and not been reported any more: it is not sent again.
+        # The last profile may have been committed without being reported, so do not send it again.
         first = max(held(store)) + 1
         store.close()
     assert checkpoints >= 2

@@ -27,7 +27,10 @@ RECORDS = 11
 
 
 def filled(directory: Path, with_blocks: bool) -> Ingesters:
-    """Return ingesters over a log of pushes, opened heads and sealed heads; ``with_blocks`` of the sealed ones."""
+    """Return ingesters whose WAL has pushes, opened heads and sealed heads.
+
+    If ``with_blocks`` is true, the sealed heads are also written to blocks.
+    """
     ingesters = Ingesters(directory)
     store = ingesters.open()
     store.commit([payload(1), payload(2, tenant="team-b")])
@@ -134,7 +137,7 @@ def fill(ingesters: Ingesters) -> None:
 
 
 def fill_late(ingesters: Ingesters) -> None:
-    """Leave a log of late profiles beside one of those in order."""
+    """Write a log of out-of-order profiles next to a log of in-order profiles."""
     ingesters.config = {"head_max_age_ns": 2}
     store = ingesters.open()
     store.commit([payload(100), payload(50), payload(60)])
@@ -143,9 +146,9 @@ def fill_late(ingesters: Ingesters) -> None:
 
 
 def cuts(directory: Path, target: Path, at: Callable[[int, int], bool], log: str) -> Iterator[tuple[Path, int, int]]:
-    """Yield a copy of the directory for each chosen cut of its log, with the segment and the length that is left.
+    """Yield (copy of the directory, segment, remaining length) for each chosen truncation point of the log.
 
-    The segments after the one that is cut are gone: a log that ends early, wherever that is.
+    Segments after the truncated one are removed, so the log simply ends at that point.
     """
     segments = sorted((directory / log).glob("*.wal"))
     shutil.copytree(directory, target)
@@ -161,7 +164,7 @@ def cuts(directory: Path, target: Path, at: Callable[[int, int], bool], log: str
 
 
 def end_of(record: WalRecord) -> tuple[int, int]:
-    """Return the segment of a record and the byte behind it."""
+    """Return a record's segment and the offset just past its end."""
     return record.segment, record.offset + RECORD_HEADER_BYTES + len(record.data)
 
 
@@ -176,7 +179,7 @@ def records_of(directory: Path, log: str) -> list[WalRecord]:
 
 
 def recognizer(records: Iterable[WalRecord]) -> Callable[[int, int], bool]:
-    """Choose the cuts in and beside the header of each record, and some of those in its data, which are all alike."""
+    """Choose the truncation points in and near each record header, and only some in the data, where all are alike."""
     edges = {
         (segment, size + shift)
         for record in records
@@ -193,7 +196,7 @@ def check_cuts(
     in_blocks: Collection[str] = (),
     log: str = "wal",
 ) -> int:
-    """Open a store on each cut and compare it with the model; ``in_blocks`` are heads whose block is complete."""
+    """Open a store on each truncated log and compare it with the model. Heads in ``in_blocks`` have complete blocks."""
     (other,) = {"wal", "wbl"} - {log}
     untouched = Expected(records_of(ingesters.directory, other))
     records = records_of(ingesters.directory, log)
@@ -215,7 +218,7 @@ def check_cuts(
 
 @pytest.fixture
 def quick_path(tmp_path: Path) -> Iterator[Path]:
-    """A directory in memory where the machine has one: each cut is flushed, and there are thousands."""
+    """A directory in memory, if available, because each of the thousands of truncated logs is flushed."""
     in_memory = Path("/dev/shm")
     if not os.access(in_memory, os.W_OK):
         yield tmp_path

@@ -112,7 +112,7 @@ def test_full_disk_rejects_pushes_serves_reads_and_resumes_when_space_is_free(
 
 @pytest.mark.parametrize("room_bytes", [*range(0, 2400, 60)])
 def test_restart_finds_the_acknowledged_profiles_wherever_the_disk_filled_up(tmp_path: Path, room_bytes: int) -> None:
-    """Every commit seals its head because the bound on its size is a byte: the room ends in pushes and in marks."""
+    """A 1-byte head limit makes every commit seal its head, so the disk fills up in both push and marker records."""
     files = FaultyFiles()
     store = open_store(tmp_path, files, head_max_bytes=1)
     files.room_bytes = room_bytes
@@ -159,7 +159,7 @@ def test_a_block_that_finds_no_room_leaves_its_head_readable_and_is_written_late
 
 
 class DiskThatFailsAfterARename(FaultyFiles):
-    """Gives files their name and then fails to flush the folder."""
+    """Renames files and then fails to flush the folder."""
 
     def replace(self, source: Path, target: Path) -> None:
         super().replace(source, target)

@@ -1,4 +1,4 @@
-"""Samples of metrics have a log and heads of their own in a store, and blocks beside those of profiles."""
+"""In a store, metric samples have their own WAL and heads, and their blocks are next to the profile blocks."""
 
 from __future__ import annotations
 

@@ -38,7 +38,7 @@ NOW = 10**18
 def ingesters(tmp_path: Path) -> Ingesters:
     made = Ingesters(tmp_path / "ingester")
     made.window_ns = 10 * MINUTE
-    # Half of it is how far the order reaches back while nothing is sealed.
+    # While no head is sealed, profiles up to half this age before the newest one are in order.
     made.config = {"head_max_age_ns": 60 * 10**9}
     return made
 

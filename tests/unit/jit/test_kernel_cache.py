@@ -16,7 +16,7 @@ MODULE = "ingest.sums_kernels"
 
 
 def parsed_imports(file: Path) -> set[Path]:
-    """What Python's own parser says of the project files that a file imports."""
+    """Return the project files that a file imports, according to Python's own parser."""
     names: list[str] = []
     for node in statements(ast.parse(file.read_bytes())):
         if isinstance(node, ast.Import):
@@ -60,7 +60,7 @@ def project(tmp_path, monkeypatch):
 
 
 def use(monkeypatch, sources: Path) -> None:
-    """Look at other sources, as a new process does."""
+    """Switch to another source tree and clear cached state, like a new process."""
     monkeypatch.setattr(kernel_cache, "_ROOT", sources)
     forget()
 

@@ -74,7 +74,7 @@ def test_native_histograms_are_counted() -> None:
 def test_version_2_has_metadata_per_series() -> None:
     request = Request2().add({"__name__": "up", "pod": "a" * 200}, [(1, 1.0)], 2, "Is it up?")
     request.add({"A": "before the name", "__name__": "up"}, [(1, 1.0)], 2, "Is it up?")
-    for number in range(200):  # so that numbers of texts take two bytes
+    for number in range(200):  # so that string references need two bytes
         request.add({"__name__": "took_bucket", "le": str(number)}, [(1, 1.0)], 3, "Seconds.")
     found = read_2(request.add({}, [(1, 1.0)]))
     assert labels_of(found)[:2] == [{"__name__": "up", "pod": "a" * 200}, {"A": "before the name", "__name__": "up"}]
@@ -99,7 +99,7 @@ def test_damage_is_rejected_whatever_it_is() -> None:
     for read_version, whole in ((read_version_1, message), (read_version_2, again)):
         for end in range(len(whole) - 30, len(whole)):
             assert isinstance(read_version(whole[:end]), Rejection)
-        for _ in range(1000):  # may be read as something else, and must not be read beyond its end
+        for _ in range(1000):  # a damaged request may decode differently, but must not be read past its end
             spoiled = bytearray(whole)
             spoiled[chance.randrange(len(whole))] = chance.randrange(256)
             found = read_version(bytes(spoiled))

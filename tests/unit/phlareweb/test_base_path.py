@@ -1,4 +1,4 @@
-"""``PHLARE_BASE_PATH``: proxies that take the path off and proxies that leave it both lead to the same pages."""
+"""``PHLARE_BASE_PATH``: the same pages are served whether or not the proxy strips the path prefix."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def test_an_address_of_the_site_that_begins_like_the_path_stays(requested: str, 
 
 
 def seen_below(path: str, requested: str) -> str:
-    """Return the address that a site below a path sees."""
+    """Return the ``PATH_INFO`` that the application sees when it is served under the base path ``path``."""
     found: list[str] = []
 
     def application(environ: dict[str, Any], _start: Callable[..., object]) -> Iterable[bytes]:

@@ -1,4 +1,4 @@
-"""deploy/ starts what the supervisor starts, with settings that exist and pauses that suffice."""
+"""deploy/ starts the same processes as the supervisor, with valid settings and long enough stop timeouts."""
 
 from __future__ import annotations
 
@@ -134,7 +134,7 @@ def test_every_variable_is_a_setting(file: Path) -> None:
     assert named <= PHLARE_ENVIRONMENT.declared.keys()
 
 
-#: What the defaults leave on one machine, and what replicas depend on.
+#: Settings whose defaults work only on a single machine, and settings that replicas depend on.
 MUST_BE_SET = {"PHLARE_SECRET_KEY", "PHLARE_ADMIN_TOKEN", "PHLARE_REDIS_URL", "PHLARE_DATABASE_URL", "PHLARE_S3_BUCKET"}
 
 
@@ -185,7 +185,7 @@ def test_every_file_is_applied_and_every_selector_finds_pods() -> None:
 
 
 def test_every_web_process_knows_where_it_listens() -> None:
-    """The check of open ports looks at that."""
+    """The check for open ports reads ``PHLARE_BIND``."""
     for _, command, _ in SERVING:
         if "--host" in command:
             assert list(command)[list(command).index("--host") + 1] == "0.0.0.0"
@@ -227,7 +227,7 @@ def test_static_files_are_collected_wherever_pages_are_served(tmp_path: Path) ->
         (tmp_path / name).touch()
     subprocess.run(commands[2].replace("/var/lib/phlareweb", str(tmp_path)), shell=True, check=True)
     assert [path.name for path in tmp_path.iterdir()] == ["static"]
-    # No volume covers them there.
+    # No volume is mounted over the static files.
     assert all("volumes" not in one for name, one in COMPOSE["services"].items() if name.startswith("web"))
     (web,) = [one for one in MANIFESTS if one["kind"] == "Deployment" and one["metadata"]["name"] == "web"]
     assert "volumes" not in web["spec"]["template"]["spec"]

@@ -1,4 +1,4 @@
-"""Functions of every kind take as long while they are measured as they do without, and do the same."""
+"""Measuring a function of any kind changes neither its run time nor its behaviour."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ import pytest
 
 from phlareweb.function_time import cost_of_a_call, measured
 
-#: Nearly all that Python allows, beside what pytest takes.
+#: Close to the recursion limit, leaving room for pytest's own frames.
 DEPTH = sys.getrecursionlimit() - 200
 
 
@@ -117,14 +117,14 @@ def seconds_of(work: Callable[[], Any]) -> tuple[float, Any]:
 @pytest.mark.parametrize(("name", "work"), WORK.values(), ids=list(WORK))
 def test_measured_function_takes_as_long_as_unmeasured(name: str, work: Callable[[], Any]) -> None:
     found = []
-    for _ in range(10):  # other processes may disturb some, and change how fast the processor is
+    for _ in range(10):  # other processes may disturb some attempts and change the CPU speed
         cost, _ = cost_of_a_call()
         usual, expected = seconds_of(work)
         with measured([name]) as watches:
             assert work() == expected
         took = watches[name].seconds - cost * watches[name].calls
         found.append((usual, took))
-        # Not all is done by the function, and the cost of calls is known to a quarter.
+        # Some of the work is outside the function, and the cost per call is known only to within 25 %.
         if usual / 5 < took < 1.5 * usual + 0.002:
             return
     pytest.fail(f"usual and measured seconds: {found}")

@@ -78,7 +78,7 @@ def test_longest_waiter_is_served_before_the_thread_that_just_returned_a_connect
 
     waiter = threading.Thread(target=wait_for_a_turn)
     waiter.start()
-    # It reads the clock when it comes, and again once it has its place among those who wait.
+    # The waiter reads the clock when it arrives, and again once it is in the wait queue.
     assert looks.acquire(timeout=10)
     assert looks.acquire(timeout=10)
     for _ in range(20):

@@ -1,4 +1,4 @@
-"""A test over its budget of CPU time fails and says by how much; waiting costs nothing."""
+"""A test that exceeds its CPU time budget fails and reports by how much. Waiting does not count."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ NOW_NS = 1_700_000_000_000_000_000
 ANY_TIME = Limits(reject_older_than_ns=0, reject_newer_than_ns=0)
 RECORDINGS = Path(__file__).resolve().parents[3] / "ingest" / "demo" / "recordings"
 
-#: Labels that change what is stored besides the labels.
+#: Labels that also affect the stored profile, not only its series labels.
 OF_SOURCE = (("service_git_ref", 'a "ref"'), ("service_repository", "https://example.org/shop"))
 OF_GO = (("pyroscope_spy", "gospy"),)
 
@@ -30,7 +30,7 @@ def read(data: bytes, labels: Labels = SERIES, limits: Limits = ANY_TIME) -> Fas
 
 
 def assert_same_as_the_long_way(data: bytes, labels: Labels, limits: Limits = ANY_TIME) -> bool:
-    """Compare everything that a distributor makes use of; returns whether the direct way took the profile."""
+    """Compare the fields that a distributor uses on both paths; return whether the fast path accepted the profile."""
     direct = read(data, labels, limits)
     if direct is None:
         return False

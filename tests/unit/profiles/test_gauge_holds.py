@@ -1,4 +1,4 @@
-"""How long a gauge profile holds, and which process it belongs to."""
+"""How long a gauge profile is valid, and which process it belongs to."""
 
 from __future__ import annotations
 

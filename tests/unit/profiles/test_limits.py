@@ -41,7 +41,7 @@ def test_limits_cannot_be_changed_in_place() -> None:
 
 
 def test_default_distributor_window_fits_the_ingester_window() -> None:
-    """A profile may be taken at the old end while another of its tenant was taken at the new end."""
+    """The distributor may accept a tenant's profiles at both the oldest and the newest end of its window."""
     spread_ns = DEFAULT_LIMITS.reject_older_than_ns + DEFAULT_LIMITS.reject_newer_than_ns
     assert DEFAULT_LIMITS.out_of_order_window_ns > spread_ns
 

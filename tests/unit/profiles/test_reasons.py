@@ -74,7 +74,7 @@ def test_clients_see_the_status_they_know(reason: Reason, status: int) -> None:
 
 
 def test_a_permanent_fault_of_the_sender_is_never_reported_as_one_to_retry() -> None:
-    # Agents repeat these, so that a bad batch would come back up to ten times.
+    # Agents retry these, so a bad batch would be sent again up to ten times.
     retried = {ConnectCode.UNKNOWN, ConnectCode.INTERNAL, ConnectCode.UNAVAILABLE, ConnectCode.DATA_LOSS}
     retried |= {ConnectCode.ABORTED, ConnectCode.DEADLINE_EXCEEDED}
     assert {reason for reason in Reason if CONNECT_CODE[reason] in retried} == {

@@ -1,4 +1,4 @@
-"""Where the source of a service is: labels of its profiles come before the rules of its tenant."""
+"""Finding a service's source repository: profile labels take precedence over the tenant's rules."""
 
 from __future__ import annotations
 

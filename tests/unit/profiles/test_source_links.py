@@ -1,4 +1,4 @@
-"""From what a profile says of a line to the page that shows it."""
+"""Links from a profile's file and line to the page that shows that line."""
 
 from __future__ import annotations
 

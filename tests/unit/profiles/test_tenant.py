@@ -1,4 +1,4 @@
-"""A tenant id becomes part of paths and keys, so only harmless ones are let in."""
+"""A tenant id becomes part of paths and keys, so only safe ids are accepted."""
 
 from __future__ import annotations
 

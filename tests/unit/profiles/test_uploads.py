@@ -1,4 +1,4 @@
-"""A file to look at is known by its content, in whatever format this project or its neighbours write it."""
+"""An uploaded file's format is detected from its content, whether this project or a related tool wrote it."""
 
 from __future__ import annotations
 

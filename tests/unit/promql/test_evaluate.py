@@ -52,7 +52,7 @@ def test_rate_of_a_non_counter_and_invalid_quantile_are_annotated(
 
 
 class Many:
-    """A counter from each of three pods, one of them only later; hands over so many samples at once."""
+    """One counter for each of three pods, one of which starts later. Returns at most ``most`` samples per call."""
 
     def __init__(self, most: int) -> None:
         self.most = most

@@ -1,4 +1,4 @@
-"""What Prometheus' scripts leave open about native histograms: layouts that differ, hints, parts and bounds."""
+"""Native histogram cases that Prometheus' test scripts do not cover: differing layouts, hints, parts and limits."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ from tests.support.promql.scripts import Case, LoadedSeries, Point, cases, is_nu
 ROOT = Path(__file__).resolve().parents[3]
 CORPUS = Path(os.environ.get("PHLARE_CORPUS_DIR") or ROOT.parent / "shared" / "corpus")
 SCRIPTS = sorted((CORPUS.parent / "promql").glob("*.test"))
-#: As exact as Prometheus is with itself.
+#: The tolerance that Prometheus uses in its own tests.
 TOLERANCE = 1e-6
 #: Cases whose result differs, with the reason.
 OTHERS = dict.fromkeys(
@@ -31,7 +31,7 @@ OTHERS = dict.fromkeys(
     "the parser takes a byte such as 0xff, which is no text, for the character with that number",
 )
 
-#: A note that is not given. Prometheus has it only where it happens to look for resets while it reads.
+#: An annotation that we do not emit. Prometheus emits it only where it happens to check for resets while reading.
 UNSAID = re.compile("conflicting counter resets")
 
 Row = tuple[Labels, list[Point | None]]
@@ -74,7 +74,7 @@ def are_equal(found: list[Row], wanted: list[Row]) -> bool:
 
 
 def why_noted_wrong(case: Case, notes: Notes) -> str | None:
-    """Return which expectation of warnings or infos is not met. Places in the query are not compared."""
+    """Return which expectation of warnings or infos is not met. Positions in the query are not compared."""
     for kind, said in (("warn", notes.warnings), ("info", notes.infos)):
         for line in case.lines:
             wanted = re.fullmatch(rf"expect (no_)?{kind}(?: msg: (.*?)(?: \(\d+:\d+\))?| regex: .*)?", line)
@@ -125,7 +125,7 @@ def test_results_match_prometheus() -> None:
 
 
 def test_no_query_waits_for_the_compiler() -> None:
-    """Several series over several steps: an array with one row or one column passes for any order of memory."""
+    """Uses several series and steps, because an array with one row or column matches any memory layout."""
     modules = (window_kernels, histogram_kernels)
     for module in modules:
         module.warm_up()

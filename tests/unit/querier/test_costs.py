@@ -25,7 +25,7 @@ LIBRARIES = CostFilter(CostView.LIBRARIES)
 
 
 def profile(number: int, service: str, stacks: dict[tuple[Location, ...], int], name: str = "process_cpu") -> Group:
-    """Return a profile in the last hour whose stacks have so many cores."""
+    """Return a profile in the last hour. ``stacks`` maps each stack to the cores that it uses."""
     samples = tuple(Sample(stack, (1, cores * HOUR_NS)) for stack, cores in stacks.items())
     return Group(samples, number, NOW_MS * 10**6 - 1, (("__name__", name), ("service_name", service)))
 

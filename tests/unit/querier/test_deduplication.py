@@ -1,4 +1,4 @@
-"""Copies of a profile in replicas, retries and blocks are deduplicated; distinct profiles are not."""
+"""Duplicates of a profile in replicas, retries and blocks are deduplicated; distinct profiles are not."""
 
 from __future__ import annotations
 

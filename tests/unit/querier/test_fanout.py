@@ -303,9 +303,10 @@ EVERYTHING = SERIES * len(CPU)
 
 
 def filled(zones: str, factor: int) -> Cluster:
-    """Return one ingester a letter of ``zones``, named ``i000`` and so on; zones count if there are several.
+    """Return a cluster with one ingester per letter of ``zones``, named ``i000`` and so on.
 
-    Series lie where the ring places them. Each is held by a bare quorum of its replicas: the others missed it.
+    The ring is zone-aware if there are several zones, and it places the series. Each series is stored on a bare quorum
+    of its replicas; the other replicas missed it.
     """
     aware = len(set(zones)) > 1
     ring = snapshot(random_ring(len(zones), sorted(set(zones))), factor, aware)

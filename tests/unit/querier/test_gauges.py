@@ -23,13 +23,14 @@ from tests.support.storage.pushes import Group, read_names, samples
 HEAP = (SampleType("inuse_space", "bytes"),)
 TYPE = parse_profile_type("memory:inuse_space:bytes:cpu:nanoseconds")
 HOUR = 3600
-#: What a pod holds, and the seconds at which it says so.
+#: A pod's memory in use, and the times in seconds of the profiles that report it.
 Pod = tuple[int, Sequence[float]]
 
 
 def pushed(pods: Sequence[Pod], seconds: float, holders: str = "a") -> MemorySources:
-    """Return sources with the profiles of pods, counted from so many seconds ago. ``holders`` take them in turn, or all
-    of them where they are separated by a plus.
+    """Return sources with the pods' profiles, whose times count from ``seconds`` ago.
+
+    The ``holders`` store the profiles in turn. If they are separated by ``+``, each of them stores every profile.
     """
     sources = MemorySources()
     takers = holders.split("+") if "+" in holders else list(holders)

@@ -1,4 +1,4 @@
-"""A band of values chooses exactly the profiles, or spans, that a heatmap counts in it."""
+"""A band of values selects exactly the profiles, or spans, that a heatmap counts in that band."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ from tests.support.reading.memory_sources import NOW_MS, TENANT
 MIB = 1 << 20
 BEFORE, AFTER, BOTH = range(60, 30, -1), range(30, 0, -1), range(60, 0, -1)
 
-#: The minutes in which a pod ran, and its MiB beyond a base of 160 by the age of a profile in minutes.
+#: The minutes in which a pod ran, and a function from a profile's age in minutes to its MiB above a base of 160.
 Pod = tuple[range, Callable[[int], float]]
 
 

@@ -44,7 +44,7 @@ def day(number: int):
 
 @pytest.fixture(scope="module")
 def parts(tmp_path_factory):
-    """Blocks by their names, and a head that has the last of them again, as an ingester does."""
+    """Blocks by ULID, and a head that duplicates the last block, as on an ingester."""
     folder, found = tmp_path_factory.mktemp("blocks"), {}
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(blocks, "ROW_GROUP_SAMPLES", 300)

@@ -23,7 +23,7 @@ class Fleet:
         self.pushed = 0
 
     def ran(self, service: str, cores: float, hours_ago: int = 0, last_minutes: int = 60, **labels: str) -> None:
-        """Push as many profiles as hold so many cores, each of a tenth of the hour, or those of its last minutes."""
+        """Push a profile every six minutes in the last ``last_minutes`` of an hour, each using ``cores`` cores."""
         for minutes in range(3, last_minutes, 6):
             self.push(
                 samples(main=(1, round(cores * HOUR_NS / 10))),
@@ -170,8 +170,8 @@ def test_a_service_that_was_started_shortly_before_the_hour_has_nothing_to_compa
     ("minutes_now", "minutes_before", "amount"),
     [
         (60, 60, (1, 1)),
-        (60, 30, (1, None)),  # started half an hour before: twice as much would be said to be used now
-        (30, 60, (0.5, 0.5)),  # paused, and as before since then
+        (60, 30, (1, None)),  # started half an hour earlier: comparing would show twice the usage now
+        (30, 60, (0.5, 0.5)),  # paused, and unchanged since then
         (30, 30, (0.5, 0.5)),
         (30, 12, (0.5, None)),
         (60, 0, (1, None)),

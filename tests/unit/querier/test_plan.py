@@ -130,7 +130,7 @@ def test_two_replicas_that_each_missed_another_write_give_their_union() -> None:
 
 
 def test_a_series_that_needs_two_owners_is_read_by_identity_alone() -> None:
-    """So that a row which reaches both owners between plan and read is not counted by both."""
+    """Otherwise a row that reaches both owners between planning and reading would be counted twice."""
     parts = [
         Held("a", "ha", "a", frozenset({(1, 1, 101), (1, 2, 102)})),
         Held("b", "hb", "b", frozenset({(1, 3, 103)})),

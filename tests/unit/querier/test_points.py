@@ -53,7 +53,7 @@ class Profile:
         )
 
     def entries(self, kind: ExemplarKind, choice: SampleFilter) -> list[tuple[int, int]]:
-        """Return (value, span) of whatever of this profile can stand for a point."""
+        """Return (value, span) for each of this profile's exemplar candidates."""
         remaining = [(span, value) for span, value in self.values if not choice.spans or span in choice.spans]
         if kind is ExemplarKind.SPAN:
             return [(value, span) for span, value in remaining if span]

@@ -1,4 +1,4 @@
-"""Profiles as series for PromQL: cores of services, and what one function takes by hour."""
+"""Profiles as PromQL series: cores per service, and one function's hourly usage."""
 
 from __future__ import annotations
 

@@ -27,7 +27,7 @@ HEDGE = 1.0
 
 
 def groups(layout: str) -> list[QuorumGroup]:
-    """Return zones written ``a2 b2 c2!``: a name, how many instances, ! for one that lacks some."""
+    """Parse zones such as ``a2 b2 c2!``: name, instance count, and ``!`` if some instances are unavailable."""
     made = []
     for word in layout.split():
         name, count = word[0], int(word[1])

@@ -62,7 +62,7 @@ def test_services_have_releases_of_their_own():
 
 
 class Sums:
-    """A history without a line, which says what it lacks."""
+    """A fake history that has no lines and reports the given ranges as missing."""
 
     def __init__(self, missing: tuple[Span, ...], labels: tuple[str, ...] = ("service_name", "version")) -> None:
         self.missing, self.labels, self.asked = missing, frozenset(labels), 0

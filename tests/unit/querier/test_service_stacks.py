@@ -1,4 +1,4 @@
-"""Stacks by function name come whole, or bounded when a bound is given; totals stay."""
+"""Stacks by function name are returned in full, or truncated if a limit is given. Totals are preserved."""
 
 from __future__ import annotations
 

@@ -24,7 +24,7 @@ BUILD_ID = "abcdef01"
 
 @dataclass
 class Names:
-    """Knows one address, or has no database."""
+    """A fake symbol lookup that knows one address, or fails because the database is down."""
 
     is_down: bool = False
 

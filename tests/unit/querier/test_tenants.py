@@ -25,7 +25,7 @@ def profile(value: int, service: str, second: int = 1) -> Group:
 
 
 def two_tenants(short_of: Collection[str] = ()) -> TenantSources:
-    """Both hold one profile alike, and one of their own."""
+    """Return two tenants that have one identical profile and one profile of their own each."""
     left, right = MemorySources(), MemorySources()
     for owner in ("a", "b"):
         left.add(owner, profile(10, "shared"), profile(3, "left"))

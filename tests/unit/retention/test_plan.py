@@ -146,7 +146,7 @@ def test_the_plan_is_that_of_a_naive_model(blocks: list[CatalogueBlock], period:
 def test_block_is_deleted_only_if_it_was_expired_for_the_whole_delay(
     rounds: list[tuple[int, int]], newest: int, delay: int
 ) -> None:
-    """Each round: so much time passes, and this is the period then."""
+    """Each round is (elapsed time, retention period from then on)."""
     one = CatalogueBlock("a", "ours", "ours", -100, newest, 1)
     now, too_old_since = 0, None
     for passed, period in rounds:

@@ -22,7 +22,7 @@ LABELS = [
 
 @dataclass
 class Source:
-    """Series with as many samples as their number."""
+    """A source in which series number n has n samples."""
 
     most_series: int = 99
     queried: list[str] = field(default_factory=list)

@@ -1,4 +1,4 @@
-"""Names in messages to chats are text: they notify nobody and lead nowhere."""
+"""Names in chat messages are plain text: they trigger no mentions and become no links."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 from ingest.text.chat_text import escape_for
 
 SLACK, OTHERS = escape_for("hooks.slack.com"), escape_for("chat.example")
-#: What chats act on, some of them in code as well: Mattermost's and Slack's commands, names of everybody, addresses.
+#: Syntax that chats interpret, in part even in code: Mattermost and Slack commands, group mentions and URLs.
 ACTED_ON = re.compile(r"<[!@#]|@(all|here|channel|everyone)\b|://", re.IGNORECASE)
 
 

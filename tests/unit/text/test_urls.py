@@ -72,7 +72,7 @@ def request_with_the_demo(url: str) -> object:
         return client.is_ready()
 
 
-#: Whoever talks to a server whose address a person wrote; each returns what it says of it.
+#: The clients that call a user-supplied URL. Each returns what it reports about the call.
 CALLERS: dict[str, Callable[[str], object]] = {
     "debuginfod": lambda url: download(url, "ab", io.BytesIO(), 100),
     "the command": request_with_the_command,

@@ -1,4 +1,4 @@
-"""The script of a newer ``pg_restore`` is made to fit an older server."""
+"""The SQL script from a newer ``pg_restore`` is adapted to an older server."""
 
 from __future__ import annotations
 

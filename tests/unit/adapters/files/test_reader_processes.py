@@ -31,7 +31,7 @@ HINTS = ImportHints(now_ns=NOW_NS)
 
 
 def long_file() -> bytes:
-    """Return so many different stacks that reading them takes seconds, and hundreds of MiB."""
+    """Return a file with so many distinct stacks that reading it takes seconds and hundreds of MiB."""
     stacks = (b";".join(b"f%d" % (n * k % 99_991) for k in range(40)) for n in range(20_000))
     return b"\n".join(b"main;" + stack + b" 1" for stack in stacks)
 
@@ -41,7 +41,7 @@ def below() -> set[psutil.Process]:
     for one in psutil.Process().children():
         try:
             found |= {one} if "file_reader" in " ".join(one.cmdline()) else set()
-        except psutil.ZombieProcess:  # it ended, and whoever ended it is about to notice
+        except psutil.ZombieProcess:  # the process has exited but has not been reaped yet
             found.add(one)
     return found
 

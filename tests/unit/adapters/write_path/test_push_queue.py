@@ -1,4 +1,4 @@
-"""An ingester takes pushes in order, and retries fetching their payloads while Redis is unavailable."""
+"""An ingester consumes pushes in order, and retries fetching their payloads while Redis is unavailable."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ class Line:
         self, messages: Iterable[bytes], payloads: Mapping[str, bytes], failures: int = 0, is_late: bool = False
     ) -> None:
         self.messages = list(messages)
-        self.is_late = is_late  #: the messages come when the wait for the first has just ended
+        self.is_late = is_late  #: messages arrive just after the blocking pop has timed out
         self.payloads = {payload_key(name): payload for name, payload in payloads.items()}
         self.failures = failures
         self.round_trips: list[list[str]] = []  #: names of the commands of each round trip
         self.refused: tuple[str, ...] = ()  #: commands that the server rejects
-        self.answered: list[str] = []  #: whose replies arrived
+        self.answered: list[str] = []  #: the keys to which acks were pushed
 
     def ask(self, *commands: Command) -> list[Any]:
         return self.execute_each(*commands)
@@ -68,7 +68,7 @@ class Line:
 
 @dataclass
 class Scene:
-    """A queue whose messages are written down, in commits."""
+    """A push queue that records the messages of each commit."""
 
     line: Line
     fetch_seconds: float = 60.0

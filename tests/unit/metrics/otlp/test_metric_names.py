@@ -1,4 +1,4 @@
-"""Metrics of OpenTelemetry have the names that Prometheus' own receiver gives them."""
+"""OpenTelemetry metrics get the same names as in Prometheus' own receiver."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Metrics of OpenTelemetry become the series that Prometheus' own receiver makes of them."""
+"""OpenTelemetry metrics become the same series as in Prometheus' own receiver."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One variable switches profiling on; a value that cannot be used is a problem with a name."""
+"""One variable enables profiling. An invalid value is reported by name."""
 
 from __future__ import annotations
 

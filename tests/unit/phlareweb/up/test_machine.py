@@ -1,4 +1,4 @@
-"""The decisions of the supervisor: a script of events with times, and the instructions each must give."""
+"""The supervisor's decisions: a script of timed events, and the instructions that each event must produce."""
 
 import pytest
 from hypothesis import given
@@ -40,7 +40,7 @@ def supervision(*rules: Rules, draw: float = 0.0) -> Supervision:
 
 
 def commands(supervised: Supervision, event: Event, now: float = 0.0) -> list[object]:
-    """Return the instructions without those that only speak."""
+    """Return the instructions for an event, except ``Print``."""
     return [done for done in supervised.handle(event, now) if not isinstance(done, Print)]
 
 
@@ -258,7 +258,7 @@ _STEPS = st.lists(
 
 @given(_STEPS)
 def test_no_history_starts_a_process_twice_or_after_a_stop_and_shutdown_is_ordered(steps):
-    """Plays any history in which only live processes report, and checks the instructions against what is alive."""
+    """Play any history in which only live processes send events, and check the instructions against the live set."""
     supervised = supervision(REDIS, MIGRATE, WEB, INGESTER, KERNELS, draw=0.3)
     rules = {rule.name: rule for rule in (REDIS, MIGRATE, WEB, INGESTER, KERNELS)}
     alive: set[str] = set()

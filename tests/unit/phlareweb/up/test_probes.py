@@ -63,7 +63,7 @@ def test_a_server_has_started_when_each_of_its_processes_has_however_it_is():
             self.wfile.write(json.dumps({"state": next(states)}).encode())
 
         def log_message(self, *_: object) -> None:
-            """Say nothing."""
+            """Suppress request logging."""
 
     with http.server.HTTPServer(("127.0.0.1", 0), OneOfTwo) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()

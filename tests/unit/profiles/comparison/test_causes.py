@@ -1,4 +1,4 @@
-"""A comparison names what changed by itself, not all that changed along with it."""
+"""A comparison names the function that caused a change, not every function that changed with it."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def test_the_function_that_grew_by_itself_is_the_cause(changed: Stacks, cause: s
 
 @pytest.mark.parametrize("seen", [5, 15, 40])
 def test_a_caller_that_few_samples_met_before_is_not_what_is_new(seen: int) -> None:
-    """A cheap function is below the share that counts as absent in one hour, and above it in the next."""
+    """A cheap function may be below the threshold for "absent" in one hour and above it in the next."""
     base = {stack: value for stack, value in BASE.items() if "price_items" not in stack} | {PRICING: seen, EACH: seen}
     found, _ = compared(base, base | {PRICING: 200, EACH: 300, f"{EACH};load_tax": 2000, f"{EACH};load_tax;read": 8000})
     assert causes(found) == ["load_tax"]
@@ -87,7 +87,7 @@ def test_insufficient_data_is_reported_and_not_treated_as_equal() -> None:
 
 
 def test_truncated_frames_are_not_reported_as_a_function(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Frames that are too small to be looked at one by one are no function ``other`` that grew."""
+    """Small frames that are truncated into ``other`` must not be reported as a function that grew."""
     monkeypatch.setattr(shared_tree, "_MAX_NODES", 14)
     found, _ = compared(BASE, BASE | {f"main;serve;small;small_{number}": 300 for number in range(20)})
     assert "other" not in {one.function for one in found.findings}

@@ -1,4 +1,4 @@
-"""Successive profiles of real processes, cut into two releases: a small version of ``make bench ARGS=compare``."""
+"""Successive profiles of real processes, split into two releases: a small version of ``make bench ARGS=compare``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The call graph sums as the naive model does, skips what is left out, and nothing in a name escapes its quotes."""
+"""The call graph has the naive model's sums and skips omitted functions. No name can break out of its quotes."""
 
 from __future__ import annotations
 

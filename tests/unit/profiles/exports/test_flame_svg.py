@@ -1,4 +1,4 @@
-"""Drawings show every frame that can be seen, are looked at again only when they change, and no name acts in them."""
+"""Flame graph drawings show every visible frame, match their golden files, and treat names as plain text."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Recordings of real programs are exported and read again by what takes such files: the stacks by name are the same."""
+"""Recordings of real programs are exported and read back; their stacks by function name are unchanged."""
 
 from __future__ import annotations
 
@@ -115,6 +115,6 @@ def test_collapsed_stacks_have_the_names_the_format_carries(recordings: dict[str
         carried = tuple(frame_name(one) for one in stack) or (UNKNOWN,)
         expected[carried] = expected.get(carried, 0) + value
     again = sums(profile_of(bytes_of(collapsed_text(recordings[name]))))
-    # Collapsed stacks count samples unless somebody says otherwise: every value is multiplied by the same number.
+    # Collapsed stacks are read as sample counts by default, so every value is multiplied by the same factor.
     factor = int(np.gcd.reduce(list(again.values()))) // int(np.gcd.reduce(list(expected.values())))
     assert again == {stack: value * factor for stack, value in expected.items()}

@@ -1,4 +1,4 @@
-"""Exports that spell stacks out carry every stack with its value, and are bounded."""
+"""Exports that list whole stacks contain every stack with its value, and have a size limit."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The difference of two profiles has both on the same nodes, and neither side loses anything."""
+"""A diff puts both profiles on the same nodes, and neither side loses any value."""
 
 from __future__ import annotations
 

@@ -44,7 +44,7 @@ def test_nodes_lie_within_their_parents_and_add_up_to_the_total(source: list, ma
     graph = build_flamegraph(build_profile(source), max_nodes)
     sums = model.decode(graph)
     assert sum(sums.values()) == graph.total == sum(value for _, value in source)
-    # By node: a function called "other" may stand beside what was cut, under the same name.
+    # Compare by node, because a real function called "other" may appear next to the truncation node of that name.
     assert graph.max_self == max(int(own) for level in graph.levels for own in level[2::4])
     assert len(set(graph.names)) == len(graph.names) - (graph.names.count("other") == 2)
     assert {int(number) for level in graph.levels for number in level[3::4]} == set(range(len(graph.names)))

@@ -1,4 +1,4 @@
-"""The warm-up compiles exactly what requests run: a kernel never meets a second kind of argument."""
+"""The warm-up compiles exactly what requests run: no kernel is later called with other argument types."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Files with times of samples become bars from when a call began until it ended, thread by thread."""
+"""Files with sample timestamps become flame charts: one bar per call, from its start to its end, for each thread."""
 
 from __future__ import annotations
 

@@ -81,7 +81,7 @@ def test_threads_are_frames_when_there_are_several() -> None:
 
 
 def of_version(version: int, **samples: Any) -> bytes:
-    """Write ``main`` of app.py, which calls ``work`` and what has the address 0x1f in libc, as a version does."""
+    """Write a profile in the layout of ``version``: ``main`` in app.py calls ``work`` and address 0x1f in libc."""
     strings = ["main", "work", "0x1f", "app.py", "libc.so.6"]
     source = {"source": [0, None, None]} if version >= 58 else {"fileName": [3, None, None]}
     resource = {} if version >= 70 else {"resource": [-1, -1, 0]}

@@ -1,4 +1,4 @@
-"""Text of ``perf script``: samples with their frames, whatever fields were chosen, and what is neither."""
+"""``perf script`` output: samples and their frames with any choice of fields, and lines that are neither."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Files that real tools wrote of one small program (docs/recordings.md): recognised, and what it did is in them."""
+"""Real tools' recordings of one small program (docs/recordings.md) are recognised and show what the program did."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Trace events of py-spy, viztracer and Hermes: the own time of functions, however spans are written."""
+"""Trace events of py-spy, viztracer and Hermes: the self time of functions, however the spans are written."""
 
 from __future__ import annotations
 

@@ -304,7 +304,7 @@ def test_values_are_quoted_as_go_quotes_them(text: str, quoted: str) -> None:
 
 @given(label_sets, label_sets)
 def test_placement_strings_differ_when_values_do(a: Labels, b: Labels) -> None:
-    # Names stand as they are, so only sets with the same names are compared.
+    # Names are not escaped, so only sets with the same names are compared.
     if [name for name, _ in a] == [name for name, _ in b]:
         assert (placement_string(a) == placement_string(b)) == (a == b)
 

@@ -1,4 +1,4 @@
-"""A tenant's rules on the way of a profile: on the labels of each group of samples, and on its sample types."""
+"""A tenant's relabelling rules applied to a profile: to the labels of each sample group, and to its sample types."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Real profiles become what an independent reader made of them: totals, samples and folded stacks."""
+"""Real profiles match an independent reader's results: totals, samples and folded stacks."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.support.profiles.pprof_model import ANY_TIME, NOW_NS, SERIES, fold_sh
 
 FOLDERS = ("pprof", "series", "jfr")
 DAMAGED = "invalid_utf8.pb.gz"
-#: Its functions all have id 0, so the independent reader found no names; here they are numbered like the locations.
+#: All its functions have id 0, so the independent reader found no names. We number them like the locations.
 WITHOUT_FUNCTION_IDS = "dotnet.pb.gz"
 
 
@@ -29,7 +29,7 @@ def files(corpus_dir: Path) -> list[Path]:
     return [path for folder in FOLDERS for path in sorted((corpus_dir / folder).glob("*.pb*"))]
 
 
-#: Of an agent for another language, so that stacks which Go has cut come back as they were sent.
+#: Labels of a non-Go agent, so that stacks truncated by Go are not repaired and come back as they were sent.
 AS_SENT = tuple(sorted((*SERIES, ("pyroscope_spy", "pyspy"))))
 
 

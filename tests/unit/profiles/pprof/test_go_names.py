@@ -1,4 +1,4 @@
-"""Bodies that Go's compiler made of one generic function for several shapes count as one function."""
+"""The instantiations of one Go generic function for different shapes count as one function."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Stacks that Go's runtime has cut at the root get the frames that other stacks of the profile still have."""
+"""Stacks that Go's runtime truncated at the root are repaired with frames from other stacks of the profile."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a converter puts into columns is what every reader of pprof finds in the bytes."""
+"""Every pprof reader decodes exactly what a converter put into the columns."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Records: what is written comes back, also of earlier versions, and has an identity."""
+"""Records round-trip, records of earlier versions stay readable, and each record has an identity."""
 
 from __future__ import annotations
 

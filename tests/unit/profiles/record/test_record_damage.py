@@ -70,7 +70,7 @@ def test_a_changed_header_byte_under_a_right_checksum_is_rejected_or_harmless(re
             damaged = bytearray(record)
             damaged[at] ^= flip
             if at in range(12, 16) or at in received_at:
-                continue  # the checksum itself, and a time that may be any
+                continue  # the checksum itself, and the receive time, which may have any value
             with pytest.raises(RecordError):
                 decode_record(sealed(damaged))
     assert_same_record(decode_record(sealed(record)), whole)

@@ -1,4 +1,4 @@
-"""Byte strings have one number each, whatever they hold and however many there are."""
+"""Each distinct byte string gets one id, regardless of its content and of the number of strings."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A function is seen between its callers and what it calls, each sample once, and line by line."""
+"""A function's callers, callees and lines. Each sample counts once."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A frame whose function nobody knows is named by its file and its place in it, the same in every process."""
+"""An unsymbolized frame is named by its binary and its offset in it, so the name is the same in every process."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Profiles for the Go compiler: a few frames from the leaf up, values whole, equal stacks one."""
+"""Profiles for Go PGO: stacks are truncated to a few frames at the leaf, values are preserved, equal stacks merge."""
 
 from __future__ import annotations
 

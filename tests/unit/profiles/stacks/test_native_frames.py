@@ -1,4 +1,4 @@
-"""Frames of native code get functions wherever a binary is known, and are drawn as places in it elsewhere."""
+"""Native frames are symbolized if their binary is known, and are shown as addresses in the binary otherwise."""
 
 from __future__ import annotations
 

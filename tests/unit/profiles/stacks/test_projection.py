@@ -1,4 +1,4 @@
-"""Stacks by name, of a call site, or of a part of the nodes."""
+"""Projections of stacks: by function name, by call site, or onto a subset of the nodes."""
 
 from __future__ import annotations
 

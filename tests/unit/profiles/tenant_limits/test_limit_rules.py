@@ -1,4 +1,4 @@
-"""Rules across limits: judged over what would be in force, one sentence for each that is broken."""
+"""Rules that span several limits are checked against the effective values. Each violation gives one message."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The table of limits: a row for every field, sentences in it, and values that are read back as they are written."""
+"""The table of limits: every field has a row with a description, and formatted values round-trip."""
 
 from __future__ import annotations
 

@@ -30,7 +30,7 @@ def test_active_and_fresh_instances_count(
 
 
 def test_counts_follow_each_instance_that_comes() -> None:
-    """Seven come one after the other, two of which have not joined; the last count is of the zone of the newcomer."""
+    """Seven instances arrive in turn, and two of them have not joined. The last count is for the newcomer's zone."""
     arrivals = [("a", "A"), ("a", "P"), ("a", "A"), ("b", "A"), ("c", "P"), ("c", "A"), ("b", "A")]
     seen = []
     for number in range(1, len(arrivals) + 1):

@@ -1,4 +1,4 @@
-"""With computed tokens number n joins after number n - 1, but not later than its patience lasts."""
+"""With computed tokens, instance n waits for instance n - 1 to join, but only until a timeout."""
 
 from __future__ import annotations
 

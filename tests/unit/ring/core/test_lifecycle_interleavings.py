@@ -56,7 +56,7 @@ class Life(RuleBasedStateMachine):
         self.files: dict[str, tuple[int, ...]] = {}
 
     def apply(self, name: str, step: Step, lost_after: int | None) -> None:
-        """Carry out a step; ``lost_after`` instructions the connection breaks, after the store did its part."""
+        """Run a step. The connection breaks at instruction number ``lost_after``, after the store has applied it."""
         before = self.shop.ring.get(name)
         running = name in self.members
         for number, instruction in enumerate(step.instructions):

@@ -1,4 +1,4 @@
-"""The shards of tenants: who is in them, what changes them, and how few two of them share."""
+"""Shuffle shards: their members, what changes them, and how little two tenants' shards overlap."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def by_zone(ring: Snapshot, size: int) -> list[int]:
 
 
 def zoned(layout: list[int], read_only: set[str] = frozenset()) -> Snapshot:  # type: ignore[assignment]
-    """Return a ring with so many instances in zones a, b, ...; ids are like ``b0``."""
+    """Return a ring with ``layout[i]`` instances in each of the zones a, b, ...; ids are like ``b0``."""
     rng, taken, made = random.Random(5), set[int](), []
     for zone, count in zip("abcdef", layout, strict=False):
         for number in range(count):
@@ -188,11 +188,11 @@ class TestLookback:
         return snapshot([instance(name, (token,), **{**old, **fields.get(name, {})}) for name, token in names_tokens])
 
     def start(self) -> int:
-        """Return where the first draw of the tenant falls without zones."""
+        """Return the ring position of the tenant's first draw, without zone awareness."""
         return next(draws(shard_seed("tenant-1")))
 
     def placed(self, *names: str) -> list[tuple[str, int]]:
-        """Place instances one after the other behind the tenant's draw."""
+        """Place instances at consecutive tokens just after the tenant's first draw."""
         return [(name, (self.start() + 1 + index) % (1 << 32)) for index, name in enumerate(names)]
 
     @pytest.mark.parametrize("size", [0, 1])

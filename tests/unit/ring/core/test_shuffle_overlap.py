@@ -1,4 +1,4 @@
-"""Shuffle sharding: two tenants rarely share an instance, as often as drawing without looking would make them."""
+"""Shuffle sharding: two tenants share instances as rarely as random sampling without replacement predicts."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ TENANTS = 400
 
 
 def shared_instances(ring: Snapshot, size: int) -> dict[int, float]:
-    """Return the part of all pairs of tenants by the number of instances they share."""
+    """Return the fraction of tenant pairs for each number of shared instances."""
     shards = [frozenset(ring.shuffle_shard(f"tenant-{number}", size).ring.instances) for number in range(TENANTS)]
     pairs = Counter(len(one & other) for index, one in enumerate(shards) for other in shards[:index])
     return {number: count / pairs.total() for number, count in pairs.items()}

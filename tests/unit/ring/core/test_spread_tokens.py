@@ -1,4 +1,4 @@
-"""Tokens that are computed: the same for the same id, and almost equal shares for all."""
+"""Computed tokens are deterministic for an instance id, and give all instances almost equal shares of the ring."""
 
 from __future__ import annotations
 

@@ -84,7 +84,7 @@ def test_another_zone_makes_the_part_of_each_smaller_and_readers_remember_the_la
 
 @dataclass
 class Life:
-    """A ring and a tenant's sizes over simulated time; notes who took writes when."""
+    """A ring and a tenant's shard sizes over simulated time; records which instances accepted writes, and when."""
 
     rng: random.Random
     now_ms: int = NOW_MS

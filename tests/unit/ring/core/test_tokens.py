@@ -1,4 +1,4 @@
-"""Tokens: where keys lie, who owns them, how new ones are drawn."""
+"""Tokens: hashing of keys, ownership, and generation of new tokens."""
 
 from __future__ import annotations
 

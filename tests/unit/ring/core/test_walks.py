@@ -1,4 +1,4 @@
-"""Walking one position, walking many at once, and remembering: all come to what the naive walk finds."""
+"""Single, batched and cached ring walks all give the same result as the naive walk."""
 
 from __future__ import annotations
 

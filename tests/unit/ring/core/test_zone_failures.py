@@ -1,7 +1,7 @@
-"""Six ingesters in three zones with three replicas, of which one after the other dies: which pushes are stored, and
-whether a query can be sure to find everything.
+"""Push and query outcomes while six ingesters (three zones, three replicas) die one after another.
 
-Ring, distributor, heads and querier are the real ones; only the ways between them are short.
+The tests check which pushes are stored and whether a query is sure to find everything. The ring, distributor, heads and
+querier are real; only the transport between them is replaced.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class Cluster:
         self._ingesters = ScriptedIngesters(self._store, self._place)
 
     def push(self, first: int) -> Counter[Outcome]:
-        """Push so many series with numbers from ``first`` on; returns how many had which outcome."""
+        """Push ``SERIES`` series numbered from ``first``; return the count of each outcome."""
         result = self._ingesters.push(*(one_series(number) for number in range(first, first + SERIES)))
         return Counter(item.outcome for item in result.items)
 

@@ -88,7 +88,7 @@ META, PROFILES = "meta.json", "profiles.parquet"
 
 
 def edited(change: Callable[[dict[str, Any]], object]) -> Callable[[Path], None]:
-    """Change the meta and give it the checksum that belongs to the change."""
+    """Change the metadata and recompute its checksum."""
     return change_meta(change, resign=True)
 
 

@@ -58,7 +58,7 @@ def test_only_a_block_with_traces_has_the_format_with_traces(
     write_block(head_of(trace).snapshot().content(), BlockIdentity(ULID, "team-a", "ingester-1", 5), tmp_path)
     meta = json.loads((tmp_path / ULID / "meta.json").read_bytes())
     assert meta["formats"]["profiles.parquet"] == format_of_profiles
-    # What compaction reads keeps them.
+    # The content that compaction reads preserves the traces.
     again = tmp_path / "again"
     write_block(Block.open(tmp_path / ULID).content(), BlockIdentity(ULID, "team-a", "ingester-1", 5), again)
     assert of_trace(Block.open(again / ULID), TRACE) == of_trace(head_of(trace).snapshot(), TRACE)

@@ -1,4 +1,4 @@
-"""Sums over chosen samples, by span or call site, per stack, row or span, are alike in a head and a block."""
+"""A head and a block give equal sums per stack, row or span for samples filtered by span or call site."""
 
 from __future__ import annotations
 
@@ -110,7 +110,7 @@ def test_stacks_are_cut_before_they_are_named(tmp_path: Path) -> None:
     _, parts = parts_of([Group((Sample(INLINED, (1, 0)), Sample(plain("main", "in", "work"), (2, 0))))], tmp_path)
     for part in parts:
         rows = part.rows(part.select_series(()), *ALWAYS).row_index
-        # Two locations of the one are three frames, and two frames of the other are left.
+        # Two locations remain of each stack: three frames for the inlined stack, and two for the plain one.
         names = read_profile_by_name(part, rows, SampleFilter(keep_locations=2))
         assert names == {("main", "in", "work"): 1, ("in", "work"): 2}
 

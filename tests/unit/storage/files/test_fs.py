@@ -1,4 +1,4 @@
-"""Files are written whole or not at all, under names that any text has."""
+"""Files are written atomically, and any string can be escaped as a file name."""
 
 from __future__ import annotations
 

@@ -210,7 +210,7 @@ def many_profiles() -> list[PushRecord]:
 @pytest.mark.parametrize("shape", [many_samples, many_series, many_profiles])
 def test_reported_memory_is_within_a_fifth_of_the_real_size(shape: Callable[[], list[PushRecord]]) -> None:
     records = [encode_record(one.tenant, 0, one.symbols, one.groups) for one in shape()]
-    first = Head("01J", "t", "o", 0)  # what is loaded with the first profiles is not the head's
+    first = Head("01J", "t", "o", 0)  # exclude one-time loading from the measurement
     for record in records[:2]:
         first.append(decode_record(record))
     gc.collect()  # empties free lists, whose reuse and growth would be counted wrongly

@@ -33,7 +33,7 @@ def small_row_groups(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def group(number: int) -> Group:
-    """Return a profile that is all determined by its number, as those of replicas are."""
+    """Return a profile that is fully determined by its number, so that replicas are identical."""
     labels = (("__name__", "cpu"), ("pod", str(number % 4)), ("service_name", f"service-{number % 3}"))
     found = [Sample(plain("main", f"f{number % 5}"), (number + 1, 0)), Sample(plain("main", "shared"), (1, 10))]
     if number % 4 == 1:

@@ -1,4 +1,4 @@
-"""Profiles of different retention rules lie in different blocks, each of which says its rule."""
+"""Profiles with different retention rules are stored in different blocks, and each block records its rule."""
 
 from __future__ import annotations
 

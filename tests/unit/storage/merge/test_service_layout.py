@@ -1,4 +1,4 @@
-"""In a compacted block a service has its rows, stacks, locations and functions side by side, and to itself."""
+"""In a compacted block, each service has its own contiguous rows, stacks, locations and functions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Sums over all that a service has of a profile type in a compacted block: taken in place of its samples, and equal."""
+"""A compacted block's stack totals per service and profile type are read instead of samples, with equal results."""
 
 from __future__ import annotations
 

@@ -48,7 +48,7 @@ def is_deleted(row: Group, sample_type: str) -> bool:
 
 
 def head(with_deleted: bool) -> Head:
-    """Return a head of thirty profiles. What is deleted has no values, and so no rows, in the other one."""
+    """Return a head of thirty profiles. Without ``with_deleted``, deleted data has zero values and so no rows."""
     made = Head(PART, "team-a", "ingester-1", 0)
     for row in map(group, range(30)):
         keeps = [with_deleted or not is_deleted(row, one.name) for one in row.sample_types]

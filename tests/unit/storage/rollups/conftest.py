@@ -1,4 +1,4 @@
-"""A day of profiles, merged once for all that is made of it."""
+"""A day of profiles, compacted once and shared by the roll-up tests."""
 
 from __future__ import annotations
 

@@ -41,7 +41,7 @@ def of_file(file: FlameGraphFile, cells: list[RollupCell]) -> Sums:
 
 
 def of_rows(block: Block, cell: RollupCell) -> tuple[Sums, int]:
-    """Return what the rows have that a cell is about, and their number."""
+    """Return the merged stacks of the rows that a cell covers, and the number of those rows."""
     conditions = (("__service_name__", cell.service), (LABEL_PROFILE_TYPE, CPU_TYPE), *cell.labels)
     series = block.select_series([Matcher(name, "=", value) for name, value in conditions])
     rows = block.rows(series, cell.start_ns, cell.start_ns + cell.step_ns)

@@ -1,4 +1,4 @@
-"""The sums by function of a block are those that a dictionary makes of its profiles, one sample after the other."""
+"""A block's per-function sums match a dictionary model that adds up its profiles sample by sample."""
 
 from __future__ import annotations
 

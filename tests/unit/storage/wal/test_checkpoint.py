@@ -1,4 +1,4 @@
-"""Checkpoints on the disk: which segments they stand for, and that a crash between any two calls loses nothing."""
+"""WAL checkpoints: which segments they replace, and that a crash between any two calls loses nothing."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def test_two_thirds_of_the_finished_segments_are_replaced(finished: list[int], n
 
 
 def fill(directory: Path, segments: int) -> WalWriter:
-    """Write one record in each of so many segments; each names its segment."""
+    """Write ``segments`` segments with one record each. A record contains its segment's number."""
     writer = WalWriter(directory, 100)
     for number in range(1, segments + 1):
         writer.append([(1, b"record %d" % number)])
@@ -55,7 +55,7 @@ def fill(directory: Path, segments: int) -> WalWriter:
 
 
 def content(directory: Path) -> list[tuple[int, bytes]]:
-    """Segment and payload of all that the log amounts to, as the next start finds it."""
+    """Return (segment, payload) of every record that the next start would replay."""
     newest = settle_checkpoints(directory, DISK)
     return [(record.segment, bytes(record.data)) for record in LogReplay(directory, newest, True, DISK)]
 
@@ -128,7 +128,7 @@ def test_disk_failure_leaves_the_wal_unchanged(tmp_path: Path, method: str) -> N
 
 
 def replace_and_cut(directory: Path, files: CrashingFiles) -> None:
-    """Do what an ingester does: write the checkpoint, delete what it stands for, and discard the older one."""
+    """Do what an ingester does: write the checkpoint, delete the segments it replaces, and discard the older one."""
     writer = WalWriter(directory, 100, files, after=1)
     write_checkpoint(directory, 3, records(1, 3), 100, files)
     writer.truncate_before(4)

@@ -101,7 +101,7 @@ def both(*damagers: Damager) -> Damager:
 
 
 def foreign(record: int) -> Damager:
-    """Put a whole record of the same length that another segment holds in the place of one, as stale blocks would."""
+    """Replace a record with a complete record of the same length from another segment, as stale disk blocks would."""
 
     def damage(data: Bytes, at: list[int]) -> None:
         payload = b"?" * len(PAYLOADS[record])
@@ -300,7 +300,7 @@ def test_a_record_inside_a_payload_is_not_taken_for_one_of_the_log(tmp_path: Pat
 
 
 def test_records_are_found_again_far_behind_the_damage(tmp_path: Path) -> None:
-    """Headers around the borders of the pieces in which the reader searches."""
+    """Place headers around the boundaries of the chunks that the reader scans."""
     from ingest.storage.wal.reader import _SCAN_BYTES
 
     for shift in range(-RECORD_HEADER_BYTES - 2, 3):

@@ -1,4 +1,4 @@
-"""A log of five segments with a flipped byte in the third: one record is lost, and writing goes on behind the fifth."""
+"""A WAL of five segments with a flipped byte in the third: one record is lost, and writing resumes after the fifth."""
 
 from __future__ import annotations
 

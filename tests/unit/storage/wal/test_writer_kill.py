@@ -15,12 +15,12 @@ ROUNDS = 6
 
 
 def payload_of(number: int) -> bytes:
-    """Content that its number determines, of changing length."""
+    """Return a payload of varying length that is determined by ``number``."""
     return number.to_bytes(8, "little") + random.Random(number).randbytes(number * 7919 % 30_000)
 
 
 def run_until_killed(directory: Path, first: int, lines: int) -> int:
-    """Start a child, kill it with SIGKILL after so many reports; return the highest number it reported as synced."""
+    """Start a child and SIGKILL it after ``lines`` reports; return the highest number that it reported as synced."""
     root = Path(__file__).parents[4]
     child = root / "tests" / "support" / "storage" / "writing_child.py"
     environment = {**os.environ, "PYTHONPATH": str(root)}

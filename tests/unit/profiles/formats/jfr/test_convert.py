@@ -1,4 +1,4 @@
-"""Any events in any encoding become what a naive reader makes of them: profiles, stacks with lines, labels, sums."""
+"""Events in any encoding convert to what a naive reader finds: profiles, stacks with lines, labels and sums."""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ from tests.support.formats.jfr.folding import (
     sums_of,
 )
 
-RECORDINGS = {"kafka_cpu": 1, "kafka_cpu_lock_alloc": 9}  #: and how many types of samples are in them
+RECORDINGS = {"kafka_cpu": 1, "kafka_cpu_lock_alloc": 9}  #: name -> number of sample types
 TICKS_PER_SECOND = 2799998547
 
 
@@ -25,7 +25,7 @@ def converted(path: Path) -> Sums:
 
 
 def expected(folder: Path, recording: str) -> Sums:
-    """Return what the files beside a recording hold; their names say what the messages do not."""
+    """Return the sums in a recording's expected files. The metric name comes from the file name, not the message."""
     sums: Sums = {}
     for path in sorted(folder.glob(f"{recording}.expected_*.pb.gz")):
         name = path.name.split(".expected_")[1].removeprefix("process_")

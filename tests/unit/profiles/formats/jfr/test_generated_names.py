@@ -1,4 +1,4 @@
-"""Names that differ from process to process are one name; all others stay as they are."""
+"""Process-specific parts of generated names are normalised; all other names are unchanged."""
 
 from __future__ import annotations
 

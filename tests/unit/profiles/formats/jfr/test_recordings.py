@@ -1,4 +1,4 @@
-"""Recordings of a JVM here: what is made of them is what the JDK's own reader and a naive one find in them."""
+"""Real JVM recordings convert to what the JDK's own reader and a naive reader find in them."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from tests.support.formats.jfr.naive_reader import sums_of_recording
 FOLDER = Path(__file__).parent / "recordings"
 #: The figures that the JDK's reader reports for each recording. The README there has the commands.
 EXPECTED: dict[str, dict[str, Any]] = json.loads((FOLDER / "expected.json").read_text())
-PERIOD = 10_000_000  #: of the 100 samples a second that the request says
+PERIOD = 10_000_000  #: in ns, for the 100 Hz sample rate that the request specifies
 
-#: Name and sample types of the profile whose sums each event makes alone.
+#: Event class -> name and sample types of the profile whose sums come from that event class alone.
 PROFILES = {
     "jdk.ExecutionSample": ("process_cpu", ("cpu",)),
     "profiler.WallClockSample": ("wall", ("wall",)),
@@ -43,7 +43,7 @@ def converted(recording: str) -> Sums:
 
 
 def named(stack: Stack) -> Stack:
-    """Return a stack with its names as the converter writes them; that it does so has tests of its own."""
+    """Return a stack with its names normalised as the converter does it. The normalisation is tested separately."""
     parts = [(*name.rpartition("."), line) for name, line in stack]
     return tuple((f"{without_generated_parts(owner)}.{method}", line) for owner, _, method, line in parts)
 

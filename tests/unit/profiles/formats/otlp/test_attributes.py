@@ -1,4 +1,4 @@
-"""Attributes of resource, scope, profile and samples as labels; who is the service; what a mapping carries."""
+"""Resource, scope, profile and sample attributes as labels; the choice of service name; the fields of mappings."""
 
 from __future__ import annotations
 

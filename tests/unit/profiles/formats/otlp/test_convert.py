@@ -28,7 +28,7 @@ class Sample:
 
 @dataclass
 class Plan:
-    """A request in words: locations are lists of function numbers."""
+    """A plain description of a request. Each location is a list of function numbers."""
 
     locations: list[list[int]]
     stacks: list[list[int]]
@@ -54,7 +54,7 @@ def plans(draw: st.DrawFn) -> Plan:
         stack=st.integers(0, len(stacks)),
         values=st.lists(st.integers(0, 1 << 40), min_size=1, max_size=3) | st.just([]),
         timestamps=st.integers(1, 3),
-        # Each key once, as the specification has it; at least one, so that the revision shows.
+        # Keys are unique, as the specification requires. At least one attribute makes the revision detectable.
         attributes=st.sampled_from([[1], [2], [3], [1, 3], [3, 4], [4, 2], [5, 3], [6, 1]]),
         link=st.integers(1, 2),
     )

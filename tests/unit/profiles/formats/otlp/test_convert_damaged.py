@@ -249,7 +249,7 @@ def test_tables_take_memory_in_proportion_to_the_bytes(mappings: int, most: int)
     """The larger request is rejected, because its tables exceed the row limit."""
     hostile = b"\x12" + _length(2 * mappings) + b"\x0a\x00" * mappings  # mappings without anything in them
     profile = b"\x0a\x06\x12\x04\x12\x02\x12\x00"
-    convert_otlp(good().encoded(), MAX_BYTES)  # loads what is loaded once
+    convert_otlp(good().encoded(), MAX_BYTES)  # trigger one-time loading before measuring
     tracemalloc.start()
     made = convert_otlp(profile + hostile, MAX_BYTES)
     peak = tracemalloc.get_traced_memory()[1]

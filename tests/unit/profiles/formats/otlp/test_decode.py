@@ -13,7 +13,7 @@ Sample = tuple[list[int], int, list[int], int]
 
 BOTH = ("current", "previous")
 ONE_BY_ONE = ("current unpacked", "previous unpacked")
-#: How the samples of one request may be sent, and what they are.
+#: The encodings in which a request is sent, and its samples.
 SENT: dict[str, tuple[tuple[str, ...], list[Sample]]] = {
     "values and attributes": (BOTH, [([5], 1, [1, 2], 0)]),
     "values and a link": (BOTH, [([5], 1, [], 1)]),
@@ -23,7 +23,7 @@ SENT: dict[str, tuple[tuple[str, ...], list[Sample]]] = {
     "only timestamps": (BOTH, [([], 3, [], 0)]),
     "attributes would be taken for nanoseconds": (BOTH, [([123_456, 7], 2, [1, 2], 0)]),
     "values that only together fit 64 bits": (BOTH, [([1 << 62, 1 << 62, -5], 1, [1], 0), ([-1], 1, [1], 0)]),
-    # With field 2 alone sense decides.
+    # If only field 2 is present, the revision under which the samples are valid is chosen.
     "a value without a time": (("previous",), [([5], 0, [], 0)]),
     "one without is enough": (("previous",), [([1], 1, [], 0), ([2], 0, [], 0)]),
     "no such attribute": (("previous",), [([5000], 1, [], 0)]),
@@ -32,7 +32,7 @@ SENT: dict[str, tuple[tuple[str, ...], list[Sample]]] = {
     "more times than attributes": (("current",), [([], 3, [1, 2], 0)]),
     "fewer times than attributes": (("current",), [([], 1, [1, 2], 0)]),
     "as many times as attributes": (("current",), [([], 2, [1, 2], 0)]),
-    # Lists may come number by number.
+    # Lists may be sent unpacked.
     "a value": (ONE_BY_ONE, [([5], 0, [], 0)]),
     "a value and an attribute": (ONE_BY_ONE, [([5], 0, [1], 0)]),
     "a value that could be a link, among others": (ONE_BY_ONE, [([1], 0, [1], 0), ([9], 0, [1], 0)]),

@@ -40,7 +40,7 @@ def event(name: str, arguments: Any, **changes: Any) -> dict[str, Any]:
 
 
 def test_a_sample_lasts_until_the_next() -> None:
-    """What comes before the first is the time from the start; nothing follows the last."""
+    """The first delta is the time from the start to the first sample. No delta follows the last sample."""
     one = only(v8(TREE, [2, 4, 4, 3, 1, 2], [10, 20, 30, 5, 1, 7], startTime=100, endTime=180))
     assert folded(one) == {"f": 20_000, "f;g": 35_000, "(anonymous)": 1_000, "": 7_000}
     assert ("g", "a.js", 5) in frames_of(one)
