@@ -67,7 +67,7 @@ def _holds(value: float, comparison: str, limit: str) -> bool:
 
 
 def selected(words: Sequence[str]) -> list[tuple[str, list[str]]]:
-    """Return the modules that a command line names, each with the arguments behind it; all modules for none."""
+    """Return the modules named on a command line, each with the arguments that follow it; all modules by default."""
     known = {path.stem.removeprefix("bench_") for path in Path(__file__).parent.glob("bench_*.py")}
     found: list[tuple[str, list[str]]] = []
     for word in words:

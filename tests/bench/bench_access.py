@@ -1,8 +1,9 @@
-"""What limits, inbox and access control cost a push: ``python -m tests.bench.bench_access [--with limits access]``.
+"""The cost per push of limits, the inbox and access control.
 
-Two web servers of one cluster, one with everything on and one with it off, are pushed to in turns, so that whatever
-else the machine does hits both. The goal is a ratio of CPU, over all processes that a push passes; that of the web
-server alone stands beside it. ``--with`` and nothing compares two equal servers, which shows how far to trust the rest.
+``python -m tests.bench.bench_access [--with limits access]`` runs two web servers of one cluster, one with the features
+on and one with them off. They get pushes in turns, so that other load on the machine affects both. The goal is a ratio
+of CPU time over all processes on the write path; the ratio for the web server alone is also printed. ``--with`` without
+arguments compares two identical servers, which shows the measurement noise.
 """
 
 from __future__ import annotations
@@ -27,14 +28,14 @@ from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, free
 
 GOAL = "<= 1.10"
 CONNECTIONS = 16
-#: At most so many pushes a second are made ready for a turn.
+#: The highest push rate for which a turn prepares requests in advance.
 PUSHES_A_SECOND_AT_MOST = 2000
 WARM_SECONDS = 0.2
 
 
 @dataclass(frozen=True)
 class Feature:
-    """Something that can be switched by variables."""
+    """A feature that environment variables switch on or off."""
 
     on: Mapping[str, str]
     off: Mapping[str, str]
@@ -53,14 +54,14 @@ FEATURES = {
 
 @dataclass
 class Server:
-    """One of the two web servers, and what was measured of it."""
+    """One of the two web servers, and its measurements."""
 
     port: int
     process: psutil.Process
-    headers: str = ""  #: further lines of each request
+    headers: str = ""  #: additional header lines of each request
     pushes: int = 0
     web_seconds: float = 0.0  #: CPU of this server
-    all_seconds: float = 0.0  #: CPU of all processes that a push passes
+    all_seconds: float = 0.0  #: CPU of all processes on the write path
     latencies: list[float] = field(default_factory=list)
 
     def ms_a_push(self, seconds: float) -> float:
@@ -74,14 +75,14 @@ def show(name: str, value: float, unit: str, goal: str = "") -> None:
 
 
 def cpu_seconds(process: psutil.Process) -> float:
-    """Return the CPU seconds used so far by a process and those below it."""
+    """Return the CPU seconds used so far by a process and its descendants."""
     times = [one.cpu_times() for one in [process, *process.children(recursive=True)]]
     return sum(one.user + one.system for one in times)
 
 
 @contextmanager
 def second_server(cluster: Cluster, environment: Mapping[str, str]) -> Iterator[Server]:
-    """Run one more web server of the cluster; it differs in these variables."""
+    """Run a second web server of the cluster, with these additional environment variables."""
     port = free_port()
     command = [sys.executable, "-m", "granian", "phlareweb.wsgi:application", "--interface", "wsgi", "--no-ws"]
     command += ["--host", "127.0.0.1", "--port", str(port), "--workers", "1", "--blocking-threads", "48"]
@@ -110,7 +111,7 @@ def second_server(cluster: Cluster, environment: Mapping[str, str]) -> Iterator[
 
 
 def responds(server: Cluster) -> bool:
-    """Whether a server takes pushes."""
+    """Return whether a server is ready to accept pushes."""
     try:
         return server.request("GET", "/ready", timeout_seconds=5)[0] == 200
     except OSError:
@@ -167,7 +168,7 @@ def bench(folder: Path, names: Sequence[str], rounds: int, seconds: float) -> No
 
 
 def report(what: str, plain: Server, full: Server) -> None:
-    """Print what a push cost with and without."""
+    """Print the cost of a push with and without the features."""
     show("a push without: CPU of all processes", plain.ms_a_push(plain.all_seconds), "ms")
     show(f"a push with {what}: CPU of all processes", full.ms_a_push(full.all_seconds), "ms")
     ratio = full.ms_a_push(full.all_seconds) / plain.ms_a_push(plain.all_seconds)

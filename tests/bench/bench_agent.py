@@ -31,9 +31,9 @@ from tests.support.cluster.cluster import clean_environment, free_port
 
 ROOT = Path(__file__).resolve().parents[2]
 ROUNDS = int(os.environ.get("PHLARE_BENCH_ROUNDS", "50"))  # ten seconds, which is the interval of the uploads
-#: Two starts of one program differ by a few per cent, for where their memory lies. So each is started that often.
+#: Starts per program. Two starts of one program differ by a few per cent because of their memory layout.
 STARTS = int(os.environ.get("PHLARE_BENCH_STARTS", "7"))
-#: Rounds before those that count: the first still load code. A round is a turn on each core.
+#: Warm-up rounds, which are not counted because they still load code. A round is one turn on each core.
 WARMING = 10
 TURN_SECONDS = 0.1
 PATHS = {"list": "/items", "empty": "/items/7"}
@@ -155,7 +155,7 @@ class Server:
 
     def rates(self, path: str, first_core: int, start: float) -> list[float]:
         """Return requests per second for each round; the first round begins at ``start``. Requests are sequential."""
-        self.connection.settimeout(30)  # which does not come along into the process of a client
+        self.connection.settimeout(30)  # the timeout is lost when the socket is passed to a client process
         turns = []
         for turn in range(2 * (WARMING + ROUNDS)):
             for thread in [0, *(thread.id for pid in self.pids for thread in psutil.Process(pid).threads())]:
@@ -206,7 +206,7 @@ def served(name: str, folder: Path, profiles_to: str) -> Iterator[Server]:
     with subprocess.Popen(command, cwd=folder, env=environment) as process, ExitStack() as ending:
         ending.callback(process.terminate)
         connection, parent = ending.enter_context(_connected(port)), psutil.Process(process.pid)
-        Server([], connection).load(PATHS["list"], 0)  # so its workers are there
+        Server([], connection).load(PATHS["list"], 0)  # wait until its workers are running
         family = [one.pid for one in (parent, *parent.children(recursive=True))]
         uploader = [_uploader_of(parent)] if profiles_to and not OTHER_PROFILER else []
         yield Server(family + uploader, connection)
@@ -243,7 +243,7 @@ def measure(name: str, profiles_to: str) -> None:
 
 
 def _one_start(name: str, profiles_to: str) -> Iterator[tuple[float, float]]:
-    """Yield for each route: per cent fewer requests, and requests a second without a profiler."""
+    """Yield for each route: the throughput lost to the profiler in per cent, and requests per second without it."""
     with tempfile.TemporaryDirectory() as made, ExitStack() as running:
         clients = running.enter_context(multiprocessing.get_context("forkserver").Pool(2))
         servers = [running.enter_context(served(name, Path(made), to)) for to in ("", profiles_to)]

@@ -1,9 +1,9 @@
-"""Alerts beside a Prometheus, through a killed ingester, a restart and heavy queries: ``make bench ARGS="alerts --rules
-250 2000"``. Needs ``prometheus`` and ``prometheus-alertmanager``, and nine minutes for each number of rules.
+"""Alert latency compared with Prometheus, during an ingester kill, a restart and heavy queries.
 
-Prometheus scrapes gauges, a different one of which rises every few seconds, and sends them here. Both have the same
-rule with the defaults, and notify the same Alertmanager, whose alerts are watched. This database also has the rules and
-series of ``bench rules``; the watched one is its last.
+``make bench ARGS="alerts --rules 250 2000"`` needs ``prometheus`` and ``prometheus-alertmanager``, and nine minutes for
+each number of rules. Prometheus scrapes gauges, a different one of which rises every few seconds, and sends them to
+phlareweb. Both servers have the same rule with default settings and notify the same Alertmanager, whose alerts are
+polled. phlareweb also has the rules and series of ``bench rules``; the watched rule is its last.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from tests.support.cluster.cluster import Cluster, free_port, wait_for
 from tests.support.promql.prometheus_servers import alerting_prometheus, is_ready
 
 INTERVAL_SECONDS = 60
-#: Longer than an interval, so that each trouble meets a round. Gauges stay high for longer than any alert may take.
+#: A phase outlasts an interval, so each fault overlaps an evaluation. Gauges stay high longer than any alert may take.
 PHASE_SECONDS, HIGH_SECONDS, BETWEEN_RISES_SECONDS = 70, 200, 3
 GROUP = {"name": "watched", "rules": [{"alert": "Hot", "expr": "heat > 0"}]}
 HEAVY = 'sum by (__name__, job) ({__name__=~"m.*_total"})'
@@ -39,13 +39,13 @@ OWN, OTHER = "phlareweb", "prometheus"
 
 
 class Watch:
-    """Lets gauges rise, and notes what Alertmanager knows of them. Times are monotonic seconds."""
+    """Raises gauges, and records when their alerts reach Alertmanager. Times are monotonic seconds."""
 
     def __init__(self, registry: CollectorRegistry, alertmanager: str) -> None:
         self.phase = ""  #: the current fault
         self.is_rising = True
-        self.rises: list[float] = []  #: by the number of the gauge
-        #: After how many seconds an alert was there, and in which phase; by sender and gauge.
+        self.rises: list[float] = []  #: when each gauge rose, by its number
+        #: Seconds until an alert arrived, and the phase in which it arrived; by sender and gauge.
         self.received: dict[tuple[str, int], tuple[float, str]] = {}
         self.lost: set[tuple[str, int]] = set()  #: alerts that were gone while their gauge was high
         self._gauge = Gauge("heat", "High for a while.", ["number"], registry=registry)
@@ -76,7 +76,7 @@ class Watch:
 
 @contextmanager
 def meanwhile(*jobs: Callable[[threading.Event], None]) -> Iterator[None]:
-    """Run jobs on threads, until the event that they are given is set at the end of the block."""
+    """Run jobs on threads. Each job gets a stop event, which is set at the end of the ``with`` block."""
     stop = threading.Event()
     with ThreadPoolExecutor(len(jobs)) as threads:
         running = [threads.submit(job, stop) for job in jobs]
@@ -123,14 +123,14 @@ def cause_troubles(cluster: Cluster, watch: Watch) -> None:
             status, body, _ = cluster.request("GET", path, headers={"Cache-Control": "no-store"})
             assert status == 200, body
 
-    lasts("no trouble", INTERVAL_SECONDS + PHASE_SECONDS)  # the first round has not a whole interval behind it
+    lasts("no trouble", INTERVAL_SECONDS + PHASE_SECONDS)  # the first evaluation covers less than an interval
     cluster.kill("ingester-1")
     lasts("an ingester killed")
-    # Just before a round, which then has to wait longest.
+    # Restart just before an evaluation, which delays that evaluation the most.
     time.sleep((METRICS_OFFSET_MS / 1000 - 1 - time.time()) % INTERVAL_SECONDS)
     with meanwhile(restart):
         lasts("a restart")
-    cluster.manage("flush")  # so that queries are work for the worker, which also evaluates the rules
+    cluster.manage("flush")  # so that queries put load on the worker, which also evaluates the rules
     with meanwhile(*[query_heavily] * 4):
         lasts("heavy queries")
         watch.is_rising = False

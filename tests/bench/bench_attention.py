@@ -28,7 +28,7 @@ SERVICES, WEEKS, PODS = 20, 4, 5
 HOURS = LOAD_HOURS + WEEKS * HOURS_OF_WEEK
 #: Random variants of each memory scenario.
 SEEDS = 50
-#: Minutes before a release that are compared with it, at least.
+#: The minimum length of the baseline before a release, in minutes.
 BEFORE = 60
 
 
@@ -44,21 +44,21 @@ def false_sentences(services: Iterable[Service], says: Callable[[Service, int], 
 
 
 def hours_until(says: Callable[[int], bool], begins: int) -> int | None:
-    """Return when a change is named, in hours after it began; None if it is not within a day."""
+    """Return the hours from the start of a change until it is reported; None if it is not reported within a day."""
     return next((hour for hour in range(1, DAY + 1) if says(begins + hour)), None)
 
 
 def figures_of_named(name: str, after_hours: list[float | None]) -> None:
-    """Print how many of some planted changes were named within a day, and how soon."""
+    """Print the share of injected changes that were reported within a day, and how soon."""
     named = [hours for hours in after_hours if hours is not None]
     middle = round(statistics.median(named), 1) if named else None
     figure(f"{name}, part named within a day", len(named) / len(after_hours), ">= 0.9", median_hours=middle)
 
 
 def minutes_until(load: RecordedLoad, rng: random.Random, function: str | None) -> int | None:
-    """Return how old a release is when the page says that it got slower; None if it never does.
+    """Return a release's age in minutes when the page reports it as slower; None if it never does.
 
-    If a function was made slower, which whatever it calls is then too, the sentence has to name it.
+    If ``function`` was made slower, which also slows its callees, the finding must name that function.
     """
     cost = 1.0 if function is None else load.slower(function, POINTS)
     begins = rng.randrange(LAST_RELEASE_MINUTES, load.minutes - LAST_RELEASE_MINUTES)

@@ -1,8 +1,8 @@
 """Backups under load, restored and counted: ``python -m tests.bench.bench_backup [TENANTS ...]``.
 
-For each number of tenants a cluster gets pushes all the time. One backup meets a bucket that fails, one is killed half
-way, the next completes it. A second cluster then runs on what was restored, and every tenant is queried for its
-profiles.
+For each number of tenants, a cluster gets pushes continuously. The first backup runs while the bucket fails, the second
+is killed halfway, and the third completes it. A second cluster then runs on the restored data, and every tenant is
+queried for its profiles.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ from tests.support.cluster.faults import displaced
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 
 TENANTS = (1, 2000, 5000)
-#: Pushes before the first backup, at least; every tenant has one.
+#: The minimum number of pushes before the first backup. Every tenant pushes at least once.
 PUSHES = 200
 PUSHERS = 8
-#: Of each pusher between two pushes during backups.
+#: Each pusher's pause between two pushes during the backups.
 PAUSE_SECONDS = 0.2
 PATIENCE_SECONDS = 3600
 SETTINGS = {"PHLARE_MULTITENANCY_ENABLED": "1", "PHLARE_LOG_LEVEL": "warning"}
@@ -69,7 +69,7 @@ def running(data_dir: Path) -> Iterator[Cluster]:
 
 @contextmanager
 def pushing(cluster: Cluster, tenants: int) -> Iterator[list[tuple[str, str]]]:
-    """Push for the tenants in turn; yields tenant and mark of what is acknowledged, which goes on growing."""
+    """Push for the tenants in turn. Yields a growing list of the (tenant, mark) of each acknowledged push."""
     acknowledged: list[tuple[str, str]] = []
     numbers, first, stopping = itertools.count(), max(tenants, PUSHES), threading.Event()
 

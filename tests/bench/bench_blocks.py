@@ -41,7 +41,7 @@ TENANT = "bench"
 BLOCKS = (10, 100, 300)
 SERVICES = 20
 PUSHES = 30
-WRITTEN = 10  #: blocks with content of their own; the others share theirs
+WRITTEN = 10  #: blocks with distinct content; the others are hard links to their files
 MIB = 1 << 20
 
 
@@ -82,7 +82,7 @@ def filled_head(number: int) -> Head:
 
 
 def in_order(group: ProfileGroup) -> ProfileGroup:
-    """Return the profile with its nodes as pushes have them."""
+    """Return the profile with its nodes sorted, as in a real push."""
     return replace(group, sample_node=np.sort(group.sample_node).astype(np.uint32))
 
 

@@ -99,7 +99,7 @@ def bench_compaction(folder: Path) -> None:
 
 
 def bench_rollups(blocks: Sequence[Block], path: Path) -> None:
-    """Sum blocks by function, and to flame graphs."""
+    """Measure both kinds of roll-up of the blocks: totals by function, and flame graphs."""
     samples, block_bytes = sum(block.sample_count for block in blocks), sum(block.size_bytes for block in blocks)
     for name, write in (("sums by function", write_functions), ("flame graphs by hour", write_flamegraphs)):
         size_bytes, start = 0, time.perf_counter()
@@ -119,5 +119,5 @@ if __name__ == "__main__":
     else:
         with tempfile.TemporaryDirectory() as sources:
             write_replicas(Path(sources))
-            # In a process of its own, whose memory holds nothing of how the blocks were made.
+            # Use a separate process, so that writing the blocks does not count towards its peak memory.
             subprocess.run([sys.executable, "-m", "tests.bench.bench_compaction", sources], check=True)

@@ -1,8 +1,8 @@
-"""How often equal releases seem to differ, and a slower function is found: ``python -m tests.bench.bench_compare``.
+"""False positive and detection rates of release comparisons: ``python -m tests.bench.bench_compare``.
 
-Each comparison is of an hour of five processes with the next hour of five, on the successive profiles of
-:mod:`tests.bench.varying_load`. The functions that are made slower are called beside others; what a request does as a
-whole cannot be told from more such requests, and is measured apart.
+Each comparison is between an hour of five processes and the next hour of five, using the successive profiles of
+:mod:`tests.bench.varying_load`. The functions that are made slower are only a part of their request. A slowdown of a
+whole request is indistinguishable from more requests of that kind, so it is measured separately.
 """
 
 from __future__ import annotations

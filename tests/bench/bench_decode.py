@@ -70,7 +70,7 @@ def profile_class() -> Any:
 
 
 def plain_prepare(profile_type: Any, data: bytes) -> dict[Any, list[int]]:
-    """Decode with google.protobuf and normalise with one Python object for each record: the way without kernels."""
+    """The baseline without kernels: decode with google.protobuf and normalise with one Python object per record."""
     profile = profile_type.FromString(gzip.decompress(data) if data[:2] == b"\x1f\x8b" else data)
     texts = list(profile.string_table)
     mappings = {mapping.id: mapping for mapping in profile.mapping}
@@ -108,7 +108,7 @@ def plain_prepare(profile_type: Any, data: bytes) -> dict[Any, list[int]]:
 
 
 def best_seconds(call: Callable[[], object], runs: int) -> float:
-    """Return the shortest of several runs: what the code takes when nothing disturbs it."""
+    """Return the shortest of several runs, which is the least affected by other load."""
     call()
     shortest = float("inf")
     for _ in range(runs):

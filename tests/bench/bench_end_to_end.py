@@ -1,6 +1,6 @@
-"""The whole write path on a real cluster, and what an ingester keeps: ``python -m tests.bench.bench_end_to_end``.
+"""The write path on a real cluster, and an ingester's storage: ``python -m tests.bench.bench_end_to_end``.
 
-One JSON line per figure. Clusters are those of ``manage.py up``; the load generator shares their processors, as any
+One JSON line per figure. Clusters are started with ``manage.py up``. The load generator shares their CPUs, as any
 client on the same machine would, so pushes per second depend on this machine, and CPU per push is the most portable
 figure.
 """
@@ -43,14 +43,14 @@ STEP_NS = 10_000_000_000
 
 @dataclass(frozen=True)
 class Load:
-    """What one run of the load generator found."""
+    """The results of one run of the load generator."""
 
-    rate: float  #: pushes acknowledged a second
+    rate: float  #: acknowledged pushes per second
     p50_ms: float
     p99_ms: float
     errors: int
-    cpu_ms: dict[str, float]  #: role -> CPU milliseconds a push
-    switches: dict[str, float]  #: role -> context switches a push
+    cpu_ms: dict[str, float]  #: role -> CPU milliseconds per push
+    switches: dict[str, float]  #: role -> context switches per push
 
 
 def show(name: str, value: float, unit: str, goal: str = "", note: str = "") -> None:
@@ -64,7 +64,7 @@ def show(name: str, value: float, unit: str, goal: str = "", note: str = "") -> 
 
 @contextmanager
 def running(replication_factor: int, folder: Path, web_workers: int) -> Iterator[Cluster]:
-    """Run a cluster of as many ingesters, and zones, as copies; always stopped at the end."""
+    """Run a cluster with one ingester and one zone per replica. It is always stopped at the end."""
     count = replication_factor
     arguments = (f"--ingesters={count}", f"--zones={count}", f"--replication-factor={count}")
     arguments += (f"--web-workers={web_workers}",)
@@ -87,7 +87,7 @@ def cpu_seconds(roles: dict[str, list[int]]) -> dict[str, float]:
 
 
 def context_switches(pids: Sequence[int]) -> dict[str, int]:
-    """Return how often each thread of some processes gave up a processor so far, by the thread's id."""
+    """Return the context switches so far of each thread of these processes, by thread id."""
     counts = {}
     for thread in [path for pid in pids for path in Path(f"/proc/{pid}/task").iterdir()]:
         with suppress(OSError):  # it may have ended
@@ -128,7 +128,7 @@ def push(
 
 
 def bench_pushes(folder: Path, seconds: float, web_workers: int) -> None:
-    """Push to a cluster without and to one with replication, with few and with many connections."""
+    """Push to a cluster without replication and to one with it, over few and over many connections."""
     for replication_factor in (1, 3):
         with running(replication_factor, folder, web_workers) as cluster:
             push(
@@ -151,14 +151,14 @@ def _show_load(name: str, found: Load) -> None:
     show(f"{name}: context switches", sum(found.switches.values()), "a push")
 
 
-# ------------------------------------------------------------------------------------------------- what is kept of them
+# -------------------------------------------------------------------------------------------------------------- storage
 
 
 def resampled_records(count: int) -> tuple[list[bytes], int]:
-    """Return push records of one service and the gzip bytes they came in.
+    """Return push records of one service, and the total size of their gzip bodies.
 
-    Each sample's count is drawn anew from a Poisson distribution around what was recorded: equal profiles would
-    compress as none do.
+    Each sample's count is redrawn from a Poisson distribution around the recorded count, because identical profiles
+    would compress unrealistically well.
     """
     recorded = read_pprof(recorded_profile())
     counts, nanoseconds = recorded.sample_values
@@ -178,13 +178,13 @@ def resampled_records(count: int) -> tuple[list[bytes], int]:
 
 
 def _time(nanoseconds: int) -> bytes:
-    """Return the piece of a message that sets its time."""
+    """Return a protobuf fragment that sets the time of the profile it is appended to."""
     encoded: bytes = profile_pb2.Profile(time_nanos=1 + nanoseconds).SerializeToString()
     return encoded
 
 
 def opened_store(directory: Path) -> tuple[IngesterStore, float, Any]:
-    """Return an open store, the seconds that opening it took, and what it met."""
+    """Return an open store, the seconds that opening it took, and the result of ``open``."""
     directory.mkdir(parents=True, exist_ok=True)
     config = StoreConfig("bench", directory, 1 << 30, 4 << 30, 1 << 62, 64 << 20, 1 << 62, 0)
     numbers = iter(range(1 << 20))
@@ -212,7 +212,7 @@ def bench_sizes(folder: Path, records: Sequence[bytes], received: int) -> None:
 
 
 def bench_replay(folder: Path, records: Sequence[bytes]) -> None:
-    """Open a store again that was never closed."""
+    """Measure the WAL replay when a store is reopened."""
     store, _, _ = opened_store(folder / "replay")
     for start in range(0, len(records), 50):
         store.commit(records[start : start + 50])

@@ -1,8 +1,7 @@
-"""How soon the pages about all services are there with 1 000 of them and a month of profiles:
-``python -m tests.bench first_page``; ``--services 10`` is a short trial.
+"""Load times of the pages that cover all services, with 1 000 services and a month of profiles.
 
-On the last day some services take twice the CPU time, so that the page has something to say. The server, its workers
-and the browser share the machine.
+Run ``python -m tests.bench first_page``; ``--services 10`` is a short trial. On the last day some services use twice
+the CPU time, so that the page has findings. The server, its workers and the browser share the machine.
 """
 
 from __future__ import annotations
@@ -33,9 +32,9 @@ from tests.support.profiles.stack_model import build_profile
 BUSY = 30
 #: The code that all services share.
 LIBRARIES, FUNCTIONS, STACKS, DEPTH = 40, 10, 200, 4
-#: Of each profile: few, for what a function takes in an hour is a row for each service. Each hour has others.
+#: Samples per profile. Few, because each function adds a row per service and hour. Each hour has different stacks.
 SAMPLES = 3
-#: Each page, and what shows that it has its data.
+#: Each page's URL, and a selector that matches once its data has loaded.
 PAGES = {
     "first page": ("/", ".finding"),
     "libraries of a month": ("/libraries?from=now-30d", "#libraries-costs tbody tr"),
@@ -45,7 +44,7 @@ PAGES = {
 }
 #: CPU time of a service in an hour: half a core.
 HOUR_OF_CPU_NS = NS_PER_HOUR // 2
-#: The first look at the profiles reads five weeks.
+#: The first analysis of the profiles reads five weeks.
 PATIENCE_SECONDS = 600
 
 
@@ -58,7 +57,7 @@ def symbols() -> Symbols:
 
 
 def day_of(services: int, start_ns: int) -> Head:
-    """Return a profile of each service for each hour of a day that is over."""
+    """Return a head with one profile per service for each elapsed hour of a day."""
     head = Head("01J00000000000000000000001", TENANT, "ingester-0", 0)
     random, kind, now_ns = (
         np.random.default_rng(start_ns // NS_PER_DAY),

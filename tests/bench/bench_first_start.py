@@ -1,11 +1,9 @@
-"""``make up`` in a new clone with an empty home: ``python -m tests.bench first_start``. It clones the last commit.
+"""``make up`` in a new clone of the last commit, with an empty home folder: ``python -m tests.bench first_start``.
 
-Seconds from the command to the first page, to the first acknowledged push and to its flame graph; then the memory and
-CPU of the idle server, and all of it once more for a second start.
-Seconds are worth something on a quiet machine only, and include downloads.
-
-``--installed`` uses this checkout and its environment instead of a clone. ``--kernels FOLDER`` starts from a copy of a
-cache of kernels, such as one from which some were removed.
+Measures the seconds from the command to the first page, to the first acknowledged push and to its flame graph, then the
+memory and CPU of the idle server. All of it is repeated for a second start. The times include downloads, and are
+meaningful only on a quiet machine. ``--installed`` uses this checkout and its environment instead of a clone.
+``--kernels FOLDER`` starts from a copy of a kernel cache, such as one from which some kernels were removed.
 """
 
 from __future__ import annotations
@@ -31,12 +29,12 @@ from tests.support.cluster.marked_profiles import counted_marks, marked_profile,
 GOALS = {"first_page": 30.0, "first_flame_graph": 40.0}
 IDLE_GOALS = {"MiB": 573.0, "% of a core": 2.7}
 PATIENCE_SECONDS = 1800.0
-#: Processes rest for so long before they are measured, and for so long while they are.
+#: How long the processes settle before the idle measurement, and how long that measurement lasts.
 REST_SECONDS, IDLE_SECONDS = 15.0, 30.0
 
 
 def _command(folder: Path, options: argparse.Namespace, port: int) -> tuple[list[str], Path, dict[str, str]]:
-    """Return the command, where it runs, and its variables."""
+    """Return the command, its working directory and its environment."""
     home, up = folder / "home", ["--port", str(port), "--grpc-port", str(free_port())]
     home.mkdir()
     inherited = {name: value for name, value in clean_environment().items() if not name.startswith(("XDG_", "PYTHON"))}

@@ -71,7 +71,7 @@ def cpu_push(number: int, nodes: int = 1500, samples: int = 500, seed: int = 1) 
 
 
 def bench_append() -> None:
-    """Append one push after the other, all symbols known after the first."""
+    """Measure consecutive appends to a head. The first push already adds all symbols."""
     base = cpu_push(0)
     pushes = [cpu_push(number) for number in range(1, 300)]
     head = new_head()

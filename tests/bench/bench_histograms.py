@@ -1,7 +1,7 @@
-"""Native histograms beside the classic ones of the same observations, in one process: ``make bench ARGS=histograms``.
+"""Native and classic histograms of the same observations, compared in one process: ``make bench ARGS=histograms``.
 
-An hour of both is read from remote write, put into a head, written as a block and queried from the block. All times are
-CPU times.
+An hour of each kind is decoded from remote write, appended to a head, written as a block and queried from the block.
+All times are CPU times.
 """
 
 from __future__ import annotations

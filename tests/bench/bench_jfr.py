@@ -19,7 +19,7 @@ from tests.support.formats.jfr.naive_reader import sums_of_recording
 
 _ROOT = Path(__file__).resolve().parents[2]
 _OWN = _ROOT / "tests" / "unit" / "profiles" / "formats" / "jfr" / "recordings"
-#: The goal holds for a recording of usual size: the metadata of small ones is most of them, and read for little.
+#: The goal applies to a recording of usual size. Small ones are mostly metadata, which is parsed for few events.
 _GOALS = {"kafka_cpu_lock_alloc": ">= 30"}
 _LIMITS = Limits(max_profile_size_bytes=1 << 24)
 

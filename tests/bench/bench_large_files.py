@@ -22,7 +22,7 @@ def main() -> None:
         cluster.start()
         try:
             with measured_impact(cluster) as alone:
-                time.sleep(10)  # how long is measured
+                time.sleep(10)  # the duration of the baseline measurement
             started = time.perf_counter()
             with measured_impact(cluster) as beside, ThreadPoolExecutor(FILES) as pool:
                 statuses = list(pool.map(lambda number: upload(cluster, file, number), range(FILES)))

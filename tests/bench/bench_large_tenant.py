@@ -1,8 +1,8 @@
-"""Objects of a tenant with 1 333 profiles a second after merges: ``make bench ARGS=large_tenant``.
+"""Bucket objects after compaction for a tenant with 1 333 profiles per second: ``make bench ARGS=large_tenant``.
 
-An hour of 5 000 pods with four profile types every 15 s, as three ingesters upload it, is merged with the settings that
-docs/scale.md names for it. ``python -m tests.bench.bench_large_tenant 10`` takes a tenth of the pods, and merges them
-within a tenth of the bounds.
+An hour of 5 000 pods with four profile types every 15 s, as three ingesters upload it, is compacted with the settings
+that docs/scale.md gives for it. ``python -m tests.bench.bench_large_tenant 10`` uses a tenth of the pods and a tenth of
+the compaction limits.
 """
 
 from __future__ import annotations
@@ -77,7 +77,7 @@ class PartOfAnHour:
         return np.arange(self.symbols.node_count) < 1 + SAMPLES * CHOICES
 
     def picked(self, rows: I64) -> PickedSamples:
-        """Return the samples of these rows: one of every thirty neighbouring stacks."""
+        """Return the samples of these rows. Each row has one stack from every group of thirty consecutive stacks."""
         random = np.random.default_rng(int(self.id_lo[rows[0]]))
         node = 1 + np.arange(SAMPLES) * CHOICES + random.integers(0, CHOICES, (len(rows), SAMPLES))
         value = self._values[(np.arange(SAMPLES) + self.row_series[rows][:, np.newaxis]) % SAMPLES]
@@ -119,7 +119,7 @@ def merge(folder: Path, share: int) -> None:
     lines = Path("/proc/self/status").read_text(encoding="ascii").splitlines()
     peak_kib = next(int(line.split()[1]) for line in lines if line.startswith("VmHWM"))
     show("most memory of the process", peak_kib / 1024, "MiB", f"<= {MEMORY_BYTES >> 20}")
-    objects = sum(len(one.files) + 4 for one in outputs)  # its meta and its roll-up of three files
+    objects = sum(len(one.files) + 4 for one in outputs)  # plus its meta and three roll-up files
     show("objects a day after merges", 24 * objects, "", "<= 300")
     size_bytes = sum(one.size_bytes for one in outputs)
     show("bytes of a profile", size_bytes / sum(one.stats.profiles for one in outputs), "")
@@ -134,7 +134,7 @@ if __name__ == "__main__":
     else:
         with tempfile.TemporaryDirectory() as sources:
             write_hour(Path(sources), PODS // divided_by)
-            # In a process of its own, whose memory holds nothing of how the blocks were made.
+            # Use a separate process, so that writing the blocks does not count towards its peak memory.
             subprocess.run(
                 [sys.executable, "-m", "tests.bench.bench_large_tenant", sources, str(divided_by)], check=True
             )

@@ -1,7 +1,7 @@
-"""A day and a month of merged metrics beside a Prometheus with the same samples in its blocks:
-``make bench ARGS="long_ranges --series 600 10000"``. Needs ``prometheus`` on the path, 2 GB of disk and ten minutes.
+"""Queries over a day and a month of compacted metrics, compared with a Prometheus that has the same samples.
 
-Both are asked in turns. Figures are printed as by ``bench versus``.
+``make bench ARGS="long_ranges --series 600 10000"`` needs ``prometheus`` on the path, 2 GB of disk and ten minutes. The
+servers are queried in turns. Figures are printed as by ``bench versus``.
 """
 
 from __future__ import annotations

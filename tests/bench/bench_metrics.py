@@ -1,8 +1,8 @@
-"""Metrics in this database beside a Prometheus that runs on this machine already, takes remote writes, and has neither
-data nor targets: ``make bench ARGS="metrics http://127.0.0.1:9090 --pid=1234"``.
+"""Compares metric writes and queries with a Prometheus that already runs on this machine.
 
-Both get the same hour of a counter from many pods, in turns, and then the same questions. Figures are printed as by
-``bench versus``.
+``make bench ARGS="metrics http://127.0.0.1:9090 --pid=1234"``. That Prometheus must accept remote writes and have
+neither data nor targets. Both servers get the same hour of a counter from many pods, in turns, and then the same
+queries. Figures are printed as by ``bench versus``.
 """
 
 from __future__ import annotations
@@ -31,10 +31,10 @@ from tests.support.writing.remote_write import series, snappy, varint
 
 STEP_MS = 15_000
 STEPS = 240
-#: Samples of a request, as Prometheus sends them by default.
+#: Samples per request, as Prometheus sends them by default.
 AT_ONCE = 2000
-#: Where questions begin, between two samples: releases of Prometheus differ in whether one at the edge of a range is in
-#: it, and in rates over the first sample of a counter.
+#: Queries start at this offset, between two samples. Prometheus releases differ in whether a range includes a sample at
+#: its edge, and in rates over the first sample of a counter.
 ASKED_MS = 367_000
 #: Steps that a server gets before the other has its turn.
 TURN = 20
@@ -45,7 +45,7 @@ QUESTIONS = {
 }
 GOALS = {"one series": "ratio <= 2"}
 AGAIN = {False: "", True: ", asked again"}
-#: Three panels for each job; a browser asks for six at a time.
+#: Three panels per job; a browser sends six queries at a time.
 DASHBOARD = [
     panel.replace("JOB", f'job="service-{job}"')
     for job in range(10)
@@ -97,7 +97,7 @@ def labels(number: int) -> dict[str, str]:
 
 
 class Batch:
-    """Series that are sent together: a message in which times and values are replaced."""
+    """Series that are sent together: a message template whose times and values are overwritten for each request."""
 
     def __init__(self, numbers: range) -> None:
         parts = [series(labels(number), [(1 << 40, 0.0)]) for number in numbers]
@@ -127,7 +127,7 @@ def bench_writes(report: Report, servers: Sequence[Server], count: int, start_ms
         for index, server in enumerate(servers):
             before = sum(cpu_seconds(server.processes()).values())
             started = time.perf_counter()
-            # Each has a connection of its own, so no series overtakes itself.
+            # Each batch has its own connection, so the samples of a series arrive in order.
             with ThreadPoolExecutor(len(batches)) as senders:
                 found = list(
                     senders.map(lambda some, port=server.port: run(port, 1, some, 0.0, 3600.0, _nothing), ready)

@@ -1,10 +1,9 @@
-"""Pushes over one Redis and over several: ``python -m tests.bench.bench_redises``. One JSON line per figure.
+"""Pushes over one Redis server and over several: ``python -m tests.bench.bench_redises``. One JSON line per figure.
 
-``cluster`` pushes to ``manage.py up`` with one, two and four Redis. All share the processors of this machine, so pushes
-per second show what spreading costs, and the CPU time of the busiest Redis shows how far it gets.
-
-``ring`` sends records of the same size to the 48 ingesters of a large installation, which store nothing. There pushes
-seldom share a payload or a message, so each costs Redis more.
+``cluster`` pushes to ``manage.py up`` with one, two and four Redis servers. All share this machine's CPUs, so pushes
+per second show the overhead of sharding, and the CPU time of the busiest Redis shows how far it scales. ``ring`` sends
+records of the same size to the 48 ingesters of a large installation, which store nothing. There, pushes seldom share a
+payload or a message, so each push costs Redis more.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ from tests.support.cluster.queue_redis import QueueRedis  # noqa: E402
 from tests.support.cluster.sharded_write_path import ShardedWritePath  # noqa: E402
 
 ZONES = ("zone-a", "zone-b", "zone-c")
-#: The zones that have a Redis of their own, by the number of all Redis.
+#: The zones that have their own Redis, by the total number of Redis servers.
 LAYOUTS = {1: (), 2: ZONES[:1], 4: ZONES}
 INGESTERS_A_ZONE = 16
 #: Pushes that one web process sends together.
@@ -61,7 +60,7 @@ def running(folder: Path, zones: tuple[str, ...]) -> Iterator[tuple[int, dict[st
 
 
 def bench_cluster(folder: Path, seconds: float, turns: int) -> None:
-    """Push to each layout in turns, so that a change in the speed of the machine meets all alike."""
+    """Push to each layout in turns, so that changes in the machine's speed affect all layouts alike."""
     with ExitStack() as stack:
         clusters = {count: stack.enter_context(running(folder / str(count), zones)) for count, zones in LAYOUTS.items()}
         loads: dict[int, list[Load]] = {count: [] for count in clusters}
@@ -89,7 +88,7 @@ def _figures(loads: list[Load]) -> dict[str, float]:
 
 
 def bench_ring(pushes: int) -> None:
-    """Measure the CPU time of Redis with one for all, one for each zone, and eight for each zone."""
+    """Measure the CPU time of Redis with one server in total, one per zone, and eight per zone."""
     (record,), _ = resampled_records(1)
     zones = [[f"{zone}-{number}" for number in range(INGESTERS_A_ZONE)] for zone in ZONES]
     for a_zone in (0, 1, 8):
@@ -123,7 +122,7 @@ def _sent(placed: dict[str, str], zones: list[list[str]], record: bytes, pushes:
 
 
 def _sender_seconds() -> float:
-    """Return the CPU time of the threads of this process that are no ingesters."""
+    """Return the CPU time of this process's threads, except those that act as ingesters."""
     senders = [one.ident for one in threading.enumerate() if one.ident and not one.name.startswith("queue ")]
     return sum(time.clock_gettime(time.pthread_getcpuclockid(ident)) for ident in senders)
 

@@ -23,12 +23,12 @@ from tests.support.ring.rings import without
 INSTANCES, TOKENS, KEYS, NOW_MS = 1000, 128, 10_000, 1_000_000
 TENANTS, SHARD_SIZE = 10_000, 6
 SERIES = 1_000_000
-#: Bounds of the ring's part in a push and in a change of its members.
+#: Upper bounds for the ring's work in a push and after a membership change.
 LOOKUP_GOAL_US, SHARDS_GOAL_SECONDS = 5, 2
 
 
 def best_seconds(work: Callable[[], object], rounds: int = 5) -> float:
-    """Return the shortest of several runs: the others measure what else the machine did."""
+    """Return the shortest of several runs, which is the least affected by other load."""
     times = []
     for _ in range(rounds):
         start = time.process_time()
@@ -55,7 +55,7 @@ def make_ring() -> RingDesc:
 
 
 def measure_a_change_of_members(ring: RingDesc, rules: RingRules) -> None:
-    """Measure the shards of all tenants after an instance left, and what moves with it."""
+    """Measure recomputing all tenants' shards after an instance leaves, and how many shards and series move."""
     before = Snapshot(ring, rules)
     after = before.updated(without(ring, "i-0"))
     tenants = [f"tenant-{number}" for number in range(TENANTS)]

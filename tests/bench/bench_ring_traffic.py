@@ -1,6 +1,6 @@
-"""What the ring of 1000 instances costs Redis and those who read it: ``python -m tests.bench.bench_ring_traffic``.
+"""What a ring of 1000 instances costs Redis and the ring's readers: ``python -m tests.bench.bench_ring_traffic``.
 
-Against a server of its own. Figures are CPU time, of the server as it counts it itself, unless they say otherwise.
+Starts its own Redis server. Figures are CPU time unless they say otherwise; the server's is what Redis itself reports.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from ring.redis_store import LoadedRing, RedisRingStore
 from tests.bench.bench_ring import INSTANCES, make_ring, report
 
 READERS = 3
-#: Of a start of all instances: each is written once when it registers and once when it has its tokens.
+#: Ring changes when all instances start: each is written once when it registers and once when it has its tokens.
 CHANGES = 2 * INSTANCES
 CONFIG = RingConfig(zone_awareness_enabled=True)
 MAX_MEMORY_BYTES = 256 << 20
@@ -45,7 +45,7 @@ class CountingStore(RedisRingStore):
 
 @contextmanager
 def running_server() -> Iterator[Path]:
-    """Run a server for the block; yields its socket."""
+    """Run a Redis server for the ``with`` block; yields its socket."""
     program = find_server()
     assert program is not None, "no server is installed"
     with tempfile.TemporaryDirectory() as folder:
@@ -60,7 +60,7 @@ def running_server() -> Iterator[Path]:
 
 
 def responds(socket: Path) -> bool:
-    """Return whether the server takes commands yet."""
+    """Return whether the server accepts commands yet."""
     try:
         with redis.Redis(unix_socket_path=str(socket)) as client:
             return bool(client.ping())

@@ -1,7 +1,7 @@
-"""A round of rules over 10 000 series in three ingesters: ``make bench ARGS="rules --rules 250 2000"``.
+"""One evaluation of rules over 10 000 series in three ingesters: ``make bench ARGS="rules --rules 250 2000"``.
 
-The rules are mixed like those of Kubernetes' mixins: a third record, some read what these wrote, a few fire. Rounds run
-in a process of their own, as they do in a worker, while the cluster's worker is halted.
+The mix of rules resembles the Kubernetes mixins: a third are recording rules, some rules read the recorded series, and
+a few alerts fire. Evaluations run in a separate process, as they do in a worker, while the cluster's worker is halted.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from tests.support.writing.remote_write import series, snappy
 
 METRICS, JOBS, PODS = 100, 10, 10
 GROUP_RULES = 8
-#: A tenth of the groups' minute.
+#: A tenth of the groups' one-minute interval.
 GOAL = "<= 6"
 MISSED_MINUTES = 20
 _IN_WORKER = """
@@ -56,7 +56,7 @@ print(json.dumps([[timed(1) for _ in range(1 + {rounds})][1:], timed(1 + {missed
 
 
 def rule(number: int) -> dict[str, Any]:
-    """Return a rule; with many, a metric has some for each job."""
+    """Return the rule with this number. With enough rules, each metric has some rules for each job."""
     metric, job = f"m{number % METRICS}_total", f'job="service-{number // METRICS % JOBS}"'
     rate = f"rate({metric}{{{job}}}[5m])"
     errors = f'rate({metric}{{{job},status=~"5.."}}[5m])'
@@ -73,7 +73,7 @@ def rule(number: int) -> dict[str, Any]:
 
 
 def stock(cluster: Cluster, seconds_ahead: int) -> None:
-    """Send counters, a sample each 30 seconds, from before the missed minutes until the end of the bench."""
+    """Send counters with one sample every 30 seconds, from before the missed minutes until the benchmark ends."""
     now = int(time.time())
     times = range(now - 60 * (MISSED_MINUTES + 8), now + seconds_ahead, 30)
     for metric in range(METRICS):

@@ -1,6 +1,6 @@
 """A large installation, placed as distributors place it: ``python -m tests.bench.bench_scale``.
 
-1000 instances in 3 zones, three copies, 10 000 tenants, a million series. Nothing runs but the ring.
+1000 instances in 3 zones, three replicas, 10 000 tenants, a million series. Nothing runs but the ring.
 
 - Series of the tenant at rank r: Zipf with exponent 1, in proportion to 1 / r. Keys are drawn uniformly, as a hash is.
 - Shard sizes: 90 % of the tenants have 3, 9.5 % have 6 to 60 (Pareto with exponent 1, in steps of 3), 0.5 % have 0,
@@ -32,20 +32,20 @@ TENANTS, SERIES, ZONES = 10_000, 1_000_000, 3
 COPIES = 3
 WHOLE_RING_SHARE, LARGE_SHARE, SMALLEST, LARGE_MIN, LARGE_MAX = 0.005, 0.095, 3, 6, 60
 RULES = RingRules(COPIES, True, 60_000)
-#: Of one web process that is busy for 70 %: pushes, and those between two polls of the heartbeats.
+#: Pushes of one web process that is 70 % busy: in total, and between two heartbeat polls.
 PUSHES, PUSHES_A_POLL = 40_000, 1_000
-#: A poll finds this part of the instances with a new heartbeat: every 2 s of 5.
+#: The share of instances with a new heartbeat at each poll: polls are 2 s apart, heartbeats 5 s.
 BEATEN_A_POLL = 0.4
 
-Placed = list[I32]  #: of each tenant int32[its series, 3]: numbers of the instances, ascending
+Placed = list[I32]  #: per tenant, int32[series, 3]: the instance numbers of each series, ascending
 
 
 @dataclass(frozen=True)
 class Load:
-    """What is placed, by tenant from the largest on."""
+    """The tenants and series to place, largest tenant first."""
 
     shards: list[tuple[str, int]]  #: tenant and size of its shard
-    keys: list[U32]  #: of its series
+    keys: list[U32]  #: the ring keys of each tenant's series
 
 
 # -------------------------------------------------------------------------------------------------------- the load
@@ -74,7 +74,7 @@ def keys_by_tenant() -> list[U32]:
 
 
 def spread_ring(tokens: int) -> RingDesc:
-    """Return the ring with ``tokens`` spread-minimizing tokens an instance."""
+    """Return the ring with ``tokens`` spread-minimizing tokens per instance."""
     owned: list[list[tuple[int, int]]] = []
     shares: list[int] = []
     chosen = [_first_instance(owned, shares)]
@@ -90,7 +90,7 @@ def spread_ring(tokens: int) -> RingDesc:
 
 
 def place(ring: Snapshot, load: Load) -> Placed:
-    """Return where all series of all tenants go. Raises AssertionError for one that has no place."""
+    """Return the instances of every series of every tenant. Raises AssertionError if the ring rejects a series."""
     number_of = {one.id: int(one.id.removeprefix("i-")) for one in ring.instances}
     placed = []
     for (tenant, size), own in zip(load.shards, load.keys, strict=True):
@@ -104,13 +104,13 @@ def place(ring: Snapshot, load: Load) -> Placed:
 
 
 def balance(placed: Placed) -> float:
-    """Return the most series on an instance over the mean."""
+    """Return the ratio of the highest to the mean number of series per instance."""
     held = np.bincount(np.concatenate(placed).ravel(), minlength=INSTANCES)
     return float(held.max() / held.mean())
 
 
 def moved_copies(before: Placed, after: Placed) -> int:
-    """Return how many copies of series went to an instance that had none of them."""
+    """Return how many series replicas moved to an instance that did not have that series before."""
     was, now = np.concatenate(before), np.concatenate(after)
     return int((now[:, :, None] != was[:, None, :]).all(axis=2).sum())
 
@@ -137,7 +137,7 @@ def measure_a_change(name: str, before: Snapshot, ring: RingDesc, placed: Placed
 
 
 def rejected_tenants(ring: Snapshot, lost: set[str], load: Load) -> int:
-    """Return how many tenants have a series that cannot be written while the instances in ``lost`` are silent."""
+    """Return how many tenants have an unwritable series while the instances in ``lost`` send no heartbeats."""
     expired_ms = NOW_MS - RULES.heartbeat_timeout_ms - 1
     after = ring.updated(
         RingDesc.of(replace(one, heartbeat_ms=expired_ms) if one.id in lost else one for one in ring.instances)
@@ -166,11 +166,11 @@ def measure_losses(ring: Snapshot, load: Load) -> None:
         report(f"tenants refused by the loss of {name}", rejected_tenants(ring, lost, load), "tenants", goal)
 
 
-# ------------------------------------------------------------------------------------------------- remembered shards
+# ----------------------------------------------------------------------------------------------------- cached shards
 
 
 def beaten(ring: RingDesc, poll: int) -> RingDesc:
-    """Return the ring as a poll finds it: with new heartbeats of those whose turn it is."""
+    """Return the ring as the given poll sees it, with new heartbeats from the instances that were due."""
     turn = range(round(poll * BEATEN_A_POLL * INSTANCES), round((poll + 1) * BEATEN_A_POLL * INSTANCES))
     fresh = {f"i-{number % INSTANCES}" for number in turn}
     return RingDesc.of(replace(one, heartbeat_ms=NOW_MS + poll) if one.id in fresh else one for one in ring)

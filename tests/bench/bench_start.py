@@ -1,10 +1,9 @@
-"""How long a second start of everything takes: from the command ``up`` to "phlareweb is ready", nothing to prepare.
+"""The duration of a second start, with nothing to prepare: from the command ``up`` to "phlareweb is ready".
 
-Run as a script: one JSON line per figure. Each case is measured in turns: where Python keeps its bytecode as usual, and
-where it finds none and may write none, as in a folder that is read-only or with ``PYTHONDONTWRITEBYTECODE``. Seconds on
-the clock are worth something on a quiet machine only; the CPU's tell more about a change on a busy one.
-
-``python -m tests.bench.bench_start ANOTHER_CHECKOUT`` measures that one as well, in the same turns.
+Run as a script: one JSON line per figure. Two cases are measured in turns: with Python's usual bytecode cache, and with
+no cached bytecode and none written, as in a read-only folder or with ``PYTHONDONTWRITEBYTECODE``. Wall-clock time is
+meaningful only on a quiet machine; on a busy one, CPU time shows the effect of a change better.
+``python -m tests.bench.bench_start ANOTHER_CHECKOUT`` also measures that checkout, in the same turns.
 """
 
 from __future__ import annotations
@@ -35,7 +34,7 @@ READY = b"phlareweb is ready"
 
 @dataclass(slots=True)
 class Case:
-    """One way to start, and what its runs took."""
+    """One way to start, and the durations of its runs."""
 
     name: str
     checkout: Path
@@ -45,7 +44,7 @@ class Case:
     cpu_seconds: list[float] = field(default_factory=list)
 
     def run(self) -> tuple[float, float]:
-        """Start, wait until all is ready, stop; returns the seconds on the clock and of the CPU."""
+        """Start the server, wait until it is ready, and stop it. Returns wall-clock seconds and CPU seconds."""
         python = self.checkout / ".venv/bin/python"
         command = [str(python), "manage.py", "up", "--port", str(free_port()), "--grpc-port", str(free_port())]
         clean = {name: value for name, value in os.environ.items() if not name.startswith(("PHLARE_", "PYTHON"))}
@@ -68,7 +67,7 @@ class Case:
 
 
 def _cpu_seconds(pid: int) -> float:
-    """Return what a process and its children that ended have taken."""
+    """Return the CPU seconds used by a process and its terminated children."""
     with contextlib.suppress(psutil.NoSuchProcess):
         return sum(psutil.Process(pid).cpu_times()[:4])
     return 0.0
@@ -90,7 +89,7 @@ def main() -> None:
         checkouts = [ROOT, *(Path(name).resolve() for name in sys.argv[1:])]
         cases = [case for checkout in checkouts for case in _cases(folder, checkout)]
         for case in cases:
-            case.run()  # the first start, which prepares
+            case.run()  # the first start does the one-time preparation
         for _ in range(ROUNDS):
             for case in cases:
                 took, cpu = case.run()

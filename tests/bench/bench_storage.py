@@ -1,7 +1,7 @@
-"""Queries over a month of merged blocks on a real server: ``python -m tests.bench storage``.
+"""Queries over a month of compacted blocks on a real server: ``python -m tests.bench storage``.
 
-Thirty days of ten services with ten pods and four profile types each, at three densities. The blocks are made and put
-into the bucket as compaction leaves them; the server, its workers and the requests are those of every user.
+Thirty days of ten services with ten pods and four profile types each, at three densities. The blocks are generated and
+put into the bucket as compaction would leave them. The server, its workers and the requests are the real ones.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ from tests.support.cluster.cluster import OF_ANY_TIME, Cluster
 from tests.support.storage.merging import ulids
 
 DAYS, SERVICES, PODS = 30, 10, 10
-#: Profiles of a series a day. A profile every 15 s would be 5 760.
+#: Profiles per series and day. A profile every 15 s would be 5 760.
 DENSITIES = {"1x": 6, "4x": 24, "16x": 96}
 TYPES = (("process_cpu", "cpu", "nanoseconds"), ("wall", "wall", "nanoseconds"),
          ("memory", "alloc_space", "bytes"), ("mutex", "delay", "nanoseconds"))  # fmt: skip
@@ -62,7 +62,7 @@ def show(name: str, value: float, unit: str, goal: str = "") -> None:
 
 @cache
 def symbols_of(service: int) -> Symbols:
-    """Return the code of a service: a third of a mid-sized program's."""
+    """Return a service's symbols: a third as many as a mid-sized program has."""
     return synthetic_profile(nodes=6000, locations=3000, functions=2000, strings=2000, depth=25, seed=service).symbols
 
 
@@ -76,10 +76,10 @@ def day_of(start_ns: int, per_day: int) -> Head:
         for name, sample, unit in TYPES:
             kind = SampleType(sample, unit)
             rows = [(pod, time_ns + pod) for pod in range(PODS) for time_ns in times]
-            # Each sample is of one stack out of its share of them, so that a profile has none twice.
+            # Each sample draws from its own range of stacks, so that no profile has a stack twice.
             picked = np.arange(0, STACKS, SHARE) + random.integers(0, SHARE, (len(rows), SAMPLES))
             nodes, values = stacks[picked].astype(np.uint32), random.integers(1, 10**8, (len(rows), 1, SAMPLES))
-            # One push for all pods: each costs a look at every symbol of the service.
+            # One push for all pods, because each push looks up every symbol of the service.
             groups = tuple(
                 ProfileGroup(
                     (("__name__", name), ("pod", f"{service}-{pod}"), ("service_name", f"service-{service}")),
@@ -93,14 +93,14 @@ def day_of(start_ns: int, per_day: int) -> Head:
 
 
 class NoCatalogue:
-    """Knows of no roll-up: it is made from the bucket."""
+    """Ignores roll-up registrations, because the catalogue is later rebuilt from the bucket."""
 
     def register(self, block: BlockMeta, prefix: str, sizes: Mapping[str, int], has_gauges: bool) -> None:
         pass
 
 
 def write_day(target: Path, day: Callable[[int], Head], start_ns: int) -> None:
-    """Put the merged blocks of a day into a bucket, hour by hour for the last days."""
+    """Put a day's compacted blocks into a bucket. The most recent days get hourly blocks."""
     is_late = time.time_ns() // NS_PER_DAY * NS_PER_DAY - start_ns <= HOURS_STAY_NS
     number = start_ns // NS_PER_DAY
     with tempfile.TemporaryDirectory(dir=target.parent) as folder:
@@ -118,8 +118,9 @@ def write_day(target: Path, day: Callable[[int], Head], start_ns: int) -> None:
 
 
 def write_month(data_dir: Path, day: Callable[[int], Head], more_days: int = 0) -> int:
-    """Fill the bucket of a data directory with the days before this one, and more from this one on; returns where the
-    former end.
+    """Fill a data directory's bucket with the ``DAYS`` days before today, and ``more_days`` days starting today.
+
+    Returns the start of today in nanoseconds.
     """
     target = data_dir / "bucket" / TENANT
     target.mkdir(parents=True)
@@ -130,7 +131,7 @@ def write_month(data_dir: Path, day: Callable[[int], Head], more_days: int = 0) 
 
 
 def copy_last_hour(month: Path, alone: Path) -> int:
-    """Fill the bucket of another data directory with the last hour that has profiles; returns where it begins."""
+    """Copy the last hour that has profiles into another data directory's bucket. Returns the start of that hour."""
     metas = [read_meta(path.parent) for path in (month / "bucket" / TENANT).glob(f"*/{META_FILE}")]
     start_ns = max(meta.max_time_ns for meta in metas) // NS_PER_HOUR * NS_PER_HOUR
     for meta in metas:
@@ -139,7 +140,7 @@ def copy_last_hour(month: Path, alone: Path) -> int:
     return start_ns
 
 
-# ------------------------------------------------------------------------------------------------------------ questions
+# -------------------------------------------------------------------------------------------------------------- queries
 
 
 @contextmanager
@@ -178,14 +179,14 @@ def medians(*queries: Callable[[], float]) -> list[float]:
 
 
 def peak_mib(cluster: Cluster) -> float:
-    """Return the most memory that the worker had so far."""
+    """Return the worker's peak memory so far."""
     (pid,) = cluster.pids("worker")
     (line,) = [one for one in Path(f"/proc/{pid}/status").read_text().splitlines() if one.startswith("VmHWM")]
     return int(line.split()[1]) / 1024
 
 
 def measure(name: str, per_day: int, folder: Path) -> None:
-    """Measure a month of one density, and its last hour beside a server that has nothing else."""
+    """Measure a month of one density, and compare its last hour with a server that stores only that hour."""
     end_ns = write_month(folder / "month", partial(day_of, per_day=per_day))
     start_ns = end_ns - DAYS * NS_PER_DAY
     hour_ns = copy_last_hour(folder / "month", folder / "hour")

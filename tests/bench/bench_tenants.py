@@ -1,7 +1,8 @@
-"""What an ingester pays for many tenants that each push now and then: ``make bench ARGS=tenants``.
+"""An ingester's cost of many tenants that each push occasionally: ``make bench ARGS=tenants``.
 
-Equally many profiles come from ten tenants, from a thousand and from five thousand, to an ingester with the default
-settings and a bucket on the same disk. Each number of tenants has a process of its own, so that memory compares.
+The same number of profiles comes from ten tenants, from a thousand and from five thousand, to an ingester with the
+default settings and a bucket on the same disk. Each number of tenants runs in its own process, so that the memory
+figures are comparable.
 """
 
 from __future__ import annotations
@@ -53,17 +54,17 @@ class Cost:
     open_files: int
     memory_mib: float
     stop_seconds: float
-    uploaded: int  #: blocks that are in the bucket then
+    uploaded: int  #: blocks in the bucket after the shutdown
 
 
 class Catalogue:
-    """Takes every block, and counts them."""
+    """A fake catalogue that only counts the blocks added to it."""
 
     def __init__(self) -> None:
         self.uploaded = 0
 
     def add_all(self, blocks: Sequence[tuple[Meta, str]]) -> None:
-        """Take blocks."""
+        """Count the blocks."""
         self.uploaded += len(blocks)
 
 
@@ -88,20 +89,20 @@ def ingester_in(directory: Path, catalogue: Catalogue) -> Ingester:
 
 
 def payload(like: PushRecord, tenant: str) -> bytes:
-    """Return a profile of now with the stacks of another."""
+    """Return an encoded push record with the stacks of ``like``, a new id and the current time."""
     groups = [replace(group, profile_id=os.urandom(16), time_ns=time.time_ns()) for group in like.groups]
     return encode_record(tenant, 0, like.symbols, groups)
 
 
 def memory_mib() -> float:
-    """Return what the process has in memory."""
+    """Return the resident memory of this process."""
     pages = int(Path("/proc/self/statm").read_text().split()[1])
     return pages * resource.getpagesize() / MIB
 
 
 def measure(tenants: int) -> Cost:
     """Push from the given number of tenants in turn, then shut down cleanly."""
-    # A line for each block would count as the ingester's work, and hide the figures.
+    # A log line per block would count as the ingester's work, and bury the printed figures.
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.ERROR))
     warm_up_core()
     like = cpu_push(0, NODES, SAMPLES)
@@ -113,7 +114,7 @@ def measure(tenants: int) -> Cost:
         ingester.serve()
         gc.collect()
         before_mib, cpu_seconds = memory_mib(), 0.0
-        # Each tenant's first push is not counted: it makes the head, which a tenant does once an hour.
+        # Each tenant's first push is not counted: it creates the head, which happens once per tenant and hour.
         for number in range(-tenants, PUSHES):
             message = WriteMessage("batch", "bench", {"payload": payload(like, f"tenant-{number % tenants}")})
             began = time.process_time()
@@ -136,7 +137,7 @@ def show(name: str, value: float, unit: str, goal: str = "") -> None:
 
 
 def main() -> None:
-    """Measure the numbers of tenants named on the command line, or all; the first is what others are compared with."""
+    """Measure the tenant counts given on the command line, or all. The first count is the baseline."""
     first: Cost | None = None
     for tenants in map(int, sys.argv[1:] or TENANTS):
         with ProcessPoolExecutor(1, mp_context=get_context("spawn")) as alone:
@@ -147,7 +148,7 @@ def main() -> None:
         show(f"{tenants} tenants: pushes refused", cost.rejected, "", "<= 0")
         show(f"{tenants} tenants: open files", cost.open_files, "")
         show(f"{tenants} tenants: memory of the ingester's data", cost.memory_mib, "MiB")
-        # PHLARE_LEAVE_TIMEOUT_SECONDS, and the 15 s that a service manager allows beside it.
+        # PHLARE_LEAVE_TIMEOUT_SECONDS, plus the 15 s that a service manager allows on top of it.
         show(f"{tenants} tenants: stop in order", cost.stop_seconds, "s", "<= 75")
         show(f"{tenants} tenants: blocks uploaded by then", cost.uploaded, "")
 

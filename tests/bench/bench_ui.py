@@ -33,7 +33,7 @@ MOVES = 120  # frames of panning and zooming
 CHROMIUM = os.environ.get("PHLARE_CHROMIUM") or shutil.which("chromium") or shutil.which("chromium-browser")
 ARGUMENTS = ("--no-sandbox", "--disable-gpu", "--disable-background-networking", "--js-flags=--expose-gc")
 
-#: Functions that the page is given; times in milliseconds.
+#: JavaScript helpers that are injected into the page. Times are in milliseconds.
 MEASURES = """
 window.median = (numbers) => numbers.sort((a, b) => a - b)[numbers.length >> 1];
 window.timed = async (runs, action) => {
@@ -80,7 +80,7 @@ def open_stage(page: Page, address: str, name: str) -> None:
     page.goto(address)
     page.wait_for_function("window.stage")
     page.evaluate(MEASURES)
-    # The tables and trees beside the graph are measured by themselves.
+    # The tables and trees beside the graph are measured separately.
     page.evaluate("stage.flame.onchange = () => {}")
     page.evaluate(
         "async (url) => { window.text = await (await fetch(url)).text(); await stage.paint(text); }",

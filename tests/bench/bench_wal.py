@@ -1,6 +1,6 @@
 """Speed of the write-ahead log: one JSON line per figure. ``python tests/bench/bench_wal.py [directory]``.
 
-The directory should lie on the disk that is meant: a file system in memory flushes for nothing.
+The directory should be on the disk to be measured: on an in-memory file system, fsync costs nothing.
 """
 
 from __future__ import annotations
@@ -79,7 +79,7 @@ def measure_replay(directory: Path, name: str, goal: str) -> None:
 
 
 def measure_small_records(directory: Path) -> None:
-    """Records so small that the work per record is all there is."""
+    """Measure records so small that the per-record overhead dominates."""
     writer = WalWriter(directory)
     batch = [(1, b"x" * 200)] * 1000
     taken = sum(milliseconds(lambda: writer.append(batch)) for _ in range(100))

@@ -1,8 +1,8 @@
-"""Load for a running server: ``python -m tests.bench.load`` pushes over many connections from one process.
+"""A load generator: ``python -m tests.bench.load`` pushes to a running server over many connections from one process.
 
-Built to cost little, because it shares the machine with what it measures: raw sockets, one thread, requests made before
-the clock runs. Talks to its parent in lines: says ``ready``, waits for a line, says ``measuring`` after the warm-up and
-``{...}``, its figures, at the end.
+It shares the machine with the server, so it is built to be cheap: raw sockets, one thread, and requests built before
+the measurement starts. It talks to its parent process in lines: it prints ``ready``, waits for a line, prints
+``measuring`` after the warm-up, and prints its figures as ``{...}`` at the end.
 """
 
 from __future__ import annotations
@@ -36,12 +36,12 @@ def recorded_profile() -> Path:
     return found if found.is_file() else min(RECORDINGS.glob("go_cpu_*.pb.gz"))
 
 
-#: What can be pushed: 11 kB without labels on its samples, or 3 kB of pyroscope-io with four sets of them.
+#: The profiles to push: 11 kB from Go without sample labels, or 3 kB from pyroscope-io with four sample label sets.
 PROFILES = {"go": recorded_profile(), "python": RECORDINGS / "python_cpu_1.5.0_4.pb.gz"}
 
 
 def profiles(path: Path, first_time_ns: int) -> Iterator[bytes]:
-    """Yield the profile again and again, each with another time."""
+    """Yield the profile repeatedly, each time with a different timestamp."""
     message = profile_pb2.Profile.FromString(gzip.decompress(path.read_bytes()))
     message.time_nanos = 0
     at = packed(message.SerializeToString())
@@ -50,16 +50,17 @@ def profiles(path: Path, first_time_ns: int) -> Iterator[bytes]:
 
 
 def packed(message: bytes) -> Callable[[int], bytes]:
-    """Return what gives a profile without a time one: gzip as Go's profiler writes it, at its best speed.
+    """Return a function that adds a timestamp to ``message`` and returns the profile as gzip.
 
-    Everything but the time is compressed once, which makes a profile in a tenth of a millisecond.
+    It compresses at best speed, as Go's profiler does. Everything but the timestamp is compressed only once, so a
+    profile takes a tenth of a millisecond.
     """
     packer = zlib.compressobj(zlib.Z_BEST_SPEED, zlib.DEFLATED, 31)
     begin = packer.compress(message) + packer.flush(zlib.Z_SYNC_FLUSH)
 
     def at(time_ns: int) -> bytes:
         rest = packer.copy()
-        # A message may come in pieces: this one adds the time to what came before.
+        # Concatenated protobuf messages are merged, so this one adds the time to the profile.
         time_alone = profile_pb2.Profile(time_nanos=time_ns).SerializeToString()
         return begin + rest.compress(time_alone) + rest.flush()
 
@@ -67,7 +68,7 @@ def packed(message: bytes) -> Callable[[int], bytes]:
 
 
 def requests(path: Path, first_time_ns: int, headers: str = "") -> Iterator[bytes]:
-    """Yield whole HTTP requests, each pushing one profile of one of ``PODS`` pods; ``headers`` are further lines."""
+    """Yield HTTP requests that each push a profile of one of ``PODS`` pods. ``headers`` are extra header lines."""
     for number, profile in enumerate(profiles(path, first_time_ns)):
         yield request(labels(number % PODS), profile, headers)
 
@@ -109,7 +110,7 @@ class Connection:
         self._received = b""
 
     def send(self, request: bytes, due_at: float = 0.0) -> None:
-        """Send a request, which counts from when it was due if that was before."""
+        """Send a request. Its latency is measured from ``due_at`` if given, otherwise from now."""
         self._received = b""
         self.sent_at = due_at or time.perf_counter()
         self.socket.sendall(request)

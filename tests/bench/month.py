@@ -1,7 +1,7 @@
-"""Days of counters as merged blocks, the same samples for this database and for Prometheus.
+"""Writes days of counters as compacted blocks, with the same samples for phlareweb and for Prometheus.
 
-Both would take many minutes to get them by remote write. Every day has the values of the first, so counters begin anew
-at midnight. The format of Prometheus' blocks is that of ``tsdb/docs/format`` in its repository.
+Loading them by remote write would take either server many minutes. Every day repeats the values of the first, so
+counters reset at midnight. The format of Prometheus' blocks is described in ``tsdb/docs/format`` in its repository.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ Labels = tuple[tuple[str, str], ...]
 
 DAY_MS = 86_400_000
 SCRAPE_MS = 60_000
-#: After the full minute, so that no sample is at the edge of a range: releases of Prometheus differ about those.
+#: Offset from the full minute, so that no sample is at the edge of a range, where Prometheus releases differ.
 _OFFSET_MS = 7_000
-#: Series with other values; more than a row group has, which would compress them.
+#: Series with distinct values. There are more than fit in a row group, which would compress repeated ones.
 _KINDS = 499
 _CHUNK_SAMPLES = 120
 _TIMES_MS = np.arange(_OFFSET_MS, DAY_MS, SCRAPE_MS)
@@ -76,13 +76,13 @@ def write_tsdb(data: Path, series: Sequence[Labels], days_ms: Sequence[int]) -> 
 
 
 def _xor(values: np.ndarray) -> bytes:
-    """Return a chunk behind the time of its first sample; they are a scrape apart."""
+    """Return the part of an XOR chunk that follows its first timestamp. Samples are one scrape interval apart."""
     bits = values.view(np.uint64).tolist()
     text = [f"{bits[0]:064b}", *(f"{byte:08b}" for byte in varint(SCRAPE_MS))]
     window = None
     for number, (before, now) in enumerate(pairwise(bits)):
         if number:
-            text.append("0")  # as long after the last as that one was
+            text.append("0")  # the timestamp's delta of deltas is 0
         changed = f"{before ^ now:064b}"
         first, end = min(31, changed.find("1")), changed.rfind("1") + 1
         if before == now:
@@ -115,7 +115,7 @@ def _index(series: Sequence[Labels], chunks: Sequence[Sequence[bytes]], firsts_m
         place += sum(map(len, own))
         file += varint(sum(map(len, entry))) + _checked(b"".join(entry))
     file += bytes(-len(file) % 4)
-    starts += [len(file), len(file)]  # indexes of labels, which nobody reads
+    starts += [len(file), len(file)]  # label indexes, which are never read
     file += _section(0, b"")
     starts.append(len(file))
     pairs = sorted(postings)

@@ -1,4 +1,4 @@
-"""Real pprof files as pushes, read by a plain parser of its own: benchmarks of storage start behind the decoder."""
+"""Real pprof files as pushes. A simple parser reads them, because storage benchmarks do not cover the decoder."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Recorded:
     gzip_bytes: int
 
     def push(self, number: int, time_ns: int, labels: Labels, values: Any = None) -> PushRecord:
-        """Return the push of this profile, with other values when some are given."""
+        """Return this profile as a push, with replacement values if they are given."""
         values = self.sample_values if values is None else values
         nonzero = np.flatnonzero(values.any(axis=0))
         identity = number.to_bytes(8, "little") * 2

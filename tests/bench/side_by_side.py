@@ -1,4 +1,4 @@
-"""What the benchmarks share that compare phlareweb with another server on the same machine."""
+"""Shared code of the benchmarks that compare phlareweb with another server on the same machine."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class Report:
         self._rows: list[str] = []
 
     def add(self, name: str, unit: str, ours: float, other: float, goal: str = "", note: str = "") -> None:
-        """Print one figure of both."""
+        """Print one figure for both servers."""
         ratio = ours / other if other else float("inf")
         figure = {"name": name, "value": round(ours, 2), "unit": unit, "other": round(other, 2)}
         print(json.dumps({**figure, "ratio_to": round(ratio, 2), "goal": goal, "note": note}), flush=True)
@@ -41,7 +41,7 @@ class Report:
         )
 
     def add_rounds(self, name: str, unit: str, ours: Sequence[float], other: Sequence[float], goal: str = "") -> None:
-        """Print the medians of both, and how far the ratio went from round to round."""
+        """Print both servers' medians, and the range of their ratio over the rounds."""
         ratios = [one / another for one, another in zip(ours, other, strict=True) if another]
         note = f"ratios of {len(ratios)} rounds: {min(ratios):.2f} to {max(ratios):.2f}" if ratios else ""
         self.add(name, unit, statistics.median(ours), statistics.median(other), goal, note)

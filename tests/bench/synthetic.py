@@ -1,4 +1,4 @@
-"""Made-up symbols of a given extent, the same for the same arguments: the raw material of the benchmarks."""
+"""Deterministic synthetic symbols of a given size, as input for the benchmarks."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def synthetic_profile(
     node_location = random.integers(0, locations, nodes).astype(np.uint32)
     node_location[0] = 0  # the root has none
     parents = np.zeros(nodes, np.uint32)
-    # Walks from a random earlier node downwards, as long stacks of which only the tails differ make.
+    # Add chains of nodes below random earlier nodes, like long stacks that differ only in their tails.
     start = 1
     while start < nodes:
         run = min(int(random.integers(2, depth)), nodes - start)

@@ -1,9 +1,9 @@
-"""Records what ``tests/recordings/varying_load.parquet`` holds: successive profiles of a shop under a changing load.
+"""Records ``tests/recordings/varying_load.parquet``: successive profiles of a shop under a changing load.
 
-``python -m tests.bench.varying_load FILE`` takes some minutes of CPU. Each of a few processes answers requests of five
-kinds. How often each kind comes follows the hour, drifts over minutes, both for all processes and for each alone, and
-an import runs now and then: neighbouring profiles resemble each other, as those of a real service do. A profile stands
-for a minute, and takes some hundredths of a second to record.
+``python -m tests.bench.varying_load FILE`` takes some minutes of CPU. A few processes each serve five kinds of request.
+Each kind's rate follows the time of day and drifts over minutes, both across all processes and per process, and an
+import runs now and then. Consecutive profiles are therefore correlated, as in a real service. A profile represents a
+minute, and takes some hundredths of a second to record.
 """
 
 from __future__ import annotations
@@ -49,26 +49,26 @@ def render_product(rng: random.Random) -> None:
 
 
 def search_catalogue(rng: random.Random) -> None:
-    """Find what is written alike."""
+    """Search for similarly spelled names."""
     difflib.get_close_matches(rng.choice(NAMES)[1:], NAMES, cutoff=0.3)
 
 
 def price_basket(rng: random.Random) -> None:
-    """Add up a basket and write it down."""
+    """Add up a basket and serialize it as JSON."""
     prices = [Fraction(rng.randrange(1, 9999), 100) for _ in range(8)]
     taxed = sum((price * Fraction(119, 100) for price in prices), Fraction())
     json.dumps({"items": [{"price": float(price)} for price in prices], "sum": float(taxed)}, indent=1)
 
 
 def report_sales(rng: random.Random) -> None:
-    """Work out what sells."""
+    """Compute sales statistics."""
     sold = [rng.randrange(1, 500) for _ in range(12)]
     statistics.stdev(sold)
     statistics.quantiles(sold)
 
 
 def import_offers(rng: random.Random) -> None:
-    """Read what suppliers send."""
+    """Parse a supplier's email with offers."""
     rows = "\n".join(f"{name},{rng.randrange(99)}" for name in NAMES)
     message = email.message_from_string(f"Subject: offers\nContent-Type: text/csv\n\n{rows}")
     offers = list(csv.DictReader(io.StringIO(str(message.get_payload())), ["name", "price"]))
@@ -82,7 +82,7 @@ REQUESTS: tuple[Callable[[random.Random], None], ...] = (
 
 
 def drift(rng: random.Random, minutes: int, spread: float, memory_minutes: float) -> list[float]:
-    """Return a factor a minute that wanders around 1 and forgets where it was."""
+    """Return one factor per minute: a mean-reverting random walk around 1."""
     decay = math.exp(-1 / memory_minutes)
     at, found = rng.gauss(0, spread), []
     for _ in range(minutes):
@@ -108,7 +108,7 @@ def load_of(pod: int, minutes: int) -> list[list[float]]:
 
 
 class Sampler:
-    """Notes the stack of the main thread again and again, from a signal."""
+    """Samples the main thread's stack on a timer signal."""
 
     def __init__(self) -> None:
         self.stacks: Counter[tuple[CodeType, ...]] = Counter()

@@ -51,18 +51,18 @@ _HEAP = {"head": {"callFrame": _CALL, "selfSize": 0, "children": [{"callFrame": 
 _CHUNK = {"nodes": [{"id": 1, "callFrame": _CALL}, {"id": 2, "parent": 1, "callFrame": _CALL}], "samples": [1, 2, 2]}
 _TRACE = [{"name": "ProfileChunk", "ph": "P", "args": {"data": {"cpuProfile": _CHUNK, "timeDeltas": [1, 2, 3]}}}]
 _PERF = b"shop 4711 [002] 81.25: 250000 cycles:u: \n\t1f main+0x21 (/srv/shop)\n\t2f [unknown] (/lib/libc.so.6)\n"
-#: A recording that is known and not read, and those that are no files of profiles.
+#: Recordings that are not seeds: one in a recognized but unsupported format, and those that are not profile files.
 _REJECTED = ("memray.stats.json", "opentelemetry-metrics.pb", "prometheus.snappy", "varying_load.parquet")
 _FLAMEBEARER = (
     b'{"version":1,"flamebearer":{"names":["total","a","b"],"levels":[[0,3,0,0],[0,3,1,1],[1,2,2,2]],"numTicks":3},'
     b'"metadata":{"format":"single","units":"samples","name":"cpu"}}'
 )
-#: What may still be wrong with a profile that a converter made: it is larger than the file it came from.
+#: Rejections that are allowed for a converted profile, which can be larger than its source file.
 _BOUNDS = (Reason.PROFILE_SIZE_LIMIT, Reason.SAMPLES_LIMIT)
 
 
 def holds(converted: list[ConvertedProfile]) -> bool:
-    """Return True; fails unless pushing accepts every profile."""
+    """Assert that push validation accepts every profile, or rejects it only for its size. Returns True."""
     for one in converted:
         prepared = prepare_profile(one.pprof, "alice", SERIES, ANY_TIME, NOW_NS)
         assert isinstance(prepared, PreparedProfile) or prepared.reason in _BOUNDS, prepared

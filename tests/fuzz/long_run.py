@@ -1,7 +1,7 @@
 """Feed damaged input to every parser for as long as you like: ``python -m tests.fuzz.long_run --help``.
 
-An input that ends in anything but a result or a clean rejection, or takes long, is written to the current folder and
-the run goes on.
+An input fails if it is slow, or gives anything but a result or a clean rejection. It is then written to the current
+folder, and the run continues.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from tests.fuzz.mutations import mutate
 from tests.fuzz.target import Target
 from tests.fuzz.targets import targets
 
-#: Of a processor, for one input.
+#: The CPU time limit for one input.
 SLOW_SECONDS = 1.0
 _POOL = 500
 
@@ -30,12 +30,12 @@ def fuzz(name: str, target: Target, turns: Iterable[object], seed: int, keep: Pa
     rng = Random(seed)
     pool = list(target.seeds)
     for data in pool:
-        target.run(data)  # what is compiled on first use is not the parser's time
+        target.run(data)  # warm-up, so that JIT compilation does not count as parse time
     fixed = len(pool)
     runs = failures = accepted = 0
     for _ in turns:
         data = mutate(rng.choice(pool), rng)
-        start = time.thread_time()  # what others on this machine do is not the parser's time
+        start = time.thread_time()  # CPU time, so that other load on this machine does not count
         runs += 1
         try:
             is_valid = target.run(data)
@@ -59,7 +59,7 @@ def fuzz(name: str, target: Target, turns: Iterable[object], seed: int, keep: Pa
 
 
 def during(seconds: float) -> Iterator[float]:
-    """Yield until so much time has passed."""
+    """Yield until ``seconds`` have passed."""
     deadline = time.monotonic() + seconds
     while (now := time.monotonic()) < deadline:
         yield now

@@ -35,7 +35,7 @@ def _reader(read: Callable[[bytes], SentSamples | Rejection]) -> Run:
 
 
 def metric_targets() -> dict[str, Target]:
-    """Give every target by its name."""
+    """Return every target by name."""
     version_1 = unpack_snappy((_RECORDINGS / "prometheus.snappy").read_bytes(), _MAX_BYTES)
     assert isinstance(version_1, bytes)
     version_2 = Request2()

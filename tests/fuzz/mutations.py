@@ -8,7 +8,7 @@ from random import Random
 
 from tests.support.profiles.pprof_model import Profile, Sample, message, number, packed
 
-#: Limits keep these small, so that a long run visits many of them.
+#: Mutated inputs are truncated to this size, so that a long run tries many of them.
 _MAX_BYTES = 1 << 16
 
 
@@ -30,7 +30,7 @@ def seeds() -> list[bytes]:
 
 
 def go_seeds() -> list[bytes]:
-    """Return profiles of Go with type parameters, and with stacks that look as if they had been cut."""
+    """Return Go profiles with type parameters, and with stacks that look truncated."""
     stack = tuple((f"main.f{depth}[go.shape.[]int].g", "a.go", depth) for depth in range(70))
     cut = [Sample(stack[first : first + 64], (first + 1,)) for first in range(7)]
     heap = [Sample(stack[first : first + 32], (1, first)) for first in range(7)]
@@ -67,7 +67,7 @@ def _compress(data: bytes, rng: Random) -> bytes:
     return gzip.compress(data)
 
 
-#: Records and numbers at the edges of what can be said.
+#: Records and numbers with boundary values.
 _PIECES: Sequence[bytes] = (
     b"\xff" * 9 + b"\x01",
     b"\x80" * 10,

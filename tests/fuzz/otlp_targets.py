@@ -1,4 +1,4 @@
-"""Parsers of OpenTelemetry's requests and of gRPC's frames."""
+"""Fuzz targets for OpenTelemetry requests and gRPC frames."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ def _frame(data: bytes) -> bool:
 
 
 def otlp_targets() -> dict[str, Target]:
-    """Give every target by its name."""
+    """Return every target by name."""
     current = _request("current")
     document = json_format.MessageToDict(current.message)
     document["dictionary"]["linkTable"] = [{"traceId": "ab" * 16, "spanId": "01" * 8}] * 2

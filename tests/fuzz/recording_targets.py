@@ -1,4 +1,4 @@
-"""Fuzz targets for JFR: recordings of every kind of event in both ways of writing integers, and their labels."""
+"""Fuzz targets for JFR: recordings with every kind of event in both integer encodings, and their labels."""
 
 from __future__ import annotations
 

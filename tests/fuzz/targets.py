@@ -114,7 +114,7 @@ def _head() -> Head:
 
 @contextmanager
 def targets() -> Iterator[dict[str, Target]]:
-    """Give every target; the ones that read files have a folder of their own meanwhile."""
+    """Yield all targets by name. Targets that read files use a temporary folder until the ``with`` block ends."""
     with tempfile.TemporaryDirectory() as folder:
         head = _head()
         everything = head.snapshot()
@@ -156,7 +156,7 @@ def _log(folder: Path) -> Target:
 
 
 def _block(folder: Path, head: Head) -> Target:
-    """The files of a block one after the other in one input, each at the length it has in the whole block."""
+    """Return a target whose input is a block's files concatenated. It is split at the intact files' lengths."""
     folder.mkdir()
     write_block(head.snapshot().content(), BlockIdentity(head.part_id, head.tenant, head.owner, 0), folder)
     directory = folder / head.part_id

@@ -45,7 +45,7 @@ DOCUMENTS = st.dictionaries(st.sampled_from(FIELDS), VALUES, max_size=6).map(
 )
 RELAXED = settings(suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None)
 
-#: What may be said of a request that is merely bad: its sender's fault, or not built.
+#: The statuses allowed for a bad request: success, a client error, or "unimplemented".
 ALLOWED = {200} | {status for code, status in HTTP_STATUS.items() if status < 500 or code is ConnectCode.UNIMPLEMENTED}
 
 

@@ -68,11 +68,11 @@ FRAME = message(4, number(1, 1) + number(3, 64))
 
 
 def filled(record: bytes) -> bytes:
-    """Return a profile of the largest size, filled with one record."""
+    """Return a profile of the maximum size, filled with repetitions of one record."""
     return TYPE + record * ((LARGEST - len(TYPE)) // len(record))
 
 
-#: How each is made: when it is measured, because making all takes longer than collecting every other test.
+#: Each bomb is built only when it is measured, because building all takes longer than collecting every other test.
 BOMBS: dict[str, Callable[[], bytes]] = {
     "empty mappings": lambda: filled(message(3, b"")),
     "empty locations": lambda: filled(message(4, b"")),

@@ -11,8 +11,8 @@ from tests.fuzz.target import Target
 from tests.fuzz.targets import targets
 from tests.support.kernels import warm_up_all
 
-#: Every parser by how long an input takes, with how many it is fed. It is a number, not a time, so that
-#: every machine tries the same.
+#: The number of inputs for each parser; slower parsers get fewer. It is a count, not a duration, so that every machine
+#: tries the same inputs.
 INPUTS = {
     **dict.fromkeys(("pprof", "pprof of Go", "old pprof", "record", "answer", "request", "selector"), 1500),
     **dict.fromkeys(("tree", "flamebearer", "form", "remote write 2.0", "gRPC frame"), 1500),
@@ -24,7 +24,7 @@ INPUTS = {
 
 @pytest.fixture(scope="module")
 def known() -> Iterator[dict[str, Target]]:
-    """Every parser. Damaged input may be the first to reach a kernel, and compiling that is not the parser's time."""
+    """All targets. Kernels are compiled first, so that compiling one for a damaged input is not timed as parsing."""
     warm_up_all()
     with targets() as found:
         yield found

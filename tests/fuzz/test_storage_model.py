@@ -1,6 +1,6 @@
 """Query results match a dictionary model after any sequence of storage operations.
 
-A failure prints its steps; ``replay`` takes them again. ``make fuzz`` looks for new ones.
+A failure prints its steps, which ``replay`` can run again. ``make fuzz`` searches for new failures.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from tests.support.storage.merging import ulids
 from tests.support.storage.pushes import Group, Model, by_names, read_names, samples
 
 MINUTE_NS, DAY_MS = NS_PER_HOUR // 60, NS_PER_DAY // 10**6
-#: The first keeps profiles for some days, the second for ever.
+#: The first tenant retains profiles for some days, the second forever.
 TENANTS = ("ours", "theirs")
 PERIODS_NS = {"shop": 8 * NS_PER_DAY, "brief": 2 * NS_PER_DAY}
 SETTINGS = {
@@ -44,7 +44,7 @@ _majority = st.sampled_from([OWNERS, OWNERS[:2], OWNERS[1:]])
 #: The fault after this many bucket and database calls: a kill, or a permanent bucket outage.
 Trouble = tuple[str, int] | None
 _trouble = st.none() | st.tuples(st.sampled_from(["kill", "away"]), st.integers(0, 60))
-#: Each is the name of a method of Life with its arguments.
+#: Each step is the name of a method of Life, followed by its arguments.
 STEPS = st.one_of(
     st.tuples(st.just("push"), _tenant, st.lists(_profile, min_size=1, max_size=4), _majority),
     st.tuples(st.just("repeat"), _tenant, st.integers(0, 9), _owner),
@@ -58,7 +58,7 @@ STEPS = st.one_of(
 
 
 class Killed(BaseException):
-    """The end of a process: nothing catches it."""
+    """Simulates the death of a process. The code under test does not catch it."""
 
 
 class Life:
@@ -68,7 +68,7 @@ class Life:
         self.installation = Installation(folder, ulids())
         self.pushed: dict[str, list[Group]] = {tenant: [] for tenant in TENANTS}
         self.deleted: list[tuple[str, str, int, int]] = []
-        self.swept_ns = 0  #: when retention had done all there was to do
+        self.swept_ns = 0  #: when retention last finished all due work
         ours = {name: column_value(BY_COLUMN[name], value) for name, value in SETTINGS.items()}
         Tenant.objects.create(name="ours", **ours)
 
@@ -89,7 +89,7 @@ class Life:
                 self.installation.push(tenant, group, [owner])
 
     def upload(self, owner: str, evict: bool, trouble: Trouble) -> None:
-        """Seal and upload what an ingester holds. One that is killed starts again."""
+        """Seal and upload an ingester's heads. If the ingester is killed, restart it."""
         if self._is_killed(lambda: self.installation.maintain(owner, evict=evict), trouble):
             self.installation.start(owner)
 
@@ -103,20 +103,20 @@ class Life:
         self._is_killed(self.installation.retain, trouble)
 
     def delete(self, tenant: str, service: str, minutes: int) -> None:
-        """Delete some minutes of a service, up to ten minutes ago."""
+        """Delete the given minutes of a service's profiles, ending ten minutes ago."""
         end_ns = self.installation.now_ns - 10 * MINUTE_NS
         start_ns = end_ns - minutes * MINUTE_NS
         self.installation.delete(tenant, f'{{service_name="{service}"}}', start_ns, end_ns)
         self.deleted.append((tenant, service, start_ns, end_ns))
 
     def wait(self, hours: int) -> None:
-        """Let hours pass. Ingesters have uploaded all they hold by then, and let go of it."""
+        """Make the ingesters upload and evict all their data, then advance the clock."""
         for owner in OWNERS:
             assert self.installation.maintain(owner, evict=True)
         self.installation.now_ns += hours * NS_PER_HOUR
 
     def sweep(self) -> None:
-        """Let days pass until nothing is due, also of what was set aside for a day."""
+        """Advance by days, running compaction and retention until nothing is due, including work postponed by a day."""
         self.wait(72)
         for _ in range(2):
             self.installation.now_ns += NS_PER_DAY
@@ -149,15 +149,15 @@ class Life:
             assert read_names(querier.merge_by_name(some, None).value) == by_names(model.stacks(rows))
 
     def _retained(self, tenant: str) -> set[int]:
-        """Return the profiles that have to be there."""
+        """Return the profiles that must be present."""
         return self._younger(tenant, lambda group: group.time_ns, self.installation.now_ns)
 
     def _not_gone(self, tenant: str) -> set[int]:
-        """Return the profiles that may be there: those of a day may go together."""
+        """Return the profiles that may be present. Retention may delete a whole day's profiles at once."""
         return self._younger(tenant, lambda group: (group.time_ns // NS_PER_DAY + 1) * NS_PER_DAY, self.swept_ns)
 
     def _younger(self, tenant: str, time_ns: Callable[[Group], int], now_ns: int) -> set[int]:
-        """Return what is not deleted and had not reached its age at ``now_ns``."""
+        """Return the profiles that were not deleted and had not expired at ``now_ns``."""
         return {
             number
             for number, group in enumerate(self.pushed[tenant])
@@ -172,7 +172,7 @@ class Life:
         )
 
     def _is_killed(self, work: Callable[[], object], trouble: Trouble) -> bool:
-        """Work until the end or a kill; returns whether it was a kill."""
+        """Run ``work`` with the given fault injected. Returns whether it was killed."""
         what, calls = trouble or ("", -1)
 
         def called(name: str) -> None:
@@ -199,7 +199,7 @@ def _service_of(group: Group) -> str:
 
 
 def replay(steps: Iterable[tuple[Any, ...]]) -> None:
-    """Take the steps and compare, then once more after some days."""
+    """Run the steps and compare with the model, then compare again some days later."""
     with tempfile.TemporaryDirectory() as folder, transaction.atomic():
         life = Life(Path(folder))
         try:

@@ -1,8 +1,8 @@
-"""Load for hours: profiles of many services, each with functions and stacks of its own, pushed at a steady pace.
+"""Load for hours: profiles of many services, each with its own functions and stacks, pushed at a steady rate.
 
-Derived from one recorded Go CPU profile. A service has an eighth of the recorded functions under names of its own, so
-that its stacks are no other service's; a variant of a service has samples on some hundred of its stacks. A profile is a
-variant with a time that no other has, so that every one of them is new.
+All profiles derive from one recorded Go CPU profile. Each service renames an eighth of the recorded functions, so that
+its stacks differ from other services' stacks. A variant of a service has samples on a few hundred of its stacks. A
+profile is a variant with a unique timestamp, so that no profile is a duplicate.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _RESPONSE_SECONDS = 60.0
 
 @dataclass(slots=True)
 class Counts:
-    """What became of the pushes of one process so far; lives in shared memory."""
+    """The push outcomes of one process so far, in shared memory."""
 
     cells: Any  #: float64[4]: accepted, rejected, connections lost, seconds waited for accepted pushes
 
@@ -78,7 +78,7 @@ def recorded_profile() -> Path:
 
 
 def variants(service: int, rng: random.Random) -> list[bytes]:
-    """Return the messages of a service, without a time."""
+    """Return the serialized profile variants of a service, without a timestamp."""
     recorded = profile_pb2.Profile.FromString(gzip.decompress(recorded_profile().read_bytes()))
     recorded.time_nanos = 0
     renamed = {function.name for function in recorded.function if function.id % 8 == 0}
@@ -115,12 +115,12 @@ def requests(series: int, seed: int) -> Iterator[bytes]:
 
 
 def _time(time_ns: int) -> bytes:
-    """Return a message with a time alone: behind another message it sets the time of that one."""
+    """Return a message with only a timestamp. Appended to another message, it sets that message's time."""
     return profile_pb2.Profile(time_nanos=time_ns).SerializeToString()
 
 
 def _packed(message: bytes) -> tuple[bytes, Any]:
-    """Return the packed message and the packer after it, so that only the time is packed anew for each push."""
+    """Return the compressed message and the compressor's state, so that each push compresses only its timestamp."""
     packer = zlib.compressobj(1, zlib.DEFLATED, 31)
     return packer.compress(message) + packer.flush(zlib.Z_SYNC_FLUSH), packer
 
@@ -136,11 +136,11 @@ def push_until(
     due = time.monotonic()
     while not stop():
         now = time.monotonic()
-        due = max(due, now - 1.0)  # what a stall left undone is not made up for
+        due = max(due, now - 1.0)  # after a stall, catch up on at most one second of pushes
         ready = [connection for connection in idle if connection.free_at <= now]
         while ready and (not rate or due <= now):
             due += 1 / rate if rate else 0.0
-            connection = ready.pop(0)  # the one that waited longest: servers close what is idle for half a minute
+            connection = ready.pop(0)  # the longest idle one: servers close connections that idle for half a minute
             idle.remove(connection)
             with contextlib.suppress(OSError):
                 connection.send(next(following))
@@ -152,7 +152,7 @@ def push_until(
 
 
 def _read_response(connection: _Connection, selector: selectors.BaseSelector, counts: Counts) -> bool:
-    """Read what came; returns whether the connection can take another request."""
+    """Read the available bytes. Returns whether the connection is free for another request."""
     try:
         status = connection.receive()
     except (OSError, ValueError):

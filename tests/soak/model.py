@@ -27,7 +27,7 @@ from tests.support.model.workload import DAY_MS, MINUTE_MS
 
 _SETTINGS = {
     **OF_ANY_TIME,
-    "PHLARE_COMPACTION_ENABLED": "0",  # the scenario decides when
+    "PHLARE_COMPACTION_ENABLED": "0",  # the scenario triggers compaction itself
     "PHLARE_COMPACTION_GRACE_SECONDS": "45",
     "PHLARE_LOCAL_RETENTION_SECONDS": "20",
     "PHLARE_QUERY_DEADLINE_SECONDS": "15",
@@ -94,7 +94,7 @@ class RealDeployment:
     def _has_blocks_before(self, time_ms: int) -> bool:
         try:
             metas = [json.loads(path.read_bytes()) for path in self.bucket.glob("*/*/meta.json")]
-        except FileNotFoundError:  # retention is at work
+        except FileNotFoundError:  # retention is deleting blocks
             return True
         return any(meta["max_time_ns"] < time_ms * 10**6 for meta in metas)
 

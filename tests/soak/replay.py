@@ -1,10 +1,11 @@
-"""Memory and speed of a replay: ``python -m tests.soak.replay --bytes 1GiB``.
+"""Memory and speed of a WAL replay: ``python -m tests.soak.replay --bytes 1GiB``.
 
-One process fills a store's log to that size and is killed; another opens the store again. It is the worst case: a quiet
-tenant's head holds the whole log back, checkpoints are switched off, and every block that the first process wrote has
-left the disk, as blocks do once they are uploaded, so that all of the log has to be taken up again. Prints a JSON line
-with both peaks (VmHWM, what the kernel says of the most that was ever resident); exit status 1 when the replay needed
-more than what came before, or lost something.
+One process fills a store's WAL to that size and is killed; another reopens the store. This is the worst case, in which
+the whole WAL must be replayed: a quiet tenant's head prevents truncation, checkpoints are off, and every block that the
+first process wrote has been evicted from the disk, as after an upload.
+
+Prints a JSON line with the peak resident memory (VmHWM) of both processes. The exit status is 1 if the replay needed
+more memory than the first process, or lost profiles.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ from tests.support.kernels import warm_up_all
 MIB = 1 << 20
 TENANTS = tuple(f"tenant-{number}" for number in range(4))
 QUIET = "quiet"
-#: Distinct pushes that are sent again and again with another time and identity.
+#: The number of distinct pushes, which are sent repeatedly with a new timestamp and profile id.
 BASE_RECORDS = 200
 RECORDS_A_COMMIT = 32
 FIRST_TIME_NS = 10**18
@@ -43,7 +44,7 @@ FIRST_TIME_NS = 10**18
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """What is replayed."""
+    """The parameters of a replay."""
 
     log_bytes: int
     head_max_bytes: int
@@ -52,7 +53,7 @@ class Run:
 
 
 def opened_store(directory: Path, run: Run) -> tuple[IngesterStore, float, Any]:
-    """Return an open store, the seconds that opening took, and what it met."""
+    """Return an open store, the seconds that opening it took, and the result of ``open``."""
     directory.mkdir(parents=True, exist_ok=True)
     config = StoreConfig(
         "replay", directory, run.head_max_bytes, run.heads_max_bytes, 1 << 62, run.segment_bytes, 1 << 62, 0
@@ -79,7 +80,7 @@ def _show_progress(started: float) -> Any:
 
 
 def pushes(base: list[PushRecord]) -> Iterator[bytes]:
-    """Yield push records without end, each of another time and identity."""
+    """Yield push records endlessly, each with a new timestamp and profile id."""
     number = 0
     while True:
         record = base[number % len(base)]
@@ -136,7 +137,7 @@ def take_up(directory: Path, run: Run) -> None:
 
 
 def measure(run: Run, folder: Path) -> dict[str, Any]:
-    """Fill a store in one process and open it in another; returns what both said."""
+    """Fill a store in one process and open it in another. Returns the figures of both."""
     directory = folder / "ingester"
     directory.mkdir(parents=True)
     (directory / "base.bin").write_bytes(b"".join(resampled_records(BASE_RECORDS)[0]))

@@ -47,7 +47,7 @@ class Watch:
     report_seconds: float
     started_at: float = field(default_factory=time.monotonic)
     first_block_at: float | None = None
-    #: Resident MiB by process, over time. Not PSS, which also moves with whoever else maps the same libraries.
+    #: Resident MiB by process, over time. Not PSS, which also changes when other processes map the same libraries.
     samples: list[tuple[float, dict[str, float]]] = field(default_factory=list)
     peaks: dict[str, float] = field(default_factory=dict)
     peak_pss: dict[str, float] = field(default_factory=dict)
@@ -116,7 +116,7 @@ class Watch:
         return sum(self._redis()["queues"].values())
 
     def verdict(self, max_process_mib: float) -> dict[str, Any]:
-        """Return the figures of the whole run; ``ok`` says whether it was as promised."""
+        """Return the figures of the whole run. ``verdict`` is ``"ok"`` if the run passed."""
         since = self.first_block_at
         after = [(at, by_name) for at, by_name in self.samples if since is not None and at >= since]
         names = sorted({name for _, by_name in after for name in by_name})
@@ -176,7 +176,7 @@ def _push(port: int, connections: int, series: int, seed: int, rate: float, cell
 
 
 class Load:
-    """The pushing processes and what they count together."""
+    """The pushing processes and their combined counts."""
 
     def __init__(self, cluster: Cluster, arguments: argparse.Namespace) -> None:
         self._context = multiprocessing.get_context("spawn")

@@ -1,4 +1,4 @@
-"""The status of a tenant's Alertmanager is for all its members, the addresses of receivers in it are not."""
+"""All members of a tenant can read its Alertmanager's status, but not the receiver URLs in its configuration."""
 
 from __future__ import annotations
 

@@ -31,7 +31,7 @@ def response_of(application: Any, environ: dict[str, Any]) -> tuple[str, dict[st
     content = b"".join(application(environ, lambda *arguments: started.append(arguments)))
     [(status, headers)] = started
     assert "X-Request-ID" in dict(headers)
-    # Without a session, the site reports that it looked for one.
+    # The site looks for a session even if there is none, which adds Cookie to the Vary header.
     return status, {name: text.replace(", Cookie", "") for name, text in headers if name not in MAY_DIFFER}, content
 
 

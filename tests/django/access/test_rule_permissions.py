@@ -1,4 +1,4 @@
-"""Rules by the addresses of Mimir, by the command and in the admin; and one worker evaluates each of them."""
+"""Rules through Mimir's endpoints, the command and the admin. Each rule group is evaluated by one worker at a time."""
 
 from __future__ import annotations
 
@@ -128,7 +128,7 @@ def test_a_group_is_one_workers_at_a_time(site: Site) -> None:
     first = rule_records.take(())
     assert first is not None
     assert rule_records.take(()) is None
-    RuleGroup.objects.update(due_ms=0)  # as after the time that a worker may take
+    RuleGroup.objects.update(due_ms=0)  # as if the first worker's lease had expired
     second = rule_records.take(())
     assert second is not None
     assert not rule_records.hold(first, 0)

@@ -1,4 +1,4 @@
-"""Accounts and rights of users whom a trusted proxy names."""
+"""Accounts and permissions of users who are authenticated by a trusted proxy."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ TWO = new_token(bytes([1]) * RANDOM_BYTES)
 
 @dataclass
 class Database:
-    """Records, and the time in ms."""
+    """A fake token store with a clock in milliseconds."""
 
     tokens: dict[str, KnownToken] = field(default_factory=dict)
     now_ms: int = 1000

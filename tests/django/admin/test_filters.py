@@ -14,7 +14,7 @@ from tests.django.admin.conftest import BY, Admin, make_block, make_token
 
 
 def shown(site: Admin, path: str, words: list[str]) -> set[str]:
-    """Return which of the words the rows of a list have."""
+    """Return those of ``words`` that appear in the rows of a list page."""
     body = site.text(path).partition('id="result_list"')[2].partition("</table>")[0]
     return {word for word in words if word in body}
 

@@ -23,7 +23,7 @@ CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 
 
 def push(site: Site, *, time_ms: int, line: int, labels: str) -> None:
-    """Store a profile in which ``price`` of ``/app/cart.py`` works in one line."""
+    """Store a profile in which ``price`` in ``/app/cart.py`` spends its time on the given line."""
     profile = profile_pb2.Profile.FromString(pprof({("main", "price"): 5}, time_ms * 1_000_000))
     profile.string_table.append("/app/cart.py")
     profile.function[1].filename = len(profile.string_table) - 1

@@ -1,4 +1,4 @@
-"""The scene of every row."""
+"""The fixture that every row of the table of rejection reasons runs in."""
 
 from __future__ import annotations
 

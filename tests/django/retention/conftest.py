@@ -25,9 +25,7 @@ PERIOD = "compactor_blocks_retention_period"
 
 
 def meta(number: int, age_days: float, tenant: str = "ours") -> BlockMeta:
-    """Return the meta of a block whose newest profile has the given age at the start, and whose first profile is an
-    hour older.
-    """
+    """Return the meta of a block that spans an hour. Its newest profile is ``age_days`` old at the start."""
     ulid = f"01{number:024d}"
     files = tuple(BlockFile(path, 100, 1, "0" * 16) for path in FORMATS)
     newest_ns = START_NS - round(age_days * DAY_NS)

@@ -46,7 +46,7 @@ def tenant(*arguments: str) -> None:
 
 
 def retained() -> dict[str, int]:
-    """Return the profiles of the blocks that queries see, by retention rule."""
+    """Return the number of profiles in the blocks that queries see, by retention rule."""
     return dict(BlockRecord.objects.filter(state="kept").values_list("retention_rule", "profiles"))
 
 

@@ -1,4 +1,4 @@
-"""Headers and the frame of every page: nothing inline, nothing from elsewhere."""
+"""The headers and shared layout of every page: no inline scripts or styles, and nothing from other origins."""
 
 from __future__ import annotations
 

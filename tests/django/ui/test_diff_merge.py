@@ -1,4 +1,4 @@
-"""Two files are compared in the browser as two queries are by the server: the same numbers on the same nodes."""
+"""The browser's diff of two files has the same values on the same nodes as the server's diff of two queries."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The scripts of all pages as they are sent: small, one file for what is shared, nothing left out."""
+"""The pages' script bundles stay within their size budgets, share common code in one file, and omit no module."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from phlareweb.static_files import BUNDLES, ON_DEMAND
 
 SCRIPTS = Path(__file__).resolve().parents[3] / "static" / "phlare"
 MOST_BYTES = 73_000
-#: Of each view that is loaded when it is first opened.
+#: The gzipped size budget of each view that is loaded when it is first opened.
 MOST_BYTES_ON_DEMAND = {
     "phlare/alerts.js": 9_500,
     "phlare/graph.js": 17_500,
@@ -32,7 +32,7 @@ def bundles(forms: dict[str, Form]) -> dict[str, bytes]:
 
 @cache
 def sent() -> dict[str, bytes]:
-    """The scripts a template names, as browsers get them."""
+    """Return the bundles that templates reference, as browsers get them."""
     return bundles(BUNDLES)
 
 
