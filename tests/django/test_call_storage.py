@@ -75,7 +75,7 @@ def test_a_trace_is_selected_without_a_series_of_its_own(tmp_path: Path) -> None
             assert [get(deployment, "top", profile_type=CPU.id, trace=one)["total"] for one in chosen] == [3, 40, 0]
 
 
-def test_the_mcp_table_equals_the_ledger_and_leaves_out_a_pod_without_counts(tmp_path: Path) -> None:
+def test_the_mcp_table_matches_the_simulated_calls_and_omits_a_pod_without_counts(tmp_path: Path) -> None:
     traffic = Traffic(START_MS).run((5, 900), [Route("/cart", 2, 21, 30, 3)], pod="a", version="1.4")
     traffic.run((900, 1800), [Route("/cart", 1, 38, 30, 41)], pod="b", version="1.5")
     traffic.run((300, 600), [Route("/cart", 1, 500)], (0, 0), pod="old", version="1.4")

@@ -45,7 +45,7 @@ def per_call(deployment: InProcessDeployment, query: str, kind: str = CPU.id) ->
     return basis["calls"] and graph["total"] / basis["calls"], basis
 
 
-def test_figures_equal_the_ledger_with_uneven_pods_a_gap_and_a_release(tmp_path: Path) -> None:
+def test_figures_match_the_simulated_calls_with_uneven_pods_a_gap_and_a_release(tmp_path: Path) -> None:
     before, after = Route("/cart", 2, 21, 30), Route("/cart", 1, 38, 50, 41)
     traffic = Traffic(START_MS).run((0, 1200), [before, SEARCH], pod="a", version="1.4")
     traffic.run((100, 400), [before], pod="b", version="1.4").run((700, 1100), [before], pod="b", version="1.4")
@@ -99,7 +99,7 @@ def test_a_route_with_hardly_any_cpu_time_gets_no_verdict() -> None:
     assert [one.change_text.partition(" (")[2] for one in table.rows] == ["not significant)", "too few samples)"]
 
 
-def test_work_without_counts_is_never_divided(tmp_path: Path) -> None:
+def test_cpu_time_without_call_counts_is_excluded_from_the_cost_per_call(tmp_path: Path) -> None:
     traffic = Traffic(START_MS).run((0, 1800), [Route("/cart", 1, 20)], pod="a")
     traffic.run((0, 300), [Route("/cart", 1, 500)], (0, 0), pod="old")
     traffic.run((0, 600), [Route("/cart", 1, 5)], (0, 0), service_name="uncounted")

@@ -126,7 +126,7 @@ _MEMORY_FACTOR = 64
 
 
 @pytest.mark.slow
-def test_a_bomb_is_rejected_soon_and_within_a_constant_of_the_largest_profile() -> None:
+def test_a_bomb_is_rejected_within_time_and_memory_limits() -> None:
     run = subprocess.run([sys.executable, "-c", _MEASURE], capture_output=True, text=True, check=True)
     found = {name: (int(used), float(seconds)) for name, used, seconds in map(_fields, run.stdout.splitlines())}
     assert found.keys() == BOMBS.keys()

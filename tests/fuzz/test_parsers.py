@@ -37,7 +37,7 @@ def test_damaged_input_is_parsed_or_rejected_cleanly(known: dict[str, Target], n
     assert fuzz(name, known[name], range(INPUTS[name]), seed=7, keep=None) == 0
 
 
-def test_every_parser_has_a_turn(known: dict[str, Target]) -> None:
+def test_every_parser_has_a_fuzz_target_that_accepts_its_seeds(known: dict[str, Target]) -> None:
     assert set(known) == set(INPUTS)
     for name, target in known.items():
         assert all(target.run(seed) for seed in target.seeds), name

@@ -23,12 +23,12 @@ def test_members_get_the_status_without_the_configuration(site: Site, settings) 
             assert (response.json()["uptime"], b"secret" in response.content) == ("long", False)
 
 
-def test_without_the_setting_the_response_names_the_setting(site: Site) -> None:
+def test_setting_a_configuration_without_an_alertmanager_program_is_412_and_names_the_setting(site: Site) -> None:
     response = site.call(Persona.ADMIN, "POST", "/api/v1/alerts", "alertmanager_config: x")
     assert (response.status_code, "PHLARE_ALERTMANAGER_PROGRAM" in response.json()["error"]) == (412, True)
 
 
-def test_alert_groups_say_what_silences_need(site: Site, settings) -> None:
+def test_alert_groups_report_why_silences_are_unavailable(site: Site, settings) -> None:
     def problem(**changes: object) -> str:
         settings.INGEST = replace(settings.INGEST, **changes)
         return str(site.call(Persona.MEMBER, "GET", "/api/v1/alerts/groups").json()["silences_problem"])

@@ -37,12 +37,12 @@ def test_staff_has_all_links() -> None:
 
 
 @pytest.mark.usefixtures("site")
-def test_the_admin_explains_a_repeated_sign_in_only_to_a_member() -> None:
+def test_the_admin_login_says_not_staff_to_a_member_but_not_to_an_anonymous_user() -> None:
     response = client_of().get("/admin/", follow=True)
     assert "visitor is not a staff user" in response.content.decode()
     assert "not a staff user" not in Client().get("/admin/login/", follow=True).content.decode()
 
 
-def test_without_access_control_the_bar_has_all_links(db: None) -> None:
+def test_without_access_control_the_navigation_bar_has_the_staff_links(db: None) -> None:
     assert in_the_bar(Client()) >= STAFF_PAGES
     assert in_the_bar(client_of()) >= STAFF_PAGES

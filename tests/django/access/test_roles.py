@@ -59,7 +59,7 @@ def test_a_revoked_role_is_gone_at_the_next_request(site: Site) -> None:
     assert status(client, "GET", LABELS) == 401
 
 
-def test_a_user_with_two_tenants_names_one_or_chooses_one(site: Site) -> None:
+def test_a_user_with_two_tenants_selects_one_by_header_or_in_the_session(site: Site) -> None:
     client = signed_in(user("ada", ours=Role.MEMBER, theirs=Role.ADMIN))
     unnamed = client.get(LABELS)
     assert (unnamed.status_code, unnamed.json()["reason"]) == (401, "missing_tenant")

@@ -54,7 +54,7 @@ def ways(site: Site, persona: Persona) -> Iterator[dict[str, Any]]:
 
 
 @pytest.mark.parametrize("rpc", [pytest.param(rpc, id=rpc.path) for rpc in RPCS])
-def test_a_method_authenticates_as_its_row_specifies(site: Site, rpc: Any) -> None:
+def test_each_rpc_gives_each_caller_the_outcome_in_the_table(site: Site, rpc: Any) -> None:
     wanted = expected(KINDS[rpc.path])
     for persona in CALLERS:
         for meta in ways(site, persona):

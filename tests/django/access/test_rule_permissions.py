@@ -40,7 +40,7 @@ def evaluate() -> None:
     ingesters.batcher.close()
 
 
-def test_a_namespace_may_have_slashes_as_alloys_have(site: Site) -> None:
+def test_a_namespace_may_contain_slashes_like_those_from_alloy(site: Site) -> None:
     path = f"/{RULES}/alloy%2Fdefault%2Frules%2F7f"
     assert site.call(Persona.ADMIN, "POST", path, GROUP).status_code == 202
     assert site.call(Persona.QUERY_TOKEN, "GET", path).content.startswith(b"alloy/default/rules/7f:\n- name: always")
@@ -73,7 +73,7 @@ def test_an_admin_sets_reads_and_deletes_a_group(site: Site) -> None:
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_a_file_of_rules_is_read_by_its_mark(site: Site, tmp_path: Path, encoding: str) -> None:
+def test_rule_files_are_read_as_utf_8_or_by_their_byte_order_mark(site: Site, tmp_path: Path, encoding: str) -> None:
     body, file = GROUP.replace("Three", "Größe").encode(encoding), tmp_path / "shop.yaml"
     assert site.call(Persona.ADMIN, "POST", f"/{RULES}/shop", body).status_code == 202
     assert "alert: Größe" in site.call(Persona.ADMIN, "GET", f"/{RULES}/shop").content.decode()
@@ -111,7 +111,7 @@ def test_a_worker_evaluates_a_group_and_prometheus_api_shows_it(site: Site) -> N
     assert not RuleGroup.objects.exists()
 
 
-def test_it_is_known_when_the_next_group_is_due(site: Site) -> None:
+def test_the_time_until_the_earliest_due_group_is_returned(site: Site) -> None:
     assert rule_records.until_due_ms() is None
     for namespace in ("shop", "mail"):
         site.call(Persona.ADMIN, "POST", f"/{RULES}/{namespace}", GROUP)
@@ -123,7 +123,7 @@ def test_it_is_known_when_the_next_group_is_due(site: Site) -> None:
     assert rule_records.until_due_ms() == pytest.approx(600_000, abs=60_000)
 
 
-def test_a_group_is_one_workers_at_a_time(site: Site) -> None:
+def test_a_group_is_leased_to_one_worker_at_a_time(site: Site) -> None:
     site.call(Persona.ADMIN, "POST", f"/{RULES}/shop", GROUP)
     first = rule_records.take(())
     assert first is not None
@@ -198,7 +198,7 @@ def test_a_user_who_may_change_rules_may_test_receivers(site: Site) -> None:
     assert site.receivers.tests == [("ours", "admin")]
 
 
-def test_the_command_says_how_it_goes_with_receivers(site: Site) -> None:
+def test_the_command_reports_receiver_status_and_rejects_an_unknown_receiver(site: Site) -> None:
     out = io.StringIO()
     call_command("rules", "receivers", stdout=out)
     assert out.getvalue() == (

@@ -76,7 +76,7 @@ def test_a_process_gets_the_tokens_that_another_process_has_loaded(database: Dat
     assert 0 < client.ttl(copy_key("tokens")) <= TTL_SECONDS
 
 
-def test_the_database_replaces_the_copy_when_it_returns(database: Database, client: redis.Redis) -> None:
+def test_the_database_overrides_the_redis_copy_after_an_outage(database: Database, client: redis.Redis) -> None:
     started(database, client)
     database.is_down = True
     table = started(database, client)
@@ -158,7 +158,9 @@ def test_revoking_or_narrowing_a_token_refreshes_the_copy(
     assert table.find(text) is None
 
 
-def test_a_process_gets_the_last_limits_and_shards_and_reads_the_whole_ring(client: redis.Redis) -> None:
+def test_without_the_database_limits_and_shard_sizes_come_from_redis_and_reads_use_the_whole_ring(
+    client: redis.Redis,
+) -> None:
     database = SettingsDatabase(limits={"ours": {"max_label_names_per_series": 7, "of_a_later_version": 1}})
     database.set_size("ours", 3)
     database.pass_time(60)

@@ -81,7 +81,7 @@ class Typed(io.StringIO):
 
 
 @pytest.mark.usefixtures("site")
-def test_the_command_asks_whether_a_new_tenant_is_meant(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_command_asks_for_confirmation_of_a_new_tenant(monkeypatch: pytest.MonkeyPatch) -> None:
     make = ("create", "thiers", "--name", "x", "--scope", "push")
     with pytest.raises(CommandError, match=r"thiers is new: .* Did you mean theirs\? Add --yes to create it"):
         run(*make)
@@ -98,7 +98,7 @@ def test_the_command_asks_whether_a_new_tenant_is_meant(monkeypatch: pytest.Monk
     assert TOKEN.fullmatch(run("create", "ouurs", "--name", "x", "--scope", "push", "--yes"))
 
 
-def test_the_admin_asks_whether_a_new_tenant_is_meant(site: Site) -> None:
+def test_the_admin_asks_for_confirmation_of_a_new_tenant(site: Site) -> None:
     client = Client()
     client.force_login(User.objects.create_superuser("root", password="right"))
     for path, form in (

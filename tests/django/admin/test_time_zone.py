@@ -13,7 +13,7 @@ from tests.django.admin.conftest import Admin
 
 @pytest.mark.parametrize("path", ["/admin/", "/admin/ingest/blockrecord/"])
 @pytest.mark.parametrize(("zone", "newest"), [("UTC", "2023-11-14 23:13:20"), ("Asia/Tokyo", "2023-11-15 08:13:20")])
-def test_times_are_in_the_zone_that_the_header_names(site: Admin, path: str, zone: str, newest: str) -> None:
+def test_times_are_shown_in_the_time_zone_of_the_cookie(site: Admin, path: str, zone: str, newest: str) -> None:
     site.superuser.cookies[COOKIE] = zone
     page = site.text(path)
     assert f"disabled>{zone}</button>" in page
@@ -22,7 +22,7 @@ def test_times_are_in_the_zone_that_the_header_names(site: Admin, path: str, zon
 
 
 @pytest.mark.parametrize(("typed", "hour"), [("12:00", 3), ("12:00Z", 12), ("12:00+01:00", 11)])
-def test_a_form_is_read_in_the_zone_that_it_showed(site: Admin, typed: str, hour: int) -> None:
+def test_a_form_is_parsed_in_the_time_zone_it_was_rendered_in(site: Admin, typed: str, hour: int) -> None:
     site.superuser.cookies[COOKIE] = "Asia/Tokyo"
     assert 'name="time_zone" value="Asia/Tokyo"' in site.text("/admin/ingest/apitoken/add/")
     site.superuser.cookies[COOKIE] = "UTC"  # switched in another tab

@@ -90,7 +90,7 @@ def test_functions_are_listed_by_their_shares(shop: Site) -> None:
     assert "load_tax_rate" in call_tool("top_functions", service="checkout", contains="TAX", sort="total")
 
 
-def test_a_function_is_shown_between_its_callers_and_callees(shop: Site) -> None:
+def test_function_neighbors_lists_callers_and_callees(shop: Site) -> None:
     text = call_tool("function_neighbors", service="checkout", function="price_items")
     assert "price_items: self 30.0%, total 80.0% of all" in text
     assert "main > cart > price_items" in text

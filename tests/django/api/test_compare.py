@@ -37,12 +37,12 @@ def test_the_cause_comes_first_with_its_shares(released: Site) -> None:
     }  # fmt: skip
 
 
-def test_the_smallest_change_is_a_choice(released: Site) -> None:
+def test_smallest_change_sets_the_threshold_for_findings(released: Site) -> None:
     response = released.get("compare", **SIDES, smallest_change=60).json()
     assert (response["verdict"], response["findings"], response["smallest_change_points"]) == ("equal", [], 60)
     assert released.get("compare", **SIDES, smallest_change=0).status_code == 400
 
 
-def test_a_side_without_profiles_is_no_equal(released: Site) -> None:
+def test_a_side_without_profiles_gives_the_verdict_unsure(released: Site) -> None:
     response = released.get("compare", **SIDES | {"right_query": CPU + '{version="3"}'}).json()
     assert (response["verdict"], response["why_unsure"]) == ("unsure", "The second selection has no profiles.")

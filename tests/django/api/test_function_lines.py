@@ -41,7 +41,7 @@ def two_releases(site: Site) -> Site:
     return site
 
 
-def test_lines_lead_to_the_revision_that_was_profiled_last(two_releases: Site) -> None:
+def test_lines_link_to_the_most_recently_profiled_revision(two_releases: Site) -> None:
     response = two_releases.get("function", profile_type=CPU, function="price").json()
     assert (response["self_value"], response["total_value"], response["whole"], response["revision"]) == (
         10,
@@ -95,7 +95,7 @@ def test_listings_have_links_only_for_a_single_revision(two_releases: Site) -> N
     assert links(query='{service_git_ref="old"}') == ["https://github.com/acme/shop/blob/old/cart.py#L12"]
 
 
-def test_a_file_has_listings_without_being_stored(site: Site) -> None:
+def test_inspect_returns_source_listings_from_a_posted_file(site: Site) -> None:
     price = "price", "/app/cart.py", 12
     samples: Samples = {((price,), ()): [50, 5], ((("idle", "", 0),), ()): [20, 2]}
     source = f"source:{'a' * 16}:11\ndef price():\n    return load()"

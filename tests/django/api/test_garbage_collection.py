@@ -55,7 +55,7 @@ def under_way_while_others_were_collected() -> weakref.ref[Exchange]:
 
 
 @pytest.mark.usefixtures("frozen")
-def test_requests_that_outlived_a_young_collection_are_gone_after_some_more_requests() -> None:
+def test_requests_that_survived_a_young_generation_gc_are_freed_after_more_requests() -> None:
     for _ in range(3):
         ended = under_way_while_others_were_collected()
         assert ended() is not None

@@ -188,6 +188,6 @@ def test_any_bytes_give_one_message_or_a_rejection(framed: bytes, encoding: str)
         assert frame(outcome) == framed
 
 
-def test_a_push_request_of_one_frame_is_the_message_itself() -> None:
+def test_unframing_a_single_frame_returns_its_message() -> None:
     message = push_pb2.PushRequest(series=[push_pb2.RawProfileSeries()]).SerializeToString()
     assert only_message(frame(message), "", 100, 1) == message

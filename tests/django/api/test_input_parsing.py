@@ -381,12 +381,12 @@ def test_a_value_is_parsed_or_rejected_the_same_way_by_every_input(
         assert found == expected
 
 
-def test_a_prometheus_step_accepts_seconds_as_programs_print_them(site: Site) -> None:
+def test_a_prometheus_range_query_accepts_decimal_seconds(site: Site) -> None:
     """The only endpoint with different rules, because it follows Prometheus."""
     call = {"query": "1", "start": "1769846400.000", "end": "1769846460.000", "step": "15.000"}
     (line,) = site.client.get("/prometheus/api/v1/query_range", call).json()["data"]["result"]
     assert [timestamp for timestamp, _ in line["values"]] == [1_769_846_400 + 15 * number for number in range(5)]
 
 
-def test_a_period_in_seconds_is_read_as_programs_write_it() -> None:
+def test_a_period_without_a_unit_is_seconds_but_a_bare_59_is_invalid() -> None:
     assert [parse_period(text) for text in ("3600", "59", "59s", "0")] == [3600, None, 59, 0]

@@ -84,7 +84,7 @@ def test_every_limit_is_listed_with_default_override_and_effective_value(site: C
     assert all(str(row["meaning"]).endswith(".") for row in found.values())
 
 
-def test_limits_over_time_are_listed_with_their_usage(site: Client) -> None:
+def test_the_burst_and_series_limits_are_listed_with_their_usage(site: Client) -> None:
     found = rows(site)
     assert {name: row["used"] for name, row in found.items() if row["used"] is not None} == {
         "ingestion_burst_bytes": 56 * MIB,
@@ -97,7 +97,7 @@ def test_without_redis_the_limits_are_listed_without_usage(site: Client, shared:
     assert all(row["used"] is None for row in rows(site).values())
 
 
-def test_pyroscope_tools_find_their_three_limits(site: Client) -> None:
+def test_tenant_limits_returns_the_three_pyroscope_limits(site: Client) -> None:
     assert site.get("/api/v1/tenant_limits").json() == {
         "ingestion_rate": 32,
         "ingestion_burst_size": 256,

@@ -158,7 +158,7 @@ def test_another_method_is_rejected(site: Site, method: str) -> None:
     assert (response.status_code, response["Allow"]) == (405, "POST")
 
 
-def test_a_large_body_is_413_in_either_form(site: Site) -> None:
+def test_a_body_too_large_before_or_after_decompression_is_413(site: Site) -> None:
     small = replace(DEFAULT_LIMITS, ingestion_body_limit_bytes=100)
     with _limits(small):
         plain = site.post(PATH, bytes(101), PROTOBUF)
@@ -304,7 +304,7 @@ GRPC_WEB = "application/grpc-web+proto"
 
 
 @pytest.mark.parametrize("revision", ["current", "previous"])
-def test_the_rpc_is_the_same_endpoint(site: Site, revision: str) -> None:
+def test_the_rpc_accepts_profiles_over_grpc_web(site: Site, revision: str) -> None:
     messages, trailers = opened(site.post(RPC, frame(request(2, revision).encoded()), GRPC_WEB))
     assert (messages, trailers["grpc-status"]) == ([b""], "0")
     assert len(site.distributor.rows) == 2
@@ -323,7 +323,7 @@ def test_the_rpc_rejects_with_a_status(site: Site, name: str) -> None:
     assert (messages, trailers["grpc-status"]) == ([], expected)
 
 
-def test_connect_reads_json_of_opentelemetry(site: Site) -> None:
+def test_the_rpc_accepts_otlp_json_over_connect(site: Site) -> None:
     response = site.post(RPC, json.dumps(as_json(request())), JSON)
     assert (response.status_code, json.loads(response.content)) == (200, {})
     bad = site.post(RPC, b'{"dictionary": {"linkTable": [{"spanId": "x"}]}}', JSON)

@@ -184,7 +184,7 @@ def test_a_bad_matcher_is_an_invalid_argument(filled: Site, method: str) -> None
     assert (response.status_code, response.json()["code"]) == (400, "invalid_argument")
 
 
-def test_the_merged_profile_is_a_bare_profile(filled: Site) -> None:
+def test_select_merge_profile_returns_an_unwrapped_pprof_message(filled: Site) -> None:
     body = over_the_hour(filled, profileTypeID=CPU, labelSelector='{service_name="web"}')
     document = filled.query("SelectMergeProfile", body).json()
     assert document["stringTable"][:2] == ["", "cpu"]
@@ -283,7 +283,7 @@ def test_each_format_has_its_own_response_field(filled: Site) -> None:
     assert pprof_response == {"pprof": {"profile": filled.query("SelectMergeProfile", body).json()}}
 
 
-def test_formats_are_the_same_in_binary(filled: Site) -> None:
+def test_each_format_is_the_same_in_protobuf_and_json(filled: Site) -> None:
     body = over_the_hour(filled, profileTypeID=CPU, labelSelector='{service_name="web"}')
     start_ms, end_ms = filled.now_ms - 3_600_000, filled.now_ms + 60_000
     request = querier_pb2.SelectMergeStacktracesRequest(
@@ -390,7 +390,7 @@ def test_an_invalid_time_query_is_an_invalid_argument(filled: Site, method: str,
 @pytest.mark.parametrize(
     ("step", "milliseconds"), [(0.001, 1), (15.1, 15_100), (0.0019, 1), (3599.9999999, 3_599_999), (3600, 3_600_000)]
 )
-def test_a_step_counts_whole_milliseconds(filled: Site, step: float, milliseconds: int) -> None:
+def test_a_step_is_truncated_to_whole_milliseconds(filled: Site, step: float, milliseconds: int) -> None:
     body = over_the_hour(filled, profileTypeID=CPU, labelSelector="{}", step=step)
     assert filled.query("SelectSeries", body).status_code == 200
     assert filled.querier.queries[-1][2] == milliseconds
@@ -449,7 +449,7 @@ def test_an_incomplete_result_is_an_error_that_names_the_missing_source(filled: 
         assert "ingester-2 (no response within 30.0 s)" in response.json()["message"]
 
 
-def test_allowed_partial_graphs_are_marked_by_their_names(filled: Site) -> None:
+def test_allowed_partial_results_are_marked_incomplete_in_the_root_name_or_a_label(filled: Site) -> None:
     missing = (MissingSource("bucket", "a block is damaged"),)
     filled.querier.sources = SourceReport(("ingester-1", "bucket"), missing, complete=False)
     select = over_the_hour(filled, profileTypeID=CPU, labelSelector="{}")
@@ -464,7 +464,7 @@ def test_allowed_partial_graphs_are_marked_by_their_names(filled: Site) -> None:
         assert filled.query(method, body, **allowed).status_code == 503, "nobody would see that it is a part"
 
 
-def test_sources_that_replicas_replaced_are_listed_in_headers(filled: Site) -> None:
+def test_headers_list_missing_sources_even_if_the_result_is_complete(filled: Site) -> None:
     filled.querier.sources = SourceReport(
         ("ingester-1", "ingester-2"), (MissingSource("ingester-2", "no answer,\r\nin 5 s"),), complete=True
     )

@@ -96,7 +96,7 @@ def test_no_data_gives_a_document_without_names(filled: Site) -> None:
     assert set(document["timeline"]["samples"]) == {0}
 
 
-def test_both_ends_default_to_now(filled: Site) -> None:
+def test_start_and_end_default_to_now(filled: Site) -> None:
     assert render(filled, query=CPU + "{}").status_code == 200
     selection = filled.querier.queries[0][1]
     assert selection.start_ms == pytest.approx(selection.end_ms, abs=1000)
@@ -179,7 +179,7 @@ def sides(site: Site, left: str = CPU, right: str = CPU) -> dict[str, object]:
     return parameters
 
 
-def test_two_queries_are_one_document(filled: Site) -> None:
+def test_render_diff_returns_both_sides_in_one_double_flamebearer(filled: Site) -> None:
     document = render(filled, "render-diff", **sides(filled), **{"max-nodes": 16384}).json()
     assert document["metadata"]["format"] == "double"
     assert (document["leftTicks"], document["rightTicks"], document["flamebearer"]["numTicks"]) == (4, 40, 44)
@@ -188,7 +188,7 @@ def test_two_queries_are_one_document(filled: Site) -> None:
     assert filled.querier.queries[-1][2] == 16384
 
 
-def test_two_types_are_not_compared(filled: Site) -> None:
+def test_render_diff_rejects_different_profile_types(filled: Site) -> None:
     response = render(filled, "render-diff", **sides(filled, right=HEAP))
     assert response.status_code == 400
     assert "the same profile type" in response.json()["message"]
@@ -214,7 +214,7 @@ def test_a_missing_label_name_is_rejected(filled: Site, parameters: dict) -> Non
 
 
 @pytest.mark.parametrize("name", ["render", "render-diff", "label-values"])
-def test_only_reading_is_allowed(site: Site, name: str) -> None:
+def test_post_is_405(site: Site, name: str) -> None:
     assert site.client.post(f"/pyroscope/{name}").status_code == 405
 
 

@@ -43,7 +43,9 @@ def text_of(site: Site, path: str, **parameters: object) -> str:
 
 @pytest.mark.parametrize("form", ["", "html", "markdown"])
 @pytest.mark.parametrize(("path", "parameters"), [("/report", {"until": END_MS}), ("/report/diff", SIDES)])
-def test_every_form_has_cause_and_line(shop: Site, path: str, parameters: dict[str, object], form: str) -> None:
+def test_every_report_format_names_the_cause_and_links_to_its_source_line(
+    shop: Site, path: str, parameters: dict[str, object], form: str
+) -> None:
     found = text_of(shop, path, **parameters, format=form)
     assert "load_tax_rate is new: 50 % of CPU, called from serve." in found
     assert "https://github.com/acme/shop/blob/v1/load_tax_rate.py#L78" in found

@@ -253,7 +253,7 @@ def test_an_invalid_area_or_library_selection_is_rejected(filled: Site, wrong: d
     assert (response.status_code, words in response.json()["message"]) == (400, True)
 
 
-def test_a_heatmap_counts_and_names_the_largest(filled: Site) -> None:
+def test_a_heatmap_has_counts_and_exemplars(filled: Site) -> None:
     response = filled.get("heatmap", query=CPU, step="15s", counted="span").json()
     assert (response["unit"], response["step_ms"], len(response["floors"])) == ("nanoseconds", 15_000, 20)
     assert [sum(slot["counts"]) for slot in response["slots"]] == [1, 1]

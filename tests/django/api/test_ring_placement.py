@@ -69,7 +69,7 @@ def test_an_unavailable_owner_is_named(scene: Scene) -> None:
     assert (sorted(document["instances"]), document["absent"], document["max_errors"]) == (["a", "b"], ["c"], 0)
 
 
-def test_too_few_owners_is_a_valid_result(scene: Scene) -> None:
+def test_too_few_healthy_instances_give_no_owners_and_a_reason(scene: Scene) -> None:
     scene.ring.snapshot = snapshot([instance("a", (1,)), instance("b", (2,), "S"), instance("c", (3,), "S")])
     document = scene.get("owners", labels=SERIES).json()
     assert document["instances"] == []

@@ -48,7 +48,7 @@ def test_a_file_is_stored_however_it_is_sent(site: Site, body: bytes, content_ty
     assert row.stacks == {("a", "b"): 30_000_000}
 
 
-def test_both_responses_report_the_parts_of_a_file_that_are_in_no_profile(site: Site) -> None:
+def test_inspect_and_upload_report_dropped_jfr_events(site: Site) -> None:
     events = [Event("jdk.ExecutionSample"), Event("test.NotRead"), Event("test.NotRead")]
     data = write_chunk(events, [(("Billing", "sum", 12),)])
     for address in ("api/v1/inspect", "api/v1/upload?service_name=web&time=now"):
@@ -69,7 +69,7 @@ def test_both_responses_report_the_parts_of_a_file_that_are_in_no_profile(site: 
         (("service_name=a", ""), ("service_name=b", ""), False),
     ],
 )
-def test_a_repeated_upload_gets_the_time_of_the_first(
+def test_an_upload_is_idempotent_for_the_same_parameters_and_idempotency_key(
     site: Site, first: tuple[str, str], second: tuple[str, str], is_repeat: bool
 ) -> None:
     for query, key in (first, second):

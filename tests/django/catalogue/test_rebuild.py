@@ -82,7 +82,7 @@ def uploaded(*blocks: BlockMeta) -> MemoryBucket:
 
 
 @pytest.mark.slow
-def test_after_losing_every_row_a_rebuild_brings_the_same_rows() -> None:
+def test_a_rebuild_restores_an_emptied_catalogue() -> None:
     bucket = uploaded(*(meta(number) for number in range(450)), meta(1000, "anonymous"))
     before = rows()
     BlockRecord.objects.all().delete()
@@ -178,7 +178,7 @@ def test_an_upload_at_any_point_of_a_rebuild_is_not_lost(put_at: int, add_at: in
     assert set(rows()) == {meta(1).ulid, meta(2).ulid, meta(3).ulid}
 
 
-def test_the_interleavings_above_reach_past_the_end_of_a_rebuild() -> None:
+def test_the_tested_interleavings_cover_every_operation_of_a_rebuild() -> None:
     upload = Upload(meta(2), 100, 100)
     upload.bucket = MemoryBucket(before=upload.before)
     upload.bucket.objects |= uploaded(meta(1), meta(3)).objects

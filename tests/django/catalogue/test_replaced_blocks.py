@@ -21,7 +21,7 @@ def block(number: int, state: str, tenant: str = "alice") -> str:
 
 
 @pytest.mark.django_db
-def test_replaced_blocks_of_the_tenant_that_overlap_are_named() -> None:
+def test_superseded_returns_only_the_replaced_blocks_of_the_tenant() -> None:
     live, replaced, _ = block(1, "kept"), block(2, "superseded"), block(3, "superseded")
     block(4, "superseded", "bob")
     catalogue = OrmCatalogue()

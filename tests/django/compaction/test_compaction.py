@@ -148,7 +148,7 @@ def test_a_worker_that_lost_its_job_changes_nothing(scene: Scene, replicas: list
     assert scene.visible() == PROFILES
 
 
-def test_the_job_of_a_killed_worker_resumes_within_a_minute_unless_it_kills_again(
+def test_the_job_of_a_killed_worker_is_resent_within_a_minute_and_backs_off_after_a_second_kill(
     scene: Scene, replicas: list[str], settings: Any
 ) -> None:
     planning = Planner(scene.jobs, PlanLimits(0, 1 << 20, 50), at_once=1)

@@ -113,7 +113,7 @@ def test_a_fully_deleted_block_is_removed(scene: Bucket) -> None:
     assert scene.bucket.objects == {}
 
 
-def test_late_uploads_and_rebuilds_bring_nothing_back(scene: Bucket) -> None:
+def test_late_uploads_and_rebuilds_do_not_resurrect_deleted_profiles(scene: Bucket) -> None:
     row = scene.delete(LEAKY)
     scene.compact()
     scene.retain()

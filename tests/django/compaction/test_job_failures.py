@@ -149,7 +149,7 @@ UPLOAD, DELETE, COMPACT, RETAIN = range(4)
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_a_kill_loses_duplicates_and_resurrects_nothing(tmp_path: Path) -> None:
+def test_a_kill_does_not_lose_duplicate_or_resurrect_profiles(tmp_path: Path) -> None:
     command = [sys.executable, "-c", PROGRAM, str(tmp_path)]
     environment = {**os.environ, "DJANGO_SETTINGS_MODULE": "tests.settings"}
     done = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False)

@@ -9,7 +9,7 @@ from ingest.models import CompactionJob
 
 
 @pytest.mark.django_db
-def test_the_reason_is_a_detail_of_the_status_page() -> None:
+def test_the_compaction_check_reports_a_quarantined_job_with_its_reason() -> None:
     assert check_compaction() == "0 jobs pending"
     row = {"tenant": "ours", "level": 2, "sources": ["a", "b"], "size_bytes": 9, "turn_ms": 1}
     hour_ns = 1_728_000_000 * 10**9

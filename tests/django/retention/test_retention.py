@@ -34,7 +34,7 @@ def test_without_a_period_nothing_is_deleted(scene: Scene) -> None:
     assert scene.readable() == {block.ulid}
 
 
-def test_a_block_is_hidden_then_deleted_then_forgotten_and_a_younger_one_stays(scene: Scene) -> None:
+def test_an_expired_block_is_hidden_then_deleted_then_its_row_removed_and_a_newer_block_stays(scene: Scene) -> None:
     old, young = scene.upload(meta(1, 31)), scene.upload(meta(2, 25))
     scene.set_period("ours", THIRTY_DAYS)
     assert scene.round() == RetentionResult(marked=1)
@@ -228,7 +228,7 @@ def test_a_reuploaded_expired_block_stays_hidden_and_is_deleted_again(scene: Sce
     assert scene.states() == {}
 
 
-def test_a_run_selects_every_block_for_which_a_plan_has_a_step(scene: Scene) -> None:
+def test_the_candidate_query_gives_the_same_plan_as_a_full_scan(scene: Scene) -> None:
     rng = random.Random(7)
     for number in range(300):
         scene.upload(meta(number, rng.choice([10, 30, 31, 40])))

@@ -242,7 +242,7 @@ def test_without_redis_the_command_fails_with_a_message(settings, tmp_path: Path
         pytest.param(replace(CONFIG, replication_factor=4), ["ring.W001"], id="a larger even number of replicas"),
     ],
 )
-def test_a_configuration_is_checked(settings, config: RingConfig | None, ids: list[str]) -> None:  # type: ignore[no-untyped-def]
+def test_the_system_check_reports_invalid_ring_settings(settings, config: RingConfig | None, ids: list[str]) -> None:  # type: ignore[no-untyped-def]
     settings.RING = config
     assert [message.id for message in check_ring_config()] == ids
 

@@ -155,7 +155,7 @@ def test_costs_outlast_the_profiles_and_unusable_rollups_are_named(days: Scene) 
     assert "this page cannot use their roll-ups" in page(days)
 
 
-def test_money_is_shown_if_a_price_is_set(days: Scene, settings: Any) -> None:
+def test_monthly_costs_are_shown_if_a_price_is_set(days: Scene, settings: Any) -> None:
     assert get(days)["libraries"][0]["self_per_month"] is None
     assert "per month" not in page(days)
     settings.INGEST = replace(settings.INGEST, core_hour_price=0.04, currency="EUR")

@@ -103,7 +103,7 @@ def test_queries_that_roll_ups_cannot_serve_use_the_profiles(week: Scene) -> Non
         assert result.value.total == 15 * (1 if "pod" in selector else 12)
 
 
-def test_late_replicas_and_late_profiles_count_once(week: Scene) -> None:
+def test_late_replicas_are_deduplicated_and_late_profiles_are_counted(week: Scene) -> None:
     week.upload([profile(10), profile(11)])
     querier = week.querier()
     totals = [querier.merge_stacktraces(week.selection(0, WEEK), 0).value.total for _ in range(4)]

@@ -115,7 +115,7 @@ def test_rollups_of_earlier_versions_are_rebuilt_once(scene: Scene, tmp_path: Pa
     assert (hourly(scene), scene.compact()) == ({200}, [])
 
 
-def test_late_profiles_do_not_count_on_top_of_those_that_bridged_their_gaps(scene: Scene) -> None:
+def test_late_profiles_that_fill_gaps_do_not_inflate_a_gauge(scene: Scene) -> None:
     scene.now_ns = START_NS + 7 * NS_PER_DAY
     profiles = [held("a", minute, 80) for minute in range(180)]
     late = profiles[5:50:10]

@@ -19,7 +19,7 @@ from tests.django.rollups.conftest import START_MS, START_NS, TENANT, Scene, pro
 from tests.support.storage.memory_bucket import MemoryBucket
 
 
-def test_three_replicas_count_once_and_the_result_names_possibly_incomplete_hours(scene: Scene) -> None:
+def test_three_replicas_are_deduplicated_and_possibly_incomplete_hours_are_reported(scene: Scene) -> None:
     scene.upload(profile(minute) for minute in (0, 59, 60, 600))
     assert (scene.history().lines, scene.missing()) == ((), [(0, 48)])
     assert set(scene.compact()) == {"done"}
@@ -55,7 +55,7 @@ def test_late_profiles_are_reported_as_missing_until_they_are_added(scene: Scene
     assert (scene.totals(), scene.missing()) == ({0: 40, 1: 400}, [(47, 48)])
 
 
-def test_replicas_that_are_uploaded_late_count_once(scene: Scene) -> None:
+def test_late_replicas_are_deduplicated(scene: Scene) -> None:
     scene.upload([profile(minute) for minute in (*range(30), 70)], owners="ab")
     scene.compact()
     scene.upload([profile(7)], owners="c")
@@ -88,7 +88,7 @@ def test_deleted_profiles_leave_the_history_at_once(scene: Scene) -> None:
     assert (scene.totals(), scene.missing()) == ({0: 20, 1: 10}, [])
 
 
-def test_blocks_compacted_by_an_earlier_version_count_once(scene: Scene) -> None:
+def test_hours_compacted_by_an_earlier_version_are_reported_missing_and_not_double_counted(scene: Scene) -> None:
     scene.upload([profile(0)])
     scene.compact()
     scene.upload([profile(0), profile(1)])

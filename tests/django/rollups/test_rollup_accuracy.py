@@ -38,7 +38,7 @@ def compacted(scene: Scene) -> Scene:
     return scene
 
 
-def test_replicas_that_arrive_before_retention_count_once(compacted: Scene) -> None:
+def test_replicas_that_arrive_before_retention_are_deduplicated(compacted: Scene) -> None:
     compacted.upload(PROFILES[:3], owners="c")
     compacted.compact()
     expire(compacted)

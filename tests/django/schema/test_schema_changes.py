@@ -21,7 +21,7 @@ def operations(**fields: models.Field) -> list[Operation]:
     return [operation for migration in changes.get("ingest", []) for operation in migration.operations]
 
 
-def test_changed_texts_need_no_migration() -> None:
+def test_changed_help_text_verbose_name_and_choices_need_no_migration() -> None:
     name = apps.get_model("ingest", "Tenant")._meta.get_field("name").clone()
     name.help_text, name._verbose_name, name.choices = "Another.", "customer", [("a", "Ada")]
     assert operations(name=name) == []
@@ -30,11 +30,11 @@ def test_changed_texts_need_no_migration() -> None:
     assert isinstance(altered, AlterField)
 
 
-def test_a_new_field_has_no_texts_in_its_migration() -> None:
+def test_the_migration_of_a_new_field_omits_help_text_and_verbose_name() -> None:
     (added,) = operations(plan=models.CharField("plan", max_length=9, default="", help_text="What was agreed."))
     assert isinstance(added, AddField)
     assert added.field.deconstruct()[3] == {"default": "", "max_length": 9}
 
 
-def test_both_commands_look_at_the_schema_only() -> None:
+def test_makemigrations_and_migrate_are_overridden_by_the_project() -> None:
     assert {get_commands()[name] for name in ("makemigrations", "migrate")} == {"phlareweb"}

@@ -49,7 +49,7 @@ def test_a_change_leaves_a_row_for_each_setting_that_it_changes() -> None:
     ]
 
 
-def test_a_renamed_tenant_leaves_its_settings_behind() -> None:
+def test_renaming_a_tenant_records_a_reset_for_the_old_name_and_the_setting_for_the_new() -> None:
     tenant = Tenant(name="team-a", ingestion_tenant_shard_size=6)
     save_tenant(tenant, "ann")
     tenant.name = "team-b"

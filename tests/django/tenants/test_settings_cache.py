@@ -89,7 +89,7 @@ def test_nothing_is_loaded_while_nothing_changes(database: Database) -> None:
     assert database.loads == 1
 
 
-def test_readers_know_a_size_before_writers_use_it(database: Database) -> None:
+def test_readers_apply_a_larger_shard_size_before_writers(database: Database) -> None:
     settings = database.settings()
     database.set_size("team-a", 6)
     database.pass_time(24 * 3600)
@@ -167,7 +167,7 @@ def test_readers_query_all_ingesters_once_their_settings_are_stale(database: Dat
     assert settings.read_size("team-a", HOUR_MS) == 0
 
 
-def test_before_the_first_poll_nothing_is_placed_and_all_ingesters_are_read(database: Database) -> None:
+def test_before_the_first_poll_the_write_shard_size_is_unknown_and_all_ingesters_are_read(database: Database) -> None:
     database.is_down = True
     settings = database.settings()
     settings.refresh()
@@ -176,7 +176,7 @@ def test_before_the_first_poll_nothing_is_placed_and_all_ingesters_are_read(data
     assert settings.limits("team-a") is DEFAULT_LIMITS
 
 
-def test_a_process_that_places_writes_records_the_default_once(database: Database) -> None:
+def test_a_writer_records_the_default_shard_size_once(database: Database) -> None:
     database.is_down = True
     settings = database.settings(notes_default=True)
     settings.refresh()

@@ -52,7 +52,7 @@ def test_before_the_first_profile_the_page_explains_how_to_send_one(client: Clie
     assert 'href="/start"' in found
 
 
-def test_no_findings_is_one_line(client: Client, inbox: FixedInbox) -> None:
+def test_without_findings_the_page_says_nothing_needs_attention(client: Client, inbox: FixedInbox) -> None:
     attention_records.write_state("anonymous", AttentionState(judged_ms=1))
     assert "Nothing needs attention." in page(client)
 

@@ -49,7 +49,7 @@ def policy(response: HttpResponse) -> dict[str, list[str]]:
 
 @pytest.mark.django_db
 @pytest.mark.parametrize("path", PAGES)
-def test_scripts_and_styles_come_from_here_and_none_is_inline(client: Client, path: str) -> None:
+def test_scripts_and_styles_are_same_origin_and_not_inline(client: Client, path: str) -> None:
     response = client.get(path)
     page = response.content.decode()
     assert len(re.findall(r"<script", page)) == len(re.findall(r'<script[^>]* src="/static/phlare/', page)) == 2
@@ -61,32 +61,32 @@ def test_scripts_and_styles_come_from_here_and_none_is_inline(client: Client, pa
 
 @pytest.mark.django_db
 @pytest.mark.parametrize("path", PAGES)
-def test_no_two_places_of_a_page_have_one_id(client: Client, path: str) -> None:
+def test_element_ids_are_unique_per_page(client: Client, path: str) -> None:
     found = Counter(re.findall(r'\sid="([^"]+)"', client.get(path).content.decode()))
     assert [name for name, count in found.items() if count > 1] == []
 
 
 @pytest.mark.django_db
-def test_a_page_identifies_itself_to_the_shared_script(client: Client) -> None:
+def test_data_page_attributes_match_the_pages_of_the_main_script(client: Client) -> None:
     listed = set(re.findall(r"^  (\w+): (?:\(\) => import|onDemand)\(", MAIN.read_text("utf-8"), re.MULTILINE))
     named = {re.findall(r'<body data-page="(\w+)">', client.get(path).content.decode())[0] for path in PAGES}
     assert listed == named - {"docs"}
 
 
 @pytest.mark.parametrize("path", ["/api/v1/status/buildinfo", "/healthz"])
-def test_only_pages_have_a_policy(client: Client, path: str) -> None:
+def test_api_and_health_responses_have_no_content_security_policy(client: Client, path: str) -> None:
     assert "Content-Security-Policy" not in client.get(path)
 
 
 @pytest.mark.django_db
-def test_the_admin_may_run_what_it_brings_but_loads_nothing_from_elsewhere(client: Client) -> None:
+def test_the_admin_policy_allows_inline_scripts_and_defaults_to_same_origin(client: Client) -> None:
     found = policy(client.get("/admin/login/"))
     assert "'unsafe-inline'" in found["script-src"]
     assert found["default-src"] == ["'self'"]
 
 
 @pytest.mark.parametrize("path", [path for path in PAGES if path != "/"])
-def test_the_bar_says_where_one_is(client: Client, path: str) -> None:
+def test_the_navigation_bar_marks_the_current_page(client: Client, path: str) -> None:
     page = client.get(path).content.decode()
     (current,) = re.findall(r'<a href="([^"]+)" aria-current="page"', page)
     assert current == path

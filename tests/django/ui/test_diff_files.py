@@ -48,7 +48,9 @@ def held(*types: str, totals: dict[str, int] | None = None, **labels: list[str])
         (held(WALL, WALL), ["Wall time · 1", "Wall time · 2"], 0),
     ],
 )
-def test_a_file_has_a_tab_per_profile_and_opens_with_time(file: dict[str, Any], labels: list[str], first: int) -> None:
+def test_a_file_has_a_tab_per_profile_and_prefers_time_to_sample_counts(
+    file: dict[str, Any], labels: list[str], first: int
+) -> None:
     made = in_node("file_pairs", "[m.tabsOf(data).map((tab) => tab.label), m.firstTab(m.tabsOf(data))]", file)
     assert made == [labels, first]
 

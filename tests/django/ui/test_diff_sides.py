@@ -35,7 +35,7 @@ def changed(expression: str) -> dict[str, str]:
     ("preset", "left_from", "left_until"),
     [("previous", "now-2h", "now-1h"), ("yesterday", "now-25h", "now-1d"), ("last-week", "now-169h", "now-7d")],
 )
-def test_a_preset_sets_a_to_an_earlier_range_of_b(preset: str, left_from: str, left_until: str) -> None:
+def test_a_preset_sets_the_left_side_to_an_earlier_range(preset: str, left_from: str, left_until: str) -> None:
     made = changed(f"m.PRESETS['{preset}'](data.state, data.now)")
     assert made == {
         "left_query": '{service_name="web"}',
@@ -87,7 +87,9 @@ def test_swapping_twice_changes_nothing() -> None:
         ),
     ],
 )
-def test_a_label_gets_one_value_and_the_other_matchers_stay(query: str, remaining: list[tuple[str, str, str]]) -> None:
+def test_with_label_sets_one_matcher_and_preserves_the_others(
+    query: str, remaining: list[tuple[str, str, str]]
+) -> None:
     values = ["1.2", 'qu"ote', "back\\slash", ""]
     made = in_node("diff_sides", "data[1].map((value) => m.withLabel(data[0], 'version', value))", [query, values])
     for selector, value in zip(made, values, strict=True):
@@ -96,7 +98,7 @@ def test_a_label_gets_one_value_and_the_other_matchers_stay(query: str, remainin
         assert sorted((one.name, one.op, one.value) for one in parsed) == sorted([*remaining, ("version", "=", value)])
 
 
-def test_a_label_against_another_value_has_one_range_for_both() -> None:
+def test_comparing_two_label_values_uses_the_same_range_for_both_sides() -> None:
     made = changed("m.compareLabelValues(data.state, 'version', '1', '2')")
     assert made == {
         "left_query": '{old="1", version="1"}',

@@ -41,7 +41,7 @@ def sent_on_demand() -> dict[str, bytes]:
     return bundles(ON_DEMAND)
 
 
-def test_the_scripts_that_pages_open_with_are_within_their_budget() -> None:
+def test_the_initial_scripts_are_within_their_size_budget() -> None:
     sizes = {name: len(gzip.compress(content)) for name, content in sent().items()}
     assert sum(sizes.values()) <= MOST_BYTES, sizes
 
@@ -57,12 +57,12 @@ def test_bundles_import_only_the_on_demand_views() -> None:
         assert not re.findall(rb"\bimport\b|\bfrom\s*['\"]\.", others), name
 
 
-def test_pages_know_the_address_of_each_view_on_demand() -> None:
+def test_the_template_lists_the_url_of_each_on_demand_view() -> None:
     template = (SCRIPTS.parents[1] / "templates" / "ingest" / "on_demand.html").read_text("utf-8")
     assert set(re.findall(r"static '([^']+)'", template)) == ON_DEMAND.keys()
 
 
-def test_every_module_is_sent_with_one_of_the_scripts_that_pages_name() -> None:
+def test_every_module_is_reachable_from_a_bundle_or_an_on_demand_view() -> None:
     modules = {path.name: path.read_text("utf-8") for path in SCRIPTS.glob("*.js")}
     reached: set[str] = set()
     waiting = {Path(one).name for one in BUNDLES | ON_DEMAND}

@@ -79,7 +79,7 @@ def test_a_page_loads_nothing_external_and_every_referenced_file_exists(client: 
 
 
 @pytest.mark.parametrize("script", SCRIPTS, ids=lambda path: path.name)
-def test_a_script_imports_only_its_neighbours(script: Path) -> None:
+def test_a_script_has_only_relative_imports_and_no_external_urls_or_inner_html(script: Path) -> None:
     text = script.read_text(encoding="utf-8")
     for module in re.findall(r"(?:from |^import |import\()'([^']+)'", text, re.MULTILINE):
         assert module.startswith("./")
@@ -122,7 +122,7 @@ def test_the_ring_is_a_page_or_json_by_the_accept_header(client: Client, accept:
 
 
 @pytest.mark.django_db
-def test_only_staff_gets_the_data_for_actions(
+def test_only_staff_gets_the_confirmation_dialog_for_ring_actions(
     client: Client, admin_client: Client, django_user_model: type[User]
 ) -> None:
     assert 'id="confirm"' in admin_client.get("/ring").content.decode()

@@ -32,7 +32,7 @@ def test_a_key_belongs_to_the_same_instance_as_in_the_ring() -> None:
     assert found == owners.tolist()
 
 
-def test_an_empty_circle_has_no_owner() -> None:
+def test_an_empty_ring_has_no_owner() -> None:
     assert geometry("[ownerAt(circleOf([]), 5), bands(circleOf([]), 3), runs(bands(circleOf([]), 3))]") == [
         -1,
         [-1, -1, -1],
@@ -61,7 +61,7 @@ def test_drawn_arcs_divide_the_circle_as_the_tokens_do(steps: int) -> None:
     assert drawn == pytest.approx(owned, abs=0.1)
 
 
-def test_a_point_and_its_angle_are_the_same_token() -> None:
+def test_a_token_survives_a_round_trip_through_its_angle() -> None:
     tokens = [0, 1 << 20, QUARTER, QUARTER * 2 + 7, QUARTER * 3, RING_SIZE - 1024]
     angle = "(turnOf(token) - 0.25) * 2 * Math.PI"  # measured from the right, as for sine and cosine
     there_and_back = f"{tokens}.map((token) => tokenAt(Math.cos({angle}), Math.sin({angle})))"

@@ -39,7 +39,7 @@ def test_files_that_were_not_collected_have_their_plain_names(sources: Path) -> 
     assert address() == f"/static/{NAME}"
 
 
-def test_collected_files_are_named_by_content_and_compressed(sources: Path, settings: Settings) -> None:
+def test_collected_files_have_a_content_hash_and_are_gzipped(sources: Path, settings: Settings) -> None:
     call_command("collect_static")
     assert static_files.is_collected()
     found = address()
@@ -51,7 +51,7 @@ def test_collected_files_are_named_by_content_and_compressed(sources: Path, sett
 
 
 @pytest.mark.parametrize("change", ["content", "new file", "gone"])
-def test_an_outdated_collection_is_not_used(sources: Path, change: str) -> None:
+def test_outdated_collected_files_are_not_used(sources: Path, change: str) -> None:
     call_command("collect_static")
     before = address()
     match change:
@@ -68,7 +68,7 @@ def test_an_outdated_collection_is_not_used(sources: Path, change: str) -> None:
         assert address() not in (before, f"/static/{NAME}")
 
 
-def test_a_collection_is_used_regardless_of_file_times(sources: Path) -> None:
+def test_collected_files_are_used_regardless_of_modification_times(sources: Path) -> None:
     """An image that was pushed to a registry and pulled again has different file times."""
     call_command("collect_static")
     os.utime(sources / NAME, (1, 1))

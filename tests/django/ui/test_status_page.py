@@ -33,7 +33,7 @@ def parts() -> Iterator[None]:
 
 @pytest.mark.usefixtures("parts")
 @pytest.mark.parametrize("path", ["/status", "/api/v1/status"])
-def test_every_part_is_in_the_document(client: Client, path: str) -> None:
+def test_the_json_status_lists_every_component(client: Client, path: str) -> None:
     response = client.get(path, headers={"Accept": "application/json"})
     document = response.json()
     assert {one["name"]: one["health"] for one in document["components"]} == {
@@ -48,7 +48,7 @@ def test_every_part_is_in_the_document(client: Client, path: str) -> None:
 
 
 @pytest.mark.usefixtures("parts")
-def test_a_terminal_gets_columns(client: Client) -> None:
+def test_the_plain_text_status_is_an_aligned_table(client: Client) -> None:
     response = client.get("/status", headers={"Accept": "text/plain"})
     assert response["Content-Type"].startswith("text/plain")
     lines = response.content.decode().splitlines()

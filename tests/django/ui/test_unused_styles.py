@@ -31,7 +31,7 @@ def composed() -> set[str]:
 
 
 @pytest.mark.parametrize("sheet", SHEETS, ids=lambda path: path.name)
-def test_every_selector_may_match(sheet: Path) -> None:
+def test_every_class_and_id_in_a_stylesheet_is_used(sheet: Path) -> None:
     selectors = " ".join(re.findall(r"(?:^|[{};])\s*([^{};@]+)\{", plain(sheet)))
     words, starts = used_words(), composed()
     assert "status-" in starts
@@ -43,7 +43,7 @@ def test_every_selector_may_match(sheet: Path) -> None:
     assert unused == set()
 
 
-def test_every_token_is_used() -> None:
+def test_every_css_variable_is_used() -> None:
     sheets = "".join(map(plain, SHEETS))
     everything = sheets + "".join(path.read_text("utf-8") for path in SCRIPTS)
     defined = set(re.findall(r"(?<![\w-])(--[a-z][\w-]*)\s*:", sheets))
