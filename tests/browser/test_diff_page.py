@@ -238,7 +238,7 @@ def test_both_sides_can_be_changed_together(page: Page) -> None:
 
 
 @pytest.mark.parametrize(("letter", "query"), [("A", CHECKOUT), ("B", CATALOG)])
-def test_one_side_is_opened_alone(page: Page, letter: str, query: str) -> None:
+def test_each_side_can_be_opened_in_explore(page: Page, letter: str, query: str) -> None:
     state = sides()
     visit(page, state)
     link = page.get_by_role("link", name=f"Open {letter}").get_attribute("href")

@@ -37,7 +37,7 @@ def drag(page: Page, chart: Locator, start: float, end: float) -> None:
     page.mouse.up()
 
 
-def test_one_lands_on_the_flame_graph_of_the_first_service(page: Page) -> None:
+def test_explore_opens_with_the_flame_graph_of_the_first_service(page: Page) -> None:
     explore(page)
     # The order is fixed, but services that other tests have pushed may appear in between.
     expect(page.locator("#services .name")).to_contain_text(
@@ -52,7 +52,7 @@ def test_one_lands_on_the_flame_graph_of_the_first_service(page: Page) -> None:
     picture(page, "explore-landed")
 
 
-def test_services_types_and_ranges_are_chosen_and_back_goes_back(page: Page) -> None:
+def test_service_type_and_range_can_be_selected_and_browser_history_restores_type_and_range(page: Page) -> None:
     explore(page)
     page.get_by_role("button", name="catalog", exact=False).first.click()
     has_state(page, query='{service_name="catalog"}')
@@ -115,7 +115,7 @@ def test_a_selection_is_the_same_when_its_link_is_opened_later(page: Page) -> No
     expect(page.locator("#inner-text")).to_have_text(chosen)
 
 
-def test_the_range_goes_on_over_a_selection(open_page: OpenPage) -> None:
+def test_a_selection_keeps_its_totals_when_the_relative_range_moves_past_it(open_page: OpenPage) -> None:
     page = open_page(is_own=True)
     page.clock.install()
     explore(page, query=CHECKOUT, type=CPU)
@@ -152,7 +152,7 @@ def test_share_gives_a_link_with_fixed_times(open_page: OpenPage, may_copy: bool
         assert field.evaluate("(field) => field.selectionEnd - field.selectionStart") == len(link)
 
 
-def test_a_zoom_and_its_numbers_stay_when_the_tree_is_inverted(page: Page) -> None:
+def test_inverting_the_tree_preserves_the_zoom_and_the_function_table(page: Page) -> None:
     steps = json.dumps([{"kind": "focus", "name": "serve"}, {"kind": "zoom", "path": ["serve", "place_order"]}])
     explore(page, query=CHECKOUT, type=CPU, steps=steps)
     rows = page.locator("#functions .list-body [role=row]")
@@ -166,7 +166,7 @@ def test_a_zoom_and_its_numbers_stay_when_the_tree_is_inverted(page: Page) -> No
     expect(page.locator("#trail [aria-current]")).to_have_text("place_order")
 
 
-def test_names_of_functions_have_room_beside_the_graph_on_a_laptop(open_page: OpenPage) -> None:
+def test_the_name_column_and_the_graph_are_both_wide_enough_on_a_laptop(open_page: OpenPage) -> None:
     page = open_page(size=(1280, 800), theme="light")
     explore(page, query=CHECKOUT, type=CPU, view="both")
     name = page.locator("#functions .list-body [role=gridcell]").first.bounding_box()
@@ -178,7 +178,7 @@ def test_names_of_functions_have_room_beside_the_graph_on_a_laptop(open_page: Op
     picture(page, "explore-laptop")
 
 
-def test_groups_have_a_table_from_which_one_is_opened_or_two_are_compared(page: Page) -> None:
+def test_the_group_by_legend_opens_one_group_or_links_to_a_diff_of_two(page: Page) -> None:
     explore(page, query=CHECKOUT, type=CPU)
     expect(page.locator("#group option")).to_contain_text(["", "namespace", "region"])
     paths = record_requests(page)
@@ -213,7 +213,7 @@ def test_label_values_can_be_included_excluded_and_removed(page: Page) -> None:
     expect(page.locator("#labels .chip.out")).to_have_count(0)
 
 
-def test_a_menu_that_is_open_stays_open_over_a_refresh(page: Page) -> None:
+def test_an_open_label_menu_keeps_its_filter_and_focus_during_a_refresh(page: Page) -> None:
     explore(page, query=CHECKOUT, type=CPU)
     page.locator("#labels .label", has_text="region").click()
     find = page.get_by_role("searchbox", name="Filter values of region")
@@ -226,7 +226,7 @@ def test_a_menu_that_is_open_stays_open_over_a_refresh(page: Page) -> None:
     expect(page.locator(".values li")).to_have_count(1)
 
 
-def test_a_selector_is_written_with_the_labels_and_values_there_are(page: Page) -> None:
+def test_the_selector_field_autocompletes_label_names_and_values(page: Page) -> None:
     explore(page)
     paths = record_requests(page)
     field = page.locator("#query-text")
@@ -247,7 +247,7 @@ def test_a_selector_is_written_with_the_labels_and_values_there_are(page: Page) 
     loaded(page)
 
 
-def test_steps_stand_in_the_address_and_are_taken_back(page: Page) -> None:
+def test_transforms_are_stored_in_the_url_and_work_with_reload_undo_and_browser_back(page: Page) -> None:
     explore(page, query=CHECKOUT, type=CPU, view="flame")
     page.locator("#hide").click()
     page.get_by_role("button", name=controls.HIDE_PYTHON).click()
@@ -267,7 +267,7 @@ def test_steps_stand_in_the_address_and_are_taken_back(page: Page) -> None:
     expect(page.locator("#trail")).to_contain_text(controls.HIDE_PYTHON)
 
 
-def test_a_function_of_the_table_is_seen_with_its_callers_and_callees_and_in_the_tree(page: Page) -> None:
+def test_a_table_row_opens_the_sandwich_view_and_the_call_tree_can_be_collapsed(page: Page) -> None:
     explore(page, query=CHECKOUT, type=CPU)
     page.locator("#search").fill("show_cart")
     expect(page.locator("#functions")).not_to_contain_text("place_order")
@@ -285,7 +285,7 @@ def test_a_function_of_the_table_is_seen_with_its_callers_and_callees_and_in_the
     expect(tree).not_to_contain_text("place_order")
 
 
-def test_single_profiles_are_found_in_the_heatmap_and_shown_alone(page: Page) -> None:
+def test_a_heatmap_exemplar_opens_a_single_profile(page: Page) -> None:
     explore(page, query=CHECKOUT, type=CPU)
     page.locator("#chart-kind").select_option("profiles")
     expect(page.locator("#exemplars button")).to_have_count(12)
@@ -307,7 +307,7 @@ def test_the_current_view_can_be_exported(page: Page, form: str, extension: str)
     assert started.value.path().stat().st_size > 200
 
 
-def test_all_is_done_by_keys_alone(page: Page) -> None:
+def test_timeline_graph_views_and_service_list_work_by_keyboard(page: Page) -> None:
     explore(page, query=CHECKOUT, type=CPU, view="flame")
     page.locator("#timeline canvas").focus()
     page.keyboard.press("End")
@@ -333,7 +333,7 @@ def test_all_is_done_by_keys_alone(page: Page) -> None:
     has_state(page, query='{service_name="catalog"}')
 
 
-def test_favourites_come_first_and_stay(page: Page) -> None:
+def test_a_favourite_service_is_listed_first_and_opens_by_default(page: Page) -> None:
     explore(page)
     page.get_by_role("button", name="Favourite storefront").click()
     expect(page.locator("#services .name").nth(1)).to_have_text("storefront")
@@ -345,7 +345,7 @@ def test_favourites_come_first_and_stay(page: Page) -> None:
 
 
 @pytest.mark.parametrize("view", ["both", "sandwich", "tree"])
-def test_it_fits_a_phone_and_a_wall(open_page: OpenPage, view: str) -> None:
+def test_explore_has_no_horizontal_overflow_on_a_phone_or_a_4k_screen(open_page: OpenPage, view: str) -> None:
     page = open_page(size=PHONE)
     explore(page, query=CHECKOUT, type=CPU, view=view, group="region")
     expect(page.locator("#legend tbody tr")).to_have_count(2)
@@ -366,7 +366,7 @@ STEPS = [
 ]
 
 
-def test_back_and_forward_take_every_step_back_and_again(page: Page) -> None:
+def test_browser_back_and_forward_undo_and_redo_each_transform(page: Page) -> None:
     explore(page, query=CHECKOUT, type=CPU, view="flame", q="^serve$")
     trail = page.locator("#trail button")
     for key, label in STEPS:
@@ -404,7 +404,7 @@ def test_the_page_refreshes_until_auto_refresh_is_turned_off(open_page: OpenPage
     expect(page.locator("#refresh-every")).to_be_disabled()
 
 
-def test_a_link_to_a_frame_leads_to_it_in_the_same_profiles(page: Page) -> None:
+def test_a_copied_frame_link_opens_that_frame_with_a_fixed_time_range(page: Page) -> None:
     page.context.grant_permissions(["clipboard-read", "clipboard-write"])
     explore(page, query=CHECKOUT, type=CPU, view="flame")
     page.locator("#flame").focus()

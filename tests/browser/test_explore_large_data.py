@@ -41,7 +41,7 @@ def test_only_visible_services_are_rendered_and_a_phone_offers_all_in_a_select(p
     has_state(page, query='{service_name="service-1999"}')
 
 
-def test_many_labels_leave_the_graph_in_sight(page: Page) -> None:
+def test_many_labels_do_not_push_the_timeline_out_of_the_viewport(page: Page) -> None:
     labels = {f"label_{number:03d}": "x" for number in range(LABELS)}
     series(page, "**/api/v1/series?*profile_type=*", [labels])
     explore(page, query=CHECKOUT, type=CPU)

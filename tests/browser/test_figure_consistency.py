@@ -189,7 +189,7 @@ def expect_diff(page: Page, profile_type: str, times: dict[str, str], amounts: d
         expect(page.locator(f"#{side}-total")).to_have_text(amounts[query])
 
 
-def test_memory_of_a_service_that_stopped(page: Page, shop: Shop) -> None:
+def test_pages_agree_on_the_memory_of_a_stopped_service(page: Page, shop: Shop) -> None:
     minutes = (66, 5)  # not a multiple of any step
     times = shop.range(minutes)
     services = {name: memory_text(shop.memory(minutes, service_name=name)) for name in ("payments", "checkout")}
@@ -210,7 +210,7 @@ def test_memory_of_a_service_that_stopped(page: Page, shop: Shop) -> None:
     expect(page.locator("#services-title")).not_to_contain_text("in use")
 
 
-def test_memory_of_all_services_while_all_ran(page: Page, shop: Shop) -> None:
+def test_pages_agree_on_total_memory_while_all_services_run(page: Page, shop: Shop) -> None:
     minutes = (95, 35)
     times, total = shop.range(minutes), memory_text(shop.memory(minutes))
     services = {name: memory_text(shop.memory(minutes, service_name=name)) for name in ("payments", "checkout")}
@@ -226,7 +226,7 @@ def test_memory_of_all_services_while_all_ran(page: Page, shop: Shop) -> None:
     expect(page.locator(".figures")).to_contain_text(f"Cores{cores:#.3g}")
 
 
-def test_cpu_in_a_range_that_starts_before_the_first_profile(page: Page, shop: Shop) -> None:
+def test_pages_agree_on_cpu_in_a_range_that_starts_before_the_first_profile(page: Page, shop: Shop) -> None:
     minutes = (360, 5)
     times = shop.range(minutes)
     seconds = {name: shop.cpu_seconds(minutes, service_name=name) for name in ("checkout", "billing")}
@@ -251,7 +251,7 @@ def test_cpu_in_a_range_that_starts_before_the_first_profile(page: Page, shop: S
         expect(page.locator("#services-costs").get_by_role("row", name=name).locator(".total")).to_have_text(amount)
 
 
-def test_a_rollback_has_one_time_in_either_time_zone(page: Page, shop: Shop) -> None:
+def test_pages_agree_on_the_time_of_a_rollback_in_utc_and_local_time(page: Page, shop: Shop) -> None:
     times = shop.range((65, 5))
     page.goto("/")
     for zone in ("UTC", BROWSER_ZONE):
@@ -278,7 +278,7 @@ def test_a_rollback_has_one_time_in_either_time_zone(page: Page, shop: Shop) -> 
     expect(page.locator("#releases")).to_be_hidden()
 
 
-def test_stored_and_rejected_profiles(page: Page, shop: Shop) -> None:
+def test_pages_agree_on_the_counts_of_stored_and_rejected_profiles(page: Page, shop: Shop) -> None:
     stored = len(shop.profiles)
     page.goto("/limits")
     expect(page.locator("#received-total")).to_contain_text(f"{stored} stored, {REJECTED} not stored")

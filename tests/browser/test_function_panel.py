@@ -148,7 +148,7 @@ def push_price(cluster: Cluster, labels: dict[str, str], text: str, values_ms: d
     assert push(cluster, encode_pprof(profile, dict.fromkeys(frames.values(), source)), labels) == 200
 
 
-def test_each_version_of_the_source_has_its_own_costs_and_markup_stays_text(page: Page, cluster: Cluster) -> None:
+def test_each_version_of_the_source_has_its_own_costs_and_markup_is_escaped(page: Page, cluster: Cluster) -> None:
     service = {"service_name": f"shop-{time.time_ns()}", "service_repository": "https://github.com/acme/shop"}
     old, new = "def price():\n    return 1", f"def price():\n    note = '{MARKUP}'\n    return 2"
     push_price(cluster, {**service, "version": "1", "service_git_ref": "3f2a9c1"}, old, {11: 100})
@@ -173,7 +173,7 @@ def test_each_version_of_the_source_has_its_own_costs_and_markup_stays_text(page
     assert violations(page) == []
 
 
-def test_lines_without_text_say_how_to_connect_a_repository(page: Page) -> None:
+def test_lines_without_source_code_explain_how_to_link_a_repository(page: Page) -> None:
     explore(page, query='{service_name="billing"}', type=CPU, fn="Billing.packInvoice")
     expect(page.locator("#lines tbody tr").first).to_be_visible()
     expect(page.locator("#lines")).to_contain_text("To link these lines to a repository, send the labels")

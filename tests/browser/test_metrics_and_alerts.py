@@ -124,7 +124,7 @@ def run_query(page: Page, query: str) -> None:
     page.keyboard.press("Enter")
 
 
-def test_from_an_empty_server_and_one_remote_write_to_a_chart_and_a_saved_rule(
+def test_the_first_remote_write_can_be_charted_and_its_query_saved_as_a_rule(
     open_page: OpenPage, server: Cluster
 ) -> None:
     page = open_page(port=server.port, expected=("400", "412"))
@@ -192,7 +192,7 @@ def test_a_spike_leads_to_the_profiles_of_its_pod_and_time(open_page: OpenPage, 
     expect(page.locator("#metric-chart")).to_be_visible()
 
 
-def test_from_a_firing_alert_to_a_silence_in_two_clicks(open_page: OpenPage, server: Cluster) -> None:
+def test_a_firing_alert_is_silenced_in_two_clicks(open_page: OpenPage, server: Cluster) -> None:
     page = open_page(port=server.port)
     admin = Admin(page, "on-call")
     config = "{route: {receiver: none}, receivers: [{name: none}]}"
@@ -250,7 +250,7 @@ def test_from_a_firing_alert_to_a_silence_in_two_clicks(open_page: OpenPage, ser
     expect(page.locator(".alert-group h3")).to_have_text(["NearLimit", "MemoryHigh"])
 
 
-def test_markup_stays_text_and_silences_say_what_they_need(open_page: OpenPage, server: Cluster) -> None:
+def test_alert_markup_is_escaped_and_silencing_requires_an_alertmanager(open_page: OpenPage, server: Cluster) -> None:
     page = open_page(port=server.port)
     admin = Admin(page, "markup")
     admin.fire(

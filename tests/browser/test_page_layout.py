@@ -66,7 +66,9 @@ def settled(page: Page, path: str) -> None:
 
 
 @pytest.mark.parametrize("path", PAGES)
-def test_it_fits_every_screen_and_nothing_is_serious_for_axe_in_either_theme(open_page: OpenPage, path: str) -> None:
+def test_each_page_fits_every_screen_and_has_no_serious_axe_violation_in_either_theme(
+    open_page: OpenPage, path: str
+) -> None:
     name = path.replace("/", "-").strip("-") or "today"
     page = open_page(theme="dark", size=PHONE)
     settled(page, path)
@@ -118,6 +120,6 @@ def test_hover_details_appear_in_reserved_space(open_page: OpenPage, path: str, 
     assert before == after
 
 
-def test_no_push_of_the_demo_is_suspicious(cluster: Cluster) -> None:
+def test_the_inbox_flags_no_checkout_push_of_the_demo_as_suspect(cluster: Cluster) -> None:
     rows = json.loads(cluster.request("GET", "/api/v1/inbox?limit=200&service_name=checkout")[1])["rows"]
     assert {tuple(row["suspects"]) for row in rows if row["client"] == DEMO_CLIENT} == {()}

@@ -67,7 +67,7 @@ def test_the_theme_follows_the_system_until_one_is_chosen_and_saved(open_page: O
     expect(root).to_have_attribute("data-theme", "light")
 
 
-def test_a_failure_shows_its_reason_the_name_of_the_request_and_a_way_to_try_again(open_page: OpenPage) -> None:
+def test_a_failure_shows_its_reason_the_request_id_and_a_retry_button(open_page: OpenPage) -> None:
     page = open_page(expected=("503",))
     answer_with(page, "**/api/v1/status", 503, UNAVAILABLE)
     page.goto("/status")
@@ -91,7 +91,7 @@ def test_loaded_data_stays_and_is_marked_stale(open_page: OpenPage) -> None:
     expect(page.locator("#notices .notice.bad")).to_be_visible()
 
 
-def test_a_long_wait_says_so_and_can_be_cancelled(page: Page) -> None:
+def test_a_slow_request_shows_its_elapsed_time_and_can_be_cancelled(page: Page) -> None:
     held: list[Route] = []
     page.route("**/api/v1/status", lambda route: held.append(route))
     page.goto("/status")
@@ -123,7 +123,7 @@ def test_static_files_are_content_hashed_compressed_and_cached_indefinitely(open
 
 
 @pytest.mark.parametrize("accept", ["application/json", "text/plain"])
-def test_the_status_is_for_programs_as_well(page: Page, accept: str) -> None:
+def test_the_status_page_is_also_served_as_json_and_plain_text(page: Page, accept: str) -> None:
     response = page.request.get("/status", headers={"Accept": accept})
     assert response.ok
     assert response.headers["content-type"].startswith(accept)

@@ -49,7 +49,9 @@ def shows_cause_picture_and_line(page: Page) -> None:
     assert fits_its_width(page)
 
 
-def test_the_report_of_the_demo_shows_cause_picture_and_line(page: Page, offline: Page, tmp_path: Path) -> None:
+def test_the_demo_report_shows_the_regressed_function_its_flame_graphs_and_its_source_line(
+    page: Page, offline: Page, tmp_path: Path
+) -> None:
     page.goto("/")
     page.locator("#menu summary").click()
     page.get_by_role("link", name="Report").click()

@@ -73,7 +73,7 @@ def test_the_table_view_has_the_same_ingesters_and_is_stored_in_the_url(open_pag
 
 
 @pytest.mark.parametrize(("state", "hue"), [("S", "red"), ("J", "blue")])
-def test_colour_means_state(open_page: OpenPage, state: str, hue: str) -> None:
+def test_the_ring_colour_reflects_the_ingester_state(open_page: OpenPage, state: str, hue: str) -> None:
     members = [instance(f"i{number}", (number << 30,), state) for number in range(4)]
     page = open_ring(open_page(), ring_document(snapshot(members)))
     expect(page.locator("article")).to_have_count(4)

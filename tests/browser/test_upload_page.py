@@ -147,7 +147,7 @@ def test_two_files_go_straight_to_a_comparison(page: Page, files: dict[str, Path
     expect(page.locator("#single-total")).to_have_text(re.compile("^122 in 4"))
 
 
-def test_a_second_file_joins_the_first(page: Page, files: dict[str, Path]) -> None:
+def test_adding_a_second_file_opens_a_comparison(page: Page, files: dict[str, Path]) -> None:
     page.goto("/upload")
     bring(page, files["before.folded"])
     expect(page.locator("#single")).to_be_visible()

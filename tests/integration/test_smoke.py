@@ -51,7 +51,7 @@ def now_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
-def test_a_retried_push_counts_once_before_and_after_a_flush(cluster: Cluster) -> None:
+def test_a_retried_push_is_deduplicated_before_and_after_a_flush(cluster: Cluster) -> None:
     start_ms = now_ms() - 1000
     profiles = [marked_profile("mark-a", value=3), marked_profile("mark-b", value=5)]
     assert [push(cluster, profile, {"service_name": "shop"}) for profile in profiles * 2] == [200] * 4

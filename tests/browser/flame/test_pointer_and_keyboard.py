@@ -231,7 +231,7 @@ def test_dragging_and_the_wheel_pan_the_view_without_adding_a_step(flame: Page) 
     assert trail(flame) == []
 
 
-def test_a_link_carries_the_steps(flame: Page) -> None:
+def test_serialized_transforms_restore_the_same_view(flame: Page) -> None:
     click(flame, "main.main", button="right")
     flame.locator("#frame-menu [value=focus]").click()
     click(flame, "main.withRoute")

@@ -26,7 +26,7 @@ def scenario(receiver: ProfileReceiver, name: str, *options: str, **variables: s
 
 
 @pytest.mark.parametrize("kind", [*KINDS, "system_calls"])
-def test_cpu_time_is_on_the_function_that_used_it(receiver: ProfileReceiver, kind: str) -> None:
+def test_cpu_time_is_attributed_to_the_function_that_used_it(receiver: ProfileReceiver, kind: str) -> None:
     idle = "0.1" if kind == "bursts" else "0.4"
     true = true_costs(receiver.profile([sys.executable, "known_costs.py", kind, "1", idle]).stdout)
     wait_for(lambda: receiver.cpu_seconds() >= 0.97 * sum(true.values()), 30, "all CPU time arrives")
@@ -48,7 +48,7 @@ def test_handlers_of_servers_and_queues_have_their_cpu_time_and_labels(
         assert per_call == pytest.approx({"/cart per call": 1, "/search per call": 1}, abs=0.1)
 
 
-def test_without_the_compiled_part_the_main_thread_is_right_and_the_limits_are_stated(
+def test_without_the_native_extension_the_main_thread_is_accurate_and_missing_features_are_reported(
     receiver: ProfileReceiver, tmp_path: Path
 ) -> None:
     shutil.copytree(ROOT / "phlareweb", tmp_path / "phlareweb", ignore=shutil.ignore_patterns("*.so"))
@@ -91,7 +91,7 @@ def test_a_python_thread_that_exits_is_not_mistaken_for_a_native_thread(receiver
     assert [one for one in receiver.select("cpu", "digest") if one.functions[0] == "[native threads]"] == []
 
 
-def test_names_beyond_ascii_and_lines_are_preserved(receiver: ProfileReceiver) -> None:
+def test_non_ascii_function_names_and_their_line_numbers_are_preserved(receiver: ProfileReceiver) -> None:
     scenario(receiver, "generated_code")
     wait_for(lambda: receiver.cpu_seconds() >= 0.3, 30, "all CPU time arrives")
 
@@ -99,7 +99,7 @@ def test_names_beyond_ascii_and_lines_are_preserved(receiver: ProfileReceiver) -
         assert max(receiver.select("cpu", name), key=lambda one: one.value).lines[0] == 3
 
 
-def test_lock_waits_and_holds_are_true_to_scale(receiver: ProfileReceiver) -> None:
+def test_lock_wait_and_hold_times_are_close_to_the_measured_times(receiver: ProfileReceiver) -> None:
     true = json.loads(scenario(receiver, "contend"))
     wait_for(lambda: receiver.total("delay", "update") > 0.7e9 * true["waited"], 30, "the waits arrive")
 
@@ -111,7 +111,9 @@ def test_lock_waits_and_holds_are_true_to_scale(receiver: ProfileReceiver) -> No
     assert locks == {f"resources.py:{source.index('        with lock:') + 1}"}
 
 
-def test_each_kind_of_leak_is_named_and_other_resident_memory_is_shown(receiver: ProfileReceiver) -> None:
+def test_each_kind_of_leak_is_attributed_to_its_function_and_other_resident_memory_is_shown(
+    receiver: ProfileReceiver,
+) -> None:
     scenario(receiver, "leak", "--memory")
 
     def latest(function: str) -> float:

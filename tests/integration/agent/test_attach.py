@@ -50,7 +50,7 @@ def seconds_by_function(profiles: Iterable[Window]) -> Counter[str]:
 
 
 @pytest.mark.parametrize("kind", ["bursts", "short_bursts", "threads", "native_threads", "fork_per_job"])
-def test_cpu_time_is_on_the_function_that_used_it(kind: str) -> None:
+def test_cpu_time_is_attributed_to_the_function_that_used_it(kind: str) -> None:
     # The program starts its work after the sampler has attached.
     code = (
         "import runpy, sys; print(flush=True); input(); del sys.argv[0]; runpy.run_path(sys.argv[0], None, '__main__')"

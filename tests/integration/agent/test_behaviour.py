@@ -59,7 +59,7 @@ def test_output_and_exit_status_are_the_same(receiver: ProfileReceiver, name: st
 
 @pytest.mark.parametrize("python", PYTHONS)
 @pytest.mark.parametrize("name", ["fork_alone", "fork_beside_thread"])
-def test_a_fork_warns_only_if_it_does_without_the_profiler(receiver: ProfileReceiver, python: str, name: str) -> None:
+def test_the_profiler_does_not_change_fork_warnings(receiver: ProfileReceiver, python: str, name: str) -> None:
     command = (python, "behaviour.py", name)
 
     assert outcome(*receiver.phlare_run(), *command) == outcome(*command)
@@ -80,7 +80,7 @@ def test_one_binary_reads_stacks_labels_locks_and_exceptions_of_each_python(
         wait_for(lambda: receiver.total("exceptions", "all_types", exception="builtins.KeyError") > 0, 30, "exceptions")
 
 
-def test_the_profiler_moves_to_another_signal_when_the_program_takes_its_own(receiver: ProfileReceiver) -> None:
+def test_cpu_time_is_still_sampled_when_the_program_uses_its_own_signals(receiver: ProfileReceiver) -> None:
     receiver.profile([sys.executable, "behaviour.py", "use_own_signals"])
 
     wait_for(lambda: receiver.cpu_seconds("compute") > 0.1, 30, "the CPU time arrives")

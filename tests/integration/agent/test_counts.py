@@ -68,7 +68,7 @@ def test_requests_shorter_than_a_tick_have_the_cpu_time_that_they_measured(
         assert shown[route] >= 0.9 * seconds
 
 
-def test_a_sample_has_the_labels_of_a_call_exactly_if_it_counts_for_the_meter_of_that_call() -> None:
+def test_a_sample_is_labelled_if_and_only_if_it_is_metered() -> None:
     done = run([sys.executable, "label_switches.py"])
 
     assert done.returncode == 0, done.stderr
@@ -82,7 +82,7 @@ def test_a_route_with_more_calls_than_are_metered_has_the_cpu_time_that_it_measu
     assert receiver.cpu_seconds(route="/frequent") == pytest.approx(seconds, rel=0.25)
 
 
-def test_the_python_sampler_counts_too(receiver: ProfileReceiver, tmp_path: Path) -> None:
+def test_calls_are_also_counted_without_the_native_extension(receiver: ProfileReceiver, tmp_path: Path) -> None:
     start = f"from phlareweb import agent; agent.start('plain', {receiver.url!r})"
     code = f"import sys; sys.modules['phlareweb.agent._native'] = None; {start}; import counted; counted.flask()"
 

@@ -12,7 +12,9 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
 
 @pytest.mark.parametrize(("kind", "seconds"), [("between_ticks", "1.5"), ("in_step_with_ticks", "2.5")])
-def test_work_that_the_ticks_misjudge_is_on_its_function(receiver: ProfileReceiver, kind: str, seconds: str) -> None:
+def test_work_between_or_in_step_with_kernel_ticks_is_attributed_to_its_function(
+    receiver: ProfileReceiver, kind: str, seconds: str
+) -> None:
     true = true_costs(receiver.profile([sys.executable, "known_costs.py", kind, seconds]).stdout)
     wait_for(lambda: receiver.cpu_seconds() >= 0.97 * sum(true.values()), 30, "all CPU time arrives")
 

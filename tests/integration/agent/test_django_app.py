@@ -132,7 +132,7 @@ def test_requests_are_labelled_with_view_and_route(cluster: Cluster, tmp_path: P
     assert "delivery" not in totals(cluster, selector)
 
 
-def test_a_line_of_its_source_opens_at_the_revision_that_runs(cluster: Cluster, tmp_path: Path) -> None:
+def test_source_lines_link_to_the_repository_at_the_running_revision(cluster: Cluster, tmp_path: Path) -> None:
     port = free_port()
     address = f"http://127.0.0.1:{port}"
     source = {"PHLARE_AGENT_REPOSITORY": "https://github.com/acme/shop", "PHLARE_AGENT_REVISION": "3f2a9c1"}
@@ -154,7 +154,7 @@ def test_a_line_of_its_source_opens_at_the_revision_that_runs(cluster: Cluster, 
     assert found <= pages
 
 
-def test_the_last_seconds_of_a_process_are_not_lost(cluster: Cluster, tmp_path: Path) -> None:
+def test_pending_samples_are_uploaded_when_the_process_stops(cluster: Cluster, tmp_path: Path) -> None:
     service, port = "shop-last", free_port()
     variables = environment(cluster, service, PHLARE_AGENT_UPLOAD_SECONDS="300")
     with running(gunicorn(port), variables, tmp_path / "server.log"):
@@ -164,7 +164,7 @@ def test_the_last_seconds_of_a_process_are_not_lost(cluster: Cluster, tmp_path: 
     wait_for(lambda: totals(cluster, f'{{service_name="{service}"}}').get("burn", 0) > 0, 90, "what it did is there")
 
 
-def test_waiting_is_seen_by_the_clock_on_the_wall(cluster: Cluster, tmp_path: Path) -> None:
+def test_wall_clock_profiles_include_waiting_time(cluster: Cluster, tmp_path: Path) -> None:
     service, port = "shop-wall", free_port()
     variables = environment(cluster, service, PHLARE_AGENT_CLOCK="wall")
     selector = f'{{service_name="{service}", __clock__="wall", route="/delivery/<int:milliseconds>"}}'
@@ -208,7 +208,7 @@ def test_tasks_of_a_prefork_pool_are_labelled_with_name_and_queue(cluster: Clust
         wait_for(is_seen, 90, f"the task is in the flame graph (see {tmp_path})")
 
 
-def test_without_the_variable_nothing_happens(tmp_path: Path, cluster: Cluster) -> None:
+def test_the_agent_is_disabled_when_phlare_agent_url_is_empty(tmp_path: Path, cluster: Cluster) -> None:
     variables = {**environment(cluster, "shop-off"), "PHLARE_AGENT_URL": ""}
     output = subprocess.run(
         [sys.executable, "-c", "import sys, shop.wsgi; from django.conf import settings; "

@@ -38,7 +38,7 @@ def functions(cluster: Cluster, selector: str, profile_type: str) -> dict[str, i
 
 
 @pytest.mark.parametrize("name", WORKLOADS)
-def test_work_is_seen_with_its_labels_children_and_last_seconds(cluster: Cluster, name: str) -> None:
+def test_each_workload_is_recorded_under_its_labels_within_ten_percent(cluster: Cluster, name: str) -> None:
     workload, profiled = WORKLOADS[name], below_phlare_run(cluster, f"run-{name}")
 
     seconds = workload.work(profiled)
@@ -48,7 +48,7 @@ def test_work_is_seen_with_its_labels_children_and_last_seconds(cluster: Cluster
         assert all(line.startswith("phlare: ") for line in profiled.said)  # that program writes nothing
 
 
-def test_asyncio_tasks_have_their_shares(cluster: Cluster) -> None:
+def test_an_asyncio_task_has_its_share_of_cpu_time_under_its_task_label(cluster: Cluster) -> None:
     profiled = below_phlare_run(cluster, "run-tasks")
 
     profiled.run(PYTHON, "work.py", "asyncio", str(SECONDS), **MANY_SAMPLES)
@@ -65,7 +65,7 @@ def test_a_program_may_start_its_profiler_itself(cluster: Cluster) -> None:
     assert profiled.seen() == pytest.approx(SECONDS, rel=0.1)
 
 
-def test_nobody_but_the_server_is_called(cluster: Cluster, tmp_path: Path) -> None:
+def test_the_agent_connects_only_to_the_server_port(cluster: Cluster, tmp_path: Path) -> None:
     calls = tmp_path / "calls"
     watched = (require("strace"), "-f", "-e", "trace=connect", "-o", str(calls))
     # strace wraps `phlare run`, so that it traces the uploader too.

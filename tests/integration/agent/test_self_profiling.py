@@ -12,7 +12,7 @@ from tests.support.cluster.cluster import Cluster, wait_for
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
 
-def test_each_role_is_a_service(tmp_path: Path) -> None:
+def test_self_profiling_reports_each_role_as_a_separate_service(tmp_path: Path) -> None:
     cluster = Cluster(
         tmp_path / "data",
         arguments=("--ingesters", "1", "--profile-self"),

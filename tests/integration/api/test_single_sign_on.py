@@ -158,7 +158,7 @@ def test_a_user_cannot_forge_another_name_or_more_groups(proxy: Endpoint) -> Non
     assert proxy.get(QUERY, grace).status == 403
 
 
-def test_nginx_without_sign_on_does_not_pass_the_headers_on(cluster: Cluster, tmp_path: Path) -> None:
+def test_nginx_without_sign_on_does_not_authenticate_forged_headers(cluster: Cluster, tmp_path: Path) -> None:
     with nginx(cluster, tmp_path) as plain:
         assert plain.get(QUERY, FORGED).status == 401
 

@@ -220,7 +220,9 @@ def site(template: Path, tmp_path: Path) -> Site:
 
 
 @pytest.mark.parametrize(("first", "second"), PAIRS)
-def test_two_mishaps_lose_nothing(site: Site, tmp_path: Path, first: Mishap, second: Mishap) -> None:
+def test_backup_and_restore_lose_nothing_after_two_faults(
+    site: Site, tmp_path: Path, first: Mishap, second: Mishap
+) -> None:
     back_up_after(site, (first, second), site.root / "made" / site.first_block)
     restored = local_site(tmp_path / "restored")
     assert "0 findings" in restored.run("restore", site.backup)
@@ -239,7 +241,9 @@ def running_s3(log: Path) -> Iterator[S3Server]:
 
 @pytest.mark.slow
 @pytest.mark.skipif(postgresql.skip_reason() is not None, reason=postgresql.skip_reason() or "")
-def test_two_mishaps_lose_nothing_with_postgresql_and_s3(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_backup_and_restore_lose_nothing_after_several_faults_with_postgresql_and_s3(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     with postgresql.running() as databases, running_s3(tmp_path / "s3.log") as s3:
 
         def remote_site(name: str) -> Site:
@@ -284,7 +288,7 @@ def test_an_older_database_waits_for_later_retention_settings_and_keeps_finished
 
 
 @pytest.mark.parametrize("command", [("backup", "{backup}"), ("verify",), ("catalogue", "rebuild")])
-def test_commands_conclude_nothing_from_a_missing_bucket(site: Site, command: tuple[str, ...]) -> None:
+def test_commands_fail_on_a_missing_bucket_and_delete_no_catalogue_rows(site: Site, command: tuple[str, ...]) -> None:
     shutil.rmtree(site.root / "elsewhere")
     failed = site.attempt(*(word.format(backup=site.backup) for word in command))
     assert failed.returncode

@@ -44,7 +44,7 @@ def test_options_set_the_profile_type_of_a_stacks_file(phlare: Run, stacks: Path
     wait_for(lambda: total(phlare, "cli-stacks") == 15 * 10_000_000, 90, "the samples are stored")
 
 
-def test_a_file_pushed_again_counts_once_unless_it_is_given_a_time(phlare: Run, stacks: Path) -> None:
+def test_a_file_pushed_again_is_deduplicated_unless_it_is_given_a_time(phlare: Run, stacks: Path) -> None:
     first, again = push(phlare, stacks, "cli-again"), push(phlare, stacks, "cli-again")
 
     assert first["notes"] == []
@@ -58,7 +58,7 @@ def test_a_file_pushed_again_counts_once_unless_it_is_given_a_time(phlare: Run, 
 
 
 @pytest.mark.parametrize("options", [(), ("--time", "now")])
-def test_a_retry_after_a_lost_response_counts_once(
+def test_a_retry_after_a_lost_response_is_deduplicated(
     cluster: Cluster, phlare: Run, stacks: Path, options: tuple[str, ...]
 ) -> None:
     profile_ids = []

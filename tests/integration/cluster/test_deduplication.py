@@ -24,14 +24,14 @@ def now_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
-def test_the_same_push_sent_five_times_counts_once(cluster: Cluster) -> None:
+def test_the_same_push_sent_five_times_is_deduplicated(cluster: Cluster) -> None:
     raw = marked_profile("mark-same", value=7)
     for _ in range(5):
         assert push(cluster, raw, {"service_name": "repeats"}) == 200
     assert counted_marks(cluster, "repeats", now_ms() - 600_000, now_ms()) == ({"mark-same": 7}, True)
 
 
-def test_a_repeated_push_counts_once_when_the_original_is_already_in_a_block(cluster: Cluster) -> None:
+def test_a_repeated_push_is_deduplicated_when_the_original_is_already_in_a_block(cluster: Cluster) -> None:
     raw = marked_profile("mark-sealed", value=3)
     assert push(cluster, raw, {"service_name": "sealed"}) == 200
     cluster.manage("flush")
@@ -40,7 +40,7 @@ def test_a_repeated_push_counts_once_when_the_original_is_already_in_a_block(clu
     assert counted_marks(cluster, "sealed", now_ms() - 600_000, now_ms()) == ({"mark-sealed": 3}, True)
 
 
-def test_two_different_profiles_of_one_series_with_equal_times_count_twice(cluster: Cluster) -> None:
+def test_two_different_profiles_with_the_same_series_and_timestamp_are_both_counted(cluster: Cluster) -> None:
     time_ns = time.time_ns()
     assert push(cluster, marked_profile("mark-twin", time_ns, value=1), {"service_name": "twins"}) == 200
     assert push(cluster, marked_profile("mark-twin", time_ns, value=2), {"service_name": "twins"}) == 200

@@ -162,7 +162,7 @@ def test_after_the_window_the_queue_is_drained_and_nothing_is_lost_or_duplicated
     assert_each_once(cluster, "late", 50)
 
 
-def test_duplicated_and_reordered_messages_count_once(cluster: Cluster, client: redis.Redis) -> None:
+def test_duplicated_and_reordered_messages_are_deduplicated(cluster: Cluster, client: redis.Redis) -> None:
     """Delivery may repeat and reorder messages: real messages are taken from a queue, copied, shuffled and put back."""
     shuffle = random.Random(7)
     (pid,) = cluster.processes()["ingester-1"]

@@ -81,7 +81,7 @@ def metrics(cluster: Cluster) -> str:
     return cluster.request("GET", "/metrics")[1].decode()
 
 
-def test_other_tenants_are_served_meanwhile_and_cancelled_queries_stop(
+def test_long_queries_do_not_block_another_tenant_and_stop_when_cancelled(
     cluster: Cluster, blocks: dict[str, BlockRef]
 ) -> None:
     before = reads(cluster)

@@ -47,7 +47,9 @@ def test_a_host_fault_affects_no_push(fleet: Fleet, trouble: Callable[[Fleet, Tr
         pytest.param("web", -SKEW_SECONDS, id="web late"),
     ],
 )
-def test_a_clock_that_is_a_minute_off_changes_nothing(fleet: Fleet, host: str, skew_seconds: int) -> None:
+def test_a_minute_of_clock_skew_rejects_loses_and_duplicates_no_push(
+    fleet: Fleet, host: str, skew_seconds: int
+) -> None:
     start = fleet.start_web if host == "web" else lambda environment=None: fleet.start_ingester(host, environment)
     fleet.stop(host)
     start(wrong_clock(fleet.folder, skew_seconds))

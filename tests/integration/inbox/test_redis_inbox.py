@@ -68,7 +68,7 @@ def test_rows_are_returned_with_their_counts_most_recently_changed_first(client:
     assert (row.first_ms, row.document["at_ms"]) == (1_000, 1_002)
 
 
-def test_many_rows_at_once_are_written_less_often(client: redis.Redis) -> None:
+def test_the_flush_interval_is_longer_after_a_large_batch_of_rows(client: redis.Redis) -> None:
     process = Process(client)
     pauses = []
     for rows in (1, BUSY_ROWS, 1):

@@ -121,7 +121,7 @@ def test_an_in_flight_call_completes_when_its_process_is_stopped(two_processes: 
     call(two_processes.grpc_port, PUSH, push_of("again", 1))
 
 
-def test_the_second_up_leaves_the_port_to_the_first(two_processes: Cluster, tmp_path: Path) -> None:
+def test_a_second_up_starts_and_logs_the_grpc_port_that_is_in_use(two_processes: Cluster, tmp_path: Path) -> None:
     second = Cluster(tmp_path / "data", grpc_port=two_processes.grpc_port, arguments=("--ingesters=1",))
     second.start()
     try:

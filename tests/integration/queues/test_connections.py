@@ -36,7 +36,7 @@ def broker(url: str) -> kombu.Connection:
     return kombu.Connection(url, transport=TRANSPORT)
 
 
-def test_a_write_finds_the_new_primary_and_moves_read_only_connections_too(pair: Replicated) -> None:
+def test_after_a_failover_a_write_switches_writers_and_readers_to_the_new_primary(pair: Replicated) -> None:
     writer, reader = redis_client(pair.url, 2, 2), redis_client(pair.url, 2, 2)
     writer.set("key", "old")
     assert reader.get("key") == b"old"
@@ -97,7 +97,7 @@ def test_celery_and_our_clients_parse_a_url_the_same_way(server: Server, options
     client.close()
 
 
-def test_there_is_a_connection_for_every_thread(server: Server) -> None:
+def test_two_hundred_threads_can_block_on_one_redis_client_concurrently(server: Server) -> None:
     client = redis_client(f"unix://{server.socket}", 30, 5)
     with ThreadPoolExecutor(200) as threads:
         waiting = [threads.submit(client.blpop, [f"list-{number}"], 25) for number in range(200)]

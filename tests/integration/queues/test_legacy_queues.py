@@ -71,7 +71,9 @@ def test_nothing_is_moved_from_a_cluster_with_the_default_name_until_its_pushes_
     assert LegacyQueues(client, "prod/", ttl_seconds=0).take([OURS]) == 1
 
 
-def test_the_age_of_the_data_of_a_stopped_ingester_is_known(client: redis.Redis, earlier: LegacyQueues) -> None:
+def test_pending_upload_timestamps_of_the_given_ingesters_move_to_the_ring_key(
+    client: redis.Redis, earlier: LegacyQueues
+) -> None:
     client.zadd(UNUPLOADED_KEY, {"a": 5, "somebody": 6})
     earlier.take_marks(["a", "b"])
     assert client.zrange(f"prod/{UNUPLOADED_KEY}", 0, -1, withscores=True) == [(b"a", 5.0)]

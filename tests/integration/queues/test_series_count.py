@@ -107,7 +107,7 @@ def test_a_series_takes_few_bytes_and_everything_expires(client: redis.Redis) ->
     assert all(client.pttl(key) > 0 for key in client.keys("phlare:series:*"))
 
 
-def test_the_limit_of_the_window_may_grow_and_shrink(client: redis.Redis) -> None:
+def test_the_series_limit_can_be_raised_and_lowered_within_a_window(client: redis.Redis) -> None:
     shared = RedisLimits(client, LONG_SECONDS)
     assert rejected(shared, [group(number) for number in range(10)], 4) == tuple(range(4, 10))
     assert rejected(shared, [group(number) for number in range(10)], 2_000_000) == ()

@@ -25,7 +25,7 @@ pytestmark = pytest.mark.integration
 LONGEST_SECONDS = 45
 
 
-def test_pages_and_history_agree(server: Server, client: Client) -> None:
+def test_ring_api_status_api_and_history_agree_on_a_heartbeat_timeout(server: Server, client: Client) -> None:
     store = RedisRingStore(server.client(), RingConfig().name)
     for number, name in enumerate("abc"):
         store.publish(Instance(name, name, "", InstanceState.ACTIVE, (number,)), None, "started")

@@ -60,7 +60,7 @@ def test_heartbeats_continue_during_the_final_sleep(cluster: Cluster) -> None:
         pytest.param(True, False, None, True, id="kept by one that stays in the ring"),
     ],
 )
-def test_the_tokens_file_after_a_stop(
+def test_clearing_the_tokens_file_on_stop_depends_on_settings_and_unregistration(
     cluster: Cluster, tmp_path: Path, configured: bool, unregister: bool, override: bool | None, remains: bool
 ) -> None:
     member = member_with_file(cluster, tmp_path, configured)

@@ -28,7 +28,7 @@ def stored(cluster: Cluster, instance_id: str):  # type: ignore[no-untyped-def]
     return found
 
 
-def test_instances_join_and_a_reader_places_keys_on_them(cluster: Cluster) -> None:
+def test_instances_join_and_form_the_replica_set_of_a_key(cluster: Cluster) -> None:
     reader = cluster.reader()
     cluster.active("a", "b", "c")
     reader.wait_for(lambda: len(healthy_instances(reader.snapshot, WRITE, reader.now_ms())) == 3, 5)
@@ -115,7 +115,7 @@ def test_an_outage_is_recorded_once_by_any_number_of_observers(cluster: Cluster)
     assert re.fullmatch(r"heartbeats again after \d+ s", first.store.history()[0].reason)
 
 
-def test_an_emptied_store_is_filled_again_within_heartbeats(cluster: Cluster) -> None:
+def test_instances_register_again_with_their_tokens_after_redis_is_flushed(cluster: Cluster) -> None:
     reader = cluster.reader()
     cluster.active("a", "b")
     before = {name: stored(cluster, name) for name in "ab"}
@@ -289,7 +289,7 @@ def test_a_damaged_tokens_file_does_not_stop_the_start(cluster: Cluster, tmp_pat
     wait_until_active(member, 5)
 
 
-def test_an_observed_join_passes_through_joining(cluster: Cluster) -> None:
+def test_a_join_with_an_observe_period_passes_through_the_joining_state(cluster: Cluster) -> None:
     config = replace(cluster.config, join_after_seconds=0.1, observe_period_seconds=0.2)
     member = cluster.member("a", config=config)
     wait_until_active(member, 10)

@@ -25,7 +25,7 @@ class Clock:
         return self.seconds
 
 
-def test_a_restart_at_another_address_is_known_before_the_first_heartbeat(cluster: Cluster) -> None:
+def test_a_restart_publishes_its_new_address_and_zone_before_the_first_heartbeat(cluster: Cluster) -> None:
     config = replace(
         cluster.config, heartbeat_period_seconds=300.0, heartbeat_timeout_seconds=900.0, unregister_on_shutdown=False
     )

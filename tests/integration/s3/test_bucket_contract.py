@@ -152,7 +152,7 @@ def test_a_missing_local_file_is_not_mistaken_for_a_missing_object(bucket: Bucke
     assert list(bucket.list("")) == []
 
 
-def test_a_storage_that_renames_is_rejected_and_keeps_no_stray_copy(tmp_path: Path) -> None:
+def test_a_storage_that_renames_instead_of_overwriting_is_rejected_and_leaves_no_stray_object(tmp_path: Path) -> None:
     bucket = StorageBucket(FileSystemStorage(location=tmp_path))
     bucket.put("t/a", b"first")
     with pytest.raises(BucketError, match="overwrite existing objects") as caught:

@@ -111,7 +111,9 @@ def test_temporary_keys_open_the_bucket(store: StrictS3, block: Path, variables:
     assert store.refused == []
 
 
-def test_a_pod_assumes_the_role_that_its_three_variables_name(store: StrictS3, block: Path, tmp_path: Path) -> None:
+def test_a_web_identity_role_is_assumed_from_the_aws_environment_variables(
+    store: StrictS3, block: Path, tmp_path: Path
+) -> None:
     (tmp_path / "token").write_text("word of the cluster")
     role = {
         "AWS_ROLE_ARN": "arn:aws:iam::123456789012:role/profiles",
@@ -160,7 +162,7 @@ def test_uploads_and_reads_need_no_permission_to_list(store: StrictS3, block: Pa
         pytest.param({}, {}, "Unable to locate credentials", id="no credentials"),
     ],
 )
-def test_missing_credentials_or_permissions_are_named(
+def test_missing_credentials_or_permissions_are_reported(
     store: StrictS3, allowed: dict[str, bool], variables: dict[str, str], said: str
 ) -> None:
     for name, value in allowed.items():

@@ -70,7 +70,9 @@ def cluster(tmp_path: Path, cache: Path) -> Iterator[Cluster]:
     made.kill_everything()
 
 
-def test_pages_come_first_then_pushes_then_the_rest(cluster: Cluster, cache: Path) -> None:
+def test_the_first_start_serves_progress_pages_and_rejects_pushes_until_required_kernels_are_compiled(
+    cluster: Cluster, cache: Path
+) -> None:
     needed, direct = Unfinished(cache, "ingest.profiles.record.body_kernels"), Unfinished(cache, DIRECT_KERNELS)
     total, started_ms = len(first_kernel_modules()), time.time_ns() // 1_000_000
     labels, profile = {"service_name": "first"}, marked_profile("mark-taken")

@@ -104,7 +104,7 @@ def start(tmp_path: Path) -> Iterator[Callable[..., Up]]:
         run.process.wait()
 
 
-def test_up_becomes_ready_and_shuts_down_from_the_endpoint_inwards(start):
+def test_up_becomes_ready_and_stops_web_then_ingesters_then_redis(start):
     up = start("--ingesters", "2", "--replication-factor", "3", is_loaded=False)
     up.wait_until_ready()
     assert "Note: The replication factor is 3 but the ring has 2 instances: only 2 replicas" in up.text()

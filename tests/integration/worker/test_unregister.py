@@ -71,7 +71,7 @@ def break_the_bucket(machine: Machine) -> None:
         pytest.param("1", "0", InstanceState.LEAVING, id="uploaded, and told to stay"),
     ],
 )
-def test_flushing_and_leaving_are_two_settings(
+def test_an_ingester_unregisters_on_shutdown_only_if_flush_and_unregister_are_both_set(
     machine: Machine, client: redis.Redis, flush: str, unregister: str, remains: InstanceState | None
 ) -> None:
     machine.settings |= {"PHLARE_FLUSH_ON_SHUTDOWN": flush, "PHLARE_RING_UNREGISTER_ON_SHUTDOWN": unregister}
