@@ -71,7 +71,7 @@ def test_imports_point_one_way():
     assert ended.returncode == 0, ended.stdout + ended.stderr
 
 
-def test_file_names_say_what_is_inside():
+def test_no_module_has_a_generic_file_name():
     assert [path for path in sources() if path.name in EMPTY_NAMES] == []
 
 
@@ -85,11 +85,11 @@ def test_packages_re_export_nothing():
     assert set(found) == {ROOT / f"{name}/__init__.py" for name in ("phlareweb", "phlareweb/agent", "ingest/models")}
 
 
-def test_every_package_says_what_it_holds():
+def test_every_package_has_a_docstring():
     assert [path for path in packages() if not ast.get_docstring(ast.parse(path.read_bytes()))] == []
 
 
-def test_nothing_is_left_for_later():
+def test_no_todo_comments():
     marker = re.compile(r"#.*\b(TODO|FIXME|XXX|HACK)\b")
     files = [*sources(), *(ROOT / "tests").rglob("*.py")]
     found = [path for path in files if path.name != "test_architecture.py" and marker.search(path.read_text("utf-8"))]

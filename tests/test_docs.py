@@ -52,7 +52,7 @@ def problem_with(page: Path, text: str, target: str) -> str | None:
 
 
 @pytest.mark.parametrize("name", pages())
-def test_every_link_leads_somewhere(name: str) -> None:
+def test_every_relative_link_resolves(name: str) -> None:
     page = ROOT / name
     links = _LINK.findall(_CODE_BLOCK.sub("", page.read_text(encoding="utf-8")))
     found = {target: problem_with(page, text, target) for text, target in links if "://" not in target}

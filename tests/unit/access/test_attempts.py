@@ -42,7 +42,7 @@ def test_concurrent_attempts_count_towards_the_limit() -> None:
     assert [attempts.begin("a", 0) > 0 for _ in range(4)] == [False, False, True, True]
 
 
-def test_the_number_of_sources_is_bounded_and_the_quiet_one_is_forgotten() -> None:
+def test_number_of_tracked_sources_is_bounded_and_the_oldest_is_evicted() -> None:
     attempts = AttemptLimiter(allowed=1, period_seconds=60, max_sources=2)
     attempts.begin("a", 0)
     attempts.begin("b", 1)
@@ -53,7 +53,7 @@ def test_the_number_of_sources_is_bounded_and_the_quiet_one_is_forgotten() -> No
 
 
 @given(st.lists(st.tuples(st.sampled_from("abc"), st.integers(0, 30)), max_size=60), st.integers(1, 4))
-def test_no_window_from_a_first_failure_holds_more_than_are_allowed(steps: list[tuple[str, int]], allowed: int) -> None:
+def test_at_most_twice_the_allowed_attempts_pass_in_any_period(steps: list[tuple[str, int]], allowed: int) -> None:
     attempts = AttemptLimiter(allowed, period_seconds=20)
     now, begun = 0, []
     for source, pause in steps:
@@ -91,5 +91,5 @@ def test_many_sources_together_get_a_bounded_number_of_lines() -> None:
         ("not an address" * 10, ("not an address" * 10)[:64]),
     ],
 )
-def test_one_machine_is_one_source(address: str, source: str) -> None:
+def test_source_is_the_ipv4_address_or_the_ipv6_64_bit_prefix(address: str, source: str) -> None:
     assert source_of(address) == source

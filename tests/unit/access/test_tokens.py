@@ -37,7 +37,7 @@ def test_token_has_a_public_name_and_a_32_byte_secret() -> None:
 
 
 @given(st.binary(min_size=RANDOM_BYTES, max_size=RANDOM_BYTES), st.integers(0, RANDOM_BYTES * 8 - 1))
-def test_every_random_bit_counts(random_bytes: bytes, bit: int) -> None:
+def test_flipping_any_random_bit_changes_the_token(random_bytes: bytes, bit: int) -> None:
     other = bytearray(random_bytes)
     other[bit // 8] ^= 1 << bit % 8
     assert new_token(random_bytes).text != new_token(bytes(other)).text

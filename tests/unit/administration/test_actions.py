@@ -31,7 +31,7 @@ def test_the_table_holds_every_action() -> None:
 
 
 @pytest.mark.parametrize("action", list(RingAction))
-def test_an_action_leaves_one_line_with_its_outcome(action: RingAction) -> None:
+def test_action_writes_one_audit_entry_with_its_outcome(action: RingAction) -> None:
     scene = office()
     result = ACTIONS[action](scene.actions, "a")
     assert result.is_good

@@ -32,7 +32,7 @@ def test_results_are_in_the_order_of_the_probes() -> None:
         (ValueError("x" * 999), "x" * 300),
     ],
 )
-def test_a_part_that_fails_is_down_with_its_reason_in_one_line(error: Exception, detail: str) -> None:
+def test_failing_component_is_down_with_a_one_line_reason(error: Exception, detail: str) -> None:
     def fail() -> str:
         raise error
 
@@ -70,7 +70,7 @@ def test_late_response_is_reported_as_slow(seconds: float, is_timed: bool, healt
     assert found.health is health
 
 
-def test_a_part_that_hangs_is_down_and_keeps_one_thread() -> None:
+def test_hanging_component_is_down_and_occupies_only_one_thread() -> None:
     released, calls = threading.Event(), []
 
     def hang() -> str:

@@ -169,7 +169,7 @@ def test_each_fault_is_reported_with_a_remedy(
     assert json.loads(json.dumps(found.as_json()))["lines"] == list(found.lines)
 
 
-def test_a_lost_redis_is_one_cause_since_it_was_lost() -> None:
+def test_redis_outage_is_a_single_cause_dated_from_its_start() -> None:
     found = judge(facts(on("x", "y", "z"), redis_faults={"x": DEAD}, reports={"i0": CUT_OFF}))
     assert ([cause.kind for cause in found.causes], found.since_ms) == (["redis-away"], DEAD.since_ms)
 

@@ -75,7 +75,7 @@ def test_rejected_configuration_names_the_problem(text: str, words: str) -> None
         "headers: {<<: {log_file: app.log}}",
     ],
 )
-def test_keys_of_a_payload_are_data(fields: str) -> None:
+def test_payload_keys_are_passed_through_unchanged(fields: str) -> None:
     written = yaml.safe_load(files_of(AlertmanagerConfig(integration(fields)))[CONFIG_FILE])
     assert written["receivers"] == yaml.safe_load(integration(fields))["receivers"]
 

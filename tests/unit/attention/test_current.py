@@ -13,7 +13,7 @@ from tests.support.ring.rings import NOW_MS, snapshot, spaced
 MINUTE_MS = 60_000
 
 
-def test_a_full_disk_comes_with_what_to_do() -> None:
+def test_full_disk_finding_includes_a_remedy() -> None:
     reports = {"i1": IngesterReport(rejection="/srv has 400 MiB free.", rejecting_since_ms=NOW_MS - 5_000)}
     verdict = judge(HealthFacts(snapshot(spaced("AAA", "abc"), zones=True), NOW_MS, 15_000, reports))
     (found,) = of_server(verdict)

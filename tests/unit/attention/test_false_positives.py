@@ -21,7 +21,7 @@ def services() -> list[Service]:
 
 
 @pytest.mark.slow
-def test_two_weeks_of_ten_services_have_one_false_sentence_at_most(services: list[Service]) -> None:
+def test_ten_services_raise_at_most_one_false_positive_in_two_weeks(services: list[Service]) -> None:
     hours = range(LOAD_HOURS, WEEKS * HOURS_OF_WEEK, EVERY)
     said = sum(
         times_said([judge(hour) for hour in hours]) for one in services for judge in (one.says_load, one.says_memory)
@@ -29,14 +29,14 @@ def test_two_weeks_of_ten_services_have_one_false_sentence_at_most(services: lis
     assert said <= 1
 
 
-def test_a_service_that_takes_30_percent_more_at_equal_load_is_named_within_a_day(services: list[Service]) -> None:
+def test_30_percent_more_cpu_at_equal_load_is_detected_within_a_day(services: list[Service]) -> None:
     rise = np.where(np.arange(WEEKS * HOURS_OF_WEEK) >= BEGINS, 1.3, 1.0)
     slower = [replace(one, cores=one.cores * rise) for one in services]
     named = [any(one.says_load(BEGINS + hour) for hour in range(1, DAY + 1)) for one in slower]
     assert sum(named) >= len(named) - 1
 
 
-def test_memory_that_grows_by_one_percent_an_hour_is_named_within_a_day(services: list[Service]) -> None:
+def test_memory_growth_of_one_percent_per_hour_is_detected_within_a_day(services: list[Service]) -> None:
     leak = 1.01 ** np.maximum(0, np.arange(WEEKS * HOURS_OF_WEEK) - BEGINS)
     leaking = [replace(one, memory=one.memory * leak) for one in services]
     # Pods that a deploy replaced within the day lost what they leaked.

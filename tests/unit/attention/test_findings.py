@@ -35,7 +35,7 @@ def test_dismissed_finding_is_hidden_until_it_changes(later: Later) -> None:
     assert SEEN.hides(msgspec.structs.replace(SLOWER, **later.changes)) == later.is_hidden
 
 
-def test_the_server_comes_first_and_of_one_kind_the_worst() -> None:
+def test_findings_are_sorted_by_kind_with_the_server_first_then_by_size() -> None:
     more = msgspec.structs.replace(SLOWER, subject="other", size=40.0)
     server = msgspec.structs.replace(SLOWER, kind=FindingKind.SERVER, size=1.0)
     silent = msgspec.structs.replace(SLOWER, kind=FindingKind.SILENT, size=99.0)

@@ -74,7 +74,7 @@ def test_a_release_that_has_just_started_is_not_judged_yet() -> None:
     assert len(scene.analyse(1)) == 1
 
 
-def test_it_is_compared_again_with_twice_the_profiles() -> None:
+def test_release_is_compared_again_when_its_profile_count_doubles() -> None:
     scene = Scene([release("1.5", 20)])
     scene.analyse()
     scene.profiles = 199
@@ -96,7 +96,7 @@ def test_old_release_is_still_reported_until_the_next_begins() -> None:
     assert scene.analyse(600) == []
 
 
-def test_a_withdrawn_canary_leaves_the_page() -> None:
+def test_finding_of_a_withdrawn_canary_is_removed() -> None:
     scene = Scene([release("1.5", 20)], running={"1.4": range(-90, 3), "1.5": range(-20, 1)})
     assert len(scene.analyse(2)) == 1
     scene.running["1.4"] = range(-90, 7)

@@ -74,7 +74,7 @@ def test_stalls_during_start_ups_are_not_reported() -> None:
     assert tenant.findings() == []
 
 
-def test_a_release_that_was_replaced_leaves_the_page() -> None:
+def test_stall_finding_is_removed_when_its_release_is_replaced() -> None:
     stall(tenant := running(range(70, 7, -1)), range(30, 7, -1))
     running(range(7, 0, -1), "1.6", tenant)
     assert [one.kind for one in tenant.findings(minutes_ago=7)] == [FindingKind.STALL]

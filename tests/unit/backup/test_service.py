@@ -249,7 +249,7 @@ def test_blocks_that_are_compacted_during_the_run_are_there_in_their_outputs(sce
     assert scene.restored() == scene.state()
 
 
-def test_a_run_that_fails_at_any_download_leaves_the_last_generation_and_is_completed(scene: Scene) -> None:
+def test_failed_download_keeps_the_last_generation_and_the_next_run_succeeds(scene: Scene) -> None:
     scene.back_up()
     before = scene.state()
     scene.compact()

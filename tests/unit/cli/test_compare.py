@@ -49,12 +49,12 @@ def sent_parameters(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
 @pytest.mark.parametrize(
     ("limit", "code"), [("+2pp", 1), ("+3.5pp", 0), ("-2pp", 1), ("-5pp", 0), ("3.5", 1), ("much", 2), ("5000pp", 2)]
 )
-def test_only_a_certain_change_beyond_the_limit_fails(sent_parameters: dict[str, str], limit: str, code: int) -> None:
+def test_fail_if_threshold_determines_the_exit_code(sent_parameters: dict[str, str], limit: str, code: int) -> None:
     ended = CliRunner().invoke(cli, ["compare", "--base", 'version="1"', "--head", 'version="2"', "--fail-if", limit])
     assert ended.exit_code == code, ended.output
 
 
-def test_labels_selectors_and_times_name_a_side(sent_parameters: dict[str, str]) -> None:
+def test_base_and_head_accept_a_selector_or_a_timestamp(sent_parameters: dict[str, str]) -> None:
     words = ["compare", "--service", "web", "--from", "now-10m", "--base", "1700000000", "--head", '{version="2"}']
     assert CliRunner().invoke(cli, words).exit_code == 1
     assert (sent_parameters["left_query"], sent_parameters["right_query"]) == (
@@ -81,7 +81,7 @@ def test_a_server_that_does_not_respond_is_no_regression(monkeypatch: pytest.Mon
     assert ended.exit_code == 2
 
 
-def test_names_stay_text(sent_parameters: dict[str, str]) -> None:
+def test_function_names_are_escaped_in_text_markdown_and_junit(sent_parameters: dict[str, str]) -> None:
     reported = comparison(finding(EVIL, 3.0))
     limit = Limit("+", 1)
     assert "\x1b" not in as_text(reported, limit)

@@ -25,7 +25,7 @@ from ingest.profiles.reasons import Reason
         (-86_400.0, CheckStatus.FAILED),
     ],
 )
-def test_clocks_that_differ_are_named_and_fail_where_profiles_are_rejected(
+def test_clock_skew_is_a_warning_from_30_seconds_and_a_failure_from_10_minutes(
     offset_seconds: float | None, verdict: CheckStatus
 ):
     finding = judge_clock("phlareweb", offset_seconds)

@@ -55,7 +55,7 @@ def test_each_day_has_its_share_by_version(monkeypatch: pytest.MonkeyPatch) -> N
     assert (served.parameters["query"], served.parameters["group_by"]) == (r'{service_name="a\"b"}', "version")
 
 
-def test_hours_that_may_count_twice_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_hours_that_may_be_double_counted_get_a_warning(monkeypatch: pytest.MonkeyPatch) -> None:
     _, result = run(monkeypatch, {**RESPONSE, "repeated": RESPONSE["missing"]})
     assert "Totals for 2024-10-04 22:00 to 2024-10-05 00:00" in result.stderr
 

@@ -29,7 +29,7 @@ def test_amounts_have_a_unit_that_fits(value: float, unit: str, shown: str):
     assert amount(value, unit) == shown
 
 
-def test_columns_are_aligned_and_numbers_stand_on_the_right():
+def test_table_aligns_columns_and_right_aligns_numbers():
     assert table(["name", "self"], [["main", "1"], ["run", "100"]], right=(1,)) == "name  self\nmain     1\nrun    100"
 
 
@@ -38,14 +38,14 @@ def test_name_cannot_inject_terminal_escape_sequences():
     assert "\x1b" not in table(["name"], [["\x1b]0;title\x07"]])
 
 
-def test_a_share_of_nothing_is_no_number():
+def test_share_of_a_zero_total_is_a_dash():
     assert (share(1, 4), share(0, 0)) == ("25.0 %", "-")
 
 
 HOSTILE = "\x1b[31m\x9b2J\r\u202eevil"
 
 
-def test_json_for_programs_is_harmless_on_a_terminal_and_keeps_its_values(capsys: pytest.CaptureFixture[str]):
+def test_json_output_escapes_control_characters_and_round_trips(capsys: pytest.CaptureFixture[str]):
     print_json({"name": HOSTILE, "city": "Köln"})
     out = capsys.readouterr().out
     assert all(line.isprintable() for line in out.split("\n"))

@@ -55,7 +55,7 @@ def test_response_is_mapped_to_a_verdict(given: ServerResponse, expected: FileRe
 @pytest.mark.parametrize(
     ("retry_after", "seconds"), [("3", 3.0), ("", 1.0), ("soon", 1.0), ("9999999", 1.0), ("-1", 1.0)]
 )
-def test_a_pause_is_as_long_as_the_server_asks(retry_after: str, seconds: float):
+def test_retry_delay_follows_retry_after_or_defaults_to_one_second(retry_after: str, seconds: float):
     assert pause_seconds(ServerResponse(503, {"retry-after": retry_after}, b"")) == seconds
 
 
@@ -77,7 +77,7 @@ def row(**more: Any) -> dict[str, Any]:
         (row(service_name="\x1b[2J"), "\\x1b[2J:process_cpu"),
     ],
 )
-def test_a_row_of_the_inbox_is_a_line(given: dict[str, Any], said: str):
+def test_inbox_row_is_formatted_as_a_line(given: dict[str, Any], said: str):
     assert said in row_line(given)
 
 

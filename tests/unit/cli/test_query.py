@@ -35,7 +35,7 @@ def test_the_type_is_that_of_the_selected_series() -> None:
     assert chosen_type('{service_name="web"}', served) == CPU
 
 
-def test_several_types_are_named() -> None:
+def test_ambiguous_profile_type_error_lists_the_candidates() -> None:
     with pytest.raises(click.UsageError, match=r"alloc_space.*inuse_space"):
         chosen_type('{service_name="cart"}', Served(cart=HEAP))
 

@@ -45,6 +45,6 @@ def test_a_bad_option_is_a_usage_error_without_secrets(
     assert "hunter2" not in printed
 
 
-def test_a_missing_command_is_named() -> None:
+def test_command_not_found_is_reported() -> None:
     with pytest.raises(SystemExit, match="no-such-program: No such file or directory"):
         run(["--url", "http://127.0.0.1:1", "no-such-program"])

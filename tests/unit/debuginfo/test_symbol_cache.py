@@ -72,7 +72,7 @@ def test_newer_symbols_replace_cached_ones_and_old_addresses_are_evicted() -> No
     assert len(scene.requests) == 3
 
 
-def test_symbols_that_are_gone_or_damaged_leave_addresses() -> None:
+def test_missing_or_damaged_symbols_leave_addresses_unsymbolized() -> None:
     scene = Scene()
     scene.bucket.delete(object_key("team-a", A, "symbols"))
     scene.bucket.put(object_key("team-a", B, "symbols"), b"damaged")

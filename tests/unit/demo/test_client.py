@@ -40,7 +40,7 @@ def busy(retry_after: str) -> ScriptedResponse:
     return ScriptedResponse(503, {"reason": "ingester_unavailable", "message": "busy"}, (("Retry-After", retry_after),))
 
 
-def test_the_labels_are_in_the_address_and_the_time_is_in_the_profile() -> None:
+def test_labels_are_in_the_query_string_and_the_timestamp_is_in_the_profile() -> None:
     with serving(STORED) as script:
         verdict = pushed(script.url, Waits(), "team-a")
 
@@ -76,7 +76,7 @@ def test_a_token_is_sent_as_bearer() -> None:
         pytest.param("", 1.0, id="a second when it names nothing"),
     ],
 )
-def test_a_busy_server_gets_the_same_bytes_again_after(retry_after: str, seconds: float) -> None:
+def test_busy_server_is_retried_with_the_same_body_according_to_retry_after(retry_after: str, seconds: float) -> None:
     waits = Waits()
     with serving(busy(retry_after), ScriptedResponse(429, {}, (("Retry-After", retry_after),)), STORED) as script:
         verdict = pushed(script.url, waits)
@@ -86,7 +86,7 @@ def test_a_busy_server_gets_the_same_bytes_again_after(retry_after: str, seconds
     assert len({body for _, _, body in script.requests}) == 1
 
 
-def test_a_server_that_stays_busy_is_left_alone_in_the_end() -> None:
+def test_retries_to_a_busy_server_stop_after_max_attempts() -> None:
     with serving(busy("1")) as script:
         verdict = pushed(script.url, Waits())
 
@@ -94,7 +94,7 @@ def test_a_server_that_stays_busy_is_left_alone_in_the_end() -> None:
     assert len(script.requests) == MAX_ATTEMPTS
 
 
-def test_a_rejection_is_not_repeated() -> None:
+def test_rejected_push_is_not_retried() -> None:
     with serving(ScriptedResponse(400, {"reason": "not_in_ingestion_window", "message": "too old"}), STORED) as script:
         verdict = pushed(script.url, Waits())
 
@@ -113,14 +113,14 @@ def test_a_response_that_is_not_json_is_named_by_its_status() -> None:
         assert pushed(script.url, Waits()) == DemoPushResult(False, ("http_404",))
 
 
-def test_giving_up_ends_the_waiting() -> None:
+def test_aborted_wait_stops_the_retries() -> None:
     with serving(busy("1")) as script:
         pushed(script.url, Waits(give_up_at=2))
 
     assert len(script.requests) == 2
 
 
-def test_an_unreachable_server_is_tried_with_growing_pauses() -> None:
+def test_unreachable_server_is_retried_with_exponential_backoff() -> None:
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         url = f"http://127.0.0.1:{probe.getsockname()[1]}"

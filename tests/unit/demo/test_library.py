@@ -74,7 +74,7 @@ def test_the_folder_stays_small() -> None:
 
 
 @pytest.mark.parametrize("recording", RECORDINGS, ids=lambda one: one.name)
-def test_no_recording_names_somebodys_home(recording: DemoRecording) -> None:
+def test_no_recording_contains_a_home_or_tmp_path(recording: DemoRecording) -> None:
     content = gzip.decompress(recording.raw())
 
     assert not [home for home in (b"/root/", b"/home/", b"/tmp/", b"/Users/") if home in content]

@@ -56,7 +56,7 @@ def test_a_second_run_a_minute_later_repeats_what_both_cover() -> None:
 @pytest.mark.parametrize(
     "cut_ns", [START_NS + 1, START_NS + 61 * NS_PER_SECOND, END_NS - 7 * NS_PER_SECOND, END_NS - 1], ids=str
 )
-def test_following_on_neither_skips_nor_repeats(cut_ns: int) -> None:
+def test_adjacent_ranges_neither_skip_nor_repeat_pushes(cut_ns: int) -> None:
     assert [*pushes(START_NS, cut_ns), *pushes(cut_ns, END_NS)] == pushes()
 
 
@@ -87,6 +87,6 @@ def test_the_load_rises_and_falls_over_the_day_of_the_shop() -> None:
     assert means[-1] > 1.3 * means[0]
 
 
-def test_the_labels_are_ones_the_database_takes() -> None:
+def test_labels_pass_validation_unchanged() -> None:
     for labels in {push.labels for push in pushes()}:
         assert prepare_series_labels(labels, Limits()) == labels

@@ -165,7 +165,7 @@ def test_writes_beyond_the_outstanding_bytes_limit_are_rejected(batcher: Batcher
     assert not batcher.submit([one_write(b"x" * 600)])
 
 
-def test_a_batch_that_only_waits_for_a_third_replica_gives_way_to_a_new_push(batcher: Batcher, wire: Wire) -> None:
+def test_batch_waiting_only_for_its_third_replica_does_not_block_a_new_push(batcher: Batcher, wire: Wire) -> None:
     batch = send(batcher, wire, one_write(b"x" * 600))
     acknowledge(batcher, batch, "a", STORED)
     acknowledge(batcher, batch, "b", STORED)

@@ -112,7 +112,7 @@ def test_payload_is_retained_until_the_unavailable_ingester_acks(batcher: Batche
     assert wire.discarded == list(batch.payloads), "an answer that comes twice changes nothing"
 
 
-def test_a_hint_that_was_not_left_is_not_waited_for(batcher: Batcher, wire: Wire) -> None:
+def test_hint_that_could_not_be_queued_is_not_awaited(batcher: Batcher, wire: Wire) -> None:
     wire.codes = {"c": AckCode.OVERLOADED}
     batch, [write] = send(batcher, wire, C_DOWN)
     acknowledge(batcher, batch, "a")
@@ -164,7 +164,7 @@ def test_an_ingester_that_returns_mid_batch_gets_one_message_and_counts_where_it
     assert sorted(wire.discarded) == sorted(batch.payloads)
 
 
-def test_a_hint_is_forgotten_with_its_payload_and_beyond_a_bound(
+def test_hinted_batches_are_bounded_and_expire(
     batcher: Batcher, wire: Wire, clock: Clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(batcher_module, "MAX_HINTED_BATCHES", 3)

@@ -52,7 +52,7 @@ def test_empty_ring_sends_nothing_and_is_reported_to_the_client(
     assert (willing.batches, willing.discarded, willing.batcher.outstanding_bytes) == ([], [], 0)
 
 
-def test_rules_for_sample_types_hold_without_rules_for_labels(willing: ScriptedIngesters) -> None:
+def test_sample_type_relabeling_applies_without_label_relabeling_rules(willing: ScriptedIngesters) -> None:
     limits = Limits(sample_type_relabeling_rules="[{action: drop, regex: '.*'}]")
     result = willing.distributor(limits_of=lambda tenant: limits).push("team-a", [one_series()], "push-1")
     assert [(item.outcome, item.reason) for item in result.items] == [(Outcome.EMPTY, Reason.DROPPED_BY_RELABEL_RULES)]

@@ -210,7 +210,7 @@ def test_push_not_prepared_by_its_deadline_reports_the_timeout(threads: ThreadPo
     assert outcomes([first]) == {Outcome.STORED}
 
 
-def test_a_profile_of_a_new_series_that_was_read_and_not_sent_at_the_deadline_is_not_called_stored(
+def test_new_series_profile_read_but_unsent_at_the_deadline_is_reported_as_failed(
     threads: ThreadPoolExecutor,
 ) -> None:
     gates = [Gate(), Gate(), Gate()]
@@ -270,7 +270,7 @@ def inflating(members: int) -> RawSeries:
     [inflating(members=1), inflating(members=2), one_series(0, module.MAX_BATCHED_ITEMS + 1)],
     ids=["large once decompressed", "larger than it claims", "many profiles"],
 )
-def test_a_small_push_that_is_much_work_delays_no_other(threads: ThreadPoolExecutor, series: RawSeries) -> None:
+def test_small_but_expensive_push_delays_no_other_push(threads: ThreadPoolExecutor, series: RawSeries) -> None:
     gate = Gate()
 
     def place(placement: str) -> ReplicaSet:

@@ -134,7 +134,7 @@ def test_split_profile_reports_its_stored_and_rejected_parts() -> None:
         assert (item.samples, item.series_count) == ((1, 1) if outcome is Outcome.REJECTED else (0, 0))
 
 
-def test_a_push_that_cannot_be_taken_now_is_rejected_before_it_costs_anything() -> None:
+def test_push_is_rejected_before_any_processing_while_redis_is_full() -> None:
     closed: list[Rejection] = [Rejection(Reason.REDIS_FULL, "nearly full")]
     ingesters = ScriptedIngesters(always(OK, OK, OK))
     distributor = Distributor(

@@ -42,7 +42,7 @@ def taken(limiter: RateLimiter, size: int, limits: Limits = LIMITS, pushes: int 
     return pushes
 
 
-def test_the_burst_comes_at_once_and_then_the_rate(limiter: RateLimiter, clock: Clock) -> None:
+def test_limiter_allows_one_burst_then_refills_at_the_rate(limiter: RateLimiter, clock: Clock) -> None:
     assert taken(limiter, 100) == 50
     clock.seconds += 1
     assert taken(limiter, 100) == 10

@@ -199,7 +199,7 @@ def test_without_a_replica_set_the_message_stays_and_the_reason_is_reported() ->
     assert ingesters.batches == []
 
 
-def test_a_round_ends_when_its_time_is_spent_and_the_next_one_goes_on() -> None:
+def test_run_stops_at_its_time_budget_and_the_next_run_continues() -> None:
     queues = MemoryQueues(*([record(number)] for number in range(8)))
     first = reroute(queues, ScriptedIngesters(STORING), step=3.0)
     assert 0 < first.messages < 8
@@ -243,7 +243,7 @@ class TestWhoseQueueIsDue:
         assert watch.due({"a", "b"}, {"b"}, 63) == [], "and gone again: the time counts anew"
         assert watch.due({"a", "b"}, {"b"}, 124) == ["a"]
 
-    def test_the_longest_absence_comes_first(self) -> None:
+    def test_longest_absent_ingester_is_due_first(self) -> None:
         watch = AbsenceWatch(10)
         watch.due({"z"}, set(), 0)
         watch.due({"z", "a"}, set(), 5)

@@ -170,7 +170,9 @@ def test_series_is_looked_up_once_per_window_and_every_time_while_the_registry_i
     ],
     ids=["a quorum stores them", "some are too old", "two ingesters do not know metrics yet"],
 )
-def test_a_quorum_decides(ingesters: ScriptedIngesters, codes: tuple[AckCode, ...], reason: Reason | None) -> None:
+def test_quorum_of_acks_decides_the_outcome(
+    ingesters: ScriptedIngesters, codes: tuple[AckCode, ...], reason: Reason | None
+) -> None:
     ingesters.answer = always(*codes)
     assert push(ingesters, GOOD).items[-1].reason is reason
 

@@ -254,7 +254,7 @@ def test_samples_beyond_retention_and_limits_are_counted_and_left_out(target: Ta
     assert [block.meta.retention_rule for block in target.blocks] == ['{__name__="kept"}', ""]
 
 
-def test_many_runs_become_a_block_for_each_day_and_hours_for_a_part_of_one(target: Target, monkeypatch) -> None:
+def test_import_in_many_runs_gives_day_blocks_and_hour_blocks_for_a_partial_day(target: Target, monkeypatch) -> None:
     monkeypatch.setattr("ingest.importing.openmetrics._BYTES_AT_ONCE", 100)
     target.room = MemoryLimits(samples=4, runs=2)
     lines = [f"m{number} {hour} {MIDNIGHT + 3600 * hour}" for number in range(2) for hour in range(26)]

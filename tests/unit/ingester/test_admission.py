@@ -79,7 +79,7 @@ def test_future_timestamp_narrows_the_accepted_range() -> None:
         (TenantTimes(10, 4), 12, False, TenantTimes(12, 4)),
     ],
 )
-def test_times_are_learnt_from_heads_and_blocks(
+def test_tenant_times_are_updated_from_heads_and_blocks(
     seen: TenantTimes | None, max_time_ns: int, sealed_in_order: bool, expected: TenantTimes
 ) -> None:
     assert after_part(seen, max_time_ns, sealed_in_order) == expected

@@ -109,7 +109,7 @@ def test_low_disk_space_evicts_only_uploaded_blocks_early(ingesters: Ingesters) 
     assert [part.part_id for part in store.parts(TENANT)] == [first.name]
 
 
-def test_a_disk_with_room_keeps_everything(ingesters: Ingesters) -> None:
+def test_nothing_is_evicted_with_enough_free_space(ingesters: Ingesters) -> None:
     ingesters.files = Shrinking(ingesters.directory / "blocks", lambda blocks: 200 * MIB)
     store = ingesters.open()
     for path in three_blocks(store):

@@ -35,7 +35,7 @@ def with_blocks(ingesters: Ingesters, count: int) -> list[Path]:
     return [block.directory for block in store.blocks.to_upload()]
 
 
-def test_half_written_and_half_deleted_things_are_removed(ingesters: Ingesters) -> None:
+def test_startup_removes_temporary_files_and_half_deleted_blocks(ingesters: Ingesters) -> None:
     (block,) = with_blocks(ingesters, 1)
     root, tenant = ingesters.directory, block.parent
     half_deleted = tenant / ("01" + "8" * 24)

@@ -12,7 +12,7 @@ from tests.support.storage.stores import TENANT, Ingesters, payload
 SECOND_NS = 10**9
 
 
-def test_the_oldest_of_heads_and_waiting_blocks_counts_until_it_is_uploaded(tmp_path: Path) -> None:
+def test_oldest_unuploaded_time_covers_heads_and_blocks_awaiting_upload(tmp_path: Path) -> None:
     ingesters = Ingesters(tmp_path)
     ingesters.now_ns = 100 * SECOND_NS
     store = ingesters.open()
@@ -39,7 +39,7 @@ def test_the_oldest_of_heads_and_waiting_blocks_counts_until_it_is_uploaded(tmp_
 
 
 @pytest.mark.parametrize(("lookback_seconds", "problems"), [(3915.0, 0), (3914.0, 1)])
-def test_a_look_back_shorter_than_data_stays_on_ingesters_is_rejected(
+def test_shard_lookback_shorter_than_the_maximum_upload_delay_is_rejected(
     tmp_path: Path, lookback_seconds: float, problems: int
 ) -> None:
     config = IngestConfig(

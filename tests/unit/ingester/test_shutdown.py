@@ -35,7 +35,7 @@ def test_a_prepared_shutdown_drains_unregisters_and_forgets_the_tokens() -> None
     assert ShutdownPlan(flush=True, unregister=True, clear_tokens=True) == HAND_OVER
 
 
-def test_the_marker_survives_restarts_until_it_is_taken_back(tmp_path: Path) -> None:
+def test_marker_survives_restarts_until_it_is_unset(tmp_path: Path) -> None:
     assert not ShutdownMarker(tmp_path).is_set
     assert ShutdownMarker(tmp_path).set()
     after_restart = ShutdownMarker(tmp_path)

@@ -136,7 +136,7 @@ def test_writes_are_rejected_as_overload_while_sealed_heads_fill_the_memory(inge
     assert store.commit([payload(2)]) == [STORED]
 
 
-def test_a_full_disk_makes_the_ingester_read_only_until_there_is_room(ingesters: Ingesters) -> None:
+def test_full_disk_makes_the_ingester_read_only_until_space_is_free(ingesters: Ingesters) -> None:
     store = ingesters.open()
     store.commit([payload(1)])
     ingesters.config = {"min_free_disk_bytes": 1 << 62}
@@ -201,7 +201,7 @@ def copies(directory: Path, target: Path) -> Iterator[Path]:
         yield target
 
 
-def test_a_log_cut_anywhere_gives_a_prefix_of_what_was_committed(ingesters: Ingesters, tmp_path: Path) -> None:
+def test_wal_truncated_anywhere_replays_a_prefix_of_the_commits(ingesters: Ingesters, tmp_path: Path) -> None:
     store = ingesters.open()
     for number in range(1, 8):
         store.commit([payload(number)])

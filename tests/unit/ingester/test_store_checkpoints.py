@@ -57,7 +57,7 @@ def busy(store: IngesterStore, numbers: range) -> None:
             write_out(store)
 
 
-def test_a_log_held_back_by_a_quiet_tenant_is_freed_and_replays_to_the_same(ingesters: Ingesters) -> None:
+def test_checkpoint_shrinks_a_wal_pinned_by_an_idle_tenant_and_replay_is_unchanged(ingesters: Ingesters) -> None:
     store = ingesters.open()
     store.commit([payload(1, 2, tenant=QUIET)])
     busy(store, range(100))
@@ -127,7 +127,7 @@ def test_a_log_that_is_needed_or_small_is_left_alone(ingesters: Ingesters) -> No
     assert checkpoint(store) == 0, "it is within its bound"
 
 
-def test_a_sealed_head_that_finds_no_room_for_its_block_is_sealed_again_from_a_checkpoint(
+def test_sealed_head_whose_block_write_failed_is_restored_as_sealed_from_a_checkpoint(
     ingesters: Ingesters,
 ) -> None:
     store = ingesters.open()
@@ -151,7 +151,7 @@ def test_a_sealed_head_that_finds_no_room_for_its_block_is_sealed_again_from_a_c
     assert again.write_blocks() == 1
 
 
-def test_segments_that_begin_inside_a_head_with_a_block_are_not_taken_for_records_without_a_head(
+def test_checkpoint_leaves_no_orphan_records_of_a_head_already_written_as_a_block(
     ingesters: Ingesters,
 ) -> None:
     store = ingesters.open()

@@ -84,7 +84,7 @@ def test_every_other_row_is_there_whichever_record_is_damaged(tmp_path: Path, wi
         assert held(Ingesters(copy).open())[9] == 1
 
 
-def test_a_head_whose_opening_is_lost_gets_another_name_and_keeps_its_rows(tmp_path: Path) -> None:
+def test_head_whose_open_record_is_damaged_gets_a_new_id_and_keeps_its_rows(tmp_path: Path) -> None:
     ingesters = filled(tmp_path / "whole", with_blocks=False)
     names = {part.part_id for part in ingesters.open().parts("team-a")}
     opening = next(
@@ -236,7 +236,7 @@ def test_each_cut_gives_the_heads_and_rows_of_the_whole_records_before_it(quick_
     assert check_cuts(ingesters, quick_path / "copy", recognizer(records)) > RECORD_HEADER_BYTES * len(records)
 
 
-def test_each_cut_of_the_log_of_late_profiles_leaves_those_in_order_alone(quick_path: Path) -> None:
+def test_truncating_the_write_behind_log_anywhere_does_not_affect_in_order_profiles(quick_path: Path) -> None:
     ingesters = Ingesters(quick_path / "ingester")
     fill_late(ingesters)
     records = records_of(ingesters.directory, "wbl")

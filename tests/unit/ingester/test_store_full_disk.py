@@ -142,7 +142,7 @@ def test_tested_disk_sizes_cover_zero_and_several_profiles(tmp_path: Path) -> No
     assert counts[1] >= 3
 
 
-def test_a_block_that_finds_no_room_leaves_its_head_readable_and_is_written_later(tmp_path: Path) -> None:
+def test_block_write_on_a_full_disk_leaves_the_head_readable_and_succeeds_later(tmp_path: Path) -> None:
     files = FaultyFiles()
     store = open_store(tmp_path, files)
     store.commit([payload(1)])

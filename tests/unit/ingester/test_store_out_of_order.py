@@ -49,7 +49,7 @@ def logged(ingesters: Ingesters, name: str) -> list[bytes]:
     return [bytes(record.data) for record in records if record.kind == RecordKind.PUSH]
 
 
-def test_now_and_a_minute_ago_are_taken_and_an_hour_ago_is_too_old(ingesters: Ingesters) -> None:
+def test_out_of_order_profile_is_accepted_within_the_window_and_rejected_beyond_it(ingesters: Ingesters) -> None:
     store = ingesters.open()
     times = (NOW, NOW - MINUTE, NOW - 60 * MINUTE)
     assert [store.commit([payload(time_ns)]) for time_ns in times] == [[STORED], [STORED], [TOO_OLD]]
@@ -122,7 +122,7 @@ def test_timestamp_of_an_unlogged_profile_does_not_advance_the_window(ingesters:
     assert store.status().late_heads == 0
 
 
-def test_each_tenant_has_an_order_of_its_own(ingesters: Ingesters) -> None:
+def test_out_of_order_window_is_per_tenant(ingesters: Ingesters) -> None:
     store = ingesters.open()
     store.commit([payload(NOW), payload(NOW - 60 * MINUTE, tenant="other")])
     assert held(store, "other") == once(NOW - 60 * MINUTE)
@@ -173,7 +173,7 @@ def test_the_order_of_a_tenant_is_known_again_after_a_restart(
     assert {row.time_ns for block in blocks for row in read_rows(block)} == late
 
 
-def test_late_heads_count_in_the_bounds_and_are_sealed_with_the_others(ingesters: Ingesters) -> None:
+def test_out_of_order_heads_count_towards_memory_limits_and_are_sealed_with_the_others(ingesters: Ingesters) -> None:
     store = ingesters.open()
     store.commit([payload(NOW)])
     alone = store.status().head_bytes

@@ -21,7 +21,7 @@ def empty_cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Non
     kernel_cache.root.cache_clear()
 
 
-def test_the_first_kernels_come_first_and_call_no_later_one() -> None:
+def test_first_kernels_have_the_highest_priority_and_depend_on_no_later_kernel() -> None:
     first, core = set(first_kernel_modules()), set(kernel_cache.core_kernel_modules())
     needs = kernel_cache.needs(kernel_cache.kernel_modules())
     order = sorted(needs, key=urgencies(needs).__getitem__, reverse=True)
@@ -54,7 +54,7 @@ def test_a_kernel_is_awaited_until_it_is_compiled_or_its_compiler_has_ended() ->
     assert not abandoned
 
 
-def test_a_new_checkout_keeps_its_kernels_where_the_package_does_and_an_older_one_keeps_its_own(tmp_path: Path) -> None:
+def test_new_checkout_uses_the_shared_kernel_cache_and_an_existing_one_keeps_its_own(tmp_path: Path) -> None:
     new, older = (tmp_path / name / "ingest" / "jit" / "__pycache__" / "kernels" for name in ("new", "older"))
     new.parent.parent.mkdir(parents=True)
     older.mkdir(parents=True)

@@ -44,7 +44,7 @@ def test_kernels_of_formats_merges_and_promql_are_compiled_later() -> None:
     }
 
 
-def test_a_process_starts_with_the_core(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_warm_up_core_loads_the_core_kernel_modules(monkeypatch: pytest.MonkeyPatch) -> None:
     loaded: list[str] = []
     monkeypatch.setattr(decorators, "warm_up_module", loaded.append)
     decorators.warm_up_core()

@@ -53,7 +53,7 @@ def test_both_protocol_versions_decode_histograms_beside_floats(is_float: bool) 
         assert (found.histograms.times_ms.tolist(), histograms(found), found.refused) == ([*range(10, 15)], SENT, [])
 
 
-def test_buckets_finer_than_promql_knows_are_merged_and_a_promise_of_no_reset_is_not_kept() -> None:
+def test_schema_above_8_is_downscaled_and_the_no_reset_hint_is_dropped() -> None:
     sent = message("{{schema:10 count:15 offset:3 buckets:[1 2 4] n_buckets:[8]}}", 1) + whole(14, 2)
     assert histograms(read(sent)) == [Histogram.parse("{{schema:8 count:15 offset:1 buckets:[3 4] n_buckets:[8]}}")]
 

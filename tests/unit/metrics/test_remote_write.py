@@ -120,7 +120,7 @@ def test_damage_is_rejected_whatever_it_is() -> None:
     ],
     ids=["no texts", "a name alone", "no such text", "half a number", "no UTF-8", "more labels than memory"],
 )
-def test_labels_that_name_no_text_are_rejected(message: bytes) -> None:
+def test_invalid_label_symbols_are_rejected(message: bytes) -> None:
     found = read_version_2(message)
     assert isinstance(found, Rejection)
     assert found.reason is Reason.BAD_REQUEST

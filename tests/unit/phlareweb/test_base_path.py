@@ -39,7 +39,7 @@ def test_base_path_is_stripped_if_present(requested: str, seen: str) -> None:
         ("/pyroscope", "/"),
     ],
 )
-def test_an_address_of_the_site_that_begins_like_the_path_stays(requested: str, seen: str) -> None:
+def test_route_that_starts_with_the_base_path_is_not_stripped(requested: str, seen: str) -> None:
     assert seen_below("/pyroscope", requested) == seen
 
 

@@ -12,12 +12,12 @@ from tests.support.cluster import launcher
 
 
 @pytest.mark.parametrize("bind", ["127.0.0.1", "127.8.0.1", "::1", "[::1]", "localhost"])
-def test_loopback_is_for_this_machine_alone(bind: str) -> None:
+def test_loopback_bind_gets_no_warning(bind: str) -> None:
     assert open_to_others(bind, access_enabled=False) is None
 
 
 @pytest.mark.parametrize("bind", ["0.0.0.0", "::", "192.0.2.7", "2001:db8::1", "profiles.example", ""])
-def test_everything_else_is_open_unless_access_is_controlled(bind: str) -> None:
+def test_non_loopback_bind_gets_a_warning_unless_access_control_is_enabled(bind: str) -> None:
     problem = open_to_others(bind, access_enabled=False)
     assert problem is not None
     assert "PHLARE_ACCESS_ENABLED=1" in problem.hint

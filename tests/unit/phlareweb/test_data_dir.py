@@ -44,7 +44,7 @@ def test_processes_that_start_at_once_agree_on_one_key(tmp_path):
     assert os.listdir(tmp_path) == ["secret_key"]
 
 
-def test_a_file_in_place_of_the_directory_is_a_value_that_says_so(tmp_path):
+def test_file_in_place_of_the_data_directory_returns_data_dir_unusable(tmp_path):
     (tmp_path / "data").write_text("")
     assert isinstance(secret_key(tmp_path / "data"), DataDirUnusable)
 
@@ -54,7 +54,7 @@ def test_an_empty_key_is_not_used(tmp_path):
     assert isinstance(secret_key(tmp_path), DataDirUnusable)
 
 
-def test_the_token_of_the_administration_is_another_secret_of_the_owner_alone(tmp_path):
+def test_admin_token_is_stable_owner_only_and_distinct_from_the_secret_key(tmp_path):
     token = admin_token(tmp_path)
     assert isinstance(token, str)
     assert len(token) >= 50
@@ -63,11 +63,11 @@ def test_the_token_of_the_administration_is_another_secret_of_the_owner_alone(tm
     assert stat.S_IMODE(admin_token_path(tmp_path).stat().st_mode) == 0o600
 
 
-def test_the_socket_lies_in_the_data_directory():
+def test_redis_socket_is_in_the_data_directory():
     assert redis_socket(Path("/data")) == Path("/data/redis/redis.sock")
 
 
-def test_a_long_data_directory_gets_a_short_socket_that_is_its_own():
+def test_long_data_directory_gets_a_short_unique_socket_path():
     deep, other = Path("/" + "d" * 120), Path("/" + "e" * 120)
     assert len(os.fsencode(redis_socket(deep))) <= MAX_SOCKET_PATH_BYTES
     assert redis_socket(deep) == redis_socket(deep) != redis_socket(other)

@@ -138,7 +138,7 @@ def test_every_variable_is_a_setting(file: Path) -> None:
 MUST_BE_SET = {"PHLARE_SECRET_KEY", "PHLARE_ADMIN_TOKEN", "PHLARE_REDIS_URL", "PHLARE_DATABASE_URL", "PHLARE_S3_BUCKET"}
 
 
-def test_every_process_gets_what_has_no_default_for_many_machines() -> None:
+def test_every_deployment_sets_the_required_variables() -> None:
     for name, service in COMPOSE["services"].items():
         variables = service.get("environment", {})
         if "PHLARE_ROLE" in variables:
@@ -152,7 +152,7 @@ def test_every_process_gets_what_has_no_default_for_many_machines() -> None:
     assert {name for file in files for name in file} >= MUST_BE_SET
 
 
-def test_ingesters_have_a_zone_a_name_that_stays_and_a_disk_of_their_own() -> None:
+def test_each_ingester_has_a_zone_a_stable_id_and_its_own_volume() -> None:
     ingesters = [s for s in COMPOSE["services"].values() if s.get("environment", {}).get("PHLARE_ROLE") == "ingester"]
     for what in ("PHLARE_ZONE", "PHLARE_INSTANCE_ID"):
         assert len({service["environment"][what] for service in ingesters}) == len(ingesters) == 3
@@ -184,7 +184,7 @@ def test_every_file_is_applied_and_every_selector_finds_pods() -> None:
         assert not wanted or any(wanted.items() <= one.items() for one in labels), manifest["metadata"]["name"]
 
 
-def test_every_web_process_knows_where_it_listens() -> None:
+def test_every_web_process_sets_its_bind_address() -> None:
     """The check for open ports reads ``PHLARE_BIND``."""
     for _, command, _ in SERVING:
         if "--host" in command:
@@ -200,7 +200,7 @@ def test_every_web_process_knows_where_it_listens() -> None:
     )
 
 
-def test_grpc_is_reached_where_http_is() -> None:
+def test_grpc_is_exposed_wherever_http_is() -> None:
     for name, service in COMPOSE["services"].items():
         if service.get("environment", {}).get("PHLARE_ROLE") == "web":
             assert service["environment"]["PHLARE_GRPC_BIND"] == "0.0.0.0", name
@@ -246,7 +246,7 @@ def test_the_single_container_gets_the_time_to_stop_every_role() -> None:
     assert f"--stop-timeout {seconds} " in (ROOT / "docs" / "deployment.md").read_text(encoding="utf-8")
 
 
-def test_images_of_others_are_pinned_by_tag() -> None:
+def test_third_party_images_are_pinned_by_tag() -> None:
     images = [service["image"] for service in COMPOSE["services"].values()]
     for manifest in MANIFESTS:
         pod = manifest.get("spec", {}).get("template", {}).get("spec", {})
@@ -307,7 +307,7 @@ def test_prometheus_finds_every_pod_once_and_has_the_token() -> None:
         assert credentials["key"] in secrets[credentials["name"]]
 
 
-def test_the_ingress_leads_to_web() -> None:
+def test_ingress_routes_to_the_web_service() -> None:
     (rule,) = optional("Ingress")["spec"]["rules"]
     (path,) = rule["http"]["paths"]
     backend = path["backend"]["service"]

@@ -123,7 +123,7 @@ class TestSecrets:
         assert env.env_secret("PHLARE_X") == ""
         assert [problem.id for problem in env.problems] == [ProblemId.SECRET_UNREADABLE]
 
-    def test_both_at_once_is_a_problem_that_does_not_show_the_secret(self):
+    def test_setting_both_variable_and_file_is_a_conflict_that_hides_the_secret(self):
         env = Environment({"PHLARE_X": "s3cret", "PHLARE_X_FILE": "/run/key"})
         env.env_secret("PHLARE_X")
         assert [problem.id for problem in env.problems] == [ProblemId.CONFLICT]

@@ -75,7 +75,7 @@ class Client:
 @pytest.mark.parametrize(
     ("bytes_per_second", "status"), [(MIN_BYTES_PER_SECOND, None), (100, HTTPStatus.REQUEST_TIMEOUT)]
 )
-def test_a_slow_body_may_take_long_but_a_trickle_may_not(bytes_per_second: int, status: HTTPStatus | None) -> None:
+def test_slow_body_times_out_only_below_the_minimum_rate(bytes_per_second: int, status: HTTPStatus | None) -> None:
     clock = Clock()
     client = Client(BodyReceiver(TIMEOUT_SECONDS, clock), 4 * MIB)
     while clock.seconds < 5 * TIMEOUT_SECONDS and client.status is None:
@@ -85,7 +85,7 @@ def test_a_slow_body_may_take_long_but_a_trickle_may_not(bytes_per_second: int, 
     assert client.status == status
 
 
-def test_a_fast_start_buys_no_longer_pause() -> None:
+def test_fast_start_does_not_extend_the_idle_timeout() -> None:
     clock = Clock()
     client = Client(BodyReceiver(TIMEOUT_SECONDS, clock), 4 * MIB)
     client.send(bytes(3 * MIB))

@@ -24,7 +24,7 @@ SETUP = "import django; django.setup()"
         pytest.param(SETUP + "; import phlareweb.management.commands.up", id="the supervisor"),
     ],
 )
-def test_light_processes_stay_light(code, tmp_path):
+def test_lightweight_processes_import_no_heavy_modules(code, tmp_path):
     report = f"; import sys; print([name for name in {HEAVY!r} if name in sys.modules])"
     environment = {
         **os.environ,

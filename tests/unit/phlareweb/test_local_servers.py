@@ -62,9 +62,7 @@ def test_a_killed_server_is_forgotten() -> None:
     assert running() == []
 
 
-def test_without_a_place_for_records_a_server_runs_all_the_same(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_unwritable_cache_directory_does_not_prevent_startup(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "file").touch()
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "file"))
     with recorded(ONE):

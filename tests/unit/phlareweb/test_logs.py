@@ -37,13 +37,13 @@ def line_of(request):
     return capture
 
 
-def test_a_line_for_people_carries_tenant_and_push(line_of, emit):
+def test_console_format_includes_tenant_and_push_id(line_of, emit):
     with structlog.contextvars.bound_contextvars(tenant="acme", push_id="p 1"):
         line = line_of("console", lambda: emit("push_refused"))
     assert line[12:] == ' WARNING push_refused push_id="p 1" tenant=acme\n'
 
 
-def test_a_line_for_machines_carries_the_same(line_of, emit):
+def test_json_format_includes_tenant_and_push_id(line_of, emit):
     with structlog.contextvars.bound_contextvars(tenant="acme", push_id="p1"):
         event = json.loads(line_of("json", lambda: emit("push_refused")))
     assert event.pop("time").endswith("Z")
@@ -109,7 +109,7 @@ def test_no_line_has_a_token(line_of, emit):
         assert token not in line
 
 
-def test_the_configuration_is_data_that_fits_a_file():
+def test_logging_config_is_json_serializable():
     config = logs.logging_config("json", "info")
     assert json.loads(json.dumps(config)) == config
 

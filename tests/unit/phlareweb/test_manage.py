@@ -93,7 +93,7 @@ def test_help_needs_no_server_no_data_and_no_settings(variables: dict[str, str],
     assert (ended.stdout, ended.stderr) == ("all\n", "")
 
 
-def test_without_any_package_help_says_how_to_begin(tmp_path: Path) -> None:
+def test_help_mentions_up_without_installed_dependencies(tmp_path: Path) -> None:
     code = "import sys; sys.argv[1:] = ['--help']; from phlareweb import entry; entry.{}()"
     bare = [sys.executable, "-S"]  # without the folders of packages
     for command in (
@@ -105,7 +105,7 @@ def test_without_any_package_help_says_how_to_begin(tmp_path: Path) -> None:
         assert " up" in ended.stdout + ended.stderr
 
 
-def test_the_client_helps_with_every_command() -> None:
+def test_every_client_command_has_help() -> None:
     def helps(command: click.Command, *names: str) -> None:
         shown = CliRunner().invoke(cli, [*names, "--help"], env={"PHLARE_URL": "nowhere"})
         assert (shown.exit_code, shown.output[:6].lower()) == (0, "usage:"), names
@@ -116,7 +116,7 @@ def test_the_client_helps_with_every_command() -> None:
     helps(cli)
 
 
-def test_a_command_gets_what_up_chose_for_the_ring(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_command_inherits_the_running_servers_variables_unless_overridden(monkeypatch: pytest.MonkeyPatch) -> None:
     server = replace(ONE, home=str(manage.HOME), variables={"PHLARE_REPLICATION_FACTOR": "1", "PHLARE_BIND": "::1"})
     seen: dict[str, str] = {}
 

@@ -46,7 +46,7 @@ def test_an_ingester_finds_its_redis(urls: str, zone: str, own: str, others: dic
         (f"a={A}", A, "is not a name in PHLARE_QUEUE_REDIS_URLS"),
     ],
 )
-def test_a_mistake_is_named_without_the_password(urls: str, own: str, words: str) -> None:
+def test_invalid_setting_is_reported_without_the_password(urls: str, own: str, words: str) -> None:
     env = read(urls, own=own)[2]
     assert words in str(env.problems)
     assert "hush" not in f"{env.problems} {env.in_force()}"

@@ -25,7 +25,7 @@ def test_a_sqlite_url_names_an_absolute_file():
     assert database["NAME"] == "/srv/catalogue.db"
 
 
-def test_a_postgresql_url_is_taken_apart_and_unquoted():
+def test_postgresql_url_is_parsed_and_percent_decoded():
     url = "postgresql://phlare:p%40ss%2F@db.example:5433/blocks?sslmode=require"
     database = service_urls.database(url, FILE, "PHLARE_DATABASE_URL")
     assert not isinstance(database, Problem)
@@ -64,7 +64,7 @@ def test_unresponsive_redis_times_out(url):
     assert limits[socket.TCP_USER_TIMEOUT] == service_urls.SILENCE_SECONDS * 1000
 
 
-def test_a_socket_file_needs_no_such_bounds():
+def test_unix_socket_gets_no_socket_options():
     assert service_urls.redis_socket_options("unix:///run/r.sock") == {}
 
 
@@ -104,7 +104,7 @@ def test_redis_urls_are_checked(url, is_good):
     assert (service_urls.redis(url, "PHLARE_REDIS_URL") is None) is is_good
 
 
-def test_a_wrong_address_of_a_server_is_a_problem_that_names_its_setting_alone():
+def test_invalid_server_url_is_reported_by_variable_without_its_secret():
     env = Environment(
         {
             "PHLARE_ALERTMANAGER_URL": "http://one:9093, two:9093 ,https://root:p%2Fw@three",

@@ -29,7 +29,7 @@ def shown(run, expression: str, **variables: str) -> str:
     return ended.stdout.strip()
 
 
-def test_all_mistakes_are_shown_at_once_without_a_traceback(run):
+def test_all_invalid_settings_are_reported_at_once_without_a_traceback(run):
     ended = run(
         "manage.py",
         "check",
@@ -46,7 +46,7 @@ def test_all_mistakes_are_shown_at_once_without_a_traceback(run):
 
 
 @pytest.mark.parametrize("module", ["phlareweb.wsgi", "phlareweb.celery"])
-def test_a_server_with_a_mistake_in_its_settings_ends_with_one_line(run, module):
+def test_server_with_an_invalid_setting_exits_with_a_one_line_error(run, module):
     ended = run("-c", f"import {module}", PHLARE_ROLE="beat", PHLARE_WEB_THREADS="0")
     assert ended.returncode == 1
     assert ended.stderr.strip() == (
@@ -54,7 +54,7 @@ def test_a_server_with_a_mistake_in_its_settings_ends_with_one_line(run, module)
     )
 
 
-def test_an_unusable_data_directory_is_a_check(tmp_path):
+def test_unusable_data_directory_is_a_system_check_error(tmp_path):
     (tmp_path / "file").write_text("")
     environment = {**launcher.clean_environment(), "PHLARE_DATA_DIR": str(tmp_path / "file")}
     command = [sys.executable, "manage.py", "check", "--tag", "phlare"]
@@ -63,7 +63,7 @@ def test_an_unusable_data_directory_is_a_check(tmp_path):
     assert "Traceback" not in ended.stderr
 
 
-def test_blocks_lie_in_the_data_directory_unless_a_bucket_is_named(run, tmp_path):
+def test_blocks_are_stored_in_the_data_directory_unless_an_s3_bucket_is_set(run, tmp_path):
     assert shown(run, "settings.STORAGES['blocks']['OPTIONS']['location']") == str(tmp_path / "data" / "bucket")
     backend = shown(run, "settings.STORAGES['blocks']['BACKEND']", PHLARE_S3_BUCKET="profiles")
     assert backend == "ingest.adapters.catalogue.s3_blocks.S3Blocks"
@@ -90,7 +90,7 @@ def test_the_version_is_the_newest_of_the_changelog(run):
     assert f"## {shown(run, 'settings.VERSION')}\n" in (ROOT / "CHANGELOG.md").read_text()
 
 
-def test_a_default_that_deletes_profiles_on_their_way_to_the_bucket_is_a_mistake(run):
+def test_default_retention_shorter_than_the_upload_delay_fails_the_system_check(run):
     ended = run("manage.py", "check", "--tag", "phlare", PHLARE_LIMIT_COMPACTOR_BLOCKS_RETENTION_PERIOD="2h")
     assert ended.returncode == 1
     assert "phlare.E009" in ended.stderr

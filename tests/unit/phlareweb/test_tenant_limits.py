@@ -14,7 +14,7 @@ from phlareweb.tenant_limits import limits_from_environment, variable_name
 from tests.support.cluster import launcher
 
 
-def test_every_limit_has_a_variable_and_without_any_the_defaults_hold() -> None:
+def test_every_limit_has_a_variable_and_unset_variables_give_the_defaults() -> None:
     environment = Environment({})
     assert limits_from_environment(environment) == DEFAULT_LIMITS
     assert sorted(environment.declared) == sorted(variable_name(info) for info in LIMIT_TABLE)
@@ -39,7 +39,7 @@ def test_a_variable_is_read_in_the_unit_of_its_limit(name: str, text: str, field
 @pytest.mark.parametrize(
     "info", [info for info in LIMIT_TABLE if info.kind is not LimitKind.TEXT], ids=lambda info: info.column
 )
-def test_a_value_out_of_its_bounds_is_a_problem_and_the_default_holds(info) -> None:  # type: ignore[no-untyped-def]
+def test_out_of_range_value_is_reported_and_the_default_is_used(info) -> None:  # type: ignore[no-untyped-def]
     units = {LimitKind.BYTES: 1, LimitKind.COUNT: 1, LimitKind.DURATION: 10**9}
     too_many = {variable_name(info): str(info.maximum // units[info.kind] + 1)}
     environment = Environment(too_many)
@@ -47,7 +47,7 @@ def test_a_value_out_of_its_bounds_is_a_problem_and_the_default_holds(info) -> N
     assert [problem.id for problem in environment.problems] == [ProblemId.OUT_OF_RANGE]
 
 
-def test_a_text_that_breaks_its_rule_is_a_problem() -> None:
+def test_invalid_relabeling_rules_are_reported_and_the_default_is_used() -> None:
     environment = Environment({"PHLARE_LIMIT_INGESTION_RELABELING_RULES": "- {action: fly}"})
     assert limits_from_environment(environment) == DEFAULT_LIMITS
     (problem,) = environment.problems

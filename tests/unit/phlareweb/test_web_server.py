@@ -25,7 +25,7 @@ def test_idle_timeout_is_configurable() -> None:
     ("open_files", "connections"),
     [(MAX_CONNECTIONS + OTHER_FILES, MAX_CONNECTIONS), (1 << 20, MAX_CONNECTIONS), (4096, 3072), (256, 1)],
 )
-def test_there_are_never_more_connections_than_files(open_files: int, connections: int) -> None:
+def test_connection_limit_stays_below_the_open_file_limit(open_files: int, connections: int) -> None:
     assert connections_within(open_files) == connections
 
 

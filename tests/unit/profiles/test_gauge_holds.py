@@ -41,12 +41,12 @@ def holds(seconds: list[int], duration: int = 0, now: int = 0) -> list[int]:
         pytest.param([0, 15, 30], 900, [15, 15, 15], id="the age of the process as duration"),
     ],
 )
-def test_a_profile_holds_until_the_next_one(seconds: list[int], duration: int, expected: list[int]) -> None:
+def test_gauge_value_lasts_until_the_next_profile(seconds: list[int], duration: int, expected: list[int]) -> None:
     assert holds(seconds, duration) == expected
 
 
 @pytest.mark.parametrize(("now", "expected"), [(20, 15), (40, 25), (59, 44), (60, 15)])
-def test_the_newest_profile_holds_until_the_next_is_overdue(now: int, expected: int) -> None:
+def test_newest_gauge_value_lasts_until_the_next_profile_is_overdue(now: int, expected: int) -> None:
     assert holds([0, 15], now=now) == [15, expected]
 
 

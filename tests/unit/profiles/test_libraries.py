@@ -76,5 +76,5 @@ def test_a_frame_is_in_its_library(name: str, file: str, binary: str, library: s
     ("library", "shown"),
     [("python:json", ("Python", "json")), ("node:node:zlib", ("Node", "node:zlib")), ("", ("", "(unknown)"))],
 )
-def test_people_read_a_library_as_language_and_name(library: str, shown: tuple[str, str]) -> None:
+def test_library_is_split_into_language_and_name(library: str, shown: tuple[str, str]) -> None:
     assert language_and_name(library) == shown

@@ -56,7 +56,7 @@ limits = st.builds(Limits, max_query_length_ns=st.integers(0, 5), max_query_look
 
 
 @given(st.lists(limits, min_size=1, max_size=4))
-def test_each_number_is_the_smallest_positive_one(given_limits: list[Limits]) -> None:
+def test_strictest_takes_the_smallest_positive_value_of_each_limit(given_limits: list[Limits]) -> None:
     found = strictest(given_limits)
     for name in NUMBERS:
         values = sorted(getattr(one, name) for one in given_limits)
@@ -64,7 +64,7 @@ def test_each_number_is_the_smallest_positive_one(given_limits: list[Limits]) ->
         assert getattr(found, name) == (positive[0] if positive else 0)
 
 
-def test_one_tenant_keeps_its_own() -> None:
+def test_strictest_of_one_tenant_is_its_own_limits() -> None:
     own = Limits(max_query_length_ns=0)
     assert strictest([own]) is own
 

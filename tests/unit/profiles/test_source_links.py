@@ -93,7 +93,7 @@ def test_files_are_found_where_the_repository_has_them(path: str, place: str | N
     assert source_address(repository, path, 7) == address
 
 
-def test_a_known_folder_leaves_no_guess() -> None:
+def test_configured_folder_resolves_an_ambiguous_path() -> None:
     """A Django project has a package of its own name: the folder says which of the two is meant."""
     django = Repository("https://github.com/acme/shop", root_path="shop", folder="C:\\srv\\shop\\")
     assert source_address(django, "C:\\srv\\shop\\shop\\urls.py", 7) == (

@@ -83,7 +83,7 @@ def test_each_type_of_value_is_a_profile() -> None:
     ]  # fmt: skip
 
 
-def test_an_old_profile_may_be_looked_at() -> None:
+def test_profile_with_an_old_timestamp_is_accepted() -> None:
     assert sums(read(encode_pprof(build_profile(SOURCE), CAPTION.profile_type, 1, 1, 1))) == SUMS
 
 

@@ -85,7 +85,7 @@ def test_a_range_with_too_many_samples_is_evaluated_in_parts(text: str) -> None:
 
 
 @pytest.mark.parametrize(("most", "says"), [(100, "too many"), (190, "longer than 9 seconds")])
-def test_a_range_is_rejected_if_one_step_is_too_much_or_all_take_too_long(most: int, says: str) -> None:
+def test_range_query_is_rejected_for_too_many_samples_in_one_step_or_on_timeout(most: int, says: str) -> None:
     ticks = count()
     evaluator = Evaluator(Many(most), Range(100_000, 900_000, 10_000), Settings(max_seconds=9), lambda: next(ticks))
     with pytest.raises(QueryError, match=says):

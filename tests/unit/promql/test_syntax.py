@@ -17,7 +17,7 @@ from ingest.promql.syntax import parse
         pytest.param('"' + '\\"' * 30_000, "invalid query", id="a text without its end"),
     ],
 )
-def test_a_query_that_cannot_be_parsed_is_rejected_soon(text: str, says: str) -> None:
+def test_pathological_query_is_rejected_quickly(text: str, says: str) -> None:
     with pytest.raises(QuerySyntaxError, match=says):
         parse(text)
 

@@ -36,7 +36,7 @@ def half_a_day_compacted() -> CompactingCluster:
     return cluster
 
 
-def test_a_day_half_in_compacted_blocks_and_half_on_ingesters_is_read_without_identities() -> None:
+def test_day_split_between_compacted_blocks_and_ingesters_is_read_without_requesting_ids() -> None:
     cluster = half_a_day_compacted()
     counted, gathered = cluster.read(0, DAY)
     assert counted == {f"p{number}": 1 for number in range(48)}
@@ -47,7 +47,7 @@ def test_a_day_half_in_compacted_blocks_and_half_on_ingesters_is_read_without_id
     assert BUCKET in merged
 
 
-def test_a_late_profile_within_compacted_hours_makes_only_its_own_series_disputed() -> None:
+def test_out_of_order_profile_in_compacted_hours_is_deduplicated_by_id() -> None:
     cluster = half_a_day_compacted()
     for owner in OWNERS:
         cluster.store(owner, profile(100, 6 * HOUR + 7, service=0))
@@ -57,7 +57,7 @@ def test_a_late_profile_within_compacted_hours_makes_only_its_own_series_dispute
 
 
 @pytest.mark.parametrize("unavailable", [(), (BUCKET,), ("a",)])
-def test_deleted_profiles_count_nowhere_wherever_copies_of_them_are(unavailable: tuple[str, ...]) -> None:
+def test_deleted_profiles_are_excluded_from_every_replica(unavailable: tuple[str, ...]) -> None:
     cluster = half_a_day_compacted()
     late = profile(100, 6 * HOUR + 7, service=0)
     cluster.store("b", late)

@@ -36,7 +36,7 @@ def slowed(factor: float) -> list[Route]:
     return [replace(one, cpu_ms=one.cpu_ms * factor) for one in ROUTES]
 
 
-def test_another_mix_on_a_slower_machine_is_equal() -> None:
+def test_different_request_mix_on_a_slower_machine_is_no_change() -> None:
     cart, search, mail = slowed(1.2)
     found, text = compared(released([cart, replace(search, per_second=5), mail]))
     assert (found.verdict, found.handlers) == (ComparisonVerdict.EQUAL, ())

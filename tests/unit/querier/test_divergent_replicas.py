@@ -85,7 +85,7 @@ def test_profile_in_order_out_of_order_and_rejected_on_different_replicas_counts
     assert StoreSources({name: one.open() for name, one in ingesters.items()}).profiles_at(*times) == [1, 1, 1]
 
 
-def test_a_repeat_whose_first_copy_was_sealed_meanwhile_counts_once(ingesters: dict[str, Ingesters]) -> None:
+def test_retry_of_a_profile_in_an_already_sealed_head_counts_once(ingesters: dict[str, Ingesters]) -> None:
     stores = {name: one.open() for name, one in ingesters.items()}
     for store in stores.values():
         store.commit([payload(NOW)])

@@ -277,7 +277,7 @@ def with_blocks_of_three(damaged: str, owners: str = "abc", at: ReadOp = ReadOp.
     return Cluster({"a": [], "b": [], "c": [], BUCKET: list(blocks)}, refs, fault=fault).read()
 
 
-def test_a_damaged_block_of_one_ingester_is_replaced_by_the_copies_of_the_others() -> None:
+def test_damaged_block_of_one_ingester_is_replaced_by_other_replicas() -> None:
     gathered = with_blocks_of_three("a")
     assert total(gathered) == rows(2)
     assert gathered.sources.missing == (MissingSource(f"{BUCKET}/block-a", "checksum differs"),)

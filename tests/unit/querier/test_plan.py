@@ -129,7 +129,7 @@ def test_two_replicas_that_each_missed_another_write_give_their_union() -> None:
     assert counted == Counter(dict.fromkeys(full, 1))
 
 
-def test_a_series_that_needs_two_owners_is_read_by_identity_alone() -> None:
+def test_series_that_needs_two_owners_is_read_only_by_id() -> None:
     """Otherwise a row that reaches both owners between planning and reading would be counted twice."""
     parts = [
         Held("a", "ha", "a", frozenset({(1, 1, 101), (1, 2, 102)})),
@@ -159,7 +159,7 @@ def test_a_retry_that_landed_in_a_later_head_of_the_same_owner_counts_once() -> 
     assert counted == Counter({again: 1, (1, 20, 101): 1, (1, 30, 102): 1})
 
 
-def test_successive_parts_of_one_owner_that_do_not_overlap_cost_no_identities() -> None:
+def test_non_overlapping_parts_of_one_owner_need_no_id_request() -> None:
     parts = [
         Held("a", "block", "a", frozenset({(1, 10, 100), (1, 20, 101)})),
         Held("a", "head", "a", frozenset({(1, 21, 102)})),

@@ -143,7 +143,7 @@ def test_required_number_of_zones_or_ingesters(
     assert ReadSet(tuple(instances), gone, by_zone, factor).needed == needed
 
 
-def test_the_own_zone_is_queried_first_and_the_others_take_turns() -> None:
+def test_local_zone_is_queried_first_and_the_others_rotate() -> None:
     members = ReadSet(tuple("abcd"), (), {"a": "w", "b": "x", "c": "y", "d": "z"}, 3)
     orders = [[group.name for group in members.groups((), "y", turn)] for turn in range(4)]
     assert orders == [["y", "w", "x", "z"], ["y", "x", "z", "w"], ["y", "z", "w", "x"], ["y", "z", "w", "x"]]
@@ -249,7 +249,7 @@ def test_result_has_everything_that_two_of_three_zones_acknowledged(holders: str
         assert gathered.sources.complete
 
 
-def test_a_silent_zone_is_replaced_by_the_third_and_named() -> None:
+def test_unresponsive_zone_is_replaced_by_the_third_and_reported() -> None:
     cluster = Cluster(three(1), unresponsive="a")
     gathered = cluster.read()
     assert cluster.digested() == {"b", "c"}

@@ -83,7 +83,7 @@ def spread(found: FanoutResult) -> tuple[int, int] | None:
     return (min(low for low, _ in values), max(high for _, high in values)) if values else None
 
 
-def test_copies_that_agree_are_read_in_one_round() -> None:
+def test_matching_replicas_are_read_in_one_round_trip() -> None:
     sources = Copies()
     for owner in ZONES:
         sources.add(owner, *PROFILES)

@@ -59,7 +59,7 @@ def test_replicas_count_once_and_the_cause_is_named() -> None:
     assert (result.profiles, result.sources.complete) == (40, True)
 
 
-def test_an_ingester_of_an_older_version_makes_the_result_unsure() -> None:
+def test_ingester_of_an_older_version_makes_the_comparison_inconclusive() -> None:
     found = _filled(OlderSources()).querier().compare(_release("1"), _release("2"), 0.01).value
     assert (found.verdict, "older version" in found.why_unsure) == (ComparisonVerdict.UNSURE, True)
     assert found.findings[0].function == "load_tax"

@@ -36,7 +36,7 @@ def test_all_stacks_are_there_once() -> None:
     assert sources().querier().merge_by_name(ALL, None).profiles == 2
 
 
-def test_a_bound_leaves_the_largest_and_the_total() -> None:
+def test_node_limit_keeps_the_largest_stack_and_the_total() -> None:
     assert stacks(ALL, 2) == {("main", "a"): 20, ("main", "other"): 6}
 
 

@@ -108,7 +108,7 @@ def test_a_quiet_week_is_one_line() -> None:
     assert "Cost" not in rows_of(document)[0]
 
 
-def test_more_load_is_no_slower_code_and_growth_without_a_release_has_its_cause() -> None:
+def test_growth_without_a_release_names_a_function_unless_it_is_only_load() -> None:
     fortnight = Fortnight().run("busy", range(-168, 0)).run("busy", LAST, {"parse": 2.0, "render": 2.0})
     fortnight.run("flag", range(-168, 100)).run("flag", range(100, 168), {**USUAL, "trace": 2.0})
     first, second = written(fortnight.report()).summary
@@ -180,14 +180,14 @@ def test_a_comparison_that_fails_leaves_the_figures_and_says_why() -> None:
     assert document.figures[0].title == "Cores"
 
 
-def test_figures_that_lack_a_source_are_no_report() -> None:
+def test_report_fails_when_the_query_result_is_incomplete() -> None:
     fortnight = Fortnight().run("shop", BOTH)
     incomplete = SourceReport(("a", "b"), (MissingSource("b", "silent"),), complete=False)
     with pytest.raises(UnavailableError, match="b"):
         fortnight.report(querier=MemoryQuerier(fortnight.rows, END_MS, incomplete))
 
 
-def test_a_week_before_that_the_limits_forbid_is_unknown() -> None:
+def test_previous_week_is_unknown_when_query_limits_reject_it() -> None:
     class Forgetful(MemoryQuerier):
         def profile_types(self, tenants: tuple[str, ...], start_ms: int, end_ms: int) -> object:
             if end_ms <= WEEK.from_ms:

@@ -79,7 +79,7 @@ def test_zero_period_retains_everything_and_clears_deletion_marks(age_ns: int) -
     assert cutoff_ns(0, NOW_NS) is None
 
 
-def test_the_row_of_a_deleted_block_outlasts_the_copy_of_its_ingester() -> None:
+def test_catalogue_row_of_a_deleted_block_outlasts_the_ingesters_local_copy() -> None:
     one = block(BlockState.GONE, 0, HELD_NS - 1)
     assert plan_retention([one], Periods(0), NOW_NS, StateDelays(1, 1, HELD_NS)) == []
     assert due(replace(one, since_ns=NOW_NS - HELD_NS), delay_ns=1) is RetentionAction.FORGET
@@ -92,7 +92,7 @@ def test_only_the_newest_profile_counts() -> None:
 
 @pytest.mark.parametrize("state", BlockState)
 @pytest.mark.parametrize("action", RetentionAction)
-def test_every_move_that_is_not_in_the_table_is_rejected(state: BlockState, action: RetentionAction) -> None:
+def test_only_listed_state_transitions_are_allowed(state: BlockState, action: RetentionAction) -> None:
     if (state, action) in ALLOWED:
         assert step(state, action) == ALLOWED[(state, action)]
     else:

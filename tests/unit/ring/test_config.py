@@ -21,7 +21,7 @@ def test_the_defaults_work() -> None:
     ("period_seconds", "timeout_seconds", "silence_ms"),
     [(5, 60, 15_000), (10, 60, 30_000), (1, 60, 15_000), (1, 4, 4000)],
 )
-def test_silence_is_three_missed_heartbeats_within_reason(
+def test_silence_threshold_is_three_heartbeat_periods_within_bounds(
     period_seconds: float, timeout_seconds: float, silence_ms: int
 ) -> None:
     config = RingConfig(heartbeat_period_seconds=period_seconds, heartbeat_timeout_seconds=timeout_seconds)
@@ -56,12 +56,12 @@ def test_silence_is_three_missed_heartbeats_within_reason(
         ),
     ],
 )
-def test_each_mistake_is_named(fields: dict[str, object], problem: str) -> None:
+def test_each_invalid_field_is_reported(fields: dict[str, object], problem: str) -> None:
     (found,) = replace(RingConfig(), **fields).validate()  # type: ignore[arg-type]
     assert problem in found
 
 
-def test_all_mistakes_are_named_at_once() -> None:
+def test_all_invalid_fields_are_reported_at_once() -> None:
     assert len(RingConfig(replication_factor=0, tokens_per_instance=0, heartbeat_period_seconds=0).validate()) == 3
 
 

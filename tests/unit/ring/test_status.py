@@ -65,7 +65,7 @@ def test_states_without_instances_are_counted_too() -> None:
     assert status("AAL").by_state == {"PENDING": 0, "JOINING": 0, "ACTIVE": 2, "LEAVING": 1, "UNHEALTHY": 0}
 
 
-def test_an_even_factor_is_a_notice() -> None:
+def test_even_replication_factor_gets_a_notice() -> None:
     found = status("AAAA", 4)
     assert found.notices == (
         "The replication factor 4 is even: a push needs 3 of 4 replicas, so it tolerates 1 failure, "
@@ -84,7 +84,7 @@ def test_instance_in_transition_gets_a_notice() -> None:
     assert found.notices == ("i4 is leaving: it accepts no new writes and uploads its remaining data.",)
 
 
-def test_a_sliver_of_the_circle_counts() -> None:
+def test_tiny_unwritable_token_range_lowers_the_writable_share() -> None:
     members = [instance("a", (RING_SIZE - 1,)), instance("b", (9,)), instance("c", (99,), "S"), instance("d", (999,))]
     found = ring_status(snapshot(members, 1), NOW_MS)
     assert 0 < 1 - found.writable_share < 1e-6

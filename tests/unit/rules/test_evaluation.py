@@ -63,7 +63,7 @@ class Scene:
         return ["".join(alert.state[0] for alert in self.at(minute)) for minute in minutes]
 
 
-def test_an_alert_fires_after_its_time_and_is_resolved_with_its_expression() -> None:
+def test_alert_fires_after_its_for_duration_and_resolves_when_the_condition_clears() -> None:
     scene = Scene(ALERT % "for: 2m,", [1, 3, 4, 5, 1, 1])
     assert scene.story(0, 1, 2, 3, 4, 5) == ["", "p", "p", "f", "r", "r"]
     (alert,) = scene.at(5)
@@ -177,7 +177,7 @@ def test_messages_have_the_form_of_alertmanager() -> None:
     assert message["text"] == "Resolved after 1m: Busy: shop: 3\nFiring: Busy: shop: 3"
 
 
-def test_a_chat_is_shown_what_the_rule_says_and_values_as_text() -> None:
+def test_chat_message_keeps_template_markup_and_escapes_label_values() -> None:
     rule = """{name: g, query_offset: 0s, rules: [{alert: "<!here>",
       expr: 'label_replace(load, "job", "<!channel>", "", "")',
       annotations: {summary: "<https://wiki|wiki> {{if $value}}_{{$value}}_ {{end}}of {{$labels.job}}"}}]}"""

@@ -51,7 +51,7 @@ def recorded(time_ms: int) -> Series:
     return Series(labels, np.arange(3), np.full(2, time_ms), np.array([7.0, 8.0]))
 
 
-def test_a_family_of_selectors_is_learnt_and_then_takes_one_read() -> None:
+def test_selectors_of_one_metric_share_a_single_read_once_the_family_is_known() -> None:
     families = {}
     for reads_taken in (['{__name__="a", job="j0"}', '{__name__="a"}'], ['{__name__="a"}']):
         source = Source()
@@ -69,7 +69,7 @@ def test_sparse_selector_family_is_read_per_selector(monkeypatch: pytest.MonkeyP
     assert source.queried[2:] == ['{__name__="a", pod="p1"}', '{__name__="a", pod="p2"}']
 
 
-def test_other_tenants_ranges_and_what_may_have_been_written_in_part_are_read_anew() -> None:
+def test_other_tenant_other_range_or_a_failed_write_causes_a_new_read() -> None:
     source = Source()
     reads = SharedReads(lambda _: source, (), {})
     check(reads, "a")
@@ -96,7 +96,7 @@ def test_recorded_samples_are_merged_into_earlier_shared_reads() -> None:
     assert len(source.queried) == 2
 
 
-def test_small_metrics_are_read_together_from_the_second_round_on_until_they_are_too_much() -> None:
+def test_small_metrics_share_one_read_from_the_second_run_and_fall_back_over_the_limit() -> None:
     families, requested = {}, []
     for most_series in (99, 99, 8):
         source = Source(most_series)

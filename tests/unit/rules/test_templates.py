@@ -113,7 +113,7 @@ OF_GO = r"""
 
 
 @pytest.mark.skipif(PROMTOOL is None, reason="no promtool on this machine")
-def test_prometheus_makes_the_same_texts(tmp_path: Path) -> None:
+def test_template_output_matches_promtool(tmp_path: Path) -> None:
     labels = {"instance": "db.example:9100", "job": "node"}
     up = [Subject({"job": "b"}, 0.0), Subject({"job": "a"}, 1.0)]
     results = {"up": up, "sort(up)": up, "up == 0": up[:1]}

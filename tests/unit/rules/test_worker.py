@@ -158,7 +158,7 @@ def test_run_ends_when_the_database_is_unavailable() -> None:
     assert len(scene.records.due) == 5
 
 
-def test_groups_are_evaluated_side_by_side_those_of_other_tenants_first() -> None:
+def test_groups_are_evaluated_concurrently_and_fairly_across_tenants() -> None:
     class Meeting(Scene):
         """Expressions that wait until four groups are being evaluated."""
 
@@ -197,7 +197,7 @@ def test_evaluation_lag_of_a_group_is_reported() -> None:
 
 
 @pytest.mark.parametrize("is_deleted", [False, True])
-def test_a_deleted_group_is_forgotten_once_its_receivers_know(is_deleted: bool) -> None:
+def test_deleted_group_resolves_its_alerts_and_is_removed(is_deleted: bool) -> None:
     scene = Scene(Records([group("a")]))
     scene.run()
     after = replace(scene.records.stored["a"], is_deleted=is_deleted, now_ms=NOW_MS + MINUTE_MS)

@@ -151,7 +151,7 @@ def test_a_rejection_says_what_to_write(message: str, words: str):
     assert message.endswith(words)
 
 
-def test_percentages_have_no_thousands():
+def test_percentages_have_no_thousands_separator():
     assert [parse_percentage(text) for text in ("1.125", "1,125", "50", "x")] == [1.125, 1.125, 50, None]
 
 

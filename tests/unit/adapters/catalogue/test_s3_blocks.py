@@ -31,5 +31,5 @@ def test_amazon_endpoints_are_recognised(endpoint: str, expected: bool) -> None:
         ({}, None),
     ],
 )
-def test_a_token_of_another_key_is_left_alone(environment: dict[str, str], expected: str | None) -> None:
+def test_session_token_of_another_access_key_is_ignored(environment: dict[str, str], expected: str | None) -> None:
     assert token_of("ours", environment) == expected

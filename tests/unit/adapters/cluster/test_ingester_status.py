@@ -56,5 +56,5 @@ def test_grace_period_restarts_with_the_process_and_after_a_redis_outage() -> No
         ),
     ],
 )
-def test_ingesters_of_every_version_are_understood(said: bytes | None, report: IngesterReport) -> None:
+def test_status_of_any_ingester_version_is_parsed(said: bytes | None, report: IngesterReport) -> None:
     assert report_from_status(parsed(said)) == report

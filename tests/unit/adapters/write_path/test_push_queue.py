@@ -151,7 +151,7 @@ def test_payload_fetch_is_retried_until_it_succeeds() -> None:
     assert line.fetches == 4
 
 
-def test_after_the_bound_the_message_is_given_up() -> None:
+def test_payload_fetch_raises_after_its_retry_deadline() -> None:
     line = Line([message("1", "a")], {}, failures=1_000_000)
     with pytest.raises(redis.ConnectionError):
         taken(line, fetch_seconds=0.0)

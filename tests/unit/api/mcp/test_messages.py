@@ -50,7 +50,7 @@ def error_of(reply: McpResponse) -> int:
 
 
 @pytest.mark.parametrize("requested", [*HANDSHAKE, "1999-01-01", None])
-def test_a_handshake_ends_with_the_version_of_the_client_or_else_the_newest(requested: str | None) -> None:
+def test_handshake_negotiates_the_client_version_or_else_the_newest(requested: str | None) -> None:
     reply = call("initialize", {"protocolVersion": requested, "capabilities": {}})
     assert reply.document is not None
     assert reply.document["result"]["protocolVersion"] == (requested if requested in HANDSHAKE else HANDSHAKE[0])

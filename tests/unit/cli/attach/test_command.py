@@ -94,7 +94,7 @@ def test_time_of_child_processes_is_pushed_until_all_exit(url: str) -> None:
     assert times.most_common(1)[0][0] == "burn"
 
 
-def test_a_process_that_is_not_there_is_named(url: str) -> None:
+def test_nonexistent_pid_is_reported(url: str) -> None:
     with subprocess.Popen([sys.executable, "-c", ""]) as process:
         process.wait()
     done = CliRunner().invoke(cli, ["attach", str(process.pid), f"--url={url}"])

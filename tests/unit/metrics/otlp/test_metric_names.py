@@ -25,7 +25,7 @@ from ingest.metrics.otlp.metric_names import label_name, metric_name
         ("@#$", "", "gauge", ""),
     ],
 )
-def test_a_metric_is_named_by_words_unit_and_kind(name: str, unit: str, kind: str, expected: str) -> None:
+def test_metric_name_is_built_from_otlp_name_unit_and_kind(name: str, unit: str, kind: str, expected: str) -> None:
     assert metric_name(name, unit, kind) == expected
 
 

@@ -48,7 +48,7 @@ def test_time_without_a_sample_waits_for_the_next_one() -> None:
     assert milliseconds(cpu.take(NAMES, is_last=False)) == {"render": 5}
 
 
-def test_a_thread_that_is_no_longer_sampled_says_so() -> None:
+def test_time_of_a_thread_without_recent_samples_goes_to_the_not_sampled_frame() -> None:
     cpu = CpuAttribution()
     cpu.add_sample(1, key("render"), 1)
     cpu.add_time(1, MS)

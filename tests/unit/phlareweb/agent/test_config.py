@@ -15,11 +15,11 @@ def read(**variables: str) -> tuple[AgentConfig, list[str]]:
     return agent_config(env, "shop"), [problem.variable for problem in env.problems]
 
 
-def test_without_an_address_nothing_is_profiled():
+def test_config_without_a_url_has_the_defaults_and_no_problems():
     assert read() == (AgentConfig(application="shop"), [])
 
 
-def test_the_address_is_all_that_is_needed():
+def test_url_is_the_only_required_setting():
     config, problems = read(URL=URL)
 
     assert (config.url, config.application, config.clock, config.start, problems) == (
@@ -67,7 +67,7 @@ def test_all_other_options_can_be_set():
         ("MEMORY", "perhaps"),
     ],
 )
-def test_a_value_that_cannot_be_used_is_named(name: str, value: str):
+def test_invalid_value_is_reported_with_its_variable(name: str, value: str):
     config, problems = read(**{"URL": URL, name: value})
 
     assert problems == [f"PHLARE_AGENT_{name}"]

@@ -121,7 +121,7 @@ def test_each_profile_is_shown_once_for_any_bucket_content(bucket: Path) -> None
 
 
 @pytest.mark.slow
-def test_the_queries_of_the_documentation(bucket: Path) -> None:
+def test_documented_sql_queries_give_the_expected_results(bucket: Path) -> None:
     executed = queries()
     checkout = [number for number in range(COUNT) if number % 3 == 1]
     of_stack = [sum(milliseconds(number, at) for number in checkout) * 10**6 for at in range(len(STACKS))]
@@ -149,7 +149,7 @@ def test_the_queries_of_the_documentation(bucket: Path) -> None:
         assert sum(points for *_, points in found) == pytest.approx(0, abs=1e-9)
 
 
-def test_memory_in_use_is_that_of_all_instances_at_a_time(tmp_path: Path) -> None:
+def test_memory_in_use_is_summed_over_concurrent_instances(tmp_path: Path) -> None:
     pods = {"a": (100, range(45)), "b": (100, range(45, 120)), "c": (50, range(0, 120, 2))}
     held = [
         Group(
@@ -168,7 +168,7 @@ def test_memory_in_use_is_that_of_all_instances_at_a_time(tmp_path: Path) -> Non
     assert [size for _, size in found] == [150, 150]
 
 
-def test_holds_of_gauges_are_those_of_the_server(tmp_path: Path) -> None:
+def test_gauge_hold_durations_match_those_of_the_server(tmp_path: Path) -> None:
     rng = random.Random(1)
     groups: list[Group] = []
     for pod in range(4):
@@ -217,7 +217,7 @@ def test_spans_and_traces_stay_with_their_samples(tmp_path: Path) -> None:
         ]  # fmt: skip
 
 
-def test_samples_of_metrics_are_there_once_within_the_range(tmp_path: Path) -> None:
+def test_metric_samples_are_deduplicated_and_limited_to_the_range(tmp_path: Path) -> None:
     folder = tmp_path / "bucket" / "team-a" / "metrics"
     morning_ms = MORNING_NS // 10**6
     for number, start_ms in enumerate((morning_ms, morning_ms, morning_ms + 5000)):
@@ -232,7 +232,7 @@ def test_samples_of_metrics_are_there_once_within_the_range(tmp_path: Path) -> N
         assert stored.sql("FROM profiles").fetchall() == []
 
 
-def test_native_histograms_are_there_once_with_the_bounds_of_their_buckets(tmp_path: Path) -> None:
+def test_native_histograms_are_deduplicated_and_have_bucket_bounds(tmp_path: Path) -> None:
     texts = (
         "schema:-1 count:9 sum:2 z_bucket:2 z_bucket_w:0.001 buckets:[5 0 1] n_offset:1 n_buckets:[1]",
         "schema:-53 count:3 sum:1 custom_values:[1 2] buckets:[1 0 2]",

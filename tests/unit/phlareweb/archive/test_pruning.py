@@ -80,7 +80,7 @@ def test_a_service_in_a_shared_block_has_its_part_of_the_tree(
         assert narrow.arrow("SELECT * FROM alone_rows").num_rows < everything.arrow("SELECT * FROM alone_rows").num_rows
 
 
-def test_a_block_that_cannot_be_read_is_named_and_the_rest_is_there(tmp_path: Path) -> None:
+def test_unreadable_block_gets_a_warning_and_the_others_are_read(tmp_path: Path) -> None:
     damaged, later, _ = upload(tmp_path / "team-a", map(profile, range(60)), 1)
     (damaged / "meta.json").write_text("{")
     meta = later / "meta.json"
@@ -124,7 +124,7 @@ def test_a_missing_library_is_named_with_the_command_that_installs_it(
         getattr(stored, name)("profiles")
 
 
-def test_the_package_stays_light_until_something_is_opened() -> None:
+def test_package_imports_the_archive_reader_lazily() -> None:
     code = (
         "import sys; before = set(sys.modules); import phlareweb; print(len(set(sys.modules) - before)); "
         "phlareweb.open; print('phlareweb.archive.reader' in sys.modules, 'django' in sys.modules)"

@@ -17,6 +17,6 @@ from phlareweb.up.backoff import Backoff
         pytest.param(5, 0.5, 12.5, id="beyond the maximum too, or all would wait equally long"),
     ],
 )
-def test_the_pause_after_failures_in_a_row(failures, draw, expected):
+def test_backoff_delay_after_consecutive_failures(failures, draw, expected):
     backoff = Backoff(base_seconds=1.0, factor=2.0, max_seconds=10.0, jitter=0.5)
     assert backoff.delay_seconds(failures, draw) == expected

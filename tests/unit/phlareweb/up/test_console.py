@@ -20,7 +20,7 @@ def console(written, now):
     return Console(written.extend, ["web", "ingester-0"], use_colour=False, clock=lambda: now[0])
 
 
-def test_each_line_stands_behind_the_name_of_its_process(console, written):
+def test_each_line_is_prefixed_with_its_process_name(console, written):
     console.output("web", b"one\ntwo\n")
     console.output("ingester-0", b"three\n")
     assert written == b"web        | one\nweb        | two\ningester-0 | three\n"
@@ -33,7 +33,7 @@ def test_parts_of_a_line_are_joined_and_never_mixed_with_another_process(console
     assert written == b"ingester-0 | other\nweb        | hello\n"
 
 
-def test_the_end_of_a_process_brings_out_its_unfinished_line(console, written):
+def test_unfinished_line_is_flushed_when_its_process_exits(console, written):
     console.output("web", b"last words")
     console.output("web", b"")
     console.output("web", b"")

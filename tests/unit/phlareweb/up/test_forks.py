@@ -17,6 +17,6 @@ print(forks.Forks().start(forks.FORK_SERVER, dict(os.environ)).poll())
 """
 
 
-def test_a_server_that_ended_before_it_was_requested_is_a_process_that_ended():
+def test_fork_server_that_died_before_the_first_request_is_reported_as_an_exited_process():
     done = subprocess.run([sys.executable, "-c", PROGRAM], cwd=ROOT, capture_output=True, text=True)
     assert (done.stdout, done.returncode) == ("-9\n", 0), done.stderr

@@ -62,14 +62,14 @@ class TestStart:
         assert commands(supervised, BecameReady("redis")) == []
         assert commands(supervised, Exited("migrate", 0)) == [Start("web"), Start("ingester")]
 
-    def test_the_last_one_ready_announces_everything_once(self):
+    def test_startup_is_announced_once_when_the_last_process_is_ready(self):
         supervised = supervision(REDIS, WEB)
         supervised.handle(Tick(), 0.0)
         assert commands(supervised, BecameReady("redis")) == [Start("web")]
         assert commands(supervised, BecameReady("web")) == [Announce()]
         assert commands(supervised, Tick()) == []
 
-    def test_a_task_holds_up_no_stage_that_it_overlaps_and_none_once_it_is_ready(self):
+    def test_task_blocks_only_stages_it_does_not_overlap_and_only_until_it_is_ready(self):
         supervised = supervision(REDIS, KERNELS, WEB, WORKER)
         assert commands(supervised, Tick()) == [Start("redis"), Start("kernels")]
         assert commands(supervised, BecameReady("redis")) == [Start("web")]
@@ -152,7 +152,7 @@ class TestRestart:
         assert commands(supervised, Tick(), 10.9) == []
         assert commands(supervised, Tick(), 11.0) == [Start("web")]
 
-    def test_the_pause_doubles_while_it_keeps_dying(self):
+    def test_restart_backoff_doubles_up_to_its_maximum(self):
         supervised = started(WEB)
         now, pauses = 0.0, []
         for _ in range(5):
@@ -163,14 +163,14 @@ class TestRestart:
             supervised.handle(Tick(), now)
         assert pauses == [1.0, 2.0, 4.0, 8.0, 8.0]
 
-    def test_a_server_that_lived_long_starts_with_a_short_pause_again(self):
+    def test_backoff_resets_after_a_stable_run(self):
         supervised = started(WEB)
         supervised.handle(Exited("web", 1), 0.0)
         supervised.handle(Tick(), 1.0)
         (said,) = supervised.handle(Exited("web", 1), 1.0 + BACKOFF.stable_after_seconds)
         assert said == Print("web ended with status 1; starting it again in 1.0 s")
 
-    def test_even_a_clean_end_of_a_server_is_a_death(self):
+    def test_server_that_exits_with_status_0_is_restarted_too(self):
         supervised = started(WEB)
         assert supervised.handle(Exited("web", 0), 0.0) == [
             Print("web ended with status 0; starting it again in 1.0 s")
@@ -202,7 +202,7 @@ class TestStop:
         assert commands(supervised, Exited("web", -9), 106.0) == [Terminate("ingester")]
         assert supervised.exit_code == 1
 
-    def test_the_time_of_a_stage_counts_from_its_own_turn(self):
+    def test_stop_timeout_counts_from_the_start_of_its_stage(self):
         supervised = started()
         supervised.handle(StopRequested(), 0.0)
         supervised.handle(Exited("web", 0), 4.0)

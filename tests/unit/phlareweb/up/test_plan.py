@@ -72,7 +72,7 @@ def test_the_web_processes_serve_grpc_beside_http():
     assert (web.environment["PHLARE_GRPC_BIND"], web.environment["PHLARE_GRPC_PORT"]) == ("0.0.0.0", "4317")
 
 
-def test_processes_stop_from_the_endpoint_inwards():
+def test_stop_order_is_web_beat_worker_ingester_redis():
     stages: dict[int, set[str]] = {}
     for process in plan(OPTIONS):
         if not process.rules.is_task:
@@ -115,7 +115,7 @@ def test_all_processes_share_the_data_and_the_metrics():
     assert shared["PHLARE_REPLICATION_FACTOR"] == "3"
 
 
-def test_a_freed_column_goes_back_to_the_machine_at_once():
+def test_freed_arrays_are_returned_to_the_operating_system_at_once():
     freed_columns = (
         "import numpy as np\n"
         "def rss():\n"
@@ -154,7 +154,7 @@ def test_the_url_can_be_opened(bind, url):
         pytest.param(3, 1, "1", id="more zones than copies"),
     ],
 )
-def test_copies_go_to_different_zones_only_where_there_are_enough(zones, copies, aware):
+def test_zone_awareness_is_enabled_only_with_enough_zones_for_the_replication_factor(zones, copies, aware):
     options = replace(OPTIONS, zones=zones, replication_factor=copies)
     assert shared_environment(options)["PHLARE_RING_ZONE_AWARENESS_ENABLED"] == aware
 

@@ -50,7 +50,7 @@ def test_bytecode_goes_into_the_user_cache_without_a_data_directory(tmp_path):
         pytest.param("a = 20\n", False, id="changed since"),
     ],
 )
-def test_bytecode_counts_while_it_belongs_to_its_source(tmp_path, changed, expected):
+def test_bytecode_is_stale_once_its_source_changes(tmp_path, changed, expected):
     source = tmp_path / "module.py"
     source.write_text("a = 1\n")
     assert not preload.is_compiled(source)

@@ -53,7 +53,7 @@ def test_port_without_a_listener_has_not_started():
         assert probes.web_has_started(f"http://127.0.0.1:{reserved.getsockname()[1]}") is False
 
 
-def test_a_server_has_started_when_each_of_its_processes_has_however_it_is():
+def test_web_has_started_once_no_process_reports_starting_even_if_it_is_down():
     states = itertools.cycle(["down", "starting"])
 
     class OneOfTwo(http.server.BaseHTTPRequestHandler):

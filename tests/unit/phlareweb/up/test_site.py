@@ -36,7 +36,7 @@ sys.exit(os.waitstatus_to_exitcode(os.wait()[1]))
 
 
 @pytest.mark.slow
-def test_a_fork_becomes_the_role_that_its_variables_say(tmp_path):
+def test_forked_process_takes_its_role_from_the_environment(tmp_path):
     environment = {
         **os.environ,
         "DJANGO_SETTINGS_MODULE": "phlareweb.settings",

@@ -53,7 +53,7 @@ def test_the_function_that_grew_by_itself_is_the_cause(changed: Stacks, cause: s
 
 
 @pytest.mark.parametrize("seen", [5, 15, 40])
-def test_a_caller_that_few_samples_met_before_is_not_what_is_new(seen: int) -> None:
+def test_rarely_sampled_caller_is_not_blamed_instead_of_its_new_callee(seen: int) -> None:
     """A cheap function may be below the threshold for "absent" in one hour and above it in the next."""
     base = {stack: value for stack, value in BASE.items() if "price_items" not in stack} | {PRICING: seen, EACH: seen}
     found, _ = compared(base, base | {PRICING: 200, EACH: 300, f"{EACH};load_tax": 2000, f"{EACH};load_tax;read": 8000})

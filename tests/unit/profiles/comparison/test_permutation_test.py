@@ -19,7 +19,7 @@ def test_equal_releases_under_a_changing_load_do_not_differ() -> None:
     assert [changed(load.releases(rng, PODS, MINUTES)) for _ in range(6)] == [set()] * 6
 
 
-def test_a_function_that_takes_five_points_more_is_found() -> None:
+def test_regression_of_five_percentage_points_is_detected() -> None:
     rng, load = random.Random(1), recorded_load()
     slower = load.slower("dumps", 5)
     assert all("dumps" in changed(load.releases(rng, PODS, MINUTES, slower)) for _ in range(3))

@@ -73,7 +73,7 @@ def test_an_empty_profile_draws_nothing() -> None:
 
 
 @given(st.text(), st.text())
-def test_no_name_ends_its_quotes_or_its_line(name: str, title: str) -> None:
+def test_name_cannot_escape_its_quoted_string_or_line(name: str, title: str) -> None:
     text = dot_graph(build_profile([(plain(name, "x"), 1)]), "count", title=title)
     bare = re.sub(r'"(?:[^"\\]|\\.)*"', "Q", text)
     lines = bare.splitlines()
@@ -94,5 +94,5 @@ def test_a_quantity_has_three_digits_and_the_unit_that_fits(value: int, unit: st
     assert quantity(value, unit) == text
 
 
-def test_a_share_of_nothing_is_nothing() -> None:
+def test_share_of_a_zero_total_is_zero_percent() -> None:
     assert [share(0, 0), share(1, 3), share(1, 10_000)] == ["0.0 %", "33.3 %", "0.010 %"]

@@ -58,7 +58,7 @@ def test_a_frame_has_its_place_its_width_and_its_tooltip() -> None:
 
 
 @given(plain_stacks)
-def test_frames_lie_where_the_flame_graph_says(source: list) -> None:
+def test_frames_match_the_flame_graph_totals_and_stay_within_its_width(source: list) -> None:
     graph = graph_of(source)
     found = list(frames(graph))
     assert sum(frame.own for frame in found) == graph.total == sum(value for _, value in source)
@@ -67,7 +67,7 @@ def test_frames_lie_where_the_flame_graph_says(source: list) -> None:
 
 
 @given(st.text(), st.text())
-def test_any_name_is_text_in_a_drawing(name: str, query: str) -> None:
+def test_name_cannot_inject_svg_elements(name: str, query: str) -> None:
     graph = graph_of([(plain(name), 1)])
     caption = type(CAPTION)(query, CAPTION.profile_type, 0, 2**62)
     root = ET.fromstring(flame_svg(graph, caption))

@@ -169,7 +169,7 @@ def test_two_tables_are_laid_side_by_side_with_the_largest_change_first() -> Non
     assert rows == [("c", 0, 0, 9, 9), ("b", 5, 5, 0, 0), ("a", 5, 5, 6, 6), ("main", 0, 10, 0, 15)]
 
 
-def test_more_of_everything_is_no_change_and_a_caller_that_grew_is_one() -> None:
+def test_top_diff_ranks_by_change_in_share_and_includes_callers() -> None:
     left = build_profile([(plain("main", "a"), 60), (plain("main", "price", "parse"), 5), (plain("main", "b"), 35)])
     right = build_profile(
         [(plain("main", "a"), 550), (plain("main", "price", "parse"), 250), (plain("main", "b"), 200)]

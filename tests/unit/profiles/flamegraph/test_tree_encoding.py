@@ -42,5 +42,5 @@ def test_a_chain_of_20_000_nodes_is_written() -> None:
     assert stacks_of_tree(data) == {names: 5}
 
 
-def test_no_values_are_no_bytes() -> None:
+def test_empty_profile_encodes_to_no_bytes() -> None:
     assert encode_tree(empty_stack_profile(), 8192) == b""

@@ -62,7 +62,7 @@ def test_a_recursion_a_hundred_thousand_frames_deep_is_read_once() -> None:
     assert sum(folded(one).values()) == 6
 
 
-def test_a_name_without_a_place_is_no_other_layout() -> None:
+def test_frame_without_a_location_does_not_change_the_detected_layout() -> None:
     one = only(b"tid:7;/usr/bin/tool:<module>:3;tool.py:run:9;<GC> 5\n")
     assert frames_of(one) == {("<module>", "/usr/bin/tool", 3), ("run", "tool.py", 9), ("<GC>", "", 0)}
 

@@ -79,7 +79,7 @@ def test_unknown_name_suffix_is_a_bad_request(app: str):
     assert "itimer" in result.message
 
 
-def test_the_users_labels_come_on_top():
+def test_user_labels_override_derived_labels_except_the_metric_name():
     name = "app.cpu{service_name=mine,region=eu,pyroscope_spy=other,__name__=x}"
     result = convert_body(BodyFormat.GROUPS, {"": b"a 1\n"}, parameters(name), DEFAULT_LIMITS)
     assert isinstance(result, list)

@@ -180,5 +180,5 @@ def test_request_with_an_unreadable_profile_is_rejected_whole() -> None:
 
 
 @pytest.mark.timeout(20)
-def test_a_bracket_before_many_blanks_is_rejected_soon() -> None:
+def test_brace_followed_by_long_whitespace_is_rejected_quickly() -> None:
     assert rejection_of(b"{a" + b"\t" * 60_000 + b"b\n").reason is Reason.MALFORMED_PROFILE

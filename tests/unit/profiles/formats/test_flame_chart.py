@@ -110,7 +110,7 @@ def test_samples_of_firefox_last_until_the_next_unless_the_thread_paused(times: 
     }
 
 
-def test_samples_of_perf_stand_for_their_usual_distance() -> None:
+def test_perf_samples_last_for_the_typical_sampling_interval() -> None:
     samples = [(7, "81.250", "a"), (7, "81.260", "a"), (8, "81.265", "b"), (7, "81.270", "c"), (7, "81.400", "c")]
     text = "".join(
         f"shop 7/{thread} [002] {at}000: 1 cpu-clock:u:\n\t55d0 {name}+0x1 (/srv/shop)\n\n"
@@ -192,13 +192,13 @@ def test_largest_calls_and_threads_are_kept_and_the_rest_is_reported() -> None:
     assert (len(many.threads), many.left_out_threads, many.threads[-1].busy_ns) == (MAX_THREADS, 3, 4 * MS)
 
 
-def test_a_picture_that_is_said_to_be_text_is_rejected() -> None:
+def test_binary_file_declared_as_a_text_format_is_rejected() -> None:
     rejected = flame_chart_of_file(b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR", DEFAULT_LIMITS, "perf_script", MAX_BARS)
     assert isinstance(rejected, Rejection)
     assert "is a text format" in rejected.message
 
 
-def test_a_file_without_times_has_no_threads_and_one_of_years_is_rejected() -> None:
+def test_file_without_timestamps_has_no_threads_and_one_spanning_years_is_rejected() -> None:
     assert read(b"main;work 3\n").threads == []
     years = json.dumps({"traceEvents": [span("a", 0, 1), span("b", 10**11, 1)]}).encode()
     rejected = flame_chart_of_file(years, DEFAULT_LIMITS, "", MAX_BARS)

@@ -145,7 +145,7 @@ def test_a_count_becomes_a_time_by_the_sample_rate():
         (BodyFormat.TRIE, node(b"", 0, node(b"a", 1)) + b"x", "follow"),
     ],
 )
-def test_damaged_bodies_are_rejected_with_the_place(body_format: BodyFormat, body: bytes, says: str):
+def test_damaged_body_is_rejected_with_cause_or_location(body_format: BodyFormat, body: bytes, says: str):
     rejection = rejection_of(body_format, body)
     assert rejection.reason is Reason.MALFORMED_PROFILE
     assert says in rejection.message

@@ -64,7 +64,7 @@ def of_one(*taken_at: Stack | None, **changes: Any) -> bytes:
     return gecko(thread("Thread-1", list(taken_at), strings, **changes), strings=strings)
 
 
-def test_each_sample_stands_for_the_interval() -> None:
+def test_each_sample_is_weighted_by_the_interval() -> None:
     data = of_one((("main", 1), ("work", 5)), (("main", 1), ("work", 5)), (("main", 2),), None, (("<GC>", 0),))
     assert imported(data).format is FileFormat.GECKO
     one = only(data)
@@ -105,7 +105,7 @@ def of_version(version: int, **samples: Any) -> bytes:
 
 
 @pytest.mark.parametrize("version", [41, 47, 48, 56, 58, 60, 66, 70, 76, 900])
-def test_versions_differ_in_where_things_stand(version: int) -> None:
+def test_table_layout_of_each_format_version_is_read(version: int) -> None:
     one = only(of_version(version, weight=[1, 40, 5, 2], weightType="samples"))
     assert folded(one) == {"main;work": 3_000_000, "main;libc.so.6+0x1f": 40_000_000}
     assert ("main", "app.py", 7) in frames_of(one)
@@ -170,7 +170,7 @@ MAIN: Stack = (("main", 1), ("work", 2))
         (b'{"meta": {}, "threads": [], "shared": {}}', "JSON"),
     ],
 )
-def test_damaged_tables_are_rejected_with_the_place(data: bytes, says: str) -> None:
+def test_damaged_table_is_rejected_with_cause_or_location(data: bytes, says: str) -> None:
     rejection = rejection_of(data)
     assert rejection.reason is Reason.MALFORMED_PROFILE
     assert says in rejection.message

@@ -70,5 +70,5 @@ def test_the_name_is_required():
         ("groups", "multipart/form-data; boundary=x", BodyFormat.FORM),
     ],
 )
-def test_the_first_rule_that_holds_chooses_the_format(named: str, content_type: str, chosen: BodyFormat):
+def test_first_matching_rule_chooses_the_format(named: str, content_type: str, chosen: BodyFormat):
     assert format_of(named, content_type) is chosen

@@ -42,7 +42,7 @@ def test_a_program_may_have_blanks_in_its_name() -> None:
     assert folded(only(b"V8 Worker 8 5.25: cycles: \n\t1f f (/a)\n")) == {"V8 Worker;f": 1}
 
 
-def test_lines_of_source_between_frames_are_passed_over() -> None:
+def test_source_lines_between_frames_are_skipped() -> None:
     text = "shop 1 5.25: cycles: \n\t1f f+0x2 (/a)\n  cart.cpp:12\n\t2f g (/a)\n  a[2f]\n"
     assert folded(only(text.encode())) == {"shop;g;f": 1}
 
@@ -78,13 +78,13 @@ def test_events_are_types_of_their_own_unless_they_are_processor_time(
     assert [folded(one) for one in profiles] == [{f"shop;f{at}": 1} for at in range(len(events))]
 
 
-def test_a_rate_is_that_of_processor_time() -> None:
+def test_sample_rate_applies_only_to_cpu_events() -> None:
     text = "shop 1 5.25: cycles: \n\t1f f (/a)\n\nshop 1 5.50: faults: \n\t1f g (/a)\n"
     cycles, faults = imported(text.encode(), ImportHints(sample_rate=100)).profiles
     assert (folded(cycles), folded(faults)) == ({"shop;f": 10_000_000}, {"shop;g": 1})
 
 
-def test_a_rate_makes_time_of_samples() -> None:
+def test_sample_rate_converts_samples_to_cpu_time() -> None:
     one = only(SAMPLE.encode(), ImportHints(sample_rate=100))
     assert (types_of(one), folded(one)) == ([("cpu", "nanoseconds")], {STACK: 10_000_000})
 
@@ -95,7 +95,7 @@ def test_another_line_is_rejected_with_its_number() -> None:
 
 @pytest.mark.timeout(20)
 @pytest.mark.parametrize("unread", [b" (", b"\t "], ids=["brackets", "blanks"])
-def test_a_line_that_is_no_frame_is_rejected_soon_however_long(unread: bytes) -> None:
+def test_long_invalid_frame_line_is_rejected_quickly(unread: bytes) -> None:
     line = b"1f f" + unread * 100_000 + b"x\n"
     assert "line 3" in rejection_of(b"shop 1 5.25: cycles: \n\t1f f (/a)\n" + line).message
 

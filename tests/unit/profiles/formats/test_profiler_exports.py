@@ -89,7 +89,7 @@ def test_a_table_of_memray_may_have_been_in_a_spreadsheet(data: bytes) -> None:
         (session(duration="x"), "JSON"),
     ],
 )
-def test_damaged_files_are_rejected_with_the_place(data: bytes, says: str) -> None:
+def test_damaged_file_is_rejected_with_cause_or_location(data: bytes, says: str) -> None:
     rejection = rejection_of(data)
     assert rejection.reason is Reason.MALFORMED_PROFILE
     assert says in rejection.message
@@ -103,7 +103,7 @@ def test_damaged_files_are_rejected_with_the_place(data: bytes, says: str) -> No
         gprof([f"f{number}" for number in range(11)], *(([number], [1]) for number in range(11))),
     ],
 )
-def test_limits_hold_for_every_format(data: bytes) -> None:
+def test_limits_apply_to_every_format(data: bytes) -> None:
     assert rejection_of(data, limits=Limits(max_profile_stacktrace_samples=10)).reason is Reason.SAMPLES_LIMIT
     assert rejection_of(data, limits=Limits(max_profile_size_bytes=20)).reason in (
         Reason.PROFILE_SIZE_LIMIT,

@@ -89,7 +89,7 @@ def test_a_function_has_the_time_of_all_it_called() -> None:
     assert folded(only(data), 0) == {"f": 1, "f;g": 2, f"f;g;{name}": 7}
 
 
-def test_time_is_divided_as_that_of_the_callers_was() -> None:
+def test_callee_time_is_split_in_proportion_to_caller_time() -> None:
     """``h`` took 3 s for ``f`` and 1 s for ``g``; what it called is divided alike."""
     below = ("c.py", 9, "below")
     rows = {
@@ -308,7 +308,7 @@ def test_file_without_statistics_is_rejected(data: bytes, says: str) -> None:
     assert says in rejection.message
 
 
-def test_references_cannot_make_many_pairs_of_few_bytes() -> None:
+def test_marshal_references_cannot_bypass_the_size_limit() -> None:
     callers = {("a", number, "x"): 1 for number in range(1000)}
     data = marshal.dumps({("f", number, "f"): (1, 1, 0.0, 0.0, callers) for number in range(1000)})
     assert len(data) < 200_000

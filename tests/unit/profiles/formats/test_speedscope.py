@@ -73,7 +73,7 @@ def test_units_of_time_become_nanoseconds_whatever_the_sample_rate(unit: str, un
     assert profile_of(one).period == (10**6 if rate == "1000" else unit_ns)
 
 
-def test_the_end_of_the_name_says_what_a_single_profile_is():
+def test_app_name_suffix_sets_the_type_of_a_single_profile():
     (wall,) = converted(file(sampled()), "app.wall")
     assert (types_of(wall), dict(wall.labels)["__name__"]) == ([("wall", "nanoseconds")], "wall")
     (memory,) = converted(file(sampled(unit="bytes")), "app.inuse_space")
@@ -81,7 +81,7 @@ def test_the_end_of_the_name_says_what_a_single_profile_is():
     assert folded(memory) == {"a;b;c": 5, "a;b;d": 4, "a;b": 5}
 
 
-def test_of_several_profiles_each_counts_what_its_unit_says():
+def test_each_of_several_profiles_gets_its_type_from_its_unit():
     one, two, three = converted(
         file(sampled(), sampled(name="two", unit="bytes"), sampled(name="three", unit="none")), "app.cpu"
     )

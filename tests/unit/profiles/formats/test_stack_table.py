@@ -67,7 +67,7 @@ def test_profile_level_metadata_is_written():
 @pytest.mark.parametrize(
     ("values", "error"), [((1,), ValueError), ((1, 2, 3), ValueError), ((1, MAX_VALUE + 1), OverflowError)]
 )
-def test_values_that_cannot_be_kept_leave_the_table_as_it_was(values: tuple[int, ...], error: type[Exception]):
+def test_invalid_values_leave_the_table_unchanged(values: tuple[int, ...], error: type[Exception]):
     table = StackTable(TYPES)
     with pytest.raises(error):
         table.add([table.named("a")], values)

@@ -51,14 +51,14 @@ def test_documents_have_encodings_as_well(encoding: str) -> None:
         ("main;対源表サウクサ 5\n", "cp932"),
     ],
 )
-def test_text_that_does_not_say_its_encoding_is_rejected(text: str, encoding: str) -> None:
+def test_text_in_a_legacy_encoding_is_rejected_as_not_utf_8(text: str, encoding: str) -> None:
     rejection = rejection_of(text.encode(encoding))
     assert rejection.reason is Reason.MALFORMED_PROFILE
     assert "not UTF-8" in rejection.message
 
 
 @pytest.mark.parametrize("named", FileFormat)
-def test_a_picture_is_rejected_whatever_it_is_called(named: str) -> None:
+def test_png_is_rejected_under_any_declared_format(named: str) -> None:
     picture = b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR\0\0\0\x01\0\0\0\x01\b\0\0\0\0:~\x9bU\0\0\0\nIDATx\x9cc`\0\0\0\x02\0\x01"
     assert rejection_of(picture, named=named).reason is Reason.MALFORMED_PROFILE
 

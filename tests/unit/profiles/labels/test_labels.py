@@ -58,13 +58,13 @@ def test_a_session_has_sixteen_digits_and_does_not_count_against_limits(sent: st
 
 
 @pytest.mark.parametrize("name", ["__delta__", "__order__"])
-def test_labels_that_instruct_the_server_are_seen_by_rules_and_not_stored(name: str) -> None:
+def test_directive_labels_are_visible_to_rules_and_not_stored(name: str) -> None:
     found = prepared(NAME, SERVICE, (name, "false"))
     assert dict(found)[name] == "false"
     assert without_directives(found) == (NAME, SERVICE)
 
 
-def test_labels_that_instruct_the_server_do_not_count_against_the_limit() -> None:
+def test_directive_labels_do_not_count_against_the_limit() -> None:
     assert prepared(NAME, SERVICE, ("__delta__", "false"), limits=Limits(max_label_names_per_series=2))
 
 
@@ -108,7 +108,7 @@ def test_with_sessions_allowed_a_session_is_folded_to_one_of_them(session: str, 
     assert dict(found).get("__session_id__") == expected
 
 
-def test_the_fourth_session_of_three_allowed_ones_is_the_first_again() -> None:
+def test_session_id_wraps_around_at_max_sessions_per_series() -> None:
     found = prepared(NAME, SERVICE, ("__session_id__", "0400000000000000"), limits=Limits(max_sessions_per_series=3))
     assert dict(found)["__session_id__"] == "0100000000000000"
 
@@ -199,7 +199,7 @@ def test_series_of_metrics_that_are_only_labels_may_have_more(
     assert found is None or found.reason is Reason.MAX_LABEL_NAMES_PER_SERIES
 
 
-def test_no_labels_are_missing_labels() -> None:
+def test_empty_label_set_is_rejected_as_missing_labels() -> None:
     found = validate_labels((), DEFAULT_LIMITS)
     assert found is not None
     assert found.reason == Reason.MISSING_LABELS

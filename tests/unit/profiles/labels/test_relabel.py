@@ -172,7 +172,7 @@ def test_the_default_rules(name: str, expected: dict[str, str]) -> None:
     assert dict(relabel(DEFAULT_RULES, (("__name__", name),)) or ()) == expected
 
 
-def test_a_sender_that_names_the_type_itself_has_cpu_time_of_node_filed_as_such() -> None:
+def test_default_rules_rename_wall_profile_of_type_cpu_to_process_cpu() -> None:
     labels = (("__name__", "wall"), ("__type__", "cpu"))
     assert dict(relabel(DEFAULT_RULES, labels) or ())["__name__"] == "process_cpu"
 
@@ -228,7 +228,7 @@ PATTERNS = ("a.*", "ab*", "a+b", "a?b", "ab|b", "(a|b)*", "-", "(?:a)-", "[ab]+"
     st.sampled_from([RelabelAction.KEEP, RelabelAction.DROP]),
     st.sampled_from("abcd"),
 )
-def test_a_shortcut_for_what_an_expression_begins_with_changes_nothing(
+def test_regex_prefix_fast_path_gives_the_same_result(
     labels: Labels, pattern: str, action: RelabelAction, source: str
 ) -> None:
     grouped = f"(?:{pattern})"  # no shortcut is taken for this one
@@ -239,7 +239,7 @@ def test_a_shortcut_for_what_an_expression_begins_with_changes_nothing(
 
 
 @given(LABELS, st.lists(st.sampled_from(DEFAULT_RULES), max_size=3), st.integers(1, 9))
-def test_the_steps_end_where_the_rules_do(labels: Labels, more: list[RelabelRule], modulus: int) -> None:
+def test_last_explain_step_equals_the_relabel_result(labels: Labels, more: list[RelabelRule], modulus: int) -> None:
     rules = [
         *more,
         RelabelRule(action=RelabelAction.HASHMOD, source_labels=("a", "b"), target_label="share", modulus=modulus),

@@ -97,7 +97,7 @@ def test_the_default_rules_and_their_place(position: str, labels: Labels) -> Non
     assert prepare(Profile(PODS[2:]), limits, pairs).groups[0].labels == labels
 
 
-def test_labels_of_samples_that_instruct_the_server_are_not_stored_either() -> None:
+def test_directive_labels_on_samples_are_not_stored() -> None:
     samples = [Sample((MAIN,), (1,), (("__delta__", "true"),)), Sample((MAIN,), (2,), (("__order__", "x"),))]
     prepared = prepare(Profile(samples), ANY_TIME)
     assert [(group.labels, group.sample_values.tolist()) for group in prepared.groups] == [(SERIES, [[3]])]

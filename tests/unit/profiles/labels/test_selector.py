@@ -233,7 +233,7 @@ def test_a_matcher_that_cannot_be_made_is_a_rejection(op: str, value: str) -> No
         Matcher("x", op, value)
 
 
-def test_matchers_are_values() -> None:
+def test_matchers_compare_and_hash_by_value() -> None:
     assert Matcher("a", "=~", "b.") == Matcher("a", "=~", "b.")
     assert hash(Matcher("a", "=~", "b.")) == hash(Matcher("a", "=~", "b."))
     assert Matcher("a", "=", "b") != Matcher("a", "!=", "b")

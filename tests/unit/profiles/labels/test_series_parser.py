@@ -51,7 +51,7 @@ def test_invalid_series_is_rejected_with_a_reason(text: str, reason: Reason, par
     assert part in found.message
 
 
-def test_the_limits_of_the_tenant_hold() -> None:
+def test_tenant_limits_are_enforced() -> None:
     limits = replace(DEFAULT_LIMITS, max_label_names_per_series=2)
     found = parse_series('process_cpu{service_name="web", a="1"}', limits)
     assert isinstance(found, Rejection)

@@ -36,7 +36,7 @@ def test_repeated_numbers_are_read_however_they_are_written(sample: bytes) -> No
     assert decode(message(2, sample)).refs.tolist() == [1, 300, 1 << 62]
 
 
-def test_the_last_of_a_repeated_scalar_holds_and_sub_messages_merge() -> None:
+def test_last_value_of_a_duplicate_scalar_wins_and_sub_messages_merge() -> None:
     decoded = decode(
         number(9, 5) + number(9, 7) + message(11, number(1, 3) + number(2, 4)) + message(11, number(2, 9))
         + message(5, number(1, 1) + number(1, 2))

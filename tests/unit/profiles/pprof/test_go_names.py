@@ -62,7 +62,7 @@ def test_profiles_of_other_languages_keep_their_names() -> None:
     assert node_stacks(prepared.symbols)[-1] == ("a[go.shape.int]",)
 
 
-def test_a_name_made_to_be_slow_is_read_once() -> None:
+def test_pathological_generic_name_is_processed_quickly() -> None:
     name = "[go.shape." * 6000
     started = time.monotonic()
     prepared = prepare([Sample((("f", "a.go", 1), (name + str(number), "a.go", 2)), (1,)) for number in range(50)])

@@ -146,7 +146,7 @@ def cut_profiles(draw: st.DrawFn) -> list[Stack]:
 
 
 @given(cut_profiles())
-def test_a_repair_is_what_the_plain_model_says_and_done_once(stacks: list[Stack]) -> None:
+def test_repair_matches_the_naive_model_and_is_idempotent(stacks: list[Stack]) -> None:
     prepared = prepare(profile_of([*stacks, frames(0, 64, "z")]).encode())
     expected = Counter(repaired([*stacks, frames(0, 64, "z")]))
     assert stored(prepared) == expected
@@ -157,7 +157,7 @@ def test_a_repair_is_what_the_plain_model_says_and_done_once(stacks: list[Stack]
 
 
 @given(st.lists(st.lists(st.integers(0, 2), min_size=25, max_size=40), max_size=12), st.integers(0, 2**32))
-def test_recursion_and_the_order_of_samples_lead_to_what_the_plain_model_says(rows: list[list[int]], seed: int) -> None:
+def test_repair_matches_the_naive_model_for_recursive_stacks_in_any_order(rows: list[list[int]], seed: int) -> None:
     shuffled = Random(seed).sample(rows, len(rows))
     assert Counter(kernel_repair(shuffled)) == Counter(repaired([tuple(map(str, row)) for row in rows]))
 
@@ -176,9 +176,7 @@ def kernel_repair(stacks: list[list[int]]) -> list[Stack]:
     ("name", "roots_less"),
     [("go_heap_delta", 1), ("go_heap_medium", 7), ("go_heap_small", 28), ("go_cpu", 0), ("go_cpu_labels", 0)],
 )
-def test_real_profiles_keep_their_totals_and_lose_roots_that_are_none(
-    name: str, roots_less: int, corpus_dir: Path
-) -> None:
+def test_real_profiles_keep_their_totals_and_lose_false_roots(name: str, roots_less: int, corpus_dir: Path) -> None:
     data = gzip.decompress((corpus_dir / "pprof" / f"{name}.pb.gz").read_bytes())
     as_sent = prepare(data, tuple((key, "pyspy" if key == "pyroscope_spy" else value) for key, value in CPU))
     repaired = prepare(data)

@@ -42,7 +42,7 @@ def drawn(prepared: PreparedProfile) -> dict[tuple[str, ...], int]:
     return {tuple(stack.split(";")): value for stack, value in lines}
 
 
-def test_a_profile_without_a_time_is_of_now() -> None:
+def test_profile_without_a_timestamp_gets_the_current_time() -> None:
     assert prepare(Profile([Sample((MAIN,), (1,))], time_ns=0).encode()).groups[0].time_ns == NOW_NS
 
 
@@ -93,7 +93,7 @@ def test_a_sample_whose_location_is_not_wholly_described_counts(location: bytes,
     assert (drawn(prepared), prepared.dropped) == ({("main", "work"): 1, (name,): 5}, {})
 
 
-def test_a_negative_value_costs_only_itself() -> None:
+def test_negative_value_is_dropped_without_the_other_values_of_its_sample() -> None:
     types = (("alloc_space", "bytes"), ("inuse_space", "bytes"))
     samples = [Sample((MAIN,), (8, -28)), Sample((WORK,), (29, 0)), Sample((MAIN, WORK), (-1, -2))]
     prepared = prepare(Profile(samples, types=types).encode())
@@ -114,7 +114,7 @@ def test_a_negative_value_costs_only_itself() -> None:
         pytest.param("a😀".encode()[:-1] + b"b", "a\ufffdb", id="a torn character in the middle"),
     ],
 )
-def test_a_text_that_is_not_utf_8_costs_its_damaged_characters_only(sent: bytes, expected: str) -> None:
+def test_invalid_utf_8_is_replaced_and_the_rest_of_the_string_is_preserved(sent: bytes, expected: str) -> None:
     assert sent.decode("utf-8", "replace") == expected, "Python counts mistakes the same way"
     data = Profile([Sample((MAIN,), (1,)), Sample((MAIN, WORK), (2,), (("city", "Köln"),))]).encode()
     prepared = prepare(data.replace(message(6, b"work"), message(6, sent)))
@@ -174,7 +174,7 @@ def test_equal_frames_of_a_mapping_with_functions_merge_whatever_their_address()
     assert sorted(apart.symbols.location_address.tolist()) == [100, 200]
 
 
-def test_string_labels_divide_samples_and_numeric_ones_do_not() -> None:
+def test_string_labels_split_series_and_numeric_labels_do_not() -> None:
     prepared = prepare(
         Profile(
             [
@@ -205,7 +205,7 @@ def test_a_series_label_wins_and_sets_that_become_equal_are_summed() -> None:
         pytest.param("span_id", "00000000000000fg", 0, id="other characters are none"),
     ],
 )
-def test_span_ids_stay_with_the_sample_and_divide_nothing(key: str, value: str, span: int) -> None:
+def test_span_ids_stay_on_the_sample_and_do_not_split_series(key: str, value: str, span: int) -> None:
     samples = [Sample((MAIN,), (1,), ((key, value),)), Sample((WORK,), (2,))]
     (group,) = prepare(Profile(samples).encode()).groups
     assert group.labels == SERIES
@@ -223,7 +223,7 @@ def test_span_ids_stay_with_the_sample_and_divide_nothing(key: str, value: str, 
         pytest.param("g" * 32, None, id="no hexadecimal digit at all"),
     ],
 )
-def test_trace_ids_stay_with_the_sample_and_divide_nothing(value: str, trace: tuple[int, int] | None) -> None:
+def test_trace_ids_stay_on_the_sample_and_do_not_split_series(value: str, trace: tuple[int, int] | None) -> None:
     samples = [Sample((MAIN,), (1,), (("trace_id", value),)), Sample((WORK,), (2,))]
     (group,) = prepare(Profile(samples).encode()).groups
     assert group.labels == SERIES

@@ -144,7 +144,7 @@ def test_each_normalization_rule(samples: list[Sample], extra: bytes, expected: 
     assert stored(prepare(Profile(samples, extra=extra, strings=["x"]).encode())) == expected
 
 
-def test_1_a_profile_without_a_time_is_of_now() -> None:
+def test_1_profile_without_a_timestamp_gets_the_current_time() -> None:
     assert prepare(Profile([ONE], time_ns=0).encode()).groups[0].time_ns == NOW_NS
 
 
@@ -155,7 +155,7 @@ def test_5_what_only_dropped_samples_used_is_not_stored() -> None:
     assert (len(symbols.function_name), len(symbols.location_mapping), symbols.node_count) == (1, 1, 2)
 
 
-def test_6_references_of_the_profile_itself_that_lead_nowhere_are_empty() -> None:
+def test_6_dangling_period_type_reference_becomes_empty() -> None:
     prepared = prepare(Profile([ONE], extra=message(11, number(1, 900) + number(2, 901))).encode())
     assert prepared.groups[0].period_type.name == ""
 

@@ -51,12 +51,12 @@ def test_build_ids_are_unchanged_without_repository_labels() -> None:
     assert build_ids(["one", "two"], (("repository", "x"),)) == ["one", "two"]
 
 
-def test_a_text_of_any_script_is_one_of_json() -> None:
+def test_build_id_document_is_valid_json_with_special_characters() -> None:
     (text,) = build_ids(['b"\\'], (("service_repository", "größe\n"),))
     assert json.loads(text) == {"repository": "größe\n", "git_ref": "", "build_id": 'b"\\', "root_path": ""}
 
 
-def test_more_build_ids_than_a_program_has_stay() -> None:
+def test_build_ids_are_unchanged_when_there_are_too_many() -> None:
     many = [f"b{number}" for number in range(MAX_BUILD_IDS + 1)]
     assert build_ids(many, SOURCE) == many
 

@@ -106,13 +106,13 @@ def test_arrays_of_one_record_can_be_changed_independently() -> None:
     assert np.array_equal(found.symbols.node_location, expected)
 
 
-def test_records_laid_end_to_end_are_distinguished() -> None:
+def test_concatenated_records_are_split() -> None:
     records = [small_record(), encode_stack_profile(empty_stack_profile()), large_record()]
     assert [bytes(record) for record in iter_records(b"".join(records))] == records
     assert list(iter_records(b"")) == []
 
 
-def test_records_laid_end_to_end_are_given_up_to_the_damage() -> None:
+def test_concatenated_records_are_yielded_until_the_damage() -> None:
     records = iter_records(small_record() + b"something else")
     assert bytes(next(records)) == small_record()
     with pytest.raises(RecordError):
@@ -188,7 +188,7 @@ def test_a_push_record_of_version_2_is_read() -> None:
 
 
 @pytest.mark.parametrize(("traces", "version"), [(False, 1), (True, 2)])
-def test_only_a_record_with_traces_is_one_that_older_readers_do_not_know(traces: bool, version: int) -> None:
+def test_only_a_record_with_traces_is_written_as_version_2(traces: bool, version: int) -> None:
     record = encode_record("anonymous", 42, small_symbols(), [group([1, 2], traces=traces)])
     assert int.from_bytes(record[4:6], "little") == version
 

@@ -62,7 +62,7 @@ def test_a_record_with_any_byte_changed_is_rejected(record: bytes, flip: int) ->
 
 
 @pytest.mark.parametrize("record", RECORDS)
-def test_a_changed_header_byte_under_a_right_checksum_is_rejected_or_harmless(record: bytes) -> None:
+def test_corrupted_header_with_a_valid_checksum_is_rejected(record: bytes) -> None:
     whole = decode_record(record)
     received_at = range(16, 24)
     for at in range(HEADER_BYTES):
@@ -76,7 +76,7 @@ def test_a_changed_header_byte_under_a_right_checksum_is_rejected_or_harmless(re
     assert_same_record(decode_record(sealed(record)), whole)
 
 
-def test_a_changed_body_byte_under_a_right_checksum_never_ends_in_another_error() -> None:
+def test_corrupted_body_with_a_valid_checksum_raises_no_unexpected_error() -> None:
     for record in (small_record(), large_record()):
         for at in range(HEADER_BYTES, len(record)):
             damaged = bytearray(record)
@@ -114,7 +114,7 @@ def with_outcome(data: bytes) -> None:
 
 
 @given(st.data())
-def test_random_damage_under_a_right_checksum_never_ends_in_another_error(data: st.DataObject) -> None:
+def test_random_damage_with_a_valid_checksum_raises_no_unexpected_error(data: st.DataObject) -> None:
     record = data.draw(st.sampled_from([small_record(), large_record()]))
     damaged = bytearray(record)
     for _ in range(data.draw(st.integers(1, 4))):

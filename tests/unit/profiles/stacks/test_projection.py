@@ -101,7 +101,7 @@ def test_a_stack_of_20_000_frames_is_projected() -> None:
     assert projected.node_self[-1] == 5
 
 
-def test_columns_that_may_only_be_read_are_taken() -> None:
+def test_read_only_arrays_are_accepted() -> None:
     profile = build_profile([(plain("a", "b"), 1)])
     profile.node_self.flags.writeable = False
     profile.symbols.string_bytes.flags.writeable = False

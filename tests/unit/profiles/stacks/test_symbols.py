@@ -146,7 +146,7 @@ def test_a_location_with_more_lines_than_the_store_has_is_taken() -> None:
     assert node_path(store.columns(), 1) == stack
 
 
-def test_columns_that_may_only_be_read_are_taken() -> None:
+def test_read_only_arrays_are_accepted() -> None:
     source = build_profile([((BASE,), 1)]).symbols
     for name in Symbols.__slots__:
         getattr(source, name).flags.writeable = False
@@ -280,7 +280,7 @@ def test_a_lone_profile_is_returned_as_it_is() -> None:
     assert merge_profiles(iter([profile])) is profile
 
 
-def test_values_that_may_only_be_read_are_summed_and_left_alone() -> None:
+def test_read_only_values_are_summed_and_not_modified() -> None:
     profile = build_profile([(plain("a"), 3), ((), 2)])
     profile.node_self.flags.writeable = False
     merged = merge_profiles([profile, profile])

@@ -36,7 +36,7 @@ def test_the_defaults_break_no_rule() -> None:
         ),
     ],
 )
-def test_each_contradiction_is_one_sentence_with_both_values(changes: dict[str, int], words: str) -> None:
+def test_each_contradiction_has_one_message_with_both_values(changes: dict[str, int], words: str) -> None:
     (sentence,) = contradictions(replace(DEFAULT_LIMITS, **changes))
     assert words in sentence
     assert sentence.endswith(".")
@@ -80,12 +80,12 @@ def retained_for(period_ns: int, **changes: Any) -> Limits:
         pytest.param(retained_for(HELD_NS - 1, reject_older_than_ns=0), True, id="while ingesters may have them"),
     ],
 )
-def test_a_retention_period_covers_the_way_of_a_profile_into_the_bucket(limits: Limits, is_rejected: bool) -> None:
+def test_retention_period_must_cover_the_upload_delay(limits: Limits, is_rejected: bool) -> None:
     found = retention_contradiction(limits, HELD_NS)
     assert (found is not None) is is_rejected
 
 
-def test_the_period_of_a_rule_covers_it_too() -> None:
+def test_period_of_a_retention_rule_must_cover_the_upload_delay() -> None:
     limits = retained_for(30 * NS_PER_DAY, compactor_retention_rules='{a="1"} 3d\n{env="staging"} 1h\n{a="2"} 0')
     sentence = retention_contradiction(limits, HELD_NS)
     assert sentence is not None

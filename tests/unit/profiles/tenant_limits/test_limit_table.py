@@ -30,7 +30,7 @@ def test_every_field_has_one_row_and_every_row_a_field() -> None:
 
 
 @pytest.mark.parametrize("info", LIMIT_TABLE, ids=lambda info: info.column)
-def test_a_row_says_what_it_bounds_in_sentences_and_its_default_may_be_set(info: LimitInfo) -> None:
+def test_each_limit_has_a_title_a_description_and_a_valid_default(info: LimitInfo) -> None:
     assert info.meaning.endswith(".")
     assert info.title[0].isupper()
     assert limit_error(info, info.value_in(DEFAULT_LIMITS)) is None

@@ -39,7 +39,7 @@ def test_health_is_state_and_heartbeat(state: str, age_seconds: float, healthy_f
     [(WRITE, {"P", "J", "L"}), (READ, {"P", "J"}), (REPORTING, set())],
     ids=lambda value: value.name if isinstance(value, Operation) else "",
 )
-def test_states_that_call_for_a_substitute(operation: Operation, extending: set[str]) -> None:
+def test_states_that_extend_the_replica_set(operation: Operation, extending: set[str]) -> None:
     assert {state.value[0] for state in operation.extending} == extending
 
 

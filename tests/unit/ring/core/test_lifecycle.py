@@ -67,13 +67,13 @@ class TestStart:
         assert step.membership.entry == publish.entry
         assert broken_invariants(step.membership) == []
 
-    def test_a_leaver_with_too_few_tokens_gets_more_and_keeps_its_own(self) -> None:
+    def test_leaving_instance_restarted_with_too_few_tokens_keeps_them_and_gets_more(self) -> None:
         step = lifecycle.start(plan(tokens_per_instance=128), view(mine(tuple(range(64)), "L")), (), 0, RNG)
         assert len(step.membership.entry.tokens) == 128
         assert set(range(64)) < set(step.membership.entry.tokens)
         assert published(step)[0].revision == 7, "new tokens are bound to the ring they were drawn for"
 
-    def test_a_leaver_with_too_many_tokens_keeps_a_part(self) -> None:
+    def test_leaving_instance_restarted_with_too_many_tokens_keeps_a_subset(self) -> None:
         held = tuple(range(128))
         step = lifecycle.start(plan(tokens_per_instance=64), view(mine(held, "L")), (), 0, RNG)
         assert len(step.membership.entry.tokens) == 64
@@ -251,7 +251,9 @@ class TestLeave:
         pytest.param(0, 10**6, False, id="never, unless configured"),
     ],
 )
-def test_others_are_forgotten_by_their_heartbeat_only(limit_ms: int, age_seconds: int, forgotten: bool) -> None:
+def test_auto_forget_removes_only_other_instances_with_an_expired_heartbeat(
+    limit_ms: int, age_seconds: int, forgotten: bool
+) -> None:
     membership = TestHeartbeat().active(auto_forget_ms=limit_ms)
     heartbeat_ms = NOW_MS - age_seconds * 1000
     other = instance("other", (9,), heartbeat_ms=heartbeat_ms)

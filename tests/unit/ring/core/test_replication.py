@@ -165,7 +165,7 @@ def test_one_zone_cannot_hold_three_replicas_when_zones_count() -> None:
 
 
 @pytest.mark.parametrize("factor", [2, 3])
-def test_the_substitute_of_a_leaver_comes_from_its_own_zone(factor: int) -> None:
+def test_replica_set_without_a_leaving_instance_still_spans_distinct_zones(factor: int) -> None:
     instances = random_ring(6, "abc")
     instances[2] = instance("i002", instances[2].tokens, "L", "c")
     for found in snapshot(instances, factor, True).replica_sets(KEYS, WRITE, NOW_MS):
@@ -278,7 +278,7 @@ class TestWhatAChangeOfMembersMoves:
     def owners(self, ring: Snapshot) -> list[str]:
         return [ring.topology.ids[ring.topology.owner[i]] for i in ring.topology.search_all(self.keys)]
 
-    def test_a_newcomer_takes_about_its_share_and_only_for_itself(self) -> None:
+    def test_keys_move_only_to_a_new_instance_and_about_its_share_at_most(self) -> None:
         old = random_ring(10, tokens=128)
         newcomer = random_ring(1, tokens=128, seed=99, first=10)
         before, after = self.owners(snapshot(old)), self.owners(snapshot(old + newcomer))

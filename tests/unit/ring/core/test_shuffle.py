@@ -50,11 +50,11 @@ def zoned(layout: list[int], read_only: set[str] = frozenset()) -> Snapshot:  # 
 @pytest.mark.parametrize(
     ("zone", "seed"), [("", -2305785636457368283), ("zone-a", -179216323567045239), ("zone-b", 8735441079517107860)]
 )
-def test_the_seed_of_a_tenant_is_fixed_for_all_time(zone: str, seed: int) -> None:
+def test_shard_seed_matches_known_values(zone: str, seed: int) -> None:
     assert shard_seed("tenant-1", zone) == seed
 
 
-def test_the_draws_of_a_seed_are_fixed_for_all_time() -> None:
+def test_random_sequence_matches_known_values() -> None:
     numbers = draws(0)
     assert [next(numbers) for _ in range(3)] == [0xE220A839, 0x6E789E6A, 0x06C45D18]
 
@@ -71,7 +71,7 @@ def test_rounding_up_makes_a_shard_larger_than_requested(size: int, zones: int, 
     assert instances_a_zone(size, zones) * zones == total
 
 
-def test_the_largest_number_there_is_means_everything() -> None:
+def test_maximum_shard_size_selects_all_instances() -> None:
     assert by_zone(zoned([3, 2, 1]), sys.maxsize) == [3, 2, 1]
 
 
@@ -152,7 +152,7 @@ def test_single_membership_change_moves_at_most_one_shard_member(count: int) -> 
                 assert len(before - after) <= 1, what
 
 
-def test_a_larger_shard_holds_the_smaller_one_and_shrinking_gives_it_back() -> None:
+def test_larger_shard_contains_the_smaller_and_shrinking_restores_it() -> None:
     ring = snapshot(random_ring(30, "abc"), zones=True)
     for tenant in TENANTS[:30]:
         three, six, nine = (shard_ids(ring, tenant, size) for size in (3, 6, 9))
@@ -169,7 +169,7 @@ def test_another_zone_keeps_the_instances_of_the_old_ones() -> None:
         assert before < shard_ids(snapshot(three_zones, zones=True), tenant, 3)
 
 
-def test_keys_of_a_tenant_lie_in_its_shard_only() -> None:
+def test_shard_is_a_subset_of_the_ring_with_the_requested_size() -> None:
     ring = snapshot(random_ring(10, tokens=64))
     for size, expected in ((3, 3), (9, 9), (0, 10), (27, 10)):
         shard = ring.shuffle_shard("tenant-1", size)
@@ -278,14 +278,14 @@ class TestMemory:
         assert after.topology is before.topology
         assert {one.state for one in after.instances} == {InstanceState.LEAVING}
 
-    def test_after_a_change_of_members_the_shard_is_found_anew(self) -> None:
+    def test_shard_is_recomputed_after_a_membership_change(self) -> None:
         ring = snapshot(random_ring(10))
         gone = next(iter(ring.shuffle_shard("tenant-1", 3).ring.instances))
         after = ring.updated(without(ring.ring, gone)).shuffle_shard("tenant-1", 3)
         assert gone not in after.ring.instances
         assert len(after) == 3
 
-    def test_after_a_change_of_read_only_the_shard_is_found_anew(self) -> None:
+    def test_shard_is_recomputed_after_a_read_only_change(self) -> None:
         ring = snapshot(random_ring(10))
         chosen = next(iter(ring.shuffle_shard("tenant-1", 3).instances))
         reported = replace(chosen, read_only=True, read_only_updated_ms=NOW_MS)
@@ -300,7 +300,7 @@ class TestMemory:
         assert (len(short), len(long)) == (3, 10)
         assert ring.shuffle_shard("tenant-1", 3) is ring.shuffle_shard("tenant-1", 3)
 
-    def test_a_shard_shows_heartbeats_without_being_found_again(self) -> None:
+    def test_cached_shard_shows_new_heartbeats_without_recomputation(self) -> None:
         ring = snapshot(random_ring(10))
         before = ring.shuffle_shard("tenant-1", 3)
         beaten = ring.updated(RingDesc.of(replace(one, heartbeat_ms=NOW_MS) for one in ring.instances))
@@ -418,7 +418,7 @@ def test_the_shard_follows_each_change(steps: list[tuple[str, str]], what: str) 
 
 
 @pytest.mark.parametrize("size", [2, 3])
-def test_a_larger_shard_grows_by_those_that_stood_in(size: int) -> None:
+def test_lookback_shard_keeps_all_previous_members_after_a_join(size: int) -> None:
     before, after = set(shard("1 2 3 4 5 6", size).split()), set(shard("7+ 1 2 3 4 5 6", size).split())
     assert len(before) == size
     assert before <= after

@@ -27,7 +27,7 @@ def shared_instances(ring: Snapshot, size: int) -> dict[int, float]:
         pytest.param(90, "abc", 3, {0: 0.9022, 1: 0.0955, 2: 0.00222, 3: 0.0000085}, id="one of thirty in three zones"),
     ],
 )
-def test_pairs_of_tenants_share_as_few_as_the_arithmetic_says(
+def test_shard_overlap_between_tenants_matches_the_expected_distribution(
     instances: int, zones: str, size: int, expected: dict[int, float]
 ) -> None:
     ring = snapshot(random_ring(instances, zones, tokens=128), zones=len(zones) > 1)

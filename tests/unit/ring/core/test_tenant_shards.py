@@ -66,13 +66,13 @@ def test_a_clock_that_was_set_back_does_not_let_an_older_change_win() -> None:
 
 
 @pytest.mark.parametrize(("size", "expected"), [(0, 0), (-1, 0), (1, 3), (3, 3), (4, 4)])
-def test_a_shard_holds_every_copy_so_its_size_is_at_least_the_replication_factor(size: int, expected: int) -> None:
+def test_shard_size_is_at_least_the_replication_factor(size: int, expected: int) -> None:
     assert lifted(size, 3) == expected
     ring = snapshot(random_ring(10))
     assert len(write_shard(ring, "tenant-1", size)) == (expected or 10)
 
 
-def test_another_zone_makes_the_part_of_each_smaller_and_readers_remember_the_larger_part() -> None:
+def test_read_shard_covers_the_previous_write_shard_after_a_zone_is_added() -> None:
     since_ms = NOW_MS - HOUR_MS
     two_zones = [replace(one, registered_ms=1) for one in random_ring(12, "ab")]
     newcomers = [replace(one, registered_ms=NOW_MS, zone="c") for one in random_ring(6, seed=9, first=20)]
@@ -147,7 +147,7 @@ def test_every_instance_written_within_the_look_back_is_read(seed: int) -> None:
         assert took & life.ring.instances.keys() <= read
 
 
-def test_a_small_tenant_is_read_from_few_once_nothing_changed_for_the_look_back() -> None:
+def test_read_shard_has_the_configured_size_after_a_lookback_without_changes() -> None:
     ring = snapshot([replace(one, registered_ms=1) for one in random_ring(30, "abc")], zones=True)
     own = changes((1, 3))
     size = covering_size(own, (), NOW_MS - HOUR_MS)

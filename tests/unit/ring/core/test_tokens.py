@@ -79,7 +79,7 @@ def test_winner_of_a_token_conflict(claimant: tuple[str, str], other: tuple[str,
     assert keeps_token(theirs, mine) is not is_same
 
 
-def test_a_leaver_keeps_only_the_tokens_nobody_joined_with() -> None:
+def test_leaving_instance_loses_the_tokens_that_a_joining_instance_claims() -> None:
     joiner = instance("a", (5, 10, 20), "J")
     leaver = instance("b", (5, 10, 20, 100, 200), "L")
     ring = RingDesc.of([joiner, leaver])
@@ -107,7 +107,7 @@ def test_lists_of_the_same_tokens_are_equal_in_whatever_order(one: list[int], ot
 
 
 @pytest.mark.parametrize("token", [-1, RING_SIZE])
-def test_a_token_outside_the_circle_is_rejected(token: int) -> None:
+def test_token_outside_the_ring_range_is_rejected(token: int) -> None:
     with pytest.raises(ValueError, match="outside"):
         normalised([5, token])
 

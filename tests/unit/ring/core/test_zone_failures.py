@@ -113,7 +113,7 @@ def test_write_and_query_outcomes_under_zone_failures(dead: tuple[str, ...], sto
 
 
 @pytest.mark.parametrize(("dead", "zones"), [((), "abc"), ((A1, A2), "bc")], ids=["nobody is dead", "a zone is dead"])
-def test_each_zone_that_is_there_holds_one_copy_of_everything(dead: tuple[str, ...], zones: str) -> None:
+def test_each_live_zone_holds_one_replica_of_every_series(dead: tuple[str, ...], zones: str) -> None:
     cluster = Cluster()
     cluster.dead = dead
     cluster.push(0)

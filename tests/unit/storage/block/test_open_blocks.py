@@ -43,7 +43,7 @@ def bytes_of(blocks: list[Block]) -> tuple[int, int]:
     return whole.memory_bytes, without.memory_bytes
 
 
-def test_symbols_go_first_then_blocks_the_least_recently_read_before_others(blocks: list[Block]) -> None:
+def test_symbols_are_evicted_before_blocks_least_recently_read_first(blocks: list[Block]) -> None:
     with_symbols, without = bytes_of(blocks)
     bound = 2 * with_symbols + 4 * without
     cache = OpenBlocks(bound)
@@ -79,7 +79,7 @@ def test_block_larger_than_the_limit_is_read_but_not_cached(blocks: list[Block])
     load(blocks[0])
 
 
-def test_a_closed_block_takes_nothing(blocks: list[Block]) -> None:
+def test_closed_block_uses_no_cache_memory(blocks: list[Block]) -> None:
     cache = OpenBlocks(1 << 30)
     for block in blocks[:2]:
         load(block)

@@ -150,7 +150,7 @@ def test_flipped_byte_is_detected_or_changes_no_result(written: Path, block: Pat
     assert reported >= 20
 
 
-def test_the_meta_survives_its_own_text(written: Path) -> None:
+def test_meta_json_round_trips(written: Path) -> None:
     data = (written / "meta.json").read_bytes()
     read = BlockMeta.from_json(data, ULID)
     assert read.to_json() == data

@@ -27,7 +27,7 @@ from tests.support.storage.faulty_files import FaultyFiles
 
 
 @pytest.mark.parametrize("data", [b"new", [b"n", b"", memoryview(b"ew")], (piece for piece in (b"ne", b"w"))])
-def test_a_file_gets_its_content_and_then_its_name(tmp_path: Path, data: object) -> None:
+def test_durable_write_syncs_the_file_before_the_rename(tmp_path: Path, data: object) -> None:
     path = tmp_path / "state"
     path.write_bytes(b"old and longer")
     files = FaultyFiles()
@@ -92,7 +92,7 @@ def test_leftovers_are_removed_and_named_and_everything_else_stays(tmp_path: Pat
     assert remove_leftovers(tmp_path / "absent", TMP_SUFFIX) == ()
 
 
-def test_sizes_of_a_directory_and_of_the_room_left(tmp_path: Path) -> None:
+def test_directory_size_and_free_space(tmp_path: Path) -> None:
     (tmp_path / "a").mkdir()
     (tmp_path / "a" / "b").write_bytes(bytes(1000))
     (tmp_path / "c").write_bytes(bytes(24))

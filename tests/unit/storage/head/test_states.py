@@ -23,7 +23,7 @@ LEGAL = {
 @pytest.mark.parametrize(
     ("state", "to"), [pytest.param(a, b, id=f"{a} to {b}") for a, b in product(HeadState, HeadState)]
 )
-def test_only_the_five_listed_moves_are_legal(state: HeadState, to: HeadState) -> None:
+def test_only_the_five_listed_transitions_are_legal(state: HeadState, to: HeadState) -> None:
     if (state, to) in LEGAL:
         assert step(state, to) is to
     else:

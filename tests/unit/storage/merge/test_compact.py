@@ -73,7 +73,7 @@ def test_replicas_that_differ_become_blocks_with_every_profile_once(
             assert output.meta.stats.rows <= bounds.rows
 
 
-def test_three_equal_replicas_become_one_block_that_says_where_it_is_from(tmp_path: Path) -> None:
+def test_three_equal_replicas_become_one_block_that_lists_its_sources(tmp_path: Path) -> None:
     numbers = [number for number in range(60) if number % 7 in (2, 3, 4) and number % 4 != 1]
     sources, [output] = merged([numbers, numbers, numbers], NS_PER_HOUR, BOUNDS, tmp_path)
     meta = output.meta

@@ -62,7 +62,7 @@ def test_each_source_sample_is_in_the_output_once(tmp_path: Path, monkeypatch: p
     assert sorted(path.name for path in (tmp_path / "merged").iterdir()) == sorted(meta.ulid for meta in metas)
 
 
-def test_a_block_of_format_1_is_read_and_merged_into_one_in_which_each_job_lies_together(
+def test_format_1_block_is_read_and_compacted_with_series_grouped_by_job(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(blocks, "ROW_GROUP_SAMPLES", 4)
@@ -78,7 +78,7 @@ def test_a_block_of_format_1_is_read_and_merged_into_one_in_which_each_job_lies_
     assert [name.partition("job=")[2] for name in found] == ["j1", "", *["j0"] * 3, *["j1"] * 2, *["j2"] * 2]
 
 
-def test_series_of_different_retention_rules_lie_apart_and_deleted_samples_are_left_out(tmp_path: Path) -> None:
+def test_retention_rules_get_separate_blocks_and_deleted_samples_are_omitted(tmp_path: Path) -> None:
     source = block_of({"go_gc": [(1, 1.0), (5, 2.0)], "up;pod=a": [(1, 1.0), (9, 0.0)], "up": [(2, 1.0)]}, 1, tmp_path)
     deleted = Deletion(matchers_to_json([Matcher("__name__", "=", "up"), Matcher("pod", "=", "a")]), 0, 5 * 10**6)
     metas = compact_metrics(

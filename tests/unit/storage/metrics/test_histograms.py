@@ -61,7 +61,7 @@ def content(*parts: Block) -> dict[str, list[tuple[int, Any]]]:
     return decoded_samples_by_kind(one for part in parts for one in SampleBlock(part).read((), *EVER))
 
 
-def test_heads_and_blocks_have_each_once_by_selector_and_range(tmp_path: Path) -> None:
+def test_heads_and_blocks_deduplicate_histograms_and_filter_by_selector_and_range(tmp_path: Path) -> None:
     head = head_of(*[named_histograms(NATIVE), named(FLOATS)] * 40)
     block = SampleBlock(block_of(1, tmp_path, *head.read((), *EVER)))
     block.check()
@@ -123,9 +123,7 @@ def test_a_changed_byte_is_found(tmp_path: Path) -> None:
         SampleBlock(Block.open(copy)).check()
 
 
-def test_merged_blocks_have_each_once_in_order_and_nothing_deleted(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_compaction_deduplicates_sorts_and_applies_deletions(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(blocks, "ROW_GROUP_SAMPLES", 100)
     monkeypatch.setattr(merge, "AT_ONCE", 600)
     chance = random.Random(3)

@@ -88,7 +88,9 @@ def test_head_and_block_hold_each_sample_once_for_any_input(tmp_path: Path, monk
     assert part.block.memory_bytes == 0
 
 
-def test_one_series_costs_its_row_group_up_to_its_row(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_reading_one_series_decodes_its_row_group_only_up_to_its_row(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(blocks, "ROW_GROUP_SAMPLES", 15)
     samples: Spelled = {f"m;pod=p{pod:02}": [(time, float(pod)) for time in range(3)] for pod in range(20)}
     part = SampleBlock(written(filled(samples), tmp_path).block, caches_series=True)
@@ -139,7 +141,7 @@ def test_times_are_packed_only_for_readers_that_support_packing() -> None:
     assert decoded_samples(decoded(plain)) == decoded_samples(decoded(packed)) == samples
 
 
-def test_samples_of_many_series_may_lie_as_far_apart_as_times_can() -> None:
+def test_sorting_handles_many_series_with_extreme_timestamps() -> None:
     series, last_ms = 1 << 20, 9 * 10**12
     rows, times_ms = np.array([series - 1, 0, 0, 0]), np.array([last_ms, last_ms, -last_ms, last_ms])
     offsets, ordered_ms, values = in_order(series, rows, times_ms, np.array([1.0, 2.0, 3.0, 4.0]))

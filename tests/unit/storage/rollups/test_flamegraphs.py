@@ -65,7 +65,7 @@ def test_each_tree_is_the_sum_of_its_rows(
     assert sum(cell.profiles for cell in cells) == 48
 
 
-def test_the_block_of_an_hour_has_it_once(tmp_path: Path) -> None:
+def test_hour_block_has_hourly_cells_and_no_daily_cells(tmp_path: Path) -> None:
     file = written(day_block(range(8), tmp_path), tmp_path)
     assert sum(cell.profiles for cell in file.cells(NS_PER_HOUR, CPU_TYPE, None)) == 8
     assert list(file.cells(NS_PER_DAY, CPU_TYPE, None)) == []

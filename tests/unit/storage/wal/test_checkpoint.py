@@ -64,7 +64,7 @@ def records(*numbers: int) -> Iterator[tuple[int, Buffer]]:
     yield from ((1, b"record %d" % number) for number in numbers)
 
 
-def test_a_checkpoint_comes_before_the_segments_after_it_and_stands_for_those_up_to_it(tmp_path: Path) -> None:
+def test_checkpoint_is_replayed_first_and_replaces_the_segments_it_covers(tmp_path: Path) -> None:
     fill(tmp_path, 4)
     write_checkpoint(tmp_path, 3, records(1, 3), 100, DISK)
     assert content(tmp_path) == [

@@ -143,7 +143,7 @@ def test_a_failed_flush_is_reported_and_never_tried_again_on_the_same_file(tmp_p
     assert files.calls.count("sync_data") == 1
 
 
-def test_a_flush_that_fails_for_lack_of_room_says_so(tmp_path: Path) -> None:
+def test_flush_on_a_full_disk_raises_wal_full_error(tmp_path: Path) -> None:
     writer, files = opened(tmp_path)
     writer.append(BATCH)
     files.failing["sync_data"] = errno.ENOSPC
@@ -190,7 +190,7 @@ def test_a_segment_whose_name_cannot_be_made_durable_is_not_used(tmp_path: Path)
     assert writer.append(BATCH).segment == 2
 
 
-def test_a_number_whose_file_cannot_be_taken_back_is_not_used_again(tmp_path: Path) -> None:
+def test_segment_number_is_not_reused_when_its_file_cannot_be_removed(tmp_path: Path) -> None:
     writer, files = opened(tmp_path)
     writer.cut()
     files.failing |= {"sync": errno.EIO, "unlink": errno.EIO}

@@ -9,7 +9,7 @@ from phlareweb.agent.delivery.validation import format_labels, is_server_url, pa
 from phlareweb.variables import Variables
 
 
-def test_any_label_value_survives_the_variable() -> None:
+def test_label_values_round_trip_through_format_and_parse() -> None:
     labels = {"team": "a,b=c", "k8s.zone": " 100% ü "}
     assert parse_labels(format_labels(labels)) == labels
 

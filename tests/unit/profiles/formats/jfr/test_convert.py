@@ -268,7 +268,7 @@ def test_contexts_with_equal_labels_are_one_sample() -> None:
     assert list(sample.value) == [1000 * PERIOD]
 
 
-def test_a_value_below_zero_is_kept_apart_for_the_rules_to_judge() -> None:
+def test_negative_value_is_not_summed_with_positive_ones() -> None:
     events = [Event("jdk.ThreadPark", numbers={"duration": value}) for value in (500, -600)]
 
     result = convert(write_chunk(events, [STACK]))

@@ -185,7 +185,7 @@ def rejected(data: bytes, labels: bytes = b"") -> Rejection:
     return result
 
 
-def test_the_recording_that_is_damaged_below_is_whole() -> None:
+def test_undamaged_fixture_recording_converts() -> None:
     assert len(sums_of(convert(WHOLE))) == 3
 
 

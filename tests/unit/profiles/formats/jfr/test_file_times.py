@@ -64,7 +64,7 @@ SAMPLES, OTHERS = IDS["jdk.ExecutionSample"], IDS["jdk.ThreadPark"]
         ),
     ],
 )
-def test_a_sample_is_worth_the_interval(
+def test_sample_value_is_the_sampling_interval(
     settings: list[tuple[str, str, int]], hints: ImportHints, expected: int
 ) -> None:
     assert cpu_of(settings, hints) == expected
@@ -134,7 +134,7 @@ def test_an_assumed_interval_is_reported() -> None:
     assert imported(bare, ImportHints(sample_rate=50)).notes == imported(described, ImportHints()).notes == []
 
 
-def test_an_agent_that_says_no_rate_leaves_it_to_the_recording() -> None:
+def test_interval_comes_from_the_recording_without_a_sample_rate_parameter() -> None:
     data = write_chunk([*run_of("cpu", interval=20 * MS), SAMPLE], [STACK])
     parameters = parse_parameters({"name": "billing"}, 0)
     assert isinstance(parameters, IngestParameters)

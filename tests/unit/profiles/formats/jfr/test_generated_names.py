@@ -44,7 +44,7 @@ def test_a_name_that_was_replaced_stays_as_it_is() -> None:
         assert without_generated_parts(expected) == expected
 
 
-def test_a_long_name_takes_no_long_time() -> None:
+def test_long_name_causes_no_catastrophic_backtracking() -> None:
     """Backtracking over this would take minutes; the test's time limit is the assertion."""
     name = "$$Lambda" * 20_000 + "0" * 200_000 + "x"
 

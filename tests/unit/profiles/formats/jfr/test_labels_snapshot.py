@@ -55,7 +55,7 @@ def test_events_that_carry_no_context_have_no_labels(event: str) -> None:
     assert labels_of({"duration": 5, "weight": 5, "contextId": 7}, LABELS, event) == ()
 
 
-def test_a_span_needs_no_message() -> None:
+def test_span_id_is_read_without_a_labels_snapshot() -> None:
     assert labels_of({"spanId": 1, "spanName": 10}, b"") == (("profile_id", "0000000000000001"),)
 
 

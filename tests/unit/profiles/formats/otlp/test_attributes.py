@@ -47,7 +47,7 @@ def test_only_strings_numbers_and_booleans_become_labels(value: object, text: st
     assert sample_labels(parsed(one)) == [{} if text is None else {"a": text}]
 
 
-def test_the_outer_value_stands_and_names_of_the_server_are_not_taken() -> None:
+def test_outer_attribute_wins_and_reserved_labels_cannot_be_set() -> None:
     request = Request()
     profile = request.profile(
         resource={"env": "outer", "__name__": "mine", "service_name": "mine", "": "x", "service.name": "shop"},
@@ -130,7 +130,7 @@ def test_a_link_becomes_identifiers_of_span_and_trace(trace: bytes, span: bytes,
         ({"other": "x"}, ""),
     ],
 )
-def test_a_mapping_keeps_its_place_file_and_build_id(attributes: dict[str, str], build_id: str) -> None:
+def test_mapping_keeps_its_address_range_file_and_build_id(attributes: dict[str, str], build_id: str) -> None:
     request = Request()
     request.dictionary.mapping_table.add(
         memory_start=0x1000,
@@ -161,7 +161,7 @@ def test_a_mapping_with_lines_everywhere_counts_as_symbolized() -> None:
     assert (mapping.has_functions, mapping.has_filenames, mapping.has_line_numbers) == (True, True, True)
 
 
-def test_keys_and_texts_may_stand_in_the_dictionary() -> None:
+def test_attribute_keys_and_values_may_refer_to_the_string_table() -> None:
     request = Request()
     profile = request.profile()
     added = request.message.resource_profiles[0].resource.attributes.add(key_strindex=request.text("from.table"))

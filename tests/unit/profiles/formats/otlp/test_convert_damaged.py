@@ -76,7 +76,7 @@ DANGLING: dict[str, Callable[[Request], object]] = {
 
 
 @pytest.mark.parametrize("name", DANGLING)
-def test_a_profile_with_a_wrong_number_is_rejected_alone(name: str) -> None:
+def test_only_the_profile_with_a_dangling_index_is_rejected(name: str) -> None:
     request = good()
     DANGLING[name](request)
 
@@ -173,7 +173,7 @@ def test_a_request_cut_anywhere_is_rejected_or_says_what_it_lacks() -> None:
 
 
 @pytest.mark.slow
-def test_no_changed_byte_raises_or_makes_more_than_was_sent() -> None:
+def test_corrupted_bytes_never_raise_and_yield_a_bounded_number_of_profiles() -> None:
     whole = good().encoded()
     draw = random.Random(7)
     for _ in range(1500):

@@ -63,7 +63,7 @@ def request(revision: str, samples: list[Sample]) -> bytes:
 
 
 @pytest.mark.parametrize(("sent", "name"), [(sent, name) for name, (every, _) in SENT.items() for sent in every])
-def test_samples_are_read_by_the_numbers_of_their_revision(sent: str, name: str) -> None:
+def test_samples_are_decoded_with_the_field_numbers_of_their_revision(sent: str, name: str) -> None:
     _, samples = SENT[name]
     converted = convert_otlp(request(sent, samples), 1000)
     assert isinstance(converted, ConvertedRequest), converted
@@ -76,7 +76,7 @@ def test_samples_are_read_by_the_numbers_of_their_revision(sent: str, name: str)
     ]
 
 
-def test_until_1_8_a_profiles_own_attributes_have_another_number() -> None:
+def test_profile_attributes_are_decoded_in_every_revision() -> None:
     for revision in ("current", "previous", "older"):
         made = Request(revision)
         profile = made.profile(("off_cpu", "nanoseconds"))
@@ -105,7 +105,7 @@ def test_releases_before_1_8_are_rejected_by_name(name: str) -> None:
     assert (result.reason, "before 1.8" in result.message) == (Reason.MALFORMED_PROFILE, True)
 
 
-def test_a_request_without_a_dictionary_is_older_still() -> None:
+def test_request_without_a_dictionary_is_rejected_as_older_than_1_8() -> None:
     made = Request()
     made.profile().samples.add(values=[1])
     made.message.ClearField("dictionary")

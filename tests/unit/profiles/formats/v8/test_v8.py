@@ -85,7 +85,7 @@ def test_without_samples_hits_share_the_time() -> None:
     assert folded(only(head())) == pytest.approx({"f": 150_000, "f;g": 50_000}, abs=1)
 
 
-def test_a_heap_profile_has_what_is_in_use() -> None:
+def test_heap_profile_becomes_inuse_space() -> None:
     def node(name: str, size: int, *below: Any) -> dict[str, Any]:
         return {
             "callFrame": {"functionName": name, "url": "a.js", "lineNumber": 4},
@@ -161,13 +161,13 @@ def test_threads_of_a_recording_are_frames_when_there_are_several() -> None:
         (json.dumps([chunk([9], [1], TREE)]).encode(), "node 9"),
     ],
 )
-def test_damaged_profiles_are_rejected_with_the_place(data: bytes, says: str) -> None:
+def test_damaged_profile_is_rejected_with_cause_or_location(data: bytes, says: str) -> None:
     rejection = rejection_of(data)
     assert rejection.reason is Reason.MALFORMED_PROFILE
     assert says in rejection.message
 
 
-def test_limits_hold() -> None:
+def test_sample_limit_is_enforced() -> None:
     nodes = [(0, "(root)", list(range(1, 12))), *((n, f"f{n}", []) for n in range(1, 12))]
     data = v8(nodes, [*range(1, 12), 1], [1] * 12)
     assert rejection_of(data, limits=Limits(max_profile_stacktrace_samples=10)).reason is Reason.SAMPLES_LIMIT
