@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -91,7 +92,8 @@ def _summary(report: Report, caused: Sequence[Event], style: Style) -> Iterator[
         cause = next((found for found in one.explanation.functions if found.is_cause), None)
         if cause is not None and (lines := one.explanation.lines.get(cause.function)):
             where = f" {'It was at' if cause.change is ChangeKind.GONE else 'See'} {source_location(lines[0], style)}."
-        yield f"{_title(one, style)}: {comparison_summary(one.explanation, style)} {_cost(one, style)}{where}"
+        result = f"{comparison_summary(one.explanation, style)} {_cost(one, style)}"
+        yield f"{_title(one, style)}: {result}{where}{_rollback(one, report, style)}"
     if len(caused) > _MAX_LISTED:
         yield f"Not listed: {counted(len(caused) - _MAX_LISTED, 'more change')} with a known cause."
     unpriced = [one for one in report.events if one.added_cores is None]
@@ -148,6 +150,18 @@ def _cost(event: Event, style: Style) -> str:
     return f"At equal load that {'adds' if cores > 0 else 'saves'} {number(cores)} cores{money}."
 
 
+def _rollback(event: Event, report: Report, style: Style) -> str:
+    """Return a sentence to append if the release has stopped and its predecessor runs, or else an empty string.
+
+    A release that was replaced by a newer one gets no such sentence, because its change may still be in effect.
+    """
+    usage, release = event.of.usage, event.of.release
+    if release is None or report.running[usage.name] != release.before:
+        return ""
+    has_stopped = math.isnan(usage.by_release[release.value][-1])
+    return f" The service later returned to {style.escape(release.before)}." if has_stopped else ""
+
+
 def _since(event: Event, period: Period, style: Style) -> str:
     release = event.of.release
     if release is None:
@@ -170,7 +184,7 @@ def _change(event: Event, report: Report, style: Style) -> Section:
     is_drawn = section.flames and not report.service
     return replace(
         section,
-        sentences=[_since(event, period, style), _cost(event, style)],
+        sentences=[_since(event, period, style) + _rollback(event, report, style), _cost(event, style)],
         chart=_chart(usage.line, usage.line_before, period, _marks([event], period, style), style.zone)
         if is_drawn
         else None,

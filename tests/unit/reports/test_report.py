@@ -93,6 +93,26 @@ def test_rolled_back_release_is_reported_in_both_directions() -> None:
     assert reported == [("1.5", ComparisonVerdict.SLOWER), ("1.4", ComparisonVerdict.FASTER)]
 
 
+@pytest.mark.parametrize(
+    ("hours", "is_reported"),
+    [
+        pytest.param({"1.4": BOTH, "1.5": range(20, 40)}, True, id="a withdrawn canary"),
+        pytest.param({"1.4": [*range(-168, 20), *range(40, 168)], "1.5": range(20, 40)}, True, id="a rollback"),
+        pytest.param({"1.4": range(-168, 20), "1.5": range(20, 40), "1.6": range(40, 168)}, False, id="a successor"),
+        pytest.param({"stable": BOTH, "1.5": range(20, 168)}, False, id="a running canary"),
+    ],
+)
+def test_a_slower_release_is_reported_with_the_return_to_its_predecessor(hours, is_reported: bool) -> None:
+    fortnight = Fortnight()
+    for version, when in hours.items():
+        fortnight.run("shop", when, USUAL if version in ("1.4", "stable") else {**USUAL, "tax": 2.0}, version=version)
+    document = written(fortnight.report())
+
+    assert document.summary[0].startswith("shop 1.5: tax is new")
+    for text in (document.summary[0], document.sections[0].sentences[0]):
+        assert ("The service later returned to" in text) == is_reported
+
+
 def test_unchanged_and_inconclusive_releases_are_distinguished() -> None:
     document = written(Fortnight().release("same", 30, USUAL).release("young", 166).report())
     assert document.summary == [
