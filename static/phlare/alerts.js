@@ -62,8 +62,8 @@ const evaluatedText = (time) => (Date.parse(time) > 0 ? since(Date.parse(time)) 
 function lagText(groups) {
   const evaluated = groups.filter((group) => group.lag !== null);
   const late = evaluated.filter((group) => group.lag > Math.max(group.interval, 30)).sort((a, b) => b.lag - a.lag);
-  if (!late.length) return evaluated.length ? 'are on time' : '';
-  return `are late in ${late.length} of ${groups.length} groups: ${late[0].file}/${late[0].name} by ${age(late[0].lag)}`;
+  if (!late.length) return evaluated.length ? 'all evaluated on schedule' : '';
+  return `evaluation is late in ${late.length} of ${groups.length} groups: ${late[0].file}/${late[0].name} by ${age(late[0].lag)}`;
 }
 
 function show([alerts, { data: { groups } }, { receivers, is_known: isKnown, may_test: mayTest }]) {

@@ -99,7 +99,7 @@ function showSums() {
     ['Writable series', percent(Math.floor(ring.writable_share * 1000) / 1000), '', wrong(ring.writable_share < 1)],
     ['Ingest rate', live(rate(sum((one) => one.status.stored_profiles_per_second))), isLive ? 'profiles, all replicas' : ''],
     ['Queued pushes', live(quantity(sum((one) => one.queue_depth))), oldest >= 0 ? `oldest ${age(oldest)}` : ''],
-    ['Head size', live(quantity(sum((one) => one.status.head_bytes), 'bytes')), isLive ? `${quantity(sum((one) => one.status.head_series))} series` : ''],
+    ['Head size', live(quantity(sum((one) => one.status.head_bytes), 'bytes')), isLive ? `${quantity(sum((one) => one.status.head_series))} series, all replicas` : ''],
     ['WAL size', live(quantity(sum((one) => one.status.wal_bytes), 'bytes'))],
     ['Ownership spread', `±${percent(ring.ownership_spread)}`],
   ]);

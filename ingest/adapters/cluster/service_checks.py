@@ -27,7 +27,7 @@ from ingest.administration.health import WAIT_SECONDS
 from ingest.compaction.plan import JobState
 from ingest.querier.ports import BUCKET
 from ingest.reading.messages import ReadOp, ReadRequest
-from ingest.text.units import counted, format_bytes
+from ingest.text.units import counted, quantity
 
 #: A query for a tenant that has no data, so it is very cheap to execute.
 _PROBE_READ: Final = ReadRequest(ReadOp.LABEL_NAMES, "status-probe", "[]", 0, 1)
@@ -41,10 +41,10 @@ _MOST_DETAIL: Final = 500
 def check_redis(client: redis.Redis) -> str:
     """Return the Redis version and memory usage."""
     info: Any = client.info()
-    used = f"{int(info['used_memory']) / (1 << 20):.1f} MiB"
+    used = quantity(int(info["used_memory"]), "bytes")
     bound = int(info.get("maxmemory", 0))
     version = info.get("valkey_version") or info.get("redis_version", "")
-    return f"version {version}, {used} used" + (f" of {format_bytes(bound)}" if bound else "")
+    return f"version {version}, {used} used" + (f" of {quantity(bound, 'bytes')}" if bound else "")
 
 
 def check_database() -> str:

@@ -100,7 +100,7 @@ def test_stacks_that_refer_to_each_other_in_a_circle_are_left_alone() -> None:
 def test_a_chain_of_more_than_56_stacks_is_given_up() -> None:
     deep = [frames(0, 64 + step) for step in range(58)]
     cut_ones = [cut(stack) for stack in deep]
-    # Each but the first finds its next one eight frames up, so build a chain that moves one frame at a time.
+    # A link may span up to eight frames. Giving each stack its own 47 leaf frames limits every link to one frame.
     apart = [stack[:17] + frames(0, 47, f"x{number}") for number, stack in enumerate(cut_ones)]
     found = stored(prepare(profile_of(apart).encode()))
     assert found[deep[1][:1] + apart[1]] == 1
