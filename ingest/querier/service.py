@@ -46,6 +46,7 @@ from ingest.querier.step_series import gauge_series, sum_series
 from ingest.querier.symbolizer import Symbolizer, SymbolLookup
 from ingest.querier.tenants import read_each, together
 from ingest.querier.time_weights import covered_ns, time_weighted
+from ingest.querier.totals import Totals, merge_totals
 from ingest.querier.types import (
     Extent,
     GaugeAverage,
@@ -310,6 +311,21 @@ class Querier:
         bounds = self._bounds(sel, required=True)
         found = self._rows(sel, over_time(replace(sel, adds_up=True), ReadOp.POINTS, bounds, step_ms, group_by))
         return QueryResult(tuple(one for reply in found.replies for one in reply.points), found.sources, found.rows)
+
+    def totals(
+        self, sel: Selection, step_ms: int, group_by: Sequence[str], by_leaf: bool = False
+    ) -> QueryResult[Totals]:
+        """Return the sums of whole profiles by label group and step, and with ``by_leaf`` by innermost function.
+
+        Step i begins i steps after the start of :meth:`bounds`. Gauges are summed like any other type.
+        """
+        check_step(step_ms)
+        start_ms, end_ms = self._bounds(sel, required=True)
+        step_ms = min(step_ms, end_ms - start_ms + 1)
+        whole = replace(sel, adds_up=True, choice=EVERY_SAMPLE)
+        request = over_time(whole, ReadOp.POINTS, (start_ms + step_ms - 1, end_ms), step_ms, tuple(group_by))
+        found = self._rows(sel, msgspec.structs.replace(request, totals=True, by_leaf=by_leaf))
+        return QueryResult(merge_totals(found.replies, by_leaf), found.sources, found.rows)
 
     def gauge_averages(self, sel: Selection, group_by: tuple[str, ...]) -> QueryResult[tuple[GaugeAverage, ...]]:
         """Return the average of a gauge for each label group.

@@ -37,6 +37,7 @@ from ingest.reading.messages import (
     ReadRequest,
     TimestampsReply,
     TimeWeighting,
+    TotalsReply,
     encode_labels,
     i64_bytes,
     i64_column,
@@ -44,15 +45,17 @@ from ingest.reading.messages import (
     u64_column,
 )
 from ingest.reading.time_weights import IntegralTimeline, TimedRows, timed_rows, timestamps_of
-from ingest.reading.timeline import Timeline, add_points, add_to_heatmap, values_of
+from ingest.reading.timeline import Timeline, add_points, add_to_heatmap, steps_of, values_of
 from ingest.storage.files.errors import StorageError
 from ingest.storage.parts.cancellation import check_wanted
 from ingest.storage.parts.costs import costs_of_rows, encode_costs
 from ingest.storage.parts.deletions import VisibleRows
 from ingest.storage.parts.function_sums import merge_functions
+from ingest.storage.parts.grouping import distinct
 from ingest.storage.parts.part import Part, Rows, SeriesDigest, empty_rows, series_digests
 from ingest.storage.parts.sample_sums import merge_samples
 from ingest.storage.parts.series_table import Series, group_series
+from ingest.storage.parts.totals import Totals
 from ingest.storage.parts.weighting import WeightedRows, processes, unit_of
 
 Result = TypeVar("Result")
@@ -140,7 +143,7 @@ class _Reader:
                 merged = self._merge() if self._weighting is None else self._merge_weighted(self._weighting)
                 return msgspec.structs.replace(merged, in_band=self._request.choice.band is not None)
             case ReadOp.POINTS:
-                return self._timeline(add_points)
+                return self._totals() if self._request.totals else self._timeline(add_points)
             case ReadOp.HEATMAP:
                 return self._timeline(add_to_heatmap)
             case ReadOp.VALUES:
@@ -373,6 +376,22 @@ class _Reader:
         return ReadReply(
             rows=counted, damaged=self._damaged, gone=gone, points=timeline.points(), integrals=integrals.replies()
         )
+
+    def _totals(self) -> ReadReply:
+        request = self._request
+        counted = 0
+
+        def read(part: Part) -> Totals:
+            nonlocal counted
+            rows = self._rows_to_read(part)
+            series, of_row = distinct(rows.series)
+            groups, of_series = group_series(part.series, series, request.labels)
+            keys = groups, of_series[of_row], steps_of(rows.time_ns, request.origin_ns, request.step_ns)
+            counted += len(rows)
+            return Totals.by_leaf(*keys, part, rows.row_index) if request.by_leaf else Totals.of_rows(*keys, rows.total)
+
+        totals = TotalsReply.of(Totals.together(self._over(self._selected(), read)))
+        return ReadReply(counted, sorted(self._gone), self._damaged, totals=[totals])
 
     def _values(self) -> ReadReply:
         def read(part: Part) -> tuple[int, int] | None:

@@ -22,6 +22,7 @@ from ingest.profiles.sample_filter import EVERY_SAMPLE, ExemplarKind, SampleFilt
 from ingest.profiles.stacks.columns import I64, U64, Labels
 from ingest.storage.metrics.order import ALL_SERIES, SeriesRange
 from ingest.storage.parts.deletions import Deletion
+from ingest.storage.parts.totals import Totals
 
 T = TypeVar("T")
 
@@ -138,6 +139,8 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
     weighting: TimeWeighting | None = None  #: MERGE, POINTS
     #: IDENTITIES: return timestamps instead. This is a flag because older versions would reject a new operation.
     timestamps: bool = False
+    totals: bool = False  #: POINTS: return one table of totals; older versions return points
+    by_leaf: bool = False  #: divide the totals by leaf function
 
     @property
     def time_weighting(self) -> TimeWeighting | None:
@@ -227,6 +230,22 @@ class PointsReply(msgspec.Struct, array_like=True, frozen=True):
     exemplars: ExemplarsReply | None = None
 
 
+class TotalsReply(msgspec.Struct, array_like=True, frozen=True):
+    """An encoded :class:`~ingest.storage.parts.totals.Totals`."""
+
+    groups: list[Labels]
+    leaves: list[str]
+    columns: list[bytes]  #: int64[n] each: group, step, leaf and total
+
+    @classmethod
+    def of(cls, totals: Totals) -> TotalsReply:
+        columns = totals.group, totals.step, totals.leaf, totals.total
+        return cls(list(totals.groups), list(totals.leaves), list(map(i64_bytes, columns)))
+
+    def decoded(self) -> Totals:
+        return Totals(self.groups, self.leaves, *map(i64_column, self.columns))
+
+
 class FunctionSumsReply(msgspec.Struct, array_like=True, frozen=True):
     """Function totals of one part. The same values are grouped in two ways: by time step and by instance."""
 
@@ -309,6 +328,7 @@ class ReadReply(msgspec.Struct, array_like=True, frozen=True):
     weights: list[tuple[bytes, int]] = []
     timestamps: list[TimestampsReply] = []
     is_filtered: bool = False  #: the frame filter was applied; older versions ignore it
+    totals: list[TotalsReply] = []
 
 
 _request_decoder = msgspec.msgpack.Decoder(ReadRequest)

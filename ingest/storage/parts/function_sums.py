@@ -23,7 +23,7 @@ _CELL, _FUNCTION, _TOTAL = 0, 1, 3  #: columns of :func:`~ingest.storage.parts.f
 
 def merge_functions(part: SampleSource, row_index: I64, cells: Sequence[I64]) -> tuple[StackProfile, FunctionSums]:
     """Sum these rows' values per function. See :meth:`ingest.storage.parts.part.Part.merge_functions`."""
-    profile, node_map = _merged(part, row_index)
+    profile, node_map = merged_by_name(part, row_index)
     parents, node_names = profile.symbols.node_parent, profile.symbols.node_location
     names = function_names(profile.symbols)
     is_outermost = outermost(parents, node_names)
@@ -42,7 +42,7 @@ def merge_functions(part: SampleSource, row_index: I64, cells: Sequence[I64]) ->
     return profile, _without_small(names, _added(np.concatenate(found)))
 
 
-def _merged(part: SampleSource, row_index: I64) -> tuple[StackProfile, U32]:
+def merged_by_name(part: SampleSource, row_index: I64) -> tuple[StackProfile, U32]:
     """Return the rows merged by function name, and the map from the part's nodes to the merged profile's nodes."""
     node_self = np.zeros(part.node_count, np.int64)
     for run in part.runs(row_index, False, False):

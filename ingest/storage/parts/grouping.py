@@ -1,0 +1,57 @@
+"""Group-by for integer columns. Keys in a small range are grouped with a lookup table, which needs no sort."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ingest.profiles.stacks.columns import I64
+
+Integers = NDArray[np.integer[Any]]
+
+#: A lookup table is faster than a sort while it has at most this many slots per key.
+_SLOTS_PER_KEY: Final = 8
+
+
+def distinct(keys: Integers) -> tuple[I64, I64]:
+    """Return the distinct keys in ascending order, and the index of each key among them. Keys are not negative."""
+    slots = int(keys.max(initial=0)) + 1
+    if slots > _SLOTS_PER_KEY * len(keys):
+        found, index = np.unique(keys, return_inverse=True)
+        return found.astype(np.int64, copy=False), index
+    is_present = np.zeros(slots, np.bool_)
+    is_present[keys] = True
+    present = np.flatnonzero(is_present)
+    numbers = np.empty(slots, np.int64)
+    numbers[present] = np.arange(len(present))
+    return present, numbers[keys]
+
+
+def group_rows(columns: Sequence[Integers], length: int) -> tuple[I64, I64]:
+    """Group ``length`` rows by columns without negative values.
+
+    Return one row of each group, and the group of each row. Groups are numbered in lexicographic order.
+    """
+    key, bound = np.zeros(length, np.int64), 1
+    for column in columns:
+        size = int(column.max(initial=0)) + 1
+        if bound * size >= 2**63:
+            key, column, bound, size = distinct(key)[1], distinct(column)[1], length, length
+        if size > 1:
+            key, bound = key * size + column, bound * size
+    keys, group = distinct(key)
+    member = np.empty(len(keys), np.int64)
+    member[group] = np.arange(length)
+    return member, group
+
+
+def sum_by(keys: Sequence[Integers], *values: I64) -> list[I64]:
+    """Sum ``values`` over equal ``keys``. Return the key columns in lexicographic order, followed by the sums."""
+    member, group = group_rows(keys, len(values[0]))
+    sums = [np.zeros(len(member), np.int64) for _ in values]
+    for total, value in zip(sums, values, strict=True):
+        np.add.at(total, group, value)
+    return [*(key[member].astype(np.int64, copy=False) for key in keys), *sums]

@@ -1,0 +1,72 @@
+"""Sums by label group, time step and leaf function: the table from which calls and costs per route are computed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from itertools import chain
+from typing import TypeVar
+
+import numpy as np
+
+from ingest.profiles.coverage import ranges
+from ingest.profiles.stacks.columns import I64, Labels
+from ingest.profiles.stacks.projection import function_names
+from ingest.storage.parts.function_sums import merged_by_name
+from ingest.storage.parts.grouping import distinct, sum_by
+from ingest.storage.parts.sample_sums import SampleSource
+
+Key = TypeVar("Key", str, Labels)
+
+
+@dataclass(frozen=True, slots=True)
+class Totals:
+    """A sparse table with one entry per group, step and leaf that has a value."""
+
+    groups: Sequence[Labels]
+    leaves: Sequence[str]  #: function names; empty for samples without a stack, and if leaves were not requested
+    group: I64  #: index into ``groups``
+    step: I64
+    leaf: I64  #: index into ``leaves``
+    total: I64
+
+    @classmethod
+    def of_rows(cls, groups: Sequence[Labels], group: I64, step: I64, total: I64) -> Totals:
+        """Sum row totals, without dividing them by leaf."""
+        group, step, total = sum_by((group, step), total)
+        return cls(groups, [""], group, step, np.zeros_like(step), total)
+
+    @classmethod
+    def by_leaf(cls, groups: Sequence[Labels], group: I64, step: I64, part: SampleSource, row_index: I64) -> Totals:
+        """Sum the samples of a part's rows by their innermost function."""
+        profile, node_map = merged_by_name(part, row_index)
+        names = [*function_names(profile.symbols), ""]
+        name_of_node = np.where(node_map, profile.symbols.node_location[node_map], len(names) - 1)
+        found = [[np.zeros(0, np.int64)] * 4]
+        for run in part.runs(row_index, False, False):
+            row, sample = ranges(run.offset, run.count)
+            row = run.at[row]
+            found.append(sum_by((group[row], step[row], name_of_node[run.node[sample]]), run.value[sample]))
+        group, step, name, total = map(np.concatenate, zip(*found, strict=True))
+        used, leaf = distinct(name)
+        return cls(groups, [names[one] for one in used.tolist()], *sum_by((group, step, leaf), total))
+
+    @classmethod
+    def together(cls, tables: Iterable[Totals]) -> Totals:
+        """Add up tables. In the result, ``groups``, ``leaves`` and the entries are sorted."""
+        each = list(tables)
+        groups, group = _renumbered([(one.groups, one.group) for one in each])
+        leaves, leaf = _renumbered([(one.leaves, one.leaf) for one in each])
+        step, total = _joined(one.step for one in each), _joined(one.total for one in each)
+        return cls(groups, leaves, *sum_by((group, step, leaf), total))
+
+
+def _renumbered(columns: Sequence[tuple[Sequence[Key], I64]]) -> tuple[list[Key], I64]:
+    """Concatenate dictionary-encoded columns, and give them one sorted dictionary."""
+    keys = sorted(set(chain.from_iterable(own for own, _ in columns)))
+    numbers = {key: number for number, key in enumerate(keys)}
+    return keys, _joined(np.fromiter(map(numbers.__getitem__, own), np.int64)[codes] for own, codes in columns)
+
+
+def _joined(columns: Iterable[I64]) -> I64:
+    return np.concatenate([np.zeros(0, np.int64), *columns])
