@@ -16,7 +16,7 @@ def main() -> None:
             "This Python lacks packages of the server: run `make up` once, then .venv/bin/python manage.py COMMAND"
         )
     preload.prepare(sys.argv[1:])
-    import_module("phlareweb.manage").run(sys.argv)
+    import_module("phlareweb.launcher.manage").run(sys.argv)
 
 
 if __name__ == "__main__":

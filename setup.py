@@ -1,7 +1,7 @@
 """Packages the server inside ``phlareweb``, as the folder ``phlareweb/server``.
 
 The distribution has a single top-level package, because ``ingest`` and ``ring`` could clash with the packages of a
-project that installs it for profiling. ``phlareweb.home`` locates this folder, or the checkout.
+project that installs it for profiling. ``phlareweb.host.home`` locates this folder, or the checkout.
 """
 
 import atexit
@@ -85,7 +85,7 @@ setup(
         "server": requirements(),
         # The profiler needs no other package. The extra remains so that existing requirements stay valid.
         "agent": [],
-        # For all `phlare` commands except `run`. Must match CLIENT_MINIMUMS in phlareweb/dependencies.py.
+        # For all `phlare` commands except `run`. Must match CLIENT_MINIMUMS in phlareweb/launcher/dependencies.py.
         "client": ["click>=8.2", "protobuf>=7.35.1", "py-spy>=0.4.4", "tqdm>=4.66", "urllib3>=2.0"],
         # For `phlareweb.open` and `phlare sql`.
         "sql": ["duckdb>=2.0", "pyarrow>=26.0"],

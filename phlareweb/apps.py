@@ -9,4 +9,4 @@ class PhlarewebConfig(AppConfig):
     name = "phlareweb"
 
     def ready(self) -> None:
-        import phlareweb.checks  # noqa: F401  registers on import, which needs the apps to be loaded
+        import phlareweb.config.checks  # noqa: F401  registers on import, which needs the apps to be loaded

@@ -17,7 +17,7 @@ from django.conf import settings
 from django.utils.module_loading import import_string
 
 from ingest.adapters.redis.redis_connections import reject_old_server
-from phlareweb.checks import reject_bad_environment
+from phlareweb.config.checks import reject_bad_environment
 
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "phlareweb.settings")
 # Celery would run all system checks in each worker, which imports the whole web application. Our own checks are run
@@ -43,7 +43,7 @@ if settings.ROLE:
     reject_bad_environment(settings.PHLARE_ENVIRONMENT)
     reject_old_server(settings.REDIS_URL)
 if settings.ROLE in ("ingester", "worker", "beat") and settings.METRICS_PORT:
-    import_string("phlareweb.role_checks.install")()  # imported lazily, because it loads an HTTP server
+    import_string("phlareweb.probes.role_checks.install")()  # imported lazily, because it loads an HTTP server
 if settings.ROLE == "ingester":
     # Given as a string, so that only the worker that runs the step imports it.
     app.steps["worker"].add("ingest.bootsteps:IngesterStep")

@@ -9,7 +9,7 @@ import os
 import sys
 from importlib import import_module
 
-from phlareweb.home import HOME
+from phlareweb.host.home import HOME
 
 _HELP_ARGUMENTS = frozenset({"-h", "--help", "help"})
 
@@ -31,7 +31,7 @@ def phlareweb() -> None:
     _prepare("phlareweb")
     os.environ["DJANGO_SETTINGS_MODULE"] = "phlareweb.settings"  # overrides another project's value
     import_module("phlareweb.up.preload").prepare(sys.argv[1:])
-    import_module("phlareweb.manage").run(["phlareweb", *sys.argv[1:]])
+    import_module("phlareweb.launcher.manage").run(["phlareweb", *sys.argv[1:]])
 
 
 def phlare() -> None:
@@ -47,7 +47,7 @@ def phlare() -> None:
 
 def _prepare(command: str) -> None:
     """Install a command's dependencies if needed, and put the project's packages first on ``sys.path``."""
-    dependencies = import_module("phlareweb.dependencies")
+    dependencies = import_module("phlareweb.launcher.dependencies")
     requirements = HOME / "requirements.txt"
     needs = dependencies.client_needs(requirements) if command == "phlare" else dependencies.server_needs(requirements)
     if not _HELP_ARGUMENTS.isdisjoint(sys.argv[1:]) and not dependencies.is_ready(needs):

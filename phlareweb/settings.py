@@ -1,7 +1,7 @@
 """Settings for all processes, read once from ``PHLARE_*`` environment variables. docs/configuration.md lists them.
 
 This module must import quickly, because the supervisor, the scheduler and every command load it. A test checks that it
-does not import numpy, numba or pyarrow. Invalid values never raise; see :mod:`phlareweb.env`.
+does not import numpy, numba or pyarrow. Invalid values never raise; see :mod:`phlareweb.config.env`.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ from typing import Any
 
 from ingest.config import IngestConfig
 from ingest.profiles.tenant_limits.limit_rules import contradictions, retention_contradiction
-from phlareweb import admin_theme, service_urls
 from phlareweb.agent.config import agent_config
-from phlareweb.data_dir import DataDirUnusable, admin_token, default_data_dir, redis_socket, secret_key
-from phlareweb.env import Environment, Problem, ProblemId
-from phlareweb.home import HOME
-from phlareweb.logs import FORMATS, LEVELS, configure_structlog, logging_config
-from phlareweb.queue_redis import queue_redis
-from phlareweb.sso_settings import sso_config
-from phlareweb.tenant_limits import limits_from_environment
-from phlareweb.web_server import web_server
+from phlareweb.config import admin_theme, service_urls
+from phlareweb.config.env import Environment, Problem, ProblemId
+from phlareweb.config.logs import FORMATS, LEVELS, configure_structlog, logging_config
+from phlareweb.config.queue_redis import queue_redis
+from phlareweb.config.sso_settings import sso_config
+from phlareweb.config.tenant_limits import limits_from_environment
+from phlareweb.config.web_server import web_server
+from phlareweb.host.data_dir import DataDirUnusable, admin_token, default_data_dir, redis_socket, secret_key
+from phlareweb.host.home import HOME
 from ring.config import RingConfig
 
 BASE_DIR = HOME
@@ -226,7 +226,7 @@ _s3_options: dict[str, Any] = {
 }
 STORAGES: dict[str, dict[str, Any]] = {
     "default": {"BACKEND": "django.core.files.storage.FileSystemStorage", "OPTIONS": {"location": DATA_DIR / "files"}},
-    "staticfiles": {"BACKEND": "phlareweb.static_files.StaticFilesStorage"},
+    "staticfiles": {"BACKEND": "phlareweb.web.static_files.StaticFilesStorage"},
     "blocks": (
         {"BACKEND": "ingest.adapters.catalogue.s3_blocks.S3Blocks", "OPTIONS": _s3_options}
         if S3_BUCKET
@@ -367,8 +367,8 @@ INSTALLED_APPS = [
 # GZipMiddleware, because views compress their own responses depending on size and content.
 MIDDLEWARE = [
     "django.middleware.security.SecurityMiddleware",  # first, so that static files get its headers
-    "phlareweb.static_files.StaticFilesMiddleware",  # early, so that static files skip the rest
-    "phlareweb.request_ids.RequestIdMiddleware",  # before everything that logs
+    "phlareweb.web.static_files.StaticFilesMiddleware",  # early, so that static files skip the rest
+    "phlareweb.web.request_ids.RequestIdMiddleware",  # before everything that logs
     "ingest.ui.page_headers.PageHeadersMiddleware",
     "ingest.ui.time_zone.TimeZoneMiddleware",
     "django.contrib.sessions.middleware.SessionMiddleware",  # lazy: costs nothing until a view uses the session
@@ -405,7 +405,7 @@ USE_I18N = False
 FORMAT_MODULE_PATH = "phlareweb.formats"
 STATIC_URL = f"{BASE_PATH}/static/"
 STATICFILES_DIRS = [path for path in [BASE_DIR / "static"] if path.is_dir()]
-#: Content-hashed copies of the static files. Without them, the originals are served. See phlareweb.static_files.
+#: Content-hashed copies of the static files. Without them, the originals are served. See phlareweb.web.static_files.
 STATIC_ROOT = DATA_DIR / "static"
 STATIC_SHARING_ENABLED = env.env_bool("PHLARE_STATIC_SHARING_ENABLED", True)
 WHITENOISE_USE_FINDERS = True

@@ -21,9 +21,9 @@ from granian.errors import FatalError
 from granian.http import HTTP1Settings
 from granian.server import Server
 
-from phlareweb.env import Environment
+from phlareweb.config.env import Environment
+from phlareweb.config.web_server import BACKLOG, MAX_CONNECTIONS, OTHER_FILES, connections_within, web_server
 from phlareweb.gateway.application import load_gateway
-from phlareweb.web_server import BACKLOG, MAX_CONNECTIONS, OTHER_FILES, connections_within, web_server
 
 #: The grace period for in-flight requests at shutdown.
 KILL_SECONDS = 12

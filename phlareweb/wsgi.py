@@ -11,10 +11,10 @@ from django.utils.module_loading import import_string
 
 from ingest.adapters.redis.redis_connections import reject_old_server
 from ingest.jit import compilation
-from phlareweb.base_path import BasePath
-from phlareweb.checks import reject_bad_environment, warn_of_open_ports
+from phlareweb.config.checks import reject_bad_environment, warn_of_open_ports
 from phlareweb.up.launch import die_with_parent
 from phlareweb.up.preload import rarely_collect
+from phlareweb.web.base_path import BasePath
 
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "phlareweb.settings")
 
@@ -27,12 +27,13 @@ if settings.ROLE == "web":
 rarely_collect()
 _site = get_wsgi_application()
 # Imported lazily, because these modules need the Django apps that the line above sets up.
-_site = import_string("phlareweb.query_application.QueryApplication")(_site)
+_site = import_string("phlareweb.web.query_application.QueryApplication")(_site)
 application = import_string("ingest.api.push_application.PushApplication")(_site)
 _why_closed = None
 if settings.ROLE == "web" and compilation.progress() is not None:
     _has_started = import_string("ingest.wiring.health_status.has_started")
-    application = import_string("phlareweb.starting_site.StartingSite")(application, _has_started, compilation.progress)
+    _starting_site = import_string("phlareweb.web.starting_site.StartingSite")
+    application = _starting_site(application, _has_started, compilation.progress)
     _why_closed = application.why_closed
 if settings.BASE_PATH:
     application = BasePath(application, settings.BASE_PATH, lambda path: bool(is_valid_path(path)))

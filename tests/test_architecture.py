@@ -78,11 +78,12 @@ def test_no_module_has_a_generic_file_name():
 def test_packages_re_export_nothing():
     """Imports in an ``__init__.py`` cause import cycles.
 
-    There are three exceptions: the notebook API is loaded lazily, profiled programs need a single name to import, and
-    Django looks for models in one module.
+    There are four exceptions: the notebook API is loaded lazily, profiled programs and pytest each need a single name
+    to import, and Django looks for models in one module.
     """
     found = [path for path in packages() if len(ast.parse(path.read_bytes()).body) > 1]
-    assert set(found) == {ROOT / f"{name}/__init__.py" for name in ("phlareweb", "phlareweb/agent", "ingest/models")}
+    exceptions = ("phlareweb", "phlareweb/agent", "phlareweb/pytest_budget", "ingest/models")
+    assert set(found) == {ROOT / name / "__init__.py" for name in exceptions}
 
 
 def test_every_package_has_a_docstring():

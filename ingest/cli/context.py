@@ -12,7 +12,7 @@ import click
 from ingest.cli.server import Server
 from ingest.cli.startup_wait import wait_while_it_starts
 from ingest.text.token_text import clean_token, header_problem
-from phlareweb.local_servers import DEFAULT_URL, AmbiguousServerError, server_url
+from phlareweb.host.local_servers import DEFAULT_URL, AmbiguousServerError, server_url
 
 WHICH_SERVER = f"URL of the server. Default: the server running on this machine, otherwise {DEFAULT_URL}."
 

@@ -17,7 +17,7 @@ from ingest.cli.context import Context, TokenType, server_options
 from ingest.cli.output import counted, print_json, printable
 from ingest.cli.server import RejectedError, Server, ServerResponse, ServerUnreachableError
 from ingest.inbox.agents import IN_EACH_FORK
-from phlareweb import local_servers
+from phlareweb.host import local_servers
 
 SERVICE = "phlare-doctor"
 PROFILE_TYPE = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"

@@ -134,7 +134,7 @@ def _settings(options: argparse.Namespace, service: str) -> dict[str, str]:
 
 
 def _local_url() -> str:
-    local_servers = import_module("phlareweb.local_servers")  # its imports are slow, and not needed with a URL
+    local_servers = import_module("phlareweb.host.local_servers")  # its imports are slow, and not needed with a URL
     try:
         return str(local_servers.server_url())
     except local_servers.AmbiguousServerError as error:

@@ -78,7 +78,7 @@ def _usual_address(variables: Mapping[str, str]) -> str:
     if bucket := variables.get("PHLARE_S3_BUCKET"):
         return f"s3://{bucket}/{variables.get('PHLARE_S3_PREFIX', '')}"
     chosen = variables.get("PHLARE_BUCKET_DIR") or variables.get("PHLARE_DATA_DIR")
-    return chosen or str(import_module("phlareweb.data_dir").default_data_dir())
+    return chosen or str(import_module("phlareweb.host.data_dir").default_data_dir())
 
 
 def _run_query(archive: Any, query: str, format_name: str, output: Path | None) -> None:

@@ -8,7 +8,7 @@ import time
 import click
 import urllib3
 
-from phlareweb import local_servers
+from phlareweb.host import local_servers
 
 #: The maximum wait. After that, the command's own request reports the error.
 MAX_SECONDS = 300.0

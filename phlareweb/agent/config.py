@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from phlareweb.agent.delivery.validation import is_server_url, parse_labels
-from phlareweb.variables import Problem, ProblemId, Variables
+from phlareweb.config.variables import Problem, ProblemId, Variables
 
 DEFAULT_SAMPLE_RATE_HZ = 100
 #: Above this rate the overhead outweighs the gain in resolution.

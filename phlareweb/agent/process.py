@@ -16,7 +16,7 @@ from phlareweb.agent.delivery.validation import is_server_url
 from phlareweb.agent.frameworks import label_frameworks
 from phlareweb.agent.profiler import ProcessProfiler
 from phlareweb.agent.uwsgi import defer_to_workers
-from phlareweb.variables import Problem, Variables
+from phlareweb.config.variables import Problem, Variables
 
 _installed: list[ProcessProfiler] = []
 
@@ -81,4 +81,6 @@ def profile_program(application: str = "", url: str = "") -> bool:
 
 
 def _local_server() -> str:
-    return import_module("phlareweb.local_servers").server_url()  # slow to import, and `phlare run` does not need it
+    return import_module(
+        "phlareweb.host.local_servers"
+    ).server_url()  # slow to import, and `phlare run` does not need it

@@ -26,11 +26,11 @@ from granian.rsgi import HTTPProtocol, Scope  # type: ignore[attr-defined]
 
 from ingest.profiles.budget import RequestBudget, check_response
 from ingest.profiles.reasons import CONNECT_CODE, ConnectCode, Reason
+from phlareweb.config.web_server import WebServer
 from phlareweb.gateway.environ import build_environ
 from phlareweb.gateway.event_loop import InlineEventLoop
 from phlareweb.gateway.request_body import BodyError, BodyReceiver, RequestBody
 from phlareweb.gateway.thread_pool import ThreadPool
-from phlareweb.web_server import WebServer
 
 WsgiApplication = Callable[[dict[str, Any], Callable[..., object]], Iterable[bytes]]
 #: Counts a request by method, route, status and seconds.

@@ -59,8 +59,9 @@ PRELOADED = (
     "ingest.querier.costs", "ingest.querier.history", "ingest.querier.occurrences", "ingest.querier.overview",
     "ingest.querier.profile_metrics", "ingest.querier.release_watch", "ingest.querier.releases",
     "ingest.querier.service", "ingest.retention.preview", "ingest.retention.service", "ingest.rules.evaluation",
-    "ingest.rules.payloads", "ingest.saved_items", "phlareweb.agent.config", "phlareweb.checks", "phlareweb.logs",
-    "phlareweb.static_files", "ring.client", "ring.core.shard_report", "ring.lifecycler", "ring.status",
+    "ingest.rules.payloads", "ingest.saved_items", "phlareweb.agent.config", "phlareweb.config.checks",
+    "phlareweb.config.logs", "phlareweb.web.static_files",
+    "ring.client", "ring.core.shard_report", "ring.lifecycler", "ring.status",
 )  # fmt: skip
 
 

@@ -15,7 +15,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import IO, NamedTuple
 
-from phlareweb.home import HOME
+from phlareweb.host.home import HOME
 from phlareweb.up.launch import adopt_orphans, launcher
 
 FORK_SERVER = (sys.executable, "-m", "phlareweb.up.fork_server")

@@ -12,7 +12,7 @@ WINDOW_SECONDS = 60.0
 #: Maximum number of distinct warnings tracked. Further ones are always shown.
 _MAX_SHAPES = 200
 _MAX_SUMMARY_CHARS = 160
-#: Matches a warning or error in the console format of :mod:`phlareweb.logs`. JSON logs are never deduplicated.
+#: Matches a warning or error in the console format of :mod:`phlareweb.config.logs`. JSON logs are never deduplicated.
 _WARNING = re.compile(rb"[\d:.]+ (?:WARNING|ERROR) +(.+)", re.DOTALL)
 _NUMBERS = re.compile(rb"\d+")
 

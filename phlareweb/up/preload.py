@@ -15,7 +15,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from pathlib import Path
 
-from phlareweb.home import HOME
+from phlareweb.host.home import HOME
 
 #: The garbage collector's allocation threshold. Imports create hundreds of thousands of long-lived objects, and with
 #: the default of 700, collections take a sixth of the import time. The higher threshold costs a few megabytes.

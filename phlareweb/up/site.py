@@ -22,7 +22,7 @@ _PROFILER = "PHLARE_AGENT_URL"
 _PARTS = (
     "ingest.api.grpc_process",
     "ingest.api.push_application",
-    "phlareweb.query_application",
+    "phlareweb.web.query_application",
     "ingest.bootsteps",
     "ingest.tasks",
 )

@@ -20,8 +20,8 @@ from typing import Any
 
 from playwright.sync_api import Browser, Page, expect, sync_playwright
 
-from phlareweb.bundling import bundled
-from phlareweb.static_files import BUNDLES
+from phlareweb.web.bundling import bundled
+from phlareweb.web.static_files import BUNDLES
 from tests.support.browser.flame.stage import graph, serving
 from tests.support.browser.ring_documents import ring_document
 from tests.support.cluster.cluster import Cluster

@@ -24,7 +24,7 @@ from urllib.parse import urlencode
 
 import redis
 
-from phlareweb.data_dir import redis_socket
+from phlareweb.host.data_dir import redis_socket
 from tests.soak import load
 from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.memory import MIB, cluster_memory

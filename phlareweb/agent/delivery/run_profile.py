@@ -12,7 +12,7 @@ from pathlib import Path
 from phlareweb.agent.delivery.accumulator import ProfileAccumulator, add_samples
 from phlareweb.agent.delivery.pprof import encode_pprof
 from phlareweb.agent.delivery.profiles import SPAN_ID, TRACE_ID, ProcessProfile, ProfileSchema, Samples
-from phlareweb.user_folders import user_cache_folder
+from phlareweb.host.user_folders import user_cache_folder
 
 #: Distinct samples per saved profile, which bounds the uploader's memory and the file, however long the program runs.
 MAX_SAMPLES = 20_000

@@ -7,7 +7,7 @@ from typing import Any
 from django.core.management import call_command
 from django.core.management.base import BaseCommand
 
-from phlareweb import static_files
+from phlareweb.web import static_files
 
 
 class Command(BaseCommand):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from django.core.management.commands import makemigrations
 
-from phlareweb.schema_changes import SchemaChanges
+from phlareweb.management.schema_changes import SchemaChanges
 
 
 class Command(makemigrations.Command):

@@ -13,7 +13,7 @@ from django.db import DatabaseError, connection
 from ingest.adapters.catalogue import identity_records
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.storage.files.errors import StorageError
-from phlareweb.schema_changes import SchemaChanges
+from phlareweb.management.schema_changes import SchemaChanges
 
 
 class Command(migrate.Command):

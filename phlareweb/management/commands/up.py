@@ -29,12 +29,11 @@ from ingest.administration.identity import RESTORE_MARK
 from ingest.jit import compilation, kernel_cache
 from ingest.management.typed_options import whole_number
 from ingest.storage.files.errors import StorageError
-from phlareweb import server_settings
-from phlareweb.checks import TAG, open_to_others
-from phlareweb.data_dir import admin_token_path, redis_socket
-from phlareweb.local_servers import LocalServer, recorded
-from phlareweb.logs import logging_config
-from phlareweb.static_files import is_collected
+from phlareweb.config.checks import TAG, open_to_others
+from phlareweb.config.logs import logging_config
+from phlareweb.host import server_settings
+from phlareweb.host.data_dir import admin_token_path, redis_socket
+from phlareweb.host.local_servers import LocalServer, recorded
 from phlareweb.up import probes, redis_server
 from phlareweb.up.backoff import Backoff
 from phlareweb.up.children import Children
@@ -44,6 +43,7 @@ from phlareweb.up.machine import Supervision
 from phlareweb.up.plan import Options, Probe, Process, plan, ring_environment, shared_environment
 from phlareweb.up.sources import SourceWatch
 from phlareweb.up.supervisor import Supervisor
+from phlareweb.web.static_files import is_collected
 from ring.core.findings import Severity, placement_findings, zones_given_up
 from ring.core.replication import RingRules
 

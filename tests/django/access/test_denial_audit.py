@@ -26,7 +26,7 @@ from ingest.adapters.login_backend import AUDIT_LINES, LoginLimiter
 from ingest.adapters.tenants.tenant_records import delete_tenant, save_tenant
 from ingest.administration.types import Actor, RingAction
 from ingest.models import AuditEntry, Tenant
-from phlareweb.logs import formatter
+from phlareweb.config.logs import formatter
 from tests.django.access.conftest import ADMIN_TOKEN, BY, Site, make_token
 from tests.support.site.counters import counted
 from tests.support.site.routes import Persona

@@ -9,8 +9,8 @@ from django.contrib.auth.models import User
 from django.test import Client
 
 from ingest.models import AuditEntry, Membership
-from phlareweb.env import Environment
-from phlareweb.sso_settings import sso_config
+from phlareweb.config.env import Environment
+from phlareweb.config.sso_settings import sso_config
 from tests.django.access.conftest import Site
 
 WHOAMI, TOKENS = "/api/v1/whoami", "/api/v1/tokens"

@@ -7,7 +7,7 @@ import yaml
 
 from ingest.api.access.middleware import Audience, audience_of
 from ingest.api.rest.configuration import ConfigurationDefaultView, ConfigurationDiffView, ConfigurationView
-from phlareweb.env import Environment
+from phlareweb.config.env import Environment
 from tests.django.api.conftest import Site
 
 SECRET = "correct-horse"

@@ -31,7 +31,7 @@ from ingest.profiles.retention_rules import parse_retention_rules
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
 from ingest.rules.groups import InvalidRulesError, parse_group
 from ingest.text.units import parse_period
-from phlareweb.env import Environment
+from phlareweb.config.env import Environment
 from tests.django.api.conftest import Site
 from tests.django.api.test_ingest import ingest
 from tests.support.profiles.pprof import pprof

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from phlareweb.bundling import bundled
+from phlareweb.web.bundling import bundled
 from tests.support.cluster.cluster import START_SECONDS
 
 ROOT = Path(__file__).resolve().parents[3]

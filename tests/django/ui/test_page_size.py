@@ -7,8 +7,8 @@ import re
 from functools import cache
 from pathlib import Path
 
-from phlareweb.bundling import Form, bundled
-from phlareweb.static_files import BUNDLES, ON_DEMAND
+from phlareweb.web.bundling import Form, bundled
+from phlareweb.web.static_files import BUNDLES, ON_DEMAND
 
 SCRIPTS = Path(__file__).resolve().parents[3] / "static" / "phlare"
 MOST_BYTES = 73_000

@@ -19,7 +19,7 @@ from urllib.parse import urlencode
 
 import pytest
 
-from phlareweb.data_dir import redis_socket
+from phlareweb.host.data_dir import redis_socket
 from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, free_port, wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import urlencode
 
-from phlareweb.data_dir import redis_socket
+from phlareweb.host.data_dir import redis_socket
 from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, free_port, wait_for
 
 PROGRAMS = Path(__file__).parent / "programs"

@@ -26,7 +26,7 @@ import phlareweb
 from ingest.adapters.catalogue.s3_blocks import S3Blocks
 from ingest.adapters.catalogue.storages_bucket import StorageBucket
 from ingest.storage.files.bucket import Bucket, LocalBucket
-from phlareweb import server_settings
+from phlareweb.host import server_settings
 from tests.support.archive.stored import MINUTE_NS, MORNING_NS, damage, merge, profile, upload
 from tests.support.cluster import postgresql
 from tests.support.cluster.cluster import wait_for

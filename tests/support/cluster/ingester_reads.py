@@ -14,7 +14,7 @@ from ingest.adapters.read_path.redis_sources import RedisSources
 from ingest.adapters.redis.keys import write_queue
 from ingest.profiles.labels.selector import make_matcher, matchers_to_json
 from ingest.reading.messages import PartSelection, ReadOp, ReadReply, ReadRequest, u64_column
-from phlareweb.data_dir import redis_socket
+from phlareweb.host.data_dir import redis_socket
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.cluster.marked_profiles import marked_profile
 

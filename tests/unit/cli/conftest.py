@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from phlareweb.local_servers import DEFAULT_URL
+from phlareweb.host.local_servers import DEFAULT_URL
 
 
 @pytest.fixture(autouse=True)

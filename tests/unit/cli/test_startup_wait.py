@@ -12,7 +12,7 @@ import pytest
 from click.testing import CliRunner
 
 from ingest.cli.main import cli
-from phlareweb.local_servers import LocalServer, recorded
+from phlareweb.host.local_servers import LocalServer, recorded
 
 SEVERAL = "Several servers run here. Select a server"
 

@@ -9,7 +9,7 @@ import pytest
 
 from ingest.jit import compilation, kernel_cache
 from ingest.jit.compilation import DIRECT_KERNELS, CompilationProgress, OptionalKernels, first_kernel_modules
-from phlareweb.manage import share_kernels
+from phlareweb.launcher.manage import share_kernels
 from phlareweb.management.commands.compile_kernels import urgencies
 
 

@@ -5,7 +5,7 @@ from dataclasses import fields
 from pathlib import Path
 
 from ingest.config import IngestConfig
-from phlareweb.env import DeclaredVariable
+from phlareweb.config.env import DeclaredVariable
 from phlareweb.settings import PHLARE_ENVIRONMENT
 
 ROOT = Path(__file__).resolve().parents[3]

@@ -16,7 +16,7 @@ from ingest.access.tokens import RANDOM_BYTES, new_token
 from ingest.api.access.credentials import token_of
 from ingest.cli.context import Context, server_options
 from ingest.text.token_text import header_problem, token_name, without_tokens
-from phlareweb.env import Environment, ProblemId
+from phlareweb.config.env import Environment, ProblemId
 
 NEW = new_token(bytes(range(RANDOM_BYTES)))
 

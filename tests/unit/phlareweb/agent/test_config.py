@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from phlareweb.agent.config import AgentConfig, Clock, Start, agent_config
-from phlareweb.env import Environment
+from phlareweb.config.env import Environment
 
 URL = "http://127.0.0.1:4040"
 

@@ -1,0 +1,1 @@
+"""Reads and checks the environment variables from which ``phlareweb.settings`` is built."""

@@ -1,0 +1,206 @@
+"""Installs the dependencies of the server and of the client on first use, without changing an application's
+environment.
+
+The distribution does not declare these dependencies, because projects that install it for the profiler have their own
+versions of Django, Celery and urllib3. Missing packages are installed into a private virtual environment in the user's
+cache folder. There is one exception: if the current environment contains no other packages, the server's dependencies
+are installed directly into it.
+
+This module imports only the standard library.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import importlib
+import importlib.util
+import os
+import re
+import site
+import subprocess
+import sys
+import zlib
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from phlareweb.host.user_folders import user_cache_folder
+
+#: The dependencies of ``phlare`` and their minimum versions. The ``client`` extra installs these.
+CLIENT_MINIMUMS = {"click": "8.2", "protobuf": "7.35.1", "py-spy": "0.4.4", "tqdm": "4.66", "urllib3": "2.0"}
+#: An environment counts as dedicated to the server if it has only these tools and the server's packages.
+_TOOLS = frozenset({"packaging", "phlareweb", "pip", "setuptools", "uv", "wheel"})
+#: This file makes the original environment's packages importable in the private environment. The private environment's
+#: own packages take precedence.
+_LINK = "phlareweb-origin.pth"
+_PIN = re.compile(r"(?P<name>[\w.-]+)(?:\[[\w,-]+\])?==(?P<version>[^\s;]+)")
+_PROGRESS_STEP = 10  #: packages between two progress lines
+
+
+@dataclass(frozen=True, slots=True)
+class Pin:
+    """One line of requirements.txt."""
+
+    name: str  #: normalized
+    version: str
+    line: str
+
+    @property
+    def is_for_all(self) -> bool:
+        """Whether the pin applies to all platforms (it has no environment marker)."""
+        return ";" not in self.line
+
+
+@dataclass(frozen=True, slots=True)
+class Needs:
+    """The packages that a command imports."""
+
+    extra: str  #: the extra of the distribution that installs them
+    pins: Sequence[Pin]
+    minimums: Mapping[str, str] = field(default_factory=dict)  #: any version of the other packages is accepted
+
+
+def server_needs(requirements: Path) -> Needs:
+    """Return all packages of a requirements file."""
+    return Needs("server", list(read_pins(requirements.read_text(encoding="utf-8"))))
+
+
+def client_needs(requirements: Path) -> Needs:
+    """Return the packages that the ``phlare`` command needs. Its subcommand ``phlare run`` needs no packages."""
+    pins = [pin for pin in server_needs(requirements).pins if pin.name in CLIENT_MINIMUMS]
+    return Needs("client", pins, CLIENT_MINIMUMS)
+
+
+def read_pins(requirements: str) -> Iterator[Pin]:
+    """Yield the pins of a requirements file."""
+    for line in requirements.splitlines():
+        if found := _PIN.match(line):
+            yield Pin(_normalized(found["name"]), found["version"], line.strip())
+
+
+def installed_versions(folders: Iterable[str]) -> dict[str, str]:
+    """Return the version of each package in ``folders``, taken from the name of its metadata directory.
+
+    Reading the metadata itself, as ``importlib.metadata`` does, would add 0.1 s to every command.
+    """
+    found: dict[str, str] = {}
+    for folder in folders:
+        try:
+            entries = os.listdir(folder or ".")
+        except OSError:
+            continue
+        for entry in entries:
+            stem, _, kind = entry.rpartition(".")
+            if kind in ("dist-info", "egg-info"):
+                name, _, version = stem.partition("-")
+                found.setdefault(_normalized(name), version.partition("-")[0])
+    return found
+
+
+def is_ready(needs: Needs) -> bool:
+    """Return whether :func:`ensure` would install nothing."""
+    return _is_satisfied(needs, sys.path) or _is_satisfied(needs, [str(_site_packages(_private_prefix())), *sys.path])
+
+
+def ensure(needs: Needs) -> str:
+    """Install missing packages. Return the Python interpreter for the command, or "" to use the current interpreter.
+
+    Exits with a message if pip fails.
+    """
+    if _is_satisfied(needs, sys.path):
+        return ""
+    installed = installed_versions(sys.path)
+    pinned = {pin.name: pin.version for pin in needs.pins}
+    is_dedicated = all(pinned.get(name) == version or name in _TOOLS for name, version in installed.items())
+    if needs.extra == "server" and is_dedicated and importlib.util.find_spec("pip"):
+        _install(needs, sys.executable, sys.prefix, installed)
+        site.main()  # pip may have created the user site directory, if the system one is read-only
+        importlib.invalidate_caches()
+        return ""
+    prefix = _private_prefix()
+    python = str(prefix / "bin" / "python")
+    if python == sys.executable:
+        sys.exit(f"phlareweb: packages are missing from its private environment. Delete {prefix} and try again.")
+    try:
+        prefix.mkdir(parents=True, exist_ok=True)
+        with (prefix / "lock").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            if not (_site_packages(prefix) / _LINK).exists():
+                _create_environment(prefix)
+            folders = [str(_site_packages(prefix)), *sys.path]
+            if not _is_satisfied(needs, folders):
+                _install(needs, python, str(prefix), installed_versions(folders))
+    except (OSError, subprocess.CalledProcessError) as error:
+        sys.exit(_failure(needs, f"cannot create {prefix}: {error}"))
+    return python
+
+
+def _is_satisfied(needs: Needs, folders: Iterable[str]) -> bool:
+    installed = installed_versions(folders)
+    return all(
+        _numbers(installed[pin.name]) >= _numbers(needs.minimums.get(pin.name, ""))
+        if pin.name in installed
+        else not pin.is_for_all
+        for pin in needs.pins
+    )
+
+
+def _private_prefix() -> Path:
+    """Return the path of the private virtual environment. The path depends on ``sys.prefix`` and the Python version."""
+    if (_site_packages(Path(sys.prefix)) / _LINK).exists():
+        return Path(sys.prefix)
+    name = f"{zlib.crc32(os.fsencode(sys.prefix + sys.version)):08x}"
+    return user_cache_folder() / "environments" / name
+
+
+def _site_packages(prefix: Path) -> Path:
+    return prefix / "lib" / f"python{sys.version_info.major}.{sys.version_info.minor}{sys.abiflags}" / "site-packages"
+
+
+def _create_environment(prefix: Path) -> None:
+    options = ["--without-pip"] if importlib.util.find_spec("pip") else []
+    subprocess.run([sys.executable, "-m", "venv", *options, str(prefix)], check=True, stdout=sys.stderr)
+    folders = [*([site.getusersitepackages()] if site.ENABLE_USER_SITE else []), *site.getsitepackages()]
+    lines = [f"import site; site.addsitedir({folder!a})\n" for folder in folders]
+    (_site_packages(prefix) / _LINK).write_text("".join(lines), encoding="ascii")
+
+
+def _install(needs: Needs, python: str, prefix: str, installed: Mapping[str, str]) -> None:
+    """Run pip, and print progress to stderr. Exits if pip fails."""
+    lines = [pin.line for pin in needs.pins if installed.get(pin.name) != pin.version]
+    print(
+        f"phlareweb: installing {len(lines)} packages into {prefix}; this happens only on the first start.",
+        file=sys.stderr,
+    )
+    options = ["--no-input", "--disable-pip-version-check", "--root-user-action=ignore", "--progress-bar=off"]
+    options.append("--no-warn-conflicts")  # conflicts with the application's packages do not matter
+    if not sys.dont_write_bytecode:
+        # Precompiling takes a third of the installation time, and Python compiles modules on import anyway.
+        options.append("--no-compile")
+    command = [python, "-m", "pip", "install", *options, *lines]
+    collected = 0
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, errors="replace") as pip:
+        for line in pip.stdout or ():
+            if line.startswith("Collecting "):
+                collected += 1
+                if collected % _PROGRESS_STEP == 0:
+                    print(f"phlareweb: {collected} of {len(lines)} downloaded", file=sys.stderr)
+            elif line.startswith("Installing collected packages"):
+                print("phlareweb: unpacking them", file=sys.stderr)
+    if pip.returncode != 0:
+        sys.exit(_failure(needs, f"pip exited with status {pip.returncode}; its reason is above"))
+
+
+def _failure(needs: Needs, reason: str) -> str:
+    return (
+        f"phlareweb: the packages it needs could not be installed ({reason}).\n"
+        f"Install phlareweb with the extra [{needs.extra}], preferably in a virtual environment of its own."
+    )
+
+
+def _numbers(version: str) -> tuple[int, ...]:
+    return tuple(map(int, re.findall(r"[0-9]+", version)[:3]))
+
+
+def _normalized(name: str) -> str:
+    return re.sub(r"[-_.]+", "-", name).lower()

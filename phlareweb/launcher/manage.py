@@ -1,0 +1,112 @@
+"""Runs a management command with the data directory and settings of the appropriate server."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Mapping, Sequence
+from contextlib import nullcontext, suppress
+from importlib import import_module
+from pathlib import Path
+
+from phlareweb.host import local_servers, server_settings
+from phlareweb.host.data_dir import default_data_dir
+from phlareweb.host.home import HOME, IS_INSTALLED
+from phlareweb.host.local_servers import LocalServer
+from phlareweb.host.user_folders import user_cache_folder
+from phlareweb.up.forks import start_ahead
+
+#: Commands that read or change an existing server's data.
+ON_DATA = frozenset(
+    {
+        "backup", "catalogue", "compaction", "deletions", "flush", "queues", "retention", "ring", "rules", "tenant",
+        "tokens", "verify", "changepassword", "clearsessions", "createsuperuser", "dbshell", "dumpdata", "loaddata",
+        "shell", "import_metrics", "installation",
+    }
+)  # fmt: skip
+#: Commands that use the recorded settings of their data directory, but never select a running server.
+_ON_NAMED_DATA = frozenset({"migrate", "restore"})
+#: Options that only print information about a command.
+_INFO_OPTIONS = frozenset({"-h", "--help", "--version"})
+
+
+def run(argv: Sequence[str]) -> None:
+    """Run the management command in ``argv``."""
+    if IS_INSTALLED:
+        # The package directory may be read-only, and kernels cached there would remain after uninstalling.
+        os.environ.setdefault("NUMBA_CACHE_DIR", str(user_cache_folder() / "kernels"))
+    elif not os.environ.get("NUMBA_CACHE_DIR"):
+        share_kernels(HOME, user_cache_folder() / "kernels")
+    if argv[1:2] == ["up"]:
+        start_ahead()
+    if argv[1:2] and argv[1] in ON_DATA and _INFO_OPTIONS.isdisjoint(argv):
+        servers = [server for server in local_servers.running() if server.home == str(HOME)]
+        chosen = choose(servers, default_data_dir(), os.environ)
+        if isinstance(chosen, str):
+            sys.exit(chosen)
+        if chosen is not None:
+            _share_settings(chosen)
+    if argv[1:2] and argv[1] in ON_DATA | _ON_NAMED_DATA and _INFO_OPTIONS.isdisjoint(argv):
+        _load_recorded_settings()
+    # Announce compilation before Django loads, so that a web process that starts concurrently does not compile too.
+    is_compiler = argv[1:2] == ["compile_kernels"]
+    with import_module("ingest.jit.compilation").announced() if is_compiler else nullcontext():
+        # Imported lazily, because the import takes 0.2 s.
+        import_module("django.core.management").execute_from_command_line(list(argv))
+
+
+def share_kernels(checkout: Path, cache: Path) -> None:
+    """Create the checkout's kernel cache folder as a symlink to ``cache``, unless that folder already exists.
+
+    A symlink is used because it also takes effect in tests and scripts, which load kernels without calling this
+    function.
+    """
+    link = checkout / "ingest" / "jit" / "__pycache__" / "kernels"
+    if not os.path.lexists(link):
+        with suppress(OSError):  # fall back to the default cache location
+            cache.mkdir(parents=True, exist_ok=True)
+            link.parent.mkdir(exist_ok=True)
+            link.symlink_to(cache)
+
+
+def _share_settings(server: LocalServer) -> None:
+    """Adopt the data directory and settings of ``server``. Variables that are already set take precedence."""
+    if not os.environ.get("PHLARE_DATA_DIR") and server.data_dir != str(default_data_dir()):
+        os.environ["PHLARE_DATA_DIR"] = server.data_dir
+        print(f"Using the data of {server.url}, in {server.data_dir}", file=sys.stderr)
+    for name, value in server.variables.items():
+        os.environ.setdefault(name, value)
+
+
+def _load_recorded_settings() -> None:
+    """Load the environment variables with which ``up`` last ran on the data directory.
+
+    Variables that are already set take precedence.
+    """
+    data_dir = Path(os.environ.get("PHLARE_DATA_DIR", "").strip() or default_data_dir()).expanduser()
+    try:
+        os.environ.update(server_settings.unset_in(os.environ, data_dir))
+    except (OSError, ValueError) as error:
+        sys.exit(
+            f"The server's settings in {data_dir / server_settings.FILE_NAME} cannot be read: {error}. Run "
+            "the command as the server's user, or start the server, which rewrites the file."
+        )
+
+
+def choose(servers: Sequence[LocalServer], default: Path, variables: Mapping[str, str]) -> LocalServer | str | None:
+    """Return the running server that a command applies to.
+
+    Returns an error message if the choice is ambiguous, and None if no server runs on the requested data directory.
+    """
+    if data_dir := variables.get("PHLARE_DATA_DIR"):
+        return _on(Path(data_dir).expanduser().absolute(), servers)
+    if (url := variables.get("PHLARE_URL")) and (requested := local_servers.at(url, servers)) is not None:
+        return requested
+    if (usual := _on(default, servers)) is not None or len(servers) <= 1:
+        return usual or next(iter(servers), None)
+    listed = "\n".join(f"  PHLARE_DATA_DIR={server.data_dir}  # {server.url}" for server in servers)
+    return f"Several servers run here. Select a server by setting one of these variables:\n{listed}"
+
+
+def _on(data_dir: Path, servers: Sequence[LocalServer]) -> LocalServer | None:
+    return next((server for server in servers if server.data_dir == str(data_dir)), None)

@@ -1,0 +1,1 @@
+"""Metrics and health endpoints of the processes that have no web server."""

@@ -1,0 +1,1 @@
+"""The WSGI layers and middleware around Django's views, and the static files."""
