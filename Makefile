@@ -99,7 +99,7 @@ profilecli: $(VENV)/dev.stamp  ## Run profilecli against a real server: make pro
 	@test -x "$(PROFILECLI)" || { echo "make: PROFILECLI=$(PROFILECLI) is no program" >&2; exit 1; }
 	PHLARE_PROFILECLI=$(abspath $(PROFILECLI)) $(PYTEST) tests/integration/clients/test_profilecli.py $(ARGS)
 
-clients: kernels  ## Run the newest release of each profiler against a real server, compare files with their tools, write docs/versions.md
+clients: kernels  ## Run the newest release of each profiler against a real server, compare files with their tools, write docs/reference/versions.md
 	PHLARE_NEWEST_CLIENTS=1 $(PYTEST) tests/integration/clients/newest $(ARGS)
 
 containers: $(VENV)/dev.stamp  ## Execute the Dockerfile and the compose services without Docker; needs root, debootstrap, Compose and weed

@@ -1,7 +1,7 @@
 # A complete cluster on one machine, with the same roles, commands and settings as on several hosts.
 #   cp deploy/compose/.env.example deploy/compose/.env, and fill it in
 #   docker compose -f deploy/compose/compose.yaml up -d --build --wait
-# docs/deployment.md lists the settings that must be the same everywhere, and how to restart without rejecting pushes.
+# docs/how-to/deployment.md lists the settings that must be the same everywhere, and how to restart without rejecting pushes.
 name: phlareweb
 
 x-phlareweb: &phlareweb

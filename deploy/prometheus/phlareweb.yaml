@@ -1,4 +1,4 @@
-# Rules for the server itself. docs/runbook.md has a section for each alert. They use no target labels, so the
+# Rules for the server itself. docs/how-to/runbook.md has a section for each alert. They use no target labels, so the
 # server can also evaluate them over its own metrics: manage.py rules load deploy/prometheus/phlareweb.yaml
 groups:
   - name: phlareweb-rates
@@ -20,35 +20,35 @@ groups:
         labels: {severity: page}
         annotations:
           summary: No phlareweb metrics are being scraped
-          runbook: docs/runbook.md#phlarenometrics
+          runbook: docs/how-to/runbook.md#phlarenometrics
       - alert: PhlareRequestsFail
         expr: phlare:request_errors:rate5m / phlare:requests:rate5m > 0.05
         for: 5m
         labels: {severity: page}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.route }} fail"
-          runbook: docs/runbook.md#phlarerequestsfail
+          runbook: docs/how-to/runbook.md#phlarerequestsfail
       - alert: PhlareIngesterReadOnly
         expr: max by (ingester) (phlare_ingester_read_only) > 0
         for: 5m
         labels: {severity: page}
         annotations:
           summary: The disk of {{ $labels.ingester }} is nearly full, it rejects pushes
-          runbook: docs/runbook.md#phlareingesterreadonly
+          runbook: docs/how-to/runbook.md#phlareingesterreadonly
       - alert: PhlareRedisFillsUp
         expr: max(phlare_redis_memory_share) > 0.5
         for: 5m
         labels: {severity: page}
         annotations:
           summary: Redis uses {{ $value | humanizePercentage }} of its memory; at 90 % pushes are rejected
-          runbook: docs/runbook.md#phlareredisfillsup
+          runbook: docs/how-to/runbook.md#phlareredisfillsup
       - alert: PhlareDatabaseAway
         expr: sum(increase(phlare_tenant_settings_failures_total[5m])) > 0
         for: 5m
         labels: {severity: page}
         annotations:
           summary: The database cannot be read, queries fail
-          runbook: docs/runbook.md#phlaredatabaseaway
+          runbook: docs/how-to/runbook.md#phlaredatabaseaway
 
   - name: phlareweb-ticket
     rules:
@@ -58,14 +58,14 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: Pushes are queued for {{ $labels.ingester }}, which is unavailable or lagging
-          runbook: docs/runbook.md#phlareingesteraway
+          runbook: docs/how-to/runbook.md#phlareingesteraway
       - alert: PhlareIngesterNotReady
         expr: max by (ingester) (phlare_ingester_ready) == 0
         for: 10m
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.ingester }} runs, but is not ready"
-          runbook: docs/runbook.md#phlareingesternotready
+          runbook: docs/how-to/runbook.md#phlareingesternotready
       - alert: PhlareUploadsStopped
         expr: >
           sum(increase(phlare_uploaded_blocks_total[2h])) == 0
@@ -74,34 +74,34 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: Profiles arrive, but no block was uploaded for hours
-          runbook: docs/runbook.md#phlareuploadsstopped
+          runbook: docs/how-to/runbook.md#phlareuploadsstopped
       - alert: PhlareBucketReadsFail
         expr: sum(increase(phlare_bucket_reads_total{outcome="failed"}[10m])) > 0
         for: 10m
         labels: {severity: ticket}
         annotations:
           summary: Queries over older profiles fail
-          runbook: docs/runbook.md#phlarebucketreadsfail
+          runbook: docs/how-to/runbook.md#phlarebucketreadsfail
       - alert: PhlareMergesFail
         expr: max(phlare_compaction_jobs_left{state="set aside"}) > 0
         for: 1h
         labels: {severity: ticket}
         annotations:
           summary: "{{ $value }} compaction jobs failed and were quarantined"
-          runbook: docs/runbook.md#phlaremergesfail
+          runbook: docs/how-to/runbook.md#phlaremergesfail
       - alert: PhlareRetentionStopped
         expr: time() - max(phlare_retention_last_success_timestamp_seconds) > 3600
         for: 10m
         labels: {severity: ticket}
         annotations:
           summary: Old profiles were not deleted for {{ $value | humanizeDuration }}
-          runbook: docs/runbook.md#phlareretentionstopped
+          runbook: docs/how-to/runbook.md#phlareretentionstopped
       - alert: PhlareBlocksDamaged
         expr: max by (ingester) (phlare_ingester_damaged_blocks) > 0
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.ingester }} has blocks on its disk that cannot be read"
-          runbook: docs/runbook.md#phlareblocksdamaged
+          runbook: docs/how-to/runbook.md#phlareblocksdamaged
       - alert: PhlareProfilesRejected
         expr: >
           sum by (tenant) (phlare:pushed_profiles:rate5m{outcome="rejected"})
@@ -110,11 +110,11 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the profiles of {{ $labels.tenant }} are rejected"
-          runbook: docs/runbook.md#phlareprofilesrejected
+          runbook: docs/how-to/runbook.md#phlareprofilesrejected
       - alert: PhlareMessagesFail
         expr: sum by (receiver) (increase(phlare_receiver_messages_total{outcome!="taken"}[15m])) > 0
         for: 15m
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.receiver }} does not accept alert notifications"
-          runbook: docs/runbook.md#phlaremessagesfail
+          runbook: docs/how-to/runbook.md#phlaremessagesfail

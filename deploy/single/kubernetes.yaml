@@ -1,5 +1,5 @@
 # The whole database in one pod with one volume. Put in your image, then: kubectl apply -f deploy/single/kubernetes.yaml
-# docs/deployment.md says how to sign in. For replicas and zones, use deploy/kubernetes instead.
+# docs/how-to/deployment.md says how to sign in. For replicas and zones, use deploy/kubernetes instead.
 apiVersion: v1
 kind: Service
 metadata:

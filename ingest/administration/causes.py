@@ -81,7 +81,7 @@ _OF_SERVICES = {
     ),
     Service.BEAT: (
         "Periodic tasks, such as retention and alerts, are not being scheduled.",
-        "Start beat, Celery's scheduler; see docs/operations.md.",
+        "Start beat, Celery's scheduler; see docs/how-to/operations.md.",
     ),
 }
 
@@ -197,7 +197,7 @@ def _of_redises(facts: HealthFacts) -> Iterator[HealthCause]:
             yield HealthCause(
                 f"redis-layout {name}",
                 f"Pushes fail if Redis {name} is lost, because it hosts the queues of {_named(sorted(domains))}.",
-                "Give each zone its own Redis; see docs/scale.md.",
+                "Give each zone its own Redis; see docs/explanation/scale.md.",
             )
 
 
@@ -209,7 +209,7 @@ def _of_shape(facts: HealthFacts) -> Iterator[HealthCause]:
     """Yield problems with the number of ingesters and zones."""
     ring = facts.ring
     if ring.is_empty:
-        advice = "Start ingesters; see docs/deployment.md."
+        advice = "Start ingesters; see docs/how-to/deployment.md."
         yield HealthCause("empty", "No ingester has joined the ring.", advice, passes=facts.is_young)
         return
     for finding in placement_findings(ring.rules, [one.zone for one in ring.instances]):

@@ -1,4 +1,4 @@
-"""Thresholds for all findings. ``docs/attention.md`` explains them."""
+"""Thresholds for all findings. ``docs/reference/attention.md`` explains them."""
 
 from __future__ import annotations
 

@@ -228,7 +228,7 @@ def _ring(server: Server) -> CheckResult:
     unavailable = [one["id"] for one in members if not _accepts_writes(one)]
     if not members:
         return CheckResult(
-            "ring", CheckStatus.FAILED, "no ingester has joined", "Start ingesters; see docs/deployment.md."
+            "ring", CheckStatus.FAILED, "no ingester has joined", "Start ingesters; see docs/how-to/deployment.md."
         )
     message = f"{len(members) - len(unavailable)} of {len(members)} ingesters accept writes"
     if unavailable:

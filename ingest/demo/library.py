@@ -1,4 +1,4 @@
-"""The recorded profiles that the demo pushes. Their origin is described in docs/recordings.md."""
+"""The recorded profiles that the demo pushes. Their origin is described in docs/reference/recordings.md."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
 The HTTP gateway and the gRPC server open a budget around every request, and the shared code that reads bodies,
 compressed streams and messages counts its usage against that budget. The limits therefore apply to every endpoint
-automatically. The limits are listed in ``docs/limits.md``.
+automatically. The limits are listed in ``docs/reference/limits.md``.
 """
 
 from __future__ import annotations

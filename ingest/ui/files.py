@@ -8,7 +8,7 @@ from ingest.profiles.formats.convert import TEXT_BYTES_PER_BYTE
 from ingest.profiles.formats.detect import FileFormat
 from ingest.profiles.formats.kinds import KIND_OF_SUFFIX
 
-#: Tools that create each format, as in docs/formats.md.
+#: Tools that create each format, as in docs/reference/formats.md.
 CREATED_BY = {
     FileFormat.PPROF: "Go, most agents",
     FileFormat.COLLAPSED: "py-spy -f raw, FlameGraph, Python's profiling.sampling",

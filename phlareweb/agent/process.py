@@ -81,6 +81,5 @@ def profile_program(application: str = "", url: str = "") -> bool:
 
 
 def _local_server() -> str:
-    return import_module(
-        "phlareweb.host.local_servers"
-    ).server_url()  # slow to import, and `phlare run` does not need it
+    # Slow to import, and `phlare run` does not need it.
+    return import_module("phlareweb.host.local_servers").server_url()

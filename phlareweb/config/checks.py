@@ -41,7 +41,7 @@ def open_to_others(bind: str, access_enabled: bool) -> Problem | None:
         "PHLARE_BIND",
         f"The server listens on {bind} and access control is off: everyone who can reach it can read and write "
         "all data.",
-        "Set PHLARE_ACCESS_ENABLED=1 (see docs/access.md), or authenticate users in a proxy.",
+        "Set PHLARE_ACCESS_ENABLED=1 (see docs/how-to/access.md), or authenticate users in a proxy.",
     )
 
 

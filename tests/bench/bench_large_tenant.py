@@ -1,7 +1,9 @@
 """Bucket objects after compaction for a tenant with 1 333 profiles per second: ``make bench ARGS=large_tenant``.
 
 An hour of 5 000 pods with four profile types every 15 s, as three ingesters upload it, is compacted with the settings
-that docs/scale.md gives for it. ``python -m tests.bench.bench_large_tenant 10`` uses a tenth of the pods and a tenth of
+that docs/explanation/scale.md gives for it.
+
+``python -m tests.bench.bench_large_tenant 10`` uses a tenth of the pods and a tenth of
 the compaction limits.
 """
 

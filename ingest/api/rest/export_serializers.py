@@ -24,7 +24,9 @@ _SIDE_FIELDS = ("query", "from", "until")
 class ExportQuery(FlameGraphQuery):
     """Parameters of an export."""
 
-    format = ChoiceField(choices=[one.value for one in ExportFormat], help_text="Export format; see docs/exports.md.")
+    format = ChoiceField(
+        choices=[one.value for one in ExportFormat], help_text="Export format; see docs/reference/exports.md."
+    )
 
 
 class TopQuery(FramesQuery, SampleQuery):

@@ -111,7 +111,7 @@ class Command(CommandWithExamples):
                 why = (
                     "no worker has reported its receivers yet"
                     if known is None
-                    else "no receivers are configured; see docs/alerts.md"
+                    else "no receivers are configured; see docs/how-to/alerts.md"
                 )
                 self.stdout.write(why)
             return

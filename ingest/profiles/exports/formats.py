@@ -1,4 +1,4 @@
-"""The registry of export formats. docs/exports.md describes what each format preserves."""
+"""The registry of export formats. docs/reference/exports.md describes what each format preserves."""
 
 from __future__ import annotations
 

@@ -17,7 +17,7 @@ from tests.django.api.conftest import Site
 
 ROOT = Path(__file__).resolve().parents[3]
 FILE = ROOT / "deploy" / "prometheus" / "phlareweb.yaml"
-RUNBOOK = ROOT / "docs" / "runbook.md"
+RUNBOOK = ROOT / "docs" / "how-to" / "runbook.md"
 #: Series of a healthy server, one sample per minute in promtool's notation.
 WELL = {
     'phlare_ingester_ready{ingester="a"}': "1x400",
@@ -126,13 +126,13 @@ def test_each_alert_has_its_section_in_the_runbook_and_each_section_its_alert() 
     alerts = {rule.name: dict(rule.annotations)["runbook"] for rule in rules() if rule.is_alert}
     sections = dict(re.findall(r"^### (\w+)\n(.+?)(?=^##)", RUNBOOK.read_text("utf-8"), re.MULTILINE | re.DOTALL))
 
-    assert alerts == {name: f"docs/runbook.md#{name.lower()}" for name in sections}
+    assert alerts == {name: f"docs/how-to/runbook.md#{name.lower()}" for name in sections}
     for name, text in sections.items():
         assert re.search(r"\*\*Seen:\*\* .+\*\*Means:\*\* .+```sh\n.+```", text, re.DOTALL), name
 
 
 def test_every_metric_is_on_a_page_of_the_documentation(site: Site) -> None:
-    pages = " ".join(page.read_text("utf-8") for page in (ROOT / "docs").glob("*.md"))
+    pages = " ".join(page.read_text("utf-8") for page in (ROOT / "docs").rglob("*.md"))
     named = set(_OWN.findall(pages))
 
     assert set(metrics(site)) - named == set()

@@ -1,6 +1,6 @@
 """Stacks survive a round trip: push a profile, export it, and push the export to that format's endpoint.
 
-Names that a format cannot represent are changed as docs/exports.md describes, and no value is lost.
+Names that a format cannot represent are changed as docs/reference/exports.md describes, and no value is lost.
 """
 
 from __future__ import annotations

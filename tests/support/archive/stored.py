@@ -22,7 +22,7 @@ STACKS = (
     ("main", "work", "parse"), ("main", "work"), ("main", "work", "parse", "work", "parse"), ("main", "idle"),
     ("init",), (),
 )  # fmt: skip
-DOCUMENT = Path(__file__).resolve().parents[3] / "docs" / "duckdb.md"
+DOCUMENT = Path(__file__).resolve().parents[3] / "docs" / "how-to" / "duckdb.md"
 
 
 def profile(number: int) -> Group:

@@ -64,7 +64,7 @@ def _continued(name: str, before: float, now: float) -> str:
 
 def commands_of(alert: str) -> list[str]:
     """Return the command lines, with their comments, from an alert's runbook section."""
-    section = (ROOT / "docs" / "runbook.md").read_text("utf-8").partition(f"### {alert}\n")[2]
+    section = (ROOT / "docs" / "how-to" / "runbook.md").read_text("utf-8").partition(f"### {alert}\n")[2]
     return re.findall(r"```sh\n(.*?)```", section, re.DOTALL)[0].splitlines()
 
 

@@ -1,4 +1,4 @@
-"""The deployment of docs/deployment.md on loopback: the units' commands behind the nginx configuration of deploy/.
+"""The set-up of docs/how-to/deployment.md on loopback: the units' commands behind the nginx configuration of deploy/.
 
 Each process has its own folders, as if on its own host. Only addresses and paths differ from the shipped files.
 """

@@ -155,7 +155,7 @@ class Selection:
 def holds(durations: Mapping[int, int]) -> dict[int, int]:
     """Return how long each gauge profile of a process is valid, given the declared duration at each timestamp.
 
-    Follows the rules of "Memory in use" in docs/explore.md.
+    Follows the rules of "Memory in use" in docs/reference/explore.md.
     """
     times = sorted(durations)
     gaps = {n: b - a for n, (a, b) in enumerate(pairwise(times)) if b - a <= 75 * MINUTE_MS}

@@ -133,7 +133,7 @@ FAULTS = {
         ["i0, i2 cannot keep up"]
     ),
     "nobody joined": (
-        facts(snapshot([])), HealthState.DOWN, NONE, NONE, ["No ingester has joined", "docs/deployment.md"],
+        facts(snapshot([])), HealthState.DOWN, NONE, NONE, ["No ingester has joined", "docs/how-to/deployment.md"],
     ),
     "one of three joined": (
         facts(snapshot(spaced("A"))), HealthState.DOWN, NONE, ALL, ["has 1 instance: 2 replicas are needed"]

@@ -105,7 +105,7 @@ def test_silences_match_as_in_alertmanager(silences: list[Silence], silenced: li
         ("javascript:alert(1)//https://wiki", False),
         ("data:text/html,x", False),
         ("//wiki.example/a", False),
-        ("docs/runbook.md", False),
+        ("docs/how-to/runbook.md", False),
         ("https://wiki.example/a and then restart", False),
     ],
 )

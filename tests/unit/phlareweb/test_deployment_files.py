@@ -243,7 +243,7 @@ def test_the_single_container_gets_the_time_to_stop_every_role() -> None:
     _, single = yaml.safe_load_all((DEPLOY / "single" / "kubernetes.yaml").read_text(encoding="utf-8"))
     seconds = single["spec"]["template"]["spec"]["terminationGracePeriodSeconds"]
     assert seconds > sum(NEEDED_SECONDS.values())
-    assert f"--stop-timeout {seconds} " in (ROOT / "docs" / "deployment.md").read_text(encoding="utf-8")
+    assert f"--stop-timeout {seconds} " in (ROOT / "docs" / "how-to" / "deployment.md").read_text(encoding="utf-8")
 
 
 def test_third_party_images_are_pinned_by_tag() -> None:

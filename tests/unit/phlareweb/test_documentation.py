@@ -1,4 +1,4 @@
-"""docs/configuration.md and the code say the same."""
+"""docs/reference/configuration.md and the code say the same."""
 
 import re
 from dataclasses import fields
@@ -14,7 +14,7 @@ ROW = re.compile(r"^\| `(PHLARE_\w+)` \| (.*?) ?\| (.+?) \| (.+) \|$", re.MULTIL
 
 def documented() -> dict[str, DeclaredVariable]:
     """Return the rows of all tables."""
-    text = (ROOT / "docs" / "configuration.md").read_text(encoding="utf-8")
+    text = (ROOT / "docs" / "reference" / "configuration.md").read_text(encoding="utf-8")
     rows = [DeclaredVariable(name, default, unit) for name, default, unit, _ in ROW.findall(text)]
     assert len(rows) == len({row.name for row in rows}), "a variable is documented twice"
     return {row.name: row for row in rows}

@@ -9,7 +9,7 @@ import pytest
 
 from ingest.profiles.reasons import CONNECT_CODE, HTTP_STATUS, ConnectCode, Reason, http_status
 
-PAGE = Path(__file__).resolve().parents[3] / "docs" / "reasons.md"
+PAGE = Path(__file__).resolve().parents[3] / "docs" / "reference" / "reasons.md"
 ROW = re.compile(r"\| `([a-z_]+)` \| (\d{3}) \| `([a-z_]+)` \| ([^|]+) \| ([^|]+) \|")
 
 

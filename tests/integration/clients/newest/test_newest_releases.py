@@ -1,6 +1,6 @@
 """Formats change, so the newest release of each profiler runs a small program, and the server must show its work.
 
-`make clients` runs this and writes the table in docs/versions.md. Nothing is pinned, so other test runs exclude it.
+`make clients` runs this and writes docs/reference/versions.md. Nothing is pinned, so other test runs exclude it.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from tests.support.cluster.cluster import ROOT, Cluster, wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 
-PAGE = ROOT / "docs" / "versions.md"
+PAGE = ROOT / "docs" / "reference" / "versions.md"
 #: Only prefixes of profile types, because the period part differs between profilers.
 CPU, WALL, IN_USE = "process_cpu:cpu:nanoseconds:", "wall:wall:nanoseconds:", "memory:inuse_space:bytes:"
 #: Profilers estimate from a few hundred samples. A wrong unit or interval is off by a factor of two at least.

@@ -32,7 +32,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 TOP, TOLERANCE = 20, 0.01
 WALL, CPU = "wall:wall:nanoseconds:", "process_cpu:cpu:nanoseconds:"
 
-#: Self and total by function. None is a figure that cannot be compared; docs/formats.md gives the reason.
+#: Self and total by function. None is a figure that cannot be compared; docs/reference/formats.md gives the reason.
 Report = Mapping[Any, tuple[float | None, float | None]]
 
 
