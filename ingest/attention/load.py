@@ -13,11 +13,11 @@ from ingest.attention.findings import Finding, FindingKind, Sparkline, differenc
 from ingest.attention.hours import HourlyProfiles, Hours, drawn
 from ingest.attention.releases import slower
 from ingest.attention.thresholds import CLEAR_HOURS, LEAST_CORES, LEAST_POINTS, LEAST_WEEKS, MORE_THAN_USUAL, WEEKS
-from ingest.profiles.comparison.summary import sentence
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.types import whole
+from ingest.releases.analysis.summary import sentence
 from ingest.time_units import MS_PER_HOUR
 
 HOURS_OF_WEEK: Final = 168

@@ -15,7 +15,6 @@ from ingest.attention.hours import drawn
 from ingest.attention.leaks import Leak, find_leaks
 from ingest.attention.shapes import F64
 from ingest.attention.thresholds import GROWTH_HOURS
-from ingest.profiles.comparison.memory import responsible_function
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.processes import process_matchers, process_name
@@ -24,6 +23,7 @@ from ingest.profiles.step_series import StepSeries
 from ingest.querier.observations import INSTANCE_LABELS
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryResult, Selection, whole
+from ingest.releases.analysis.memory import responsible_function
 from ingest.text.units import counted, quantity
 from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, NS_PER_MS
 

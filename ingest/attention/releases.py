@@ -1,6 +1,6 @@
 """Detects slower releases by comparing each new release with its predecessor.
 
-A change in load alone causes no finding (see :mod:`ingest.profiles.comparison`). Releases that no longer run are not
+A change in load alone causes no finding (see :mod:`ingest.releases.analysis`). Releases that no longer run are not
 reported.
 """
 
@@ -15,16 +15,16 @@ import msgspec
 from ingest.attention.findings import Finding, FindingKind, Link, Sparkline, call_table, difference, explore, per_call
 from ingest.attention.thresholds import LAST_RELEASE_MINUTES, LEAST_POINTS, RELEASE_MINUTES
 from ingest.profiles.calls import QUERIES
-from ingest.profiles.comparison.comparison import Comparison, ComparisonVerdict
-from ingest.profiles.comparison.summary import sentence
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, selector_text
-from ingest.querier.comparer import Comparer
-from ingest.querier.release_status import release_status
-from ingest.querier.releases import Release, Releases
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
+from ingest.releases.analysis.comparison import Comparison, ComparisonVerdict
+from ingest.releases.analysis.summary import sentence
+from ingest.releases.comparer import Comparer
+from ingest.releases.detection import Release, Releases
+from ingest.releases.status import release_status
 from ingest.time_units import MS_PER_MINUTE
 
 #: The comparison includes at least this much time before the start of a release.

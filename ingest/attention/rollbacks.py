@@ -13,9 +13,9 @@ from ingest.attention.releases import ReleaseAssessment
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
-from ingest.querier.current_release import LOOK_BACK_MS, current_releases
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
+from ingest.releases.current import LOOK_BACK_MS, current_releases
 from ingest.time_units import MS_PER_HOUR
 
 #: How long a rollback is reported. This is the default range of the Services page.

@@ -14,7 +14,6 @@ from numpy.typing import NDArray
 from ingest.attention.findings import Finding, FindingKind, Sparkline, explore
 from ingest.attention.thresholds import LEAST_STALLED, LEAST_STALLS, RECOVERED_MINUTES, STALL_MINUTES
 from ingest.profiles.calls import CALL_LABELS, STALL_TIME, STALLS, Handler, handler_of
-from ingest.profiles.comparison.permutation_test import F64
 from ingest.profiles.flamegraph.flamegraph import top_functions
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType
@@ -25,6 +24,7 @@ from ingest.profiles.stacks.function_lines import nodes_with_function
 from ingest.querier.observations import INSTANCE_LABELS
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
+from ingest.releases.analysis.permutation_test import F64
 from ingest.text.units import counted, quantity
 from ingest.time_units import MS_PER_MINUTE, NS_PER_MS
 

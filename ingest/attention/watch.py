@@ -20,11 +20,11 @@ from ingest.attention.stalls import StallCheck
 from ingest.attention.thresholds import SENT_HOURS, STOPPED_HOURS
 from ingest.profiles.calls import STALLS
 from ingest.profiles.labels.profile_type import ProfileType
-from ingest.querier.comparer import Comparer
 from ingest.querier.history import History
-from ingest.querier.releases import Releases
 from ingest.querier.service import Querier
 from ingest.querier.types import whole
+from ingest.releases.comparer import Comparer
+from ingest.releases.detection import Releases
 from ingest.time_units import MS_PER_HOUR
 
 #: Time after the end of an hour by which its profiles have arrived.

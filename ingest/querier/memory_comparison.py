@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final, Protocol
 
-from ingest.profiles.comparison.comparison import Comparison, verdict_of
-from ingest.profiles.comparison.memory import memory_change, responsible_function
 from ingest.profiles.processes import process_matchers
 from ingest.profiles.stacks.columns import Labels, StackProfile
 from ingest.profiles.step_series import StepSeries
 from ingest.querier.tenants import together
 from ingest.querier.types import QueryResult, Selection
+from ingest.releases.analysis.comparison import Comparison, verdict_of
+from ingest.releases.analysis.memory import memory_change, responsible_function
 
 #: Number of steps per side.
 _STEPS: Final = 120

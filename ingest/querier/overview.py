@@ -14,10 +14,10 @@ from typing import Any, Final
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.costs import averaging_start
-from ingest.querier.current_release import CurrentRelease, Rollback, current_in, current_releases
 from ingest.querier.service import Querier
 from ingest.querier.tenants import together
 from ingest.querier.types import QueryRejectedError, QueryResult, Selection, TimeSeries
+from ingest.releases.current import CurrentRelease, Rollback, current_in, current_releases
 from ingest.time_units import MS_PER_SECOND, NS_PER_MS
 
 #: A service is compared with the preceding period only if that period has enough profiles. They must cover at least

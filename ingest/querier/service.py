@@ -9,7 +9,6 @@ from datetime import UTC, datetime
 
 import msgspec
 
-from ingest.profiles.comparison.comparison import Comparison, Side, compare
 from ingest.profiles.cost_filter import CostFilter
 from ingest.profiles.flamegraph.diff import FlameGraphDiff, build_diff
 from ingest.profiles.flamegraph.flamegraph import FlameGraph, build_flamegraph
@@ -70,6 +69,7 @@ from ingest.reading.messages import (
     distinct_labels,
 )
 from ingest.reading.slices import merged_profiles
+from ingest.releases.analysis.comparison import Comparison, Side, compare
 from ingest.storage.rollups.flamegraphs import BLOCK_NODES
 from ingest.time_units import NS_PER_MS
 

@@ -14,9 +14,9 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.profiles.comparison.observations import FunctionSums
 from ingest.profiles.cost_filter import CostFilter
 from ingest.profiles.coverage import Coverage
+from ingest.profiles.function_sums import FunctionSums
 from ingest.profiles.gauges import sample_label_names
 from ingest.profiles.labels.labels import LABEL_SAMPLE_LABELS, fingerprint
 from ingest.profiles.labels.selector import Matcher, matchers_from_json

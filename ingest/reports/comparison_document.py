@@ -6,10 +6,10 @@ from dataclasses import replace
 from typing import Final
 
 from ingest.attention.findings import difference, explore
-from ingest.profiles.comparison.comparison import ChangeKind, FunctionChange
-from ingest.profiles.comparison.summary import caveat, describe_handler, sentence
 from ingest.profiles.labels.selector import selector_text
-from ingest.querier.release_watch import escaped
+from ingest.releases.analysis.comparison import ChangeKind, FunctionChange
+from ingest.releases.analysis.summary import caveat, describe_handler, sentence
+from ingest.releases.notification import escaped
 from ingest.reports.document import Column, Content, Document, Section, Table, Text, table
 from ingest.reports.explanation import SMALLEST_CHANGE, Explanation, Line
 from ingest.reports.pictures import FlameGraphPicture, flames

@@ -6,16 +6,16 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
-from ingest.profiles.comparison.comparison import ChangeKind, Comparison, FunctionChange
-from ingest.profiles.comparison.shared_tree import ABSENT
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.repositories import RepositoryRule
 from ingest.profiles.source_links import Repository, source_address
 from ingest.profiles.stacks.function_lines import lines_of_function
-from ingest.querier.comparer import Comparer
 from ingest.querier.service import Querier
 from ingest.querier.source_code import labels_to_query, repository_of_series
 from ingest.querier.types import Selection, whole
+from ingest.releases.analysis.comparison import ChangeKind, Comparison, FunctionChange
+from ingest.releases.analysis.shared_tree import ABSENT
+from ingest.releases.comparer import Comparer
 
 #: Smallest change in share that is reported.
 SMALLEST_CHANGE: Final = 0.01

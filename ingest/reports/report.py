@@ -15,11 +15,11 @@ from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.repositories import RepositoryRule
-from ingest.querier.call_costs import CallCosts, CallTable
-from ingest.querier.comparer import Comparer
-from ingest.querier.releases import Release
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError, whole
+from ingest.releases.calls.costs import CallCosts, CallTable
+from ingest.releases.comparer import Comparer
+from ingest.releases.detection import Release
 from ingest.reports.explanation import Explainer, Explanation
 from ingest.reports.usage import Period, Steps, Usage, UsageReader, average
 from ingest.time_units import MS_PER_HOUR

@@ -13,13 +13,13 @@ from typing import Final
 from ingest.attention.findings import call_table, difference, explore, per_call
 from ingest.profiles.call_rows import ROUGH_NOTE
 from ingest.profiles.calls import Handler
-from ingest.profiles.comparison.comparison import ChangeKind, ComparisonVerdict
 from ingest.profiles.exports.frames import frames
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
-from ingest.querier.call_costs import CallTable
 from ingest.querier.types import Selection
+from ingest.releases.analysis.comparison import ChangeKind, ComparisonVerdict
+from ingest.releases.calls.costs import CallTable
 from ingest.reports.comparison_document import SHARES, comparison_section, comparison_summary, source_location
 from ingest.reports.document import Column, Content, Document, Figure, Section, Text, table
 from ingest.reports.pictures import Chart, Tick, flames, tick

@@ -15,10 +15,10 @@ from numpy.typing import NDArray
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
-from ingest.querier.current_release import current_releases
-from ingest.querier.releases import Release, releases_in
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryRejectedError, Selection, whole
+from ingest.releases.current import current_releases
+from ingest.releases.detection import Release, releases_in
 from ingest.time_units import MS_PER_MINUTE, NS_PER_MS
 
 #: Maximum number of steps in a period: the hours of a week.

@@ -19,8 +19,8 @@ from ingest.profiles.calls import CALLS, QUERIES, Handler
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, selector_text
-from ingest.querier.call_costs import CallTable
 from ingest.querier.types import Selection
+from ingest.releases.calls.costs import CallTable
 from ingest.ui.fleet import FleetPage, fleet_page, shown_share
 from ingest.ui.services import RANGES
 from ingest.wiring import processes

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ingest.querier.call_costs import CallCosts
+from ingest.releases.calls.costs import CallCosts
 from ingest.wiring import processes
 from ingest.wiring.metrics import get_call_counts
 

@@ -11,13 +11,13 @@ from ingest.distributor.types import PushResult
 from ingest.metrics.sent_samples import SentHistograms, SentSamples
 from ingest.profiles.labels.selector import names_metrics
 from ingest.promql.series import Series
-from ingest.querier.call_counts import CallCounts
-from ingest.querier.comparer import PerCallComparer
 from ingest.querier.profile_metrics import ProfileMetrics
 from ingest.querier.results_cache import DataVersion, ResultsCache, Stored
 from ingest.querier.samples import AllMetrics, StoredSamples
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
+from ingest.releases.calls.counts import CallCounts
+from ingest.releases.comparer import PerCallComparer
 from ingest.storage.metrics.samples import identity_of, labels_of
 from ingest.wiring import processes
 from ingest.wiring.once import once

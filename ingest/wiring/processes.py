@@ -59,9 +59,9 @@ from ingest.profiles.record.acks import Ack
 from ingest.querier.fanout import QueryFanout
 from ingest.querier.history import History
 from ingest.querier.ports import MinimizedReads
-from ingest.querier.releases import Releases
 from ingest.querier.rollups import RollupQuerier
 from ingest.querier.service import Querier
+from ingest.releases.detection import Releases
 from ingest.storage.files.fs import escape_component
 from ingest.storage.parts.cancellation import reading_while as _reading_while
 from ingest.wiring import tenants

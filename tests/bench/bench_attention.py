@@ -18,7 +18,7 @@ import numpy as np
 from ingest.attention.load import HOURS_OF_WEEK
 from ingest.attention.releases import slower
 from ingest.attention.thresholds import LAST_RELEASE_MINUTES, LEAST_POINTS, RELEASE_MINUTES
-from ingest.profiles.comparison.comparison import compare
+from ingest.releases.analysis.comparison import compare
 from tests.bench.bench_compare import INNER, POINTS
 from tests.support.attention.memory_scenarios import HEALTHY, LEAKING, simulate
 from tests.support.attention.quiet_weeks import DAY, LOAD_HOURS, Service, quiet_service, times_said

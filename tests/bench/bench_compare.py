@@ -11,7 +11,7 @@ import json
 import random
 import time
 
-from ingest.profiles.comparison.comparison import Side, compare
+from ingest.releases.analysis.comparison import Side, compare
 from tests.support.comparing.recorded_load import recorded_load
 
 RUNS = 100

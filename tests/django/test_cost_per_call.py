@@ -12,9 +12,9 @@ import pytest
 from django.test import Client
 
 from ingest.profiles.calls import QUERIES
-from ingest.querier.call_costs import CallCosts
-from ingest.querier.releases import Releases
 from ingest.querier.types import Selection
+from ingest.releases.calls.costs import CallCosts
+from ingest.releases.detection import Releases
 from tests.django.test_call_storage import START_MS, get, push
 from tests.support.comparing.traffic import CPU, Route, Traffic
 from tests.support.model.deployment import INGESTERS

@@ -19,12 +19,12 @@ from ingest.adapters.alerting.receiver_records import (
 )
 from ingest.adapters.alerting.webhook import DeliveryResult, post
 from ingest.adapters.write_path.metrics import count_message
-from ingest.profiles.comparison.comparison import Comparison, ComparisonVerdict, SideSize
 from ingest.profiles.labels.profile_type import ProfileType
-from ingest.querier.release_status import ReleaseStatus
-from ingest.querier.release_watch import message_of
-from ingest.querier.releases import Release
 from ingest.querier.types import UnavailableError
+from ingest.releases.analysis.comparison import Comparison, ComparisonVerdict, SideSize
+from ingest.releases.detection import Release
+from ingest.releases.notification import message_of
+from ingest.releases.status import ReleaseStatus
 from ingest.rules import payloads
 from ingest.rules.alerts import Alert, AlertState
 from ingest.rules.notifier import AlertOrigin

@@ -13,8 +13,8 @@ import redis
 import urllib3
 
 from ingest.adapters.redis.keys import NOTIFIED_PREFIX
-from ingest.querier.releases import Release
 from ingest.querier.types import UnavailableError
+from ingest.releases.detection import Release
 from ingest.text.urls import ServerUrl
 
 _CONNECT_SECONDS: Final = 5.0
@@ -121,7 +121,7 @@ def _why(error: urllib3.exceptions.HTTPError) -> str:
 class RedisNotifiedReleases:
     """Tracks in Redis which releases have been announced.
 
-    Implements :class:`ingest.querier.release_watch.NotifiedReleases`.
+    Implements :class:`ingest.releases.notification.NotifiedReleases`.
     """
 
     def __init__(self, client: redis.Redis) -> None:

@@ -10,8 +10,8 @@ from ingest.api.mcp.arguments import Caller, RangeArguments, ToolError, complete
 from ingest.api.mcp.text import TextBuilder, shown
 from ingest.profiles.call_rows import ROUGH_NOTE
 from ingest.profiles.labels.selector import selector_text
-from ingest.querier.call_counts import names_one_service
 from ingest.querier.types import Selection
+from ingest.releases.calls.counts import names_one_service
 from ingest.text.units import share
 from ingest.wiring import processes
 from ingest.wiring.calls import get_call_costs

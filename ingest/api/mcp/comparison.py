@@ -19,11 +19,11 @@ from ingest.api.mcp.arguments import (
     typed,
 )
 from ingest.api.mcp.text import TextBuilder, shown
-from ingest.profiles.comparison.comparison import FunctionChange
-from ingest.profiles.comparison.summary import caveat, describe_handler, sentence
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import selector_text
 from ingest.querier.types import Selection
+from ingest.releases.analysis.comparison import FunctionChange
+from ingest.releases.analysis.summary import caveat, describe_handler, sentence
 from ingest.wiring.metrics import get_comparer
 
 #: Smallest change in share that is reported.

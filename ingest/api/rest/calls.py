@@ -15,8 +15,8 @@ from ingest.api.rest.view import ApiView
 from ingest.profiles.call_rows import CostVerdict
 from ingest.profiles.calls import CPU_TIME
 from ingest.profiles.labels.selector import selector_text
-from ingest.querier.call_counts import CallSource, names_one_service
 from ingest.querier.types import Selection
+from ingest.releases.calls.counts import CallSource, names_one_service
 from ingest.wiring import processes
 from ingest.wiring.calls import get_call_costs
 

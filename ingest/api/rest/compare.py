@@ -15,10 +15,10 @@ from ingest.api.rest.export_serializers import DiffQuery
 from ingest.api.rest.fields import PercentageField
 from ingest.api.rest.serializers import ErrorResponse, ValuesResponse
 from ingest.api.rest.view import ApiView
-from ingest.profiles.comparison.comparison import MAX_FINDINGS, ChangeKind, ComparisonVerdict
-from ingest.profiles.comparison.documents import function_document, handler_document
-from ingest.profiles.comparison.summary import caveat, functions_named, sentence
 from ingest.querier.types import Selection
+from ingest.releases.analysis.comparison import MAX_FINDINGS, ChangeKind, ComparisonVerdict
+from ingest.releases.analysis.documents import function_document, handler_document
+from ingest.releases.analysis.summary import caveat, functions_named, sentence
 from ingest.wiring.metrics import get_comparer
 
 

@@ -11,7 +11,7 @@ from typing import Any, Final, Protocol
 import numpy as np
 import pyarrow.parquet as pq
 
-from ingest.profiles.comparison.observations import FunctionSums
+from ingest.profiles.function_sums import FunctionSums
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.sample_filter import EVERY_SAMPLE, SampleFilter
 from ingest.profiles.stacks.columns import I64, StackProfile, Symbols, empty_stack_profile, empty_symbols, no_traces

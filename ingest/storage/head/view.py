@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from ingest.profiles.comparison.observations import FunctionSums
+from ingest.profiles.function_sums import FunctionSums
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.sample_filter import EVERY_SAMPLE, SampleFilter
 from ingest.profiles.stacks.columns import I64, StackProfile, Symbols

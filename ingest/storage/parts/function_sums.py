@@ -9,7 +9,7 @@ from typing import Final
 
 import numpy as np
 
-from ingest.profiles.comparison.observations import FunctionSums
+from ingest.profiles.function_sums import FunctionSums
 from ingest.profiles.stacks.columns import I64, U32, StackProfile
 from ingest.profiles.stacks.projection import function_names, project_nodes_by_name
 from ingest.storage.parts.function_kernels import function_sums, outermost

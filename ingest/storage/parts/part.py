@@ -16,7 +16,7 @@ from typing import Protocol
 
 import numpy as np
 
-from ingest.profiles.comparison.observations import FunctionSums
+from ingest.profiles.function_sums import FunctionSums
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.sample_filter import EVERY_SAMPLE, SampleFilter
 from ingest.profiles.stacks.columns import I64, U32, U64, StackProfile, Symbols

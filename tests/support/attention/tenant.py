@@ -12,9 +12,9 @@ from ingest.attention.watch import AttentionState, AttentionWatch
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.stacks.columns import SampleType
 from ingest.querier.history import FunctionHistory, History, HistoryLine, HistoryPoint, HistoryQuery, Span
-from ingest.querier.releases import Releases
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
+from ingest.releases.detection import Releases
 from ingest.storage.head.head import Head
 from tests.support.profiles.stack_model import Location, plain
 from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources

@@ -14,9 +14,9 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.record.record import PushRecord
 from ingest.profiles.stacks.columns import Labels
-from ingest.querier.call_counts import CallCounts
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
+from ingest.releases.calls.counts import CallCounts
 from ingest.storage.head.head import Head
 from tests.support.profiles.pprof_model import ANY_TIME, Profile, Sample
 from tests.support.promql.scripts import LoadedSeries

@@ -20,7 +20,6 @@ from ingest.inbox.documents import decode_document, encode_document
 from ingest.inbox.types import Cause, HourCount, LatestPush
 from ingest.inbox.types import Row as InboxRow
 from ingest.metrics.sent_samples import SentSamples
-from ingest.profiles.comparison.comparison import Comparison, compare
 from ingest.profiles.flamegraph.diff import FlameGraphDiff, build_diff
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.flamegraph.tree_encoding import encode_tree
@@ -47,6 +46,7 @@ from ingest.querier.types import (
     UnavailableError,
 )
 from ingest.reading.progress import Progress
+from ingest.releases.analysis.comparison import Comparison, compare
 from tests.support.comparing.sides import side
 from tests.support.profiles.stack_model import Location, Stack, build_profile, plain
 

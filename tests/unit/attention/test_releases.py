@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 
 from ingest.attention.releases import ReleaseAssessment, judge_releases
-from ingest.profiles.comparison.comparison import ChangeKind, Comparison, ComparisonVerdict, FunctionChange, SideSize
 from ingest.profiles.labels.profile_type import ProfileType
-from ingest.querier.releases import Release
 from ingest.querier.types import QueryResult, SourceReport, TimeSeries
+from ingest.releases.analysis.comparison import ChangeKind, Comparison, ComparisonVerdict, FunctionChange, SideSize
+from ingest.releases.detection import Release
 
 MINUTE_MS = 60_000
 NOW_MS = 1_800_000_000_000

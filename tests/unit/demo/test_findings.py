@@ -12,9 +12,9 @@ from ingest.attention.stalls import StallCheck
 from ingest.demo.schedule import DAY_SECONDS, STREAMS
 from ingest.profiles.calls import CPU_TIME, QUERIES
 from ingest.profiles.limits import Limits
-from ingest.querier.call_counts import CallCounts
-from ingest.querier.comparer import PerCallComparer
-from ingest.querier.releases import Releases
+from ingest.releases.calls.counts import CallCounts
+from ingest.releases.comparer import PerCallComparer
+from ingest.releases.detection import Releases
 from tests.support.promql.scripts import LoadedSeries
 from tests.support.reading.demo_sources import demo_hour
 from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT

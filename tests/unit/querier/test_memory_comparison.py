@@ -5,8 +5,8 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 
-from ingest.profiles.comparison.summary import functions_named, sentence
 from ingest.querier.types import Selection
+from ingest.releases.analysis.summary import functions_named, sentence
 from tests.support.attention.tenant import HEAP, MINUTE_MS, Tenant
 from tests.support.reading.memory_sources import NOW_MS, TENANT
 

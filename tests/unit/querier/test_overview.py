@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from ingest.profiles.stacks.columns import SampleType
-from ingest.querier.current_release import Rollback
 from ingest.querier.overview import Amount, Overview, ServiceUsage, overview
+from ingest.releases.current import Rollback
 from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, Group, samples
 

@@ -7,12 +7,12 @@ from collections.abc import Mapping
 import msgspec
 import pytest
 
-from ingest.profiles.comparison.comparison import ComparisonVerdict
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.ports import CanDoWithout
 from ingest.querier.types import Selection
 from ingest.reading.messages import ReadReply, ReadRequest
+from ingest.releases.analysis.comparison import ComparisonVerdict
 from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, samples
 

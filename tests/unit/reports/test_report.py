@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from ingest.profiles.comparison.comparison import ComparisonVerdict
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import MissingSource, QueryRejectedError, SourceReport, UnavailableError
+from ingest.releases.analysis.comparison import ComparisonVerdict
 from ingest.reports.document import Document
 from ingest.reports.report import MOST_COMPARED, MOST_DRAWN, Report
 from ingest.reports.report_document import report_document

@@ -1,0 +1,1 @@
+"""Detects releases, measures their calls, and judges each release against its predecessor."""

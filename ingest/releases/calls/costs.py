@@ -1,0 +1,222 @@
+"""Computes the cost per call of a service's routes and tasks.
+
+The result is either a table, or the call count by which a flame graph is divided to show values per call.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Final, TypeVar
+
+import numpy as np
+
+from ingest.profiles.call_rows import CostVerdict, HandlerCost, PerCall, ReleaseCosts
+from ingest.profiles.calls import CALL_DURATION, QUERIES, WHOLE_SERVICE, Handler
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
+from ingest.profiles.labels.profile_type import ProfileType
+from ingest.querier.service import Querier
+from ingest.querier.tenants import together
+from ingest.querier.types import QueryResult, Selection, SourceReport
+from ingest.releases.analysis.per_call import HandlerChange
+from ingest.releases.calls.counts import CallCounts, CallSeries, CallSource, CountedCalls
+from ingest.releases.calls.denominator import Denominator, denominator_of
+from ingest.releases.calls.notes import coverage_notes, source_notes, total_of, uncovered_steps
+from ingest.releases.comparer import changes_per_call
+from ingest.releases.detection import Release, Releases
+from ingest.releases.notification import SMALLEST_CHANGE
+from ingest.text.units import quantity
+from ingest.time_units import MS_PER_MINUTE, MS_PER_SECOND
+
+T = TypeVar("T")
+
+#: Steps per range, and the shortest step, which is the usual interval between profiles.
+_STEPS, _MIN_STEP_MS = 60, 15 * MS_PER_SECOND
+#: Steps of the timeline that finds the first and last profile.
+_SEARCH_STEPS: Final = 1000
+
+
+@dataclass(frozen=True, slots=True)
+class CallTable:
+    """The costs per call of one service."""
+
+    source: CallSource
+    start_ms: int  #: the range with profiles, which may be shorter than the requested one
+    end_ms: int
+    rows: tuple[HandlerCost, ...] = ()  #: most CPU time first
+    cpu_ns: float = 0.0  #: all CPU time of the selection
+    outside_ns: float = 0.0  #: CPU time outside any call
+    release: Release | None = None  #: the latest release that began in the range
+    notes: tuple[str, ...] = ()  #: what the figures leave out, or why there are none
+
+
+class CallCosts:
+    """Computes costs per call. Thread-safe. All methods raise QueryRejectedError and UnavailableError."""
+
+    def __init__(self, querier: Querier, counts: CallCounts, releases: Releases) -> None:
+        self._querier = querier
+        self._counts = counts
+        self._releases = releases
+
+    def table(self, sel: Selection, release_label: str) -> QueryResult[CallTable]:
+        """Return the cost-per-call table. ``sel`` must select the CPU time of one service."""
+        assert sel.profile_type is not None
+        results: list[QueryResult[Any]] = []
+        counted = self._counted(sel, (release_label,) if release_label else (), (QUERIES,), results)
+        release = None
+        if release_label and counted.series:
+            of_process = tuple(one for one in sel.matchers if one.name in (*counted.process_labels, release_label))
+            within = replace(sel, matchers=of_process, start_ms=counted.start_ms, end_ms=counted.end_ms)
+            results.append(self._releases.of(within, release_label))
+            release = results[-1].value[-1] if results[-1].value else None
+        return _combined(call_table(counted, sel.profile_type, release_label, release), results)
+
+    def denominator(self, sel: Selection) -> QueryResult[Denominator]:
+        """Return the number of calls to divide a selection's values by."""
+        if sel.is_gauge:
+            note = "This profile type measures an amount in use, so it cannot be divided by calls."
+            return QueryResult(Denominator(None, sel, (note,)), SourceReport(), 0)
+        results: list[QueryResult[Any]] = []
+        return _combined(denominator_of(self._counted(sel, (), (), results), sel), results)
+
+    def _counted(
+        self, sel: Selection, by: Sequence[str], also: Sequence[ProfileType], results: list[QueryResult[Any]]
+    ) -> CountedCalls:
+        """Read the call counts of a selection.
+
+        For CPU time, only the part of the range that has profiles is read, so that the steps are as short as possible.
+        Other profile types can have gaps while calls continue, so for them the whole range is read.
+        """
+        start_ms, end_ms = self._querier.bounds(sel)
+        sel = replace(sel, start_ms=start_ms, end_ms=end_ms)
+        of_service = tuple(one for one in sel.matchers if one.name == LABEL_SERVICE_NAME)
+        while sel.profile_type is not None and sel.profile_type.is_cpu_time:
+            length_ms = sel.end_ms - sel.start_ms
+            start_ms, end_ms = self._extent(replace(sel, matchers=of_service), results)
+            sel = replace(sel, start_ms=start_ms, end_ms=end_ms)
+            if length_ms <= _SEARCH_STEPS * MS_PER_SECOND or 4 * (end_ms - start_ms) > length_ms:
+                break
+        step_ms = max(_MIN_STEP_MS, -(-(end_ms - start_ms + 1) // _STEPS))
+        results.append(self._counts.of(sel, step_ms, by, also))
+        counted: CountedCalls = results[-1].value
+        return counted
+
+    def _extent(self, sel: Selection, results: list[QueryResult[Any]]) -> tuple[int, int]:
+        """Return the time range from the start of the first profile to the end of the last.
+
+        If there are no profiles, return the selection's whole range.
+        """
+        step_ms = max(1, (sel.end_ms - sel.start_ms) // _SEARCH_STEPS)
+        # A point covers the step that ends at it.
+        points = Selection(sel.tenants, sel.matchers, sel.profile_type, sel.start_ms + step_ms - 1, sel.end_ms)
+        results.append(self._querier.select_series(points, step_ms, (), None, False))
+        times = results[-1].value[0].timestamps_ms if results[-1].value else []
+        if not times:
+            return sel.start_ms, sel.end_ms
+        # The last profile lasts about as long as the mean interval between profiles.
+        last_ms = min(MS_PER_MINUTE, (times[-1] - times[0]) // (len(times) - 1)) if len(times) > 1 else _MIN_STEP_MS
+        return times[0] - step_ms + 1, min(sel.end_ms, times[-1] + max(0, last_ms - step_ms))
+
+
+def call_table(counted: CountedCalls, cpu: ProfileType, release_label: str, release: Release | None) -> CallTable:
+    """Build the cost-per-call table by summing the series of each handler (route or task)."""
+    table = CallTable(counted.source, counted.start_ms, counted.end_ms, release=release)
+    if counted.source is CallSource.NONE:
+        return replace(table, notes=(counted.problem,))
+    counted = _with_zero_queries(counted)
+    by_handler = _by_handler(counted.series)
+    lengths_ms = np.diff(
+        np.minimum(np.arange(counted.steps + 1) * counted.step_ms, counted.end_ms + 1 - counted.start_ms)
+    )
+    is_whole = ~uncovered_steps(counted.series, cpu, counted.steps)
+    changes, change_notes = ({}, ()) if release is None else _changes(counted, cpu, release_label, release)
+    rows = []
+    for handler, series in by_handler.items():
+        if handler is None:
+            continue
+        # A process that counts no calls may have run any handler, even in a step in which that one was not sampled.
+        calls, seconds = sum(one.calls[is_whole].sum() for one in series), lengths_ms[is_whole].sum() / MS_PER_SECOND
+        per_second = float(calls / seconds) if seconds else None
+        rows.append(
+            HandlerCost(*handler, per_second, _per_call(series, cpu), total_of(series, cpu), changes.get(handler))
+        )
+    return replace(
+        table,
+        rows=tuple(sorted(rows, key=lambda row: (-row.cpu_ns, -row.per_call.calls, row.label, row.name))),
+        cpu_ns=total_of(counted.series, cpu),
+        outside_ns=total_of(by_handler.get(None, ()), cpu),
+        notes=(*source_notes(counted), *coverage_notes(counted, cpu), *change_notes),
+    )
+
+
+def _with_zero_queries(counted: CountedCalls) -> CountedCalls:
+    """Fill in zeros for processes that sent no database query counts, provided that another process sent such counts.
+
+    A profiler that reports call durations also counts queries, but it sends no query profile if the count is zero.
+    """
+    if not any(QUERIES in one.values for one in counted.series):
+        return counted
+    none = {QUERIES: np.zeros(counted.steps)}
+    series = (
+        replace(one, values={**none, **one.values}) if CALL_DURATION in one.values else one for one in counted.series
+    )
+    return replace(counted, series=tuple(series))
+
+
+def _per_call(series: Sequence[CallSeries], cpu: ProfileType) -> PerCall:
+    def mean(profile_type: ProfileType, *also_sent: ProfileType) -> float | None:
+        sending = [one for one in series if one.values.keys() >= {profile_type, *also_sent}]
+        calls = sum(one.calls[one.covered].sum() for one in sending)
+        return float(sum(one.values[profile_type][one.covered].sum() for one in sending) / calls) if calls else None
+
+    duration_ns, busy_ns = mean(CALL_DURATION, cpu), mean(cpu, CALL_DURATION)
+    # CPU time exceeds wall time if a call uses several threads, or by sampling error.
+    wait_ns = None if duration_ns is None or busy_ns is None else max(0.0, duration_ns - busy_ns)
+    return PerCall(float(sum(one.calls[one.covered].sum() for one in series)), mean(cpu), wait_ns, mean(QUERIES))
+
+
+def _changes(
+    counted: CountedCalls, cpu: ProfileType, label: str, release: Release
+) -> tuple[dict[Handler, ReleaseCosts], tuple[str, ...]]:
+    """Return each handler's cost per call before and after ``release``, and any notes for the user.
+
+    Only handlers that were called in both releases are included. A note is added if the handlers without a significant
+    change of their own changed significantly as a group.
+    """
+    left, right = (
+        replace(counted, series=tuple(one for one in counted.series if label_value(one.process, label) == value))
+        for value in (release.before, release.value)
+    )
+    significant = {one.handler: one for one in changes_per_call(left, right, cpu, SMALLEST_CHANGE) or ()}
+    earlier, found = _by_handler(left.series), {}
+    for handler, series in _by_handler(right.series).items():
+        before, after = _per_call(earlier.get(handler, ()), cpu), _per_call(series, cpu)
+        if handler is not None and before.calls and after.calls:
+            change = significant.pop(handler, None)
+            is_rough = before.is_rough and after.is_rough and not (change and change.query_sign)
+            found[handler] = ReleaseCosts(before, after, CostVerdict.TOO_FEW_SAMPLES if is_rough else _verdict(change))
+    common = significant.get(WHOLE_SERVICE)
+    if common is None:
+        return found, ()
+    means = (quantity(round(one.cpu_ns), cpu.sample_unit) for one in (common.left, common.right))
+    note = (
+        "Some routes and tasks did not change significantly one by one. Combined, they are {}: from {} to {} per call."
+    )
+    return found, (note.format(_verdict(common), *means),)
+
+
+def _verdict(change: HandlerChange | None) -> CostVerdict:
+    if change is None:
+        return CostVerdict.NOT_SIGNIFICANT
+    return CostVerdict.SLOWER if max(change.cpu_sign, change.query_sign) > 0 else CostVerdict.FASTER
+
+
+def _by_handler(series: Iterable[CallSeries]) -> dict[Handler | None, list[CallSeries]]:
+    found: dict[Handler | None, list[CallSeries]] = {}
+    for one in series:
+        found.setdefault(one.handler, []).append(one)
+    return found
+
+
+def _combined(value: T, results: Sequence[QueryResult[Any]]) -> QueryResult[T]:
+    return QueryResult(value, together([one.sources for one in results]), max(one.profiles for one in results))

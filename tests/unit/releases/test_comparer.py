@@ -1,0 +1,115 @@
+"""Releases whose calls are counted are compared per call. The profiles are simulated and stored in a real head."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+import pytest
+
+from ingest.attention.releases import judge_releases
+from ingest.releases.analysis.comparison import Comparison, ComparisonVerdict
+from ingest.releases.analysis.documents import handler_document
+from ingest.releases.analysis.summary import sentence
+from ingest.releases.comparer import PerCallComparer
+from ingest.releases.detection import Releases
+from tests.support.comparing.traffic import CPU, Route, Traffic
+from tests.support.reading.memory_sources import TENANT
+
+CART, SEARCH, MAIL = Route("/cart", 2, 21, queries=3), Route("/search", 2, 30, queries=1), Route("mail", 1, 40)
+ROUTES = (CART, SEARCH, MAIL)
+SECONDS = 720
+
+
+def released(after: Sequence[Route], before: Sequence[Route] = ROUTES) -> Traffic:
+    traffic = Traffic().run((0, SECONDS), before, version="1.4", pod="a")
+    return traffic.run((SECONDS, 2 * SECONDS), after, version="1.5", pod="b")
+
+
+def compared(traffic: Traffic) -> tuple[Comparison, str]:
+    sides = (traffic.selection(f'{{version="{one}"}}', (0, 2 * SECONDS)) for one in ("1.4", "1.5"))
+    found = PerCallComparer(*traffic.stored()).compare(*sides, 0.01).value
+    return found, sentence(found, CPU, 0.01)
+
+
+def slowed(factor: float) -> list[Route]:
+    return [replace(one, cpu_ms=one.cpu_ms * factor) for one in ROUTES]
+
+
+def test_different_request_mix_on_a_slower_machine_is_no_change() -> None:
+    cart, search, mail = slowed(1.2)
+    found, text = compared(released([cart, replace(search, per_second=5), mail]))
+    assert (found.verdict, found.handlers) == (ComparisonVerdict.EQUAL, ())
+    assert text.startswith("No cost per call changed")
+
+
+def test_a_slower_route_is_found_although_its_share_fell() -> None:
+    traffic = released([replace(CART, cpu_ms=25.2, per_second=0.7), SEARCH, MAIL])
+    found, _ = compared(traffic)
+    (one,) = map(handler_document, found.handlers or ())
+    assert (found.verdict, one["name"], one["cpu_change"], one["query_change"]) == ("slower", "/cart", "grew", None)
+    for name, version in (("left", "1.4"), ("right", "1.5")):
+        calls = traffic.calls("/cart", f'{{version="{version}"}}')
+        assert one[name]["calls"] == len(calls)
+        assert one[name]["cpu_ns"] == pytest.approx(1e6 * sum(call.cpu_ms for call in calls) / len(calls), rel=0.01)
+
+
+@pytest.mark.parametrize(("machine", "changed"), [(0.93, ["/cart"]), (0.85, [])])
+def test_a_slower_route_on_a_faster_machine_does_not_make_the_others_faster(machine: float, changed: list[str]) -> None:
+    cart, search, mail = slowed(machine)
+    found, _ = compared(released([replace(cart, cpu_ms=1.2 * cart.cpu_ms), search, mail]))
+    assert [one.handler.name for one in found.handlers or ()] == changed
+    assert found.verdict == ("slower" if changed else "equal")
+
+
+def test_most_handlers_are_named_if_they_share_a_large_change() -> None:
+    cart, search, _ = slowed(1.4)
+    found, _ = compared(released([cart, search, MAIL]))
+    assert {(one.handler.name, one.cpu_sign) for one in found.handlers or ()} == {("/cart", 1), ("/search", 1)}
+
+
+def test_a_route_with_less_than_a_second_of_cpu_time_is_not_judged() -> None:
+    routes = [replace(one, cpu_ms=one.cpu_ms / 20) for one in ROUTES]
+    found, _ = compared(released([*routes, Route("/ping", 1, 0.2)], [*routes, Route("/ping", 1, 1)]))
+    assert found.handlers == ()
+
+
+def test_a_faster_task_does_not_make_the_routes_slower() -> None:
+    found, text = compared(released([CART, SEARCH, replace(MAIL, cpu_ms=4)]))
+    assert (found.verdict, len(found.handlers or ())) == (ComparisonVerdict.FASTER, 1)
+    assert text.startswith("mail takes 4 ms of CPU per run, was 40.")
+
+
+def test_a_release_that_is_slower_everywhere_is_slower() -> None:
+    found, text = compared(released(slowed(1.5)))
+    assert (found.verdict, text) == (ComparisonVerdict.SLOWER, "The service takes 43 ms of CPU per call, was 29.")
+
+
+def test_the_only_route_is_named() -> None:
+    _, text = compared(released([replace(CART, cpu_ms=42, queries=9)], [CART]))
+    assert text.startswith("/cart takes 42 ms of CPU per request, was 21. It runs 9 queries, was 3, from views.py:88.")
+
+
+def test_more_queries_alone_are_a_regression() -> None:
+    found, text = compared(released([CART, SEARCH, replace(MAIL, queries=12)]))
+    assert (found.verdict, text) == ("slower", "mail runs 12 queries per run, was 0, from views.py:88.")
+
+
+def test_a_release_without_counts_is_compared_by_function() -> None:
+    traffic = Traffic().run((0, SECONDS), ROUTES, counting=(0, 0), version="1.4")
+    found, _ = compared(traffic.run((SECONDS, 2 * SECONDS), ROUTES, version="1.5"))
+    assert (found.verdict, found.handlers, "No calls" in found.why_not_per_call) == ("equal", None, True)
+
+
+def test_the_finding_gives_the_cost_the_queries_and_their_line() -> None:
+    traffic = released([replace(CART, cpu_ms=38, queries=41), SEARCH, MAIL])
+    querier, counts = traffic.stored()
+    comparer, releases = PerCallComparer(querier, counts), Releases(querier, None)  # type: ignore[arg-type]
+    now_ms = traffic.start_ms + 2000 * SECONDS
+    (one,) = judge_releases(querier, comparer, releases, lambda *_: None, TENANT, "version", now_ms, {}).values()
+    assert one.finding is not None
+    assert one.finding.text.startswith(
+        "shop got slower: /cart takes 38 ms of CPU per request since 1.5, was 21. It runs 41 queries, was 3, from "
+        "views.py:88."
+    )
+    assert "route%3D%22%2Fcart%22" in one.finding.more[0].path
