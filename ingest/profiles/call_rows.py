@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, Final
 
+from ingest.profiles.calls import Handler
 from ingest.text.units import quantity
 from ingest.time_units import NS_PER_SECOND
 
@@ -76,6 +77,8 @@ class HandlerCost:
     per_call: PerCall
     cpu_ns: float  #: all CPU time of the handler, with or without counts
     change: ReleaseCosts | None  #: None unless both releases have counted calls
+    method: str = ""
+    variant: str = ""
 
     @classmethod
     def from_json(cls, row: Mapping[str, Any]) -> HandlerCost:
@@ -86,12 +89,26 @@ class HandlerCost:
 
         sides = row["change"]
         change = sides and ReleaseCosts(means(sides["before"]), means(sides["after"]), CostVerdict(sides["verdict"]))
-        return cls(row["label"], row["name"], row["per_second"], means(row["per_call"]), row["cpu_ns"], change)
+        return cls(
+            row["label"],
+            row["name"],
+            row["per_second"],
+            means(row["per_call"]),
+            row["cpu_ns"],
+            change,
+            row.get("method", ""),
+            row.get("variant", ""),
+        )
+
+    @property
+    def handler(self) -> Handler:
+        """The route or task."""
+        return Handler(self.label, self.name, self.method, self.variant)
 
     @property
     def title(self) -> str:
         """The handler's name. The name comes from profile data and is not escaped."""
-        return self.name or "(all calls)"
+        return self.handler.title or "(all calls)"
 
     @property
     def figures(self) -> tuple[str, str, str, str]:

@@ -69,6 +69,8 @@ class HandlerResponse(serializers.Serializer):
 
     label = serializers.CharField(help_text="`route`, `endpoint` or `task`; empty for all calls of the service.")
     name = serializers.CharField()
+    method = serializers.CharField(help_text="The HTTP method; empty if the profiler does not send it.")
+    variant = serializers.CharField(help_text="The part of a catch-all route, such as a page type; usually empty.")
     per_second = serializers.FloatField(
         allow_null=True, help_text="Calls per second, during the interval in which all processes reported call counts."
     )

@@ -98,6 +98,8 @@ class HandlerChangeResponse(serializers.Serializer):
         )
     )
     name = serializers.CharField(help_text="The value of the label that identifies the handler.")
+    method = serializers.CharField(help_text="The HTTP method; empty if the profiler does not send it.")
+    variant = serializers.CharField(help_text="The part of a catch-all route, such as a page type; usually empty.")
     left = MeanCallResponse()
     right = MeanCallResponse()
     cpu_change = serializers.CharField(

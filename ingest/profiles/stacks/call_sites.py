@@ -8,12 +8,20 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from ingest.profiles.stacks.columns import I64, StackProfile
+from ingest.profiles.stacks.columns import I64, StackProfile, Symbols
 
 #: Files of the standard library, of installed packages and of the profiler.
 _LIBRARY_FILE: Final = re.compile(r"^<|(?:^|/)(?:(?:site|dist)-packages|python\d[\d.]*t?|Lib|phlareweb/agent)/")
-#: The callers of these files started the event loop, and have nothing to do with what it runs.
-_EVENT_LOOP_FILE: Final = re.compile(r"(?:^|/)asyncio/(?:base_events|events|runners)\.py$")
+#: Scripts that only start a program: the console scripts of servers and tools, and Django's ``manage.py``.
+_LAUNCHER_FILE: Final = re.compile(r"(?:^|/)(?:(?:bin|Scripts)/[^/.]+(?:\.exe/__main__\.py)?|manage\.py)$")
+#: Library code that dispatches work, as ``file function``. Its callers started a server or passed a request on, and
+#: have nothing to do with what it runs.
+_DISPATCHER: Final = re.compile(
+    r"/(?:asyncio/(?:base_events|events|runners)|socketserver|wsgiref/handlers|gunicorn/workers/\w+"
+    r"|django/core/handlers/(?:base|exception)|celery/app/trace|dramatiq/worker|aiohttp/web_middlewares)\.py "
+    r"|/(?:django/core/handlers|starlette|fastapi)/\S+ (?:\S+\.)?(?:__call__|call_next)$"
+    r"|/flask/app\.py (?:\S+\.)?wsgi_app$"
+)
 
 
 class CallSite(NamedTuple):
@@ -30,34 +38,60 @@ class CallSite(NamedTuple):
         return f"{name}:{self.line}" if name and self.line else name
 
 
-def call_sites(profile: StackProfile) -> Counter[CallSite]:
-    """Return the total value of each call site. A stack without application code is attributed to its leaf.
+NO_SITE: Final = CallSite("", "", 0)
 
-    ``profile`` must still have its locations; it must not be merged by function name.
+
+def is_own_file(file: str) -> bool:
+    """Return whether a file is the application's own code or template, as opposed to a library or a launcher."""
+    file = file.replace("\\", "/")
+    return bool(file) and not (_LIBRARY_FILE.search(file) or _LAUNCHER_FILE.search(file))
+
+
+def nearest_own(symbols: Symbols) -> I64:
+    """Return, for each node, the innermost node of its stack that is application code, or 0 if there is none.
+
+    The search ends at a dispatcher, so middleware is charged for its own work but not for the request that it passes
+    on. ``symbols`` must still have locations; they must not be merged by function name.
     """
-    symbols = profile.symbols
     strings = symbols.strings()
-    files = [strings[at].replace("\\", "/") for at in symbols.function_filename.tolist()]
-    is_own = np.array([bool(file) and not _LIBRARY_FILE.search(file) for file in files], np.bool_)
-    is_loop = np.array([bool(_EVENT_LOOP_FILE.search(file)) for file in files], np.bool_)
-    # A location's first line is its innermost one.
-    offsets = symbols.location_line_offsets
-    nodes = np.flatnonzero(np.diff(offsets)[symbols.node_location[1:]]) + 1
-    line_of_node = np.full(symbols.node_count, -1)
-    line_of_node[nodes] = offsets[symbols.node_location[nodes]]
-    functions = symbols.line_function[line_of_node[nodes]]
+    files = {at: strings[at].replace("\\", "/") for at in set(symbols.function_filename.tolist())}
+    own_files = [at for at, file in files.items() if is_own_file(file)]
+    pairs = zip(symbols.function_filename.tolist(), symbols.function_name.tolist(), strict=True)
+    dispatches = np.array([bool(_DISPATCHER.search(f"/{files[file]} {strings[name]}")) for file, name in pairs], bool)
+    nodes = np.flatnonzero(np.diff(symbols.location_line_offsets)[symbols.node_location[1:]]) + 1
+    functions = symbols.line_function[symbols.location_line_offsets[symbols.node_location[nodes]]]
+    own = nodes[np.isin(symbols.function_filename, own_files)[functions]]
     target = symbols.node_parent.astype(np.int64)
-    target[nodes[is_own[functions]]] = nodes[is_own[functions]]
-    target[nodes[is_loop[functions]]] = target[0] = 0
-    site = _roots(target)
-    lines = np.where(site > 0, line_of_node[site], line_of_node)
-    values = np.zeros(len(symbols.line_function), np.int64)
-    np.add.at(values, lines[lines >= 0], profile.node_self[lines >= 0])
-    found: Counter[CallSite] = Counter()
-    for line in np.flatnonzero(values).tolist():
+    target[own] = own
+    target[nodes[dispatches[functions]]] = target[0] = 0
+    return _roots(target)
+
+
+def node_sites(symbols: Symbols, nodes: I64) -> list[CallSite]:
+    """Return the innermost line of each node, or :data:`NO_SITE` for the root and for frames without symbols."""
+    offsets = symbols.location_line_offsets
+
+    def site(location: int) -> CallSite:
+        if location < 0 or (line := offsets[location]) == offsets[location + 1]:
+            return NO_SITE
         function = symbols.line_function[line]
-        name, file = strings[symbols.function_name[function]], strings[symbols.function_filename[function]]
-        found[CallSite(name, file, max(int(symbols.line_number[line]), 0))] += int(values[line])
+        name, file = (symbols.string(one[function]) for one in (symbols.function_name, symbols.function_filename))
+        return CallSite(name, file, max(int(symbols.line_number[line]), 0))
+
+    locations = np.where(nodes > 0, symbols.node_location[nodes].astype(np.int64), -1).tolist()
+    sites = {location: site(location) for location in set(locations)}
+    return [sites[location] for location in locations]
+
+
+def call_sites(profile: StackProfile) -> Counter[CallSite]:
+    """Return the total value of each call site. A stack without application code is attributed to its leaf."""
+    leaves = np.flatnonzero(profile.node_self)
+    own = nearest_own(profile.symbols)[leaves]
+    found: Counter[CallSite] = Counter()
+    sites = node_sites(profile.symbols, np.where(own > 0, own, leaves))
+    for site, value in zip(sites, profile.node_self[leaves].tolist(), strict=True):
+        found[site] += value
+    del found[NO_SITE]
     return found
 
 

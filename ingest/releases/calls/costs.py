@@ -138,7 +138,16 @@ def call_table(counted: CountedCalls, cpu: ProfileType, release_label: str, rele
         calls, seconds = sum(one.calls[is_whole].sum() for one in series), lengths_ms[is_whole].sum() / MS_PER_SECOND
         per_second = float(calls / seconds) if seconds else None
         rows.append(
-            HandlerCost(*handler, per_second, _per_call(series, cpu), total_of(series, cpu), changes.get(handler))
+            HandlerCost(
+                handler.label,
+                handler.name,
+                per_second,
+                _per_call(series, cpu),
+                total_of(series, cpu),
+                changes.get(handler),
+                handler.method,
+                handler.variant,
+            )
         )
     return replace(
         table,

@@ -1,0 +1,28 @@
+"""Combines the source reports of the queries behind one result."""
+
+from __future__ import annotations
+
+from typing import TypeVar
+
+from ingest.querier.tenants import together
+from ingest.querier.types import QueryResult, SourceReport
+
+T = TypeVar("T")
+
+
+class QueryLog:
+    """Records which sources some queries read, and which were missing."""
+
+    def __init__(self) -> None:
+        self._sources = SourceReport()
+        self._profiles = 0
+
+    def value(self, result: QueryResult[T]) -> T:
+        """Record a result and return its value."""
+        self._sources = together([self._sources, result.sources])
+        self._profiles += result.profiles
+        return result.value
+
+    def result(self, value: T) -> QueryResult[T]:
+        """Wrap ``value`` with the combined report and profile count of all recorded results."""
+        return QueryResult(value, self._sources, self._profiles)
