@@ -4,7 +4,8 @@ environment.
 The distribution does not declare these dependencies, because projects that install it for the profiler have their own
 versions of Django, Celery and urllib3. Missing packages are installed into a private virtual environment in the user's
 cache folder. There is one exception: if the current environment contains no other packages, the server's dependencies
-are installed directly into it.
+are installed directly into it. When an upgrade of phlareweb raises a pin, the new version goes into the private
+environment, because the installed version may be one that an application needs.
 
 This module imports only the standard library.
 """
@@ -57,7 +58,7 @@ class Needs:
 
     extra: str  #: the extra of the distribution that installs them
     pins: Sequence[Pin]
-    minimums: Mapping[str, str] = field(default_factory=dict)  #: any version of the other packages is accepted
+    minimums: Mapping[str, str] = field(default_factory=dict)  #: for the other packages, the pin is the minimum
 
 
 def server_needs(requirements: Path) -> Needs:
@@ -103,9 +104,9 @@ def is_ready(needs: Needs) -> bool:
 
 
 def ensure(needs: Needs) -> str:
-    """Install missing packages. Return the Python interpreter for the command, or "" to use the current interpreter.
+    """Install missing and outdated packages. Return the interpreter for the command, or "" to use the current one.
 
-    Exits with a message if pip fails.
+    Exits with a message if the installation fails, unless the server can still start with older versions.
     """
     if _is_satisfied(needs, sys.path):
         return ""
@@ -120,6 +121,8 @@ def ensure(needs: Needs) -> str:
     prefix = _private_prefix()
     python = str(prefix / "bin" / "python")
     if python == sys.executable:
+        if _can_start(needs, installed):
+            return ""  # the update has just failed, with a warning
         sys.exit(f"phlareweb: packages are missing from its private environment. Delete {prefix} and try again.")
     try:
         prefix.mkdir(parents=True, exist_ok=True)
@@ -131,14 +134,15 @@ def ensure(needs: Needs) -> str:
             if not _is_satisfied(needs, folders):
                 _install(needs, python, str(prefix), installed_versions(folders))
     except (OSError, subprocess.CalledProcessError) as error:
-        sys.exit(_failure(needs, f"cannot create {prefix}: {error}"))
+        _report_failure(needs, installed, f"cannot create {prefix}: {error}")
+        return ""
     return python
 
 
 def _is_satisfied(needs: Needs, folders: Iterable[str]) -> bool:
     installed = installed_versions(folders)
     return all(
-        _numbers(installed[pin.name]) >= _numbers(needs.minimums.get(pin.name, ""))
+        _numbers(installed[pin.name]) >= _numbers(needs.minimums.get(pin.name, pin.version))
         if pin.name in installed
         else not pin.is_for_all
         for pin in needs.pins
@@ -166,10 +170,10 @@ def _create_environment(prefix: Path) -> None:
 
 
 def _install(needs: Needs, python: str, prefix: str, installed: Mapping[str, str]) -> None:
-    """Run pip, and print progress to stderr. Exits if pip fails."""
+    """Run pip, and print progress to stderr."""
     lines = [pin.line for pin in needs.pins if installed.get(pin.name) != pin.version]
     print(
-        f"phlareweb: installing {len(lines)} packages into {prefix}; this happens only on the first start.",
+        f"phlareweb: installing {len(lines)} packages into {prefix}; this happens once per version.",
         file=sys.stderr,
     )
     options = ["--no-input", "--disable-pip-version-check", "--root-user-action=ignore", "--progress-bar=off"]
@@ -188,14 +192,23 @@ def _install(needs: Needs, python: str, prefix: str, installed: Mapping[str, str
             elif line.startswith("Installing collected packages"):
                 print("phlareweb: unpacking them", file=sys.stderr)
     if pip.returncode != 0:
-        sys.exit(_failure(needs, f"pip exited with status {pip.returncode}; its reason is above"))
+        _report_failure(needs, installed, f"pip exited with status {pip.returncode}; its reason is above")
 
 
-def _failure(needs: Needs, reason: str) -> str:
-    return (
+def _can_start(needs: Needs, installed: Mapping[str, str]) -> bool:
+    """Return whether the server has some version of each package, so that a host without an index can still run it."""
+    return needs.extra == "server" and all(pin.name in installed for pin in needs.pins if pin.is_for_all)
+
+
+def _report_failure(needs: Needs, installed: Mapping[str, str], reason: str) -> None:
+    """Warn if the command can start with the ``installed`` versions; otherwise exit."""
+    message = (
         f"phlareweb: the packages it needs could not be installed ({reason}).\n"
         f"Install phlareweb with the extra [{needs.extra}], preferably in a virtual environment of its own."
     )
+    if not _can_start(needs, installed):
+        sys.exit(message)
+    print(f"{message}\nContinuing with the older versions that are installed.", file=sys.stderr)
 
 
 def _numbers(version: str) -> tuple[int, ...]:

@@ -117,12 +117,12 @@ class Application:
             wheel.writestr(f"{info}/RECORD", "urllib3.py,,\n")
         return path
 
-    def run_client(self) -> subprocess.CompletedProcess[str]:
-        """Print the version of urllib3 that the client would run with."""
-        (self.folder / "requirements.txt").write_text("urllib3==2.8.0\n")
+    def run(self, command: str = "client", pin: str = "2.8.0") -> subprocess.CompletedProcess[str]:
+        """Print the version of urllib3 that the client or the server would run with."""
+        (self.folder / "requirements.txt").write_text(f"urllib3=={pin}\n")
         code = (
-            "import os, pathlib, phlareweb.launcher.dependencies as d; "
-            "python = d.ensure(d.client_needs(pathlib.Path('requirements.txt'))); "
+            "import os, pathlib, sys, phlareweb.launcher.dependencies as d; "
+            f"python = d.ensure(d.{command}_needs(pathlib.Path('requirements.txt'))) or sys.executable; "
             "os.execv(python, [python, '-c', 'import phlareweb, urllib3; print(urllib3.VERSION)'])"
         )
         variables = {
@@ -130,8 +130,8 @@ class Application:
             "PIP_FIND_LINKS": str(self.folder),
             "XDG_CACHE_HOME": str(self.folder / "cache"),
         }
-        command = [str(self.folder / "env" / "bin" / "python"), "-c", code]
-        return subprocess.run(command, cwd=self.folder, env=os.environ | variables, capture_output=True, text=True)
+        python = [str(self.folder / "env" / "bin" / "python"), "-c", code]
+        return subprocess.run(python, cwd=self.folder, env=os.environ | variables, capture_output=True, text=True)
 
 
 @pytest.mark.slow
@@ -139,14 +139,27 @@ def test_an_application_keeps_its_packages_and_the_client_gets_its_own(tmp_path:
     application = Application(tmp_path)
     before = sorted(application.packages.iterdir())
 
-    failed = application.run_client()
+    failed = application.run()
     application.add_wheel("2.8.0")
-    first, second = application.run_client(), application.run_client()
+    first, second = application.run(), application.run()
 
     assert "No matching distribution" in failed.stderr
     assert "with the extra [client]" in failed.stderr
     assert (first.stdout, second.stdout, second.stderr) == ("2.8.0\n", "2.8.0\n", ""), first.stderr
     assert sorted(application.packages.iterdir()) == before
+
+
+@pytest.mark.slow
+def test_an_upgraded_server_gets_its_new_pins_and_still_starts_without_an_index(tmp_path: Path) -> None:
+    application = Application(tmp_path)
+    for version in ("2.7.0", "2.8.0"):
+        application.add_wheel(version)
+        assert application.run("server", version).stdout == f"{version}\n"
+
+    offline = application.run("server", "2.9.0")
+
+    assert offline.stdout == "2.8.0\n"
+    assert "Continuing with the older versions" in offline.stderr
 
 
 def test_dependency_check_is_fast_and_imports_nothing_heavy() -> None:
