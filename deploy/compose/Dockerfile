@@ -22,6 +22,8 @@ COPY static static
 COPY templates templates
 # The image's user cannot write here, so each process would otherwise compile all modules at its start.
 RUN python -m compileall -q phlareweb ring ingest
+# The name by which messages and the manual refer to manage.py.
+RUN chmod +x manage.py && ln -s /opt/phlareweb/manage.py /opt/venv/bin/phlareweb
 
 # Kernels are compiled below for any processor of this architecture. Compiled for the build machine's processor, they
 # would be compiled again at each start of a container on another model.

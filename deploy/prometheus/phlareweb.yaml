@@ -1,5 +1,5 @@
 # Rules for the server itself. docs/how-to/runbook.md has a section for each alert. They use no target labels, so the
-# server can also evaluate them over its own metrics: manage.py rules load deploy/prometheus/phlareweb.yaml
+# server can also evaluate them over its own metrics: phlareweb rules load deploy/prometheus/phlareweb.yaml
 groups:
   - name: phlareweb-rates
     rules:

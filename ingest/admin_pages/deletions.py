@@ -53,7 +53,7 @@ class ProfileDeletionAdmin(EditableAdmin):
     effect_note = (
         "Queries ignore deleted profiles at once, including replicas that arrive later. Workers remove the "
         "profiles from the bucket within hours. This cannot be undone. To count the profiles first, run "
-        "manage.py deletions create --dry-run."
+        "phlareweb deletions create --dry-run."
     )
     form = DeletionForm
     list_display = ("tenant", "selector", "first", "last", "created_by", "removed")

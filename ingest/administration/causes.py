@@ -39,7 +39,7 @@ _OF_INGESTERS = {
     Condition.SILENT: (
         "has sent no heartbeat for over {silence:g} s",
         "have sent no heartbeat for over {silence:g} s",
-        'Start {first} again; if it will not come back, run "manage.py ring forget {first}".',
+        'Start {first} again; if it will not come back, run "phlareweb ring forget {first}".',
     ),
     Condition.JOINING: ("is joining the ring", "are joining the ring", "See /ring for the progress."),
     Condition.LEAVING: (
@@ -50,7 +50,7 @@ _OF_INGESTERS = {
     Condition.READ_ONLY: (
         "is read-only",
         "are read-only",
-        'Run "manage.py ring read-only {first} --off", or use Read-write on /ring.',
+        'Run "phlareweb ring read-only {first} --off", or use Read-write on /ring.',
     ),
     Condition.REJECTING: ("stores no pushes", "store no pushes", DISK_ADVICE),
     Condition.CUT_OFF: (
@@ -61,7 +61,7 @@ _OF_INGESTERS = {
     Condition.BEHIND: (
         "cannot keep up with its pushes",
         "cannot keep up with their pushes",
-        'Run "manage.py queues", and check the disk and CPU load of {first}.',
+        'Run "phlareweb queues", and check the disk and CPU load of {first}.',
     ),
 }
 _PASSING = frozenset({Condition.STARTING, Condition.JOINING})
@@ -93,7 +93,7 @@ _OF_REDISES = {
     ),
     RedisFaultKind.FULL: (
         "Redis {name} is nearly full, so no pushes reach {ingesters}.",
-        'Run "manage.py queues" to find the ingester with a backlog.',
+        'Run "phlareweb queues" to find the ingester with a backlog.',
     ),
     RedisFaultKind.UNKNOWN: (
         "Redis {name} is not configured in this process, so pushes for {ingesters} are sent through the "
@@ -119,7 +119,7 @@ def causes_of(facts: HealthFacts, found: Mapping[str, Condition], lacks_copies: 
         return  # the ingesters' state is stale or not loaded yet
     if facts.is_redis_full:
         yield HealthCause(
-            "redis-full", "Redis is nearly full.", 'Run "manage.py queues" to find the ingester with a backlog.'
+            "redis-full", "Redis is nearly full.", 'Run "phlareweb queues" to find the ingester with a backlog.'
         )
     yield from _of_redises(facts)
     yield from _of_shape(facts)
@@ -158,7 +158,7 @@ def _of_storage(facts: HealthFacts) -> Iterator[HealthCause]:
         yield HealthCause(
             "uploads",
             f"Uploads of {_named(failing)} fail, so new data is stored only on local disk.",
-            f'See /status for the error; after the repair, "manage.py ring flush {failing[0]} --wait" retries at once.',
+            f'See /status for the error; after the repair, "phlareweb ring flush {failing[0]} --wait" retries at once.',
             failing,
         )
 
@@ -168,7 +168,7 @@ def damaged_blocks_cause(damaged: Sequence[DamagedBlock]) -> HealthCause:
     return HealthCause(
         "damaged-blocks",
         f"{counted(len(damaged), 'block')} cannot be read: {_named([block.ulid for block in damaged])}.",
-        'Restore the blocks\' folders from a backup, or exclude a block with "manage.py catalogue set-aside BLOCK".',
+        'Restore the blocks\' folders from a backup, or exclude a block with "phlareweb catalogue set-aside BLOCK".',
     )
 
 

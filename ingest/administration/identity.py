@@ -77,19 +77,19 @@ _MESSAGES: Final = {
     Incident.DATABASE_REPLACED: (
         "The database does not belong to this bucket, so tenants' settings, users, tokens and rules may be "
         "missing. Retention, compaction and backups are paused.",
-        'Stop the server and run "manage.py restore --database-only BACKUP", or continue with this database: '
-        '"manage.py installation accept".',
+        'Stop the server and run "phlareweb restore --database-only BACKUP", or continue with this database: '
+        '"phlareweb installation accept".',
     ),
     Incident.STALE_RETENTION: (
         "The database is an older copy that lacks changes of tenants' retention settings. Retention, compaction and "
         "backups are paused.",
-        'Apply the settings that "manage.py installation status" lists, or keep the database\'s current '
-        'settings with "manage.py installation accept --force".',
+        'Apply the settings that "phlareweb installation status" lists, or keep the database\'s current '
+        'settings with "phlareweb installation accept --force".',
     ),
     Incident.BUCKET_MISSING: (
         f"The bucket is missing or does not belong to this installation: it has no readable {IDENTITY_KEY}.",
         "Mount the bucket's volume, or correct PHLARE_BUCKET_DIR or PHLARE_S3_*. If the bucket is lost, "
-        "restore a backup. To continue with the bucket's current contents, run \"manage.py installation "
+        "restore a backup. To continue with the bucket's current contents, run \"phlareweb installation "
         'accept".',
     ),
     Incident.WRONG_BUCKET: (

@@ -157,7 +157,7 @@ def _choose(
         chosen = RestoreResult(generation.manifest, generation.path(folder))
     else:
         raise BackupError(
-            f"The backup in {folder} was never finished. Run `manage.py backup` again on the original installation."
+            f"The backup in {folder} was never finished. Run `phlareweb backup` again on the original installation."
         )
     if chosen.manifest.database != database.kind:
         raise BackupError(

@@ -35,11 +35,11 @@ _ADVICE_BY_REASON = {
     "missing_tenant": "Multi-tenancy is on: set the tenant with --tenant or PHLARE_TENANT.",
     "bad_tenant": "A tenant id consists of letters, digits and !-_.*'().",
     "deadline": (
-        "Ingesters did not confirm the push in time. Use /ring and `manage.py queues` to find slow or "
+        "Ingesters did not confirm the push in time. Use /ring and `phlareweb queues` to find slow or "
         "unavailable ingesters."
     ),
     "ingester_unavailable": "Too few ingesters accept writes: see /ring.",
-    "redis_full": "Redis is nearly full, because an ingester is unavailable or too slow; see `manage.py queues`.",
+    "redis_full": "Redis is nearly full, because an ingester is unavailable or too slow; see `phlareweb queues`.",
     "rate_limited": "The tenant exceeds its ingestion rate limit. Wait, or raise the limit; see `phlare limits`.",
     "series_limit": "The tenant has too many series: look for a label with many values; see `phlare limits`.",
     "not_in_ingestion_window": "The clocks of this machine and the server differ: synchronise them.",

@@ -1,6 +1,6 @@
 """The catalogue of blocks and roll-ups in the bucket, compaction jobs and deletions.
 
-The catalogue is an index, not a source of truth: ``manage.py catalogue rebuild`` recreates it from the bucket.
+The catalogue is an index, not a source of truth: ``phlareweb catalogue rebuild`` recreates it from the bucket.
 """
 
 from __future__ import annotations

@@ -16,7 +16,7 @@ from ingest.querier.types import UnavailableError
 #: How long to wait for Alertmanager to load a new configuration, and the polling interval.
 _TAKEN_SECONDS: Final = 20.0
 _POLL_SECONDS: Final = 0.1
-_IS_IT_RUN: Final = 'Check that "manage.py alertmanagers" is running, and read its log.'
+_IS_IT_RUN: Final = 'Check that "phlareweb alertmanagers" is running, and read its log.'
 
 # Re-exported for the API, which may not import adapters.
 config_of = alertmanager_records.config_of

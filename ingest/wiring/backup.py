@@ -42,11 +42,11 @@ def backup_source(actor: Actor, folder: Path) -> BackupSource:
     """
     try:
         if (settings.DATA_DIR / RESTORE_MARK).exists():
-            raise BackupError(f"A restore into {settings.DATA_DIR} has not finished. Run `manage.py restore` again.")
+            raise BackupError(f"A restore into {settings.DATA_DIR} has not finished. Run `phlareweb restore` again.")
         if BlockRecord._meta.db_table not in connection.introspection.table_names():
             raise BackupError(
                 f"The database {connection.settings_dict['NAME']} has no tables. Set the server's PHLARE_DATA_DIR or "
-                "PHLARE_DATABASE_URL. If the database is lost, run `manage.py restore --database-only`."
+                "PHLARE_DATABASE_URL. If the database is lost, run `phlareweb restore --database-only`."
             )
         files = {
             SECRET_KEY: f"{settings.SECRET_KEY}\n".encode(),
@@ -59,7 +59,7 @@ def backup_source(actor: Actor, folder: Path) -> BackupSource:
     except DatabaseError as error:
         raise BackupError(
             f"The database is unavailable or damaged: {error}. If it is damaged, stop the server and run "
-            "`manage.py restore --database-only`."
+            "`phlareweb restore --database-only`."
         ) from error
     return BackupSource(DatabaseCopy(), blocks_bucket(), identity, lambda: flush(actor), files, settings.VERSION)
 
@@ -91,7 +91,7 @@ def flush_running(actor: Actor) -> None:
         raise BackupError(f"The ingesters cannot be reached to upload their data: {error}") from error
     if not flushed.is_complete:
         failed = [result.message for result in flushed.results if not result.is_good]
-        why = " ".join(failed) or "Too many ingesters are unhealthy: see `manage.py ring status`."
+        why = " ".join(failed) or "Too many ingesters are unhealthy: see `phlareweb ring status`."
         raise BackupError(f"Not everything is uploaded, so the backup would be incomplete. {why}")
 
 

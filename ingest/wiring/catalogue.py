@@ -62,7 +62,7 @@ class StorageMaintenance:
 
     def prepare_retention(self) -> bool:
         """Return whether retention may run now. If so, first mark existing copies of the database as outdated."""
-        problem = "The database and the bucket may not belong together: see `manage.py installation status`."
+        problem = "The database and the bucket may not belong together: see `phlareweb installation status`."
         # Access the bucket only if the last check passed. Otherwise a request could hang and block this thread's other
         # tasks.
         if self.is_consistent:

@@ -1,1 +1,1 @@
-"""``manage.py up``: the supervisor that runs all processes on one machine."""
+"""``phlareweb up``: the supervisor that runs all processes on one machine."""

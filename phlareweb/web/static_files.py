@@ -1,6 +1,6 @@
 """Serves compressed static files under content-hashed names, and falls back to the original files.
 
-``manage.py collect_static`` copies the files into the data directory under hashed names, each with a gzipped variant.
+``phlareweb collect_static`` copies the files into the data directory under hashed names, each with a gzipped variant.
 The command does nothing if no file has changed. ``up``, the container image and the web server's systemd unit all run
 it. If the collected files are missing or stale, pages use the plain names and the original files are served.
 """

@@ -1,6 +1,6 @@
 """The write path on a real cluster, and an ingester's storage: ``python -m tests.bench.bench_end_to_end``.
 
-One JSON line per figure. Clusters are started with ``manage.py up``. The load generator shares their CPUs, as any
+One JSON line per figure. Clusters are started with ``phlareweb up``. The load generator shares their CPUs, as any
 client on the same machine would, so pushes per second depend on this machine, and CPU per push is the most portable
 figure.
 """

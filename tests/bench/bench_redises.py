@@ -1,6 +1,6 @@
 """Pushes over one Redis server and over several: ``python -m tests.bench.bench_redises``. One JSON line per figure.
 
-``cluster`` pushes to ``manage.py up`` with one, two and four Redis servers. All share this machine's CPUs, so pushes
+``cluster`` pushes to ``phlareweb up`` with one, two and four Redis servers. All share this machine's CPUs, so pushes
 per second show the overhead of sharding, and the CPU time of the busiest Redis shows how far it scales. ``ring`` sends
 records of the same size to the 48 ingesters of a large installation, which store nothing. There, pushes seldom share a
 payload or a message, so each push costs Redis more.

@@ -1,6 +1,6 @@
 """Memory under load for as long as wanted: ``python -m tests.soak.soak --minutes 60 --rate-fraction 0.5``.
 
-Starts ``manage.py up`` on an empty folder, pushes and queries, and prints one JSON line per minute and a verdict at the
+Starts ``phlareweb up`` on an empty folder, pushes and queries, and prints one JSON line per minute and a verdict at the
 end. With ``--profiles 100000`` it pushes that many at full speed instead. The exit status is 1 if a process was ever
 larger than ``--max-process-mib``, if memory grew after the first block, or if a query failed or was incomplete.
 It is also 1 if the run ended too soon after that block to judge growth.

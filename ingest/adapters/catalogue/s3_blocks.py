@@ -100,7 +100,7 @@ class S3Blocks(S3Storage):
                 return f"Bucket {self.bucket_name}: {error}"
             return (
                 f"The credentials lack s3:ListBucket on bucket {self.bucket_name}: blocks are uploaded and read, but "
-                'retention and "manage.py catalogue rebuild" fail.'
+                'retention and "phlareweb catalogue rebuild" fail.'
             )
         return f"The credentials lack s3:GetObject on bucket {self.bucket_name}: its blocks cannot be read."
 

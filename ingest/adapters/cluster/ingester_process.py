@@ -206,6 +206,6 @@ class IngesterProcess:
             return ActionResult(
                 ActionOutcome.FAILED,
                 f"{name} has uploaded everything, but its ring entry could not be removed: forget the "
-                f"instance with `manage.py ring forget {name}`.",
+                f"instance with `phlareweb ring forget {name}`.",
             )
         return ActionResult(ActionOutcome.DONE, f"{name} has uploaded everything and left the ring. It can be stopped.")

@@ -1,4 +1,4 @@
-"""``manage.py backup``: copies all stored data to a folder."""
+"""``phlareweb backup``: copies all stored data to a folder."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ class Command(BaseCommand):
         if result.generation is None:
             raise CommandError(
                 f"No backup was made: neither the bucket nor the backup has a good copy of "
-                f"{counted(len(objects.problems), 'block')}. `manage.py verify` says what to do."
+                f"{counted(len(objects.problems), 'block')}. `phlareweb verify` says what to do."
             )
         with suppress(StorageError, DatabaseError):  # the next retention run does this too
             mark_copy_as_older()

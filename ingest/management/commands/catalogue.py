@@ -1,4 +1,4 @@
-"""``manage.py catalogue``: lists the block catalogue, rebuilds it from the bucket, or quarantines a block."""
+"""``phlareweb catalogue``: lists the block catalogue, rebuilds it from the bucket, or quarantines a block."""
 
 from __future__ import annotations
 

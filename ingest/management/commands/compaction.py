@@ -1,4 +1,4 @@
-"""``manage.py compaction``: lists compaction jobs, runs them now, or retries failed jobs."""
+"""``phlareweb compaction``: lists compaction jobs, runs them now, or retries failed jobs."""
 
 from __future__ import annotations
 

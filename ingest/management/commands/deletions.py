@@ -1,4 +1,4 @@
-"""``manage.py deletions``: delete profiles by selector and time."""
+"""``phlareweb deletions``: delete profiles by selector and time."""
 
 from __future__ import annotations
 
@@ -30,9 +30,9 @@ Deleted profiles disappear from queries at once, including replicas that arrive 
 from the bucket. A deletion cannot be undone.
 
 examples:
-  manage.py deletions create team-a '{service_name="checkout"}' --from now-1d --dry-run
-  manage.py deletions create team-a '{service_name="checkout"}' --from 2026-12-19T08:00Z --until 2026-12-19T09:30Z
-  manage.py deletions list team-a
+  phlareweb deletions create team-a '{service_name="checkout"}' --from now-1d --dry-run
+  phlareweb deletions create team-a '{service_name="checkout"}' --from 2026-12-19T08:00Z --until 2026-12-19T09:30Z
+  phlareweb deletions list team-a
 """
 
 

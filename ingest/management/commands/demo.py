@@ -1,4 +1,4 @@
-"""``manage.py demo``: fills a running server with an hour of recorded profiles from a small shop."""
+"""``phlareweb demo``: fills a running server with an hour of recorded profiles from a small shop."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``manage.py flush``: makes every ingester upload all its data, regardless of age."""
+"""``phlareweb flush``: makes every ingester upload all its data, regardless of age."""
 
 from __future__ import annotations
 

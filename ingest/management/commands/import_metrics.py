@@ -1,4 +1,4 @@
-"""``manage.py import_metrics``: imports metrics of any age from Prometheus or Mimir blocks, or from a file."""
+"""``phlareweb import_metrics``: imports metrics of any age from Prometheus or Mimir blocks, or from a file."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ _EXAMPLES = """
 The server can stay up during the import. If the command is interrupted, run it again: samples are deduplicated.
 
 examples:
-  manage.py import_metrics /var/lib/prometheus/metrics2 --label cluster=eu   # data folder or snapshot
-  manage.py import_metrics mimir-blocks/team-a --tenant team-a               # a tenant of Mimir's bucket
-  manage.py import_metrics history.txt                                       # OpenMetrics with timestamps
+  phlareweb import_metrics /var/lib/prometheus/metrics2 --label cluster=eu   # data folder or snapshot
+  phlareweb import_metrics mimir-blocks/team-a --tenant team-a               # a tenant of Mimir's bucket
+  phlareweb import_metrics history.txt                                       # OpenMetrics with timestamps
 """
 
 

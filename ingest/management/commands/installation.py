@@ -1,4 +1,4 @@
-"""``manage.py installation``: show whether the database and the bucket belong together, and resolve an incident."""
+"""``phlareweb installation``: show whether the database and the bucket belong together, and resolve an incident."""
 
 from __future__ import annotations
 
@@ -97,5 +97,5 @@ def _commands(differences: Sequence[RetentionDifference]) -> str:
             settings.append((one.tenant, "retention-period", period))
         if rules != one.current.rules:
             settings.append((one.tenant, "retention-rules", "default" if rules is None else rules))
-    lines = "".join(f"\n  manage.py tenant set {shlex.join(words)}" for words in settings)
+    lines = "".join(f"\n  phlareweb tenant set {shlex.join(words)}" for words in settings)
     return "\n".join(map(printable, lines.split("\n")))

@@ -1,4 +1,4 @@
-"""``manage.py phlare``: runs the ``phlare`` CLI without installing it."""
+"""``phlareweb phlare``: runs the ``phlare`` CLI without installing it."""
 
 from __future__ import annotations
 
@@ -15,4 +15,4 @@ class Command(BaseCommand):
 
     def run_from_argv(self, argv: list[str]) -> None:
         """Run the CLI, bypassing Django's argument parsing."""
-        cli(args=argv[2:], prog_name="manage.py phlare")
+        cli(args=argv[2:], prog_name="phlareweb phlare")

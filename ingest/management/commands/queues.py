@@ -1,4 +1,4 @@
-"""``manage.py queues``: lists the ingesters' queues, and reroutes or purges the queue of a removed ingester."""
+"""``phlareweb queues``: lists the ingesters' queues, and reroutes or purges the queue of a removed ingester."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ reroute   send the queued pushes of an ingester that will not return to the curr
           Workers do this automatically once the ingester has been out of the ring for a heartbeat timeout.
 purge     delete the queued messages. No acknowledged push is lost, because a quorum of ingesters has stored it.
 
-reroute and purge reject an ingester that is still in the ring. Remove it first with "manage.py ring forget".
+reroute and purge reject an ingester that is still in the ring. Remove it first with "phlareweb ring forget".
 """
 
 

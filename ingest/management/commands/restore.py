@@ -1,4 +1,4 @@
-"""``manage.py restore``: restore a backup, or only its database, into an installation that is not running."""
+"""``phlareweb restore``: restore a backup, or only its database, into an installation that is not running."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class Command(BaseCommand):
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         """Declare the options."""
-        parser.add_argument("folder", type=Path, help="a folder created by `manage.py backup`")
+        parser.add_argument("folder", type=Path, help="a folder created by `phlareweb backup`")
         parser.add_argument("--generation", type=whole_number, help="restore this generation instead of the latest")
         mode = parser.add_mutually_exclusive_group()
         mode.add_argument(

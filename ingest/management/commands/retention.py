@@ -1,4 +1,4 @@
-"""``manage.py retention``: previews what retention will delete, with the current or a different period."""
+"""``phlareweb retention``: previews what retention will delete, with the current or a different period."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ from ingest.retention.preview import PERIOD, RULES, sentences
 from ingest.storage.files.errors import StorageError
 
 _EXAMPLES = """
-This command changes nothing. General workers apply retention, using each tenant's settings (`manage.py tenant`) and
+This command changes nothing. General workers apply retention, using each tenant's settings (`phlareweb tenant`) and
 the default in PHLARE_LIMIT_COMPACTOR_BLOCKS_RETENTION_PERIOD. Run the command with the workers' environment variables.
 
 examples:
-  manage.py retention preview
-  manage.py retention preview --tenant team-a
-  manage.py retention preview --tenant team-a --period 30d
-  manage.py retention preview --tenant team-a --rules '{env="staging"} 3d'
+  phlareweb retention preview
+  phlareweb retention preview --tenant team-a
+  phlareweb retention preview --tenant team-a --period 30d
+  phlareweb retention preview --tenant team-a --rules '{env="staging"} 3d'
 """
 
 

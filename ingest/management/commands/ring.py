@@ -1,4 +1,4 @@
-"""``manage.py ring``: inspects the ring and runs actions on its instances.
+"""``phlareweb ring``: inspects the ring and runs actions on its instances.
 
 The actions are the same as in the REST API and on the ring page, and are audited in the same way. ``ready`` runs as a
 probe every few seconds and must start quickly, so each subcommand imports its dependencies lazily.

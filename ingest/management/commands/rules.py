@@ -1,4 +1,4 @@
-"""``manage.py rules``: loads Prometheus rule files, shows and deletes a tenant's rules, and tests receivers."""
+"""``phlareweb rules``: loads Prometheus rule files, shows and deletes a tenant's rules, and tests receivers."""
 
 from __future__ import annotations
 
@@ -31,12 +31,12 @@ Loading a file replaces all groups in its namespace. The default namespace is th
 If the file has no rules, the command prompts for confirmation before it deletes the namespace's rules.
 
 examples:
-  manage.py rules load alerts.yaml
-  manage.py rules load alerts.yaml --tenant team-a --namespace shop
-  manage.py rules show
-  manage.py rules delete alerts
-  manage.py rules receivers                  # lists the receivers and their delivery status
-  manage.py rules receivers --test webhook   # sends a test alert
+  phlareweb rules load alerts.yaml
+  phlareweb rules load alerts.yaml --tenant team-a --namespace shop
+  phlareweb rules show
+  phlareweb rules delete alerts
+  phlareweb rules receivers                  # lists the receivers and their delivery status
+  phlareweb rules receivers --test webhook   # sends a test alert
 """
 
 

@@ -1,4 +1,4 @@
-"""``manage.py tenant``: shows and changes tenant settings."""
+"""``phlareweb tenant``: shows and changes tenant settings."""
 
 from __future__ import annotations
 
@@ -41,13 +41,13 @@ A change takes effect in all processes within seconds. A new shard size applies 
 Queries also read the ingesters of the previous shard for as long as those may have the tenant's data.
 
 examples:
-  manage.py tenant list
-  manage.py tenant show team-a
-  manage.py tenant set team-a shard-size 6
-  manage.py tenant set team-a out-of-order-window 10m
-  manage.py tenant set team-a max-profile-size-bytes 8MiB
-  manage.py tenant set team-a shard-size default
-  manage.py tenant history team-a
+  phlareweb tenant list
+  phlareweb tenant show team-a
+  phlareweb tenant set team-a shard-size 6
+  phlareweb tenant set team-a out-of-order-window 10m
+  phlareweb tenant set team-a max-profile-size-bytes 8MiB
+  phlareweb tenant set team-a shard-size default
+  phlareweb tenant history team-a
 """
 
 

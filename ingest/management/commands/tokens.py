@@ -1,4 +1,4 @@
-"""``manage.py tokens``: manages the API tokens of tenants."""
+"""``phlareweb tokens``: manages the API tokens of tenants."""
 
 from __future__ import annotations
 
@@ -34,10 +34,10 @@ A token is printed only once, when it is created. Changes take effect in all pro
 required if PHLARE_ACCESS_ENABLED is on.
 
 examples:
-  manage.py tokens create team-a --name "alloy in eu-west" --scope push
-  manage.py tokens create team-a --name grafana --scope query --expires-in 90d
-  manage.py tokens list team-a --json
-  manage.py tokens revoke phl_mfzwizlt
+  phlareweb tokens create team-a --name "alloy in eu-west" --scope push
+  phlareweb tokens create team-a --name grafana --scope query --expires-in 90d
+  phlareweb tokens list team-a --json
+  phlareweb tokens revoke phl_mfzwizlt
 """
 
 

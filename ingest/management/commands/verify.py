@@ -1,4 +1,4 @@
-"""``manage.py verify``: checks the integrity of all stored data."""
+"""``phlareweb verify``: checks the integrity of all stored data."""
 
 from __future__ import annotations
 

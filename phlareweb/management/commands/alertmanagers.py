@@ -1,4 +1,4 @@
-"""``manage.py alertmanagers``: run an Alertmanager for each tenant that has loaded a configuration."""
+"""``phlareweb alertmanagers``: run an Alertmanager for each tenant that has loaded a configuration."""
 
 from __future__ import annotations
 

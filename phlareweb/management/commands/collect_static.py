@@ -1,4 +1,4 @@
-"""``manage.py collect_static``: writes compressed, content-hashed copies of the static files."""
+"""``phlareweb collect_static``: writes compressed, content-hashed copies of the static files."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``manage.py compile_kernels``: compiles all numeric kernels ahead of time into the cache."""
+"""``phlareweb compile_kernels``: compiles all numeric kernels ahead of time into the cache."""
 
 from __future__ import annotations
 

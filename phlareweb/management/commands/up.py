@@ -1,4 +1,4 @@
-"""``manage.py up``: runs and supervises all server processes on one machine, in the foreground."""
+"""``phlareweb up``: runs and supervises all server processes on one machine, in the foreground."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ class Command(BaseCommand):
             _restart_on(arguments["data_dir"].expanduser().absolute())
         self.check(tags=[TAG])
         if (settings.DATA_DIR / RESTORE_MARK).exists():
-            raise CommandError(f"A restore into {settings.DATA_DIR} has not finished. Run `manage.py restore` again.")
+            raise CommandError(f"A restore into {settings.DATA_DIR} has not finished. Run `phlareweb restore` again.")
         if (why := _why_database_is_damaged()) is not None:
             raise CommandError(why)
         options = _options(arguments)
@@ -234,7 +234,7 @@ def _why_database_is_damaged() -> str | None:
     aside = shlex.quote(str(file.with_name("damaged-database")))
     return (
         f"The database {file} is damaged: {found}.\n"
-        "With a backup, run `manage.py restore --database-only BACKUP` and start again.\n"
+        "With a backup, run `phlareweb restore --database-only BACKUP` and start again.\n"
         f"Without one, set it aside: mkdir {aside} && mv {shlex.quote(str(file))}* {aside}\n"
         "The next start then finds all profiles and deletions again, but no tenants' settings, users, tokens or rules."
     )

@@ -37,7 +37,7 @@ def test_alert_groups_report_why_silences_are_unavailable(site: Site, settings) 
     assert "set PHLARE_ALERTMANAGER_PROGRAM" in problem()
     assert "create the silence there" in problem(alertmanager_urls=("http://127.0.0.1:9093",))
     record = AlertmanagerRecord.objects.create(tenant="ours")
-    assert "manage.py alertmanagers" in problem(alertmanager_program="alertmanager")
+    assert "phlareweb alertmanagers" in problem(alertmanager_program="alertmanager")
     with serving(ScriptedResponse(500)) as alertmanager:
         record.address = alertmanager.url
         record.save()

@@ -115,7 +115,7 @@ def limit(column: str) -> Place:
 
 
 def set_limit(column: str) -> Place:
-    """A limit set by ``manage.py tenant set``."""
+    """A limit set by ``phlareweb tenant set``."""
     option = BY_COLUMN[column].option
 
     def read(_site: Site, text: str) -> Any:
@@ -198,7 +198,7 @@ def token_lifetime(site: Site, text: str) -> Any:
 
 
 def token_command(_site: Site, text: str) -> Any:
-    """A token's lifetime in ``manage.py tokens``."""
+    """A token's lifetime in ``phlareweb tokens``."""
     try:
         create = ("tokens", "create", "ours", "--name", "x", "--scope", "push", "--expires-in", text)
         call_command(*create, stdout=io.StringIO(), stderr=io.StringIO())
@@ -227,8 +227,8 @@ COUNTS: dict[str, Place] = {
     "max_bytes of a tool": size_for_an_agent,
     "variable": variable("env_int", unit="things"),
     "admin": limit("max_label_names_per_series"),
-    "manage.py tenant set": set_limit("max_label_names_per_series"),
-    "manage.py ring history --limit": history_limit,
+    "phlareweb tenant set": set_limit("max_label_names_per_series"),
+    "phlareweb ring history --limit": history_limit,
     "phlare top --limit": option(top, "limit"),
     "phlare query --depth": option(query, "depth"),
     "max_nodes": rest("flamegraph", "max_nodes", 2),
@@ -239,7 +239,7 @@ COUNTS: dict[str, Place] = {
 SIZES: dict[str, Place] = {
     "variable": variable("env_bytes"),
     "admin": limit("max_profile_size_bytes"),
-    "manage.py tenant set": set_limit("max_profile_size_bytes"),
+    "phlareweb tenant set": set_limit("max_profile_size_bytes"),
 }
 #: These inputs are documented as seconds or sent by programs, so a number without a unit means seconds.
 SECONDS: dict[str, Place] = {
@@ -248,11 +248,11 @@ SECONDS: dict[str, Place] = {
 }
 LIMITS_OF_TIME: dict[str, Place] = {
     "admin": limit("reject_older_than"),
-    "manage.py tenant set": set_limit("reject_older_than"),
+    "phlareweb tenant set": set_limit("reject_older_than"),
     "retention rules": retention_rule,
     "interval of rules": in_rules("interval"),
     "expires_in of a token": token_lifetime,
-    "manage.py tokens --expires-in": token_command,
+    "phlareweb tokens --expires-in": token_command,
     "phlare diff --before": time_before,
 }
 PERCENTAGES: dict[str, Place] = {
@@ -309,7 +309,7 @@ def prometheus(site: Site, text: str) -> Any:
 
 
 def deletion(_site: Site, text: str) -> Any:
-    """A time of ``manage.py deletions create``."""
+    """A time of ``phlareweb deletions create``."""
     try:
         call_command("deletions", "create", "team-a", "{}", "--from", text, stdout=io.StringIO())
     except CommandError as error:
@@ -321,7 +321,7 @@ def deletion(_site: Site, text: str) -> Any:
 TIMES: dict[str, Place] = {
     "deletion in the admin": lambda _, text: cleaned(TimestampField(), text),
     "expiry in the admin": lambda _, text: _ns(cleaned(SplitTimestampField(), [text, ""]), 10**9),
-    "manage.py deletions --from": deletion,
+    "phlareweb deletions --from": deletion,
     "phlare sql --from": sql_option,
     "coding agent": request_as_an_agent,
     "prometheus": prometheus,

@@ -1,4 +1,4 @@
-"""``manage.py ring`` and the system checks of the ring, against a real Redis."""
+"""``phlareweb ring`` and the system checks of the ring, against a real Redis."""
 
 from __future__ import annotations
 
@@ -211,7 +211,7 @@ def test_without_a_name_the_probe_checks_whether_pushes_are_accepted(store: Redi
     code, shown = probe()
     assert (code, shown.splitlines()[1]) == (
         1,
-        'i-0, i-1 are read-only. Run "manage.py ring read-only i-0 --off", or use Read-write on /ring.',
+        'i-0, i-1 are read-only. Run "phlareweb ring read-only i-0 --off", or use Read-write on /ring.',
     )
     store.client.set(ingester_status_key("i-0"), '{"why_not_ready": ""}')
     assert probe("i-0") == (0, "i-0 is ready. It is read-only: it accepts no pushes.\n")

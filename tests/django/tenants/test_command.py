@@ -1,4 +1,4 @@
-"""``manage.py tenant``."""
+"""``phlareweb tenant``."""
 
 from __future__ import annotations
 

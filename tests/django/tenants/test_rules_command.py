@@ -1,4 +1,4 @@
-"""``manage.py rules load``."""
+"""``phlareweb rules load``."""
 
 from __future__ import annotations
 

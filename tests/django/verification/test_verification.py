@@ -1,4 +1,4 @@
-"""``manage.py verify`` finds problems in a bucket and its catalogue, says what to do, and changes nothing."""
+"""``phlareweb verify`` finds problems in a bucket and its catalogue, says what to do, and changes nothing."""
 
 from __future__ import annotations
 

@@ -50,9 +50,7 @@ def commands() -> list[str]:
 
 
 def run(script: str, folder: Path, data_dir: Path) -> str:
-    """Run a script as in a checkout whose data is in ``data_dir``."""
-    (folder / "manage.py").unlink(missing_ok=True)
-    (folder / "manage.py").symlink_to(ROOT / "manage.py")
+    """Run a script on an installation whose data is in ``data_dir``."""
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     done = subprocess.run(
         ["bash", "-euc", script],

@@ -151,7 +151,7 @@ def test_a_missing_block_is_listed_allows_partial_results_and_can_be_quarantined
     said = status(cluster, "blocks")
     assert said["health"] != "ok"
     assert lost.name in said["detail"]
-    assert "manage.py catalogue set-aside BLOCK" in said["detail"]
+    assert "phlareweb catalogue set-aside BLOCK" in said["detail"]
 
     start_ms, end_ms = FIRST_MS + 2 * DAY_MS, FIRST_MS + 4 * DAY_MS - 1
     body = json.dumps({"profileTypeID": PROFILE_TYPE, "labelSelector": "{}", "start": start_ms, "end": end_ms}).encode()

@@ -49,7 +49,7 @@ def test_a_damaged_block_is_listed_with_the_command_that_quarantines_it(tmp_path
         _, body, _ = cluster.request("GET", "/api/v1/status", headers={"Authorization": f"Bearer {token}"})
         [said] = [one for one in json.loads(body)["components"] if one["name"] == "blocks"]
         assert said["health"] != "ok"
-        assert "manage.py catalogue set-aside" in said["detail"]
+        assert "phlareweb catalogue set-aside" in said["detail"]
         assert first.name in said["detail"]
         assert second.name in said["detail"]
 

@@ -265,7 +265,7 @@ def test_backup_and_restore_lose_nothing_after_several_faults_with_postgresql_an
 def test_a_new_database_is_accepted_only_with_the_recorded_retention(site: Site) -> None:
     database_lost(site)
     assert site.sql("SELECT selector FROM ingest_profiledeletion") == [('{service_name="mail"}',)]
-    assert "manage.py tenant set team-a retention-period 3650d" in site.attempt("installation", "accept").stderr
+    assert "phlareweb tenant set team-a retention-period 3650d" in site.attempt("installation", "accept").stderr
     site.run("tenant", "set", "team-a", "retention-period", "3650d")
     site.run("installation", "accept")
     assert "generation 2" in site.run("backup", site.backup)

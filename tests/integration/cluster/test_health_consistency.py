@@ -44,7 +44,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 FAULTS: dict[str, tuple[Fault, str, str, str, set[int]]] = {
     "two ingesters are read-only": (
         two_read_only, "none", "all",
-        'ingester-0, ingester-1 are read-only. Run "manage.py ring read-only ingester-0 --off"', {0, 1},
+        'ingester-0, ingester-1 are read-only. Run "phlareweb ring read-only ingester-0 --off"', {0, 1},
     ),
     "disks are nearly full": (
         disks_nearly_full, "none", "all",

@@ -72,7 +72,7 @@ def variables(cluster: Cluster) -> dict[str, str]:
 
 
 def run(cluster: Cluster, *arguments: str) -> tuple[int, str]:
-    """Run ``manage.py queues`` on the cluster; returns the exit code and all output."""
+    """Run ``phlareweb queues`` on the cluster; returns the exit code and all output."""
     done = manage(["queues", *arguments], variables(cluster))
     return done.returncode, done.stdout + done.stderr
 

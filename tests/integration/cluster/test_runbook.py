@@ -122,7 +122,7 @@ def requests_fail(scene: Scene, alert: Watched) -> None:
     alert.use = scene.push
     with two_read_only(scene.cluster):
         alert.fires()
-        run_shell_line(scene.cluster, "python " + re.findall(r'Run "(manage.py .+?)"', alert.type())[0])
+        run_shell_line(scene.cluster, re.findall(r'Run "(phlareweb .+?)"', alert.type())[0])
         alert.ends()
 
 
@@ -173,7 +173,7 @@ def ingester_not_ready(scene: Scene, alert: Watched) -> None:
 
 
 def uploads_stopped(scene: Scene, alert: Watched) -> None:
-    alert.use = lambda: (scene.push(), run_shell_line(scene.cluster, "python manage.py flush"))
+    alert.use = lambda: (scene.push(), run_shell_line(scene.cluster, "phlareweb flush"))
     alert.use()
     with displaced(scene.cluster, "bucket", Path.touch):
         alert.fires()
@@ -258,7 +258,7 @@ def no_metrics(scene: Scene, alert: Watched) -> None:
     scene.cluster.kill_everything()
     alert.fires()
     assert f"127.0.0.1:{scene.cluster.port}" in alert.type(1)
-    assert commands_of("PhlareNoMetrics")[1].startswith("python manage.py up ")
+    assert commands_of("PhlareNoMetrics")[1].startswith("phlareweb up ")
     scene.cluster.start()
     alert.ends()
 

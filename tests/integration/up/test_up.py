@@ -1,4 +1,4 @@
-"""``manage.py up`` as an operator sees it: the whole database from one command."""
+"""``phlareweb up`` as an operator sees it: the whole database from one command."""
 
 from __future__ import annotations
 

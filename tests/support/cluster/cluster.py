@@ -1,4 +1,4 @@
-"""A real cluster for tests: ``manage.py up`` in its own data directory. Tests can kill any of its processes.
+"""A real cluster for tests: ``phlareweb up`` in its own data directory. Tests can kill any of its processes.
 
 Nothing is faked: Redis, the web server, the ingesters, the worker and the scheduler are those that a user runs. The
 clusters of a test run share only preloaded code; see :mod:`tests.support.cluster.launcher`.
@@ -98,7 +98,7 @@ OF_ANY_TIME = {
 
 @dataclass
 class Cluster:
-    """One ``manage.py up``."""
+    """One ``phlareweb up``."""
 
     data_dir: Path
     port: int = field(default_factory=free_port)
@@ -208,7 +208,7 @@ class Cluster:
 
     @property
     def supervisor_pid(self) -> int:
-        """The process id of ``manage.py up`` itself."""
+        """The process id of ``phlareweb up`` itself."""
         assert self._supervisor is not None
         return self._supervisor.pid
 

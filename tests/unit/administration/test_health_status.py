@@ -63,7 +63,7 @@ FAULTS = {
     "all is well": (facts(), HealthState.OK, ALL, ALL, []),
     "two are read-only": (
         facts(three(read_only=(0, 1))), HealthState.DOWN, NONE, ALL,
-        ["i0, i1 are read-only.", '"manage.py ring read-only i0 --off"'],
+        ["i0, i1 are read-only.", '"phlareweb ring read-only i0 --off"'],
     ),
     "one stopped, one read-only": (
         facts(three("SAA", read_only=(1,))), HealthState.DOWN, NONE, ALL,
@@ -83,7 +83,7 @@ FAULTS = {
         facts(away={Service.DATABASE: 5}), HealthState.DOWN, ALL, NONE, ["The database does not", "PHLARE_DATABASE_URL"]
     ),
     "no Redis": (facts(away={Service.REDIS: 5}), HealthState.DOWN, NONE, NONE, ["Redis does not", "PHLARE_REDIS_URL"]),
-    "a full Redis": (facts(is_redis_full=True), HealthState.DOWN, NONE, ALL, ["nearly full", "manage.py queues"]),
+    "a full Redis": (facts(is_redis_full=True), HealthState.DOWN, NONE, ALL, ["nearly full", "phlareweb queues"]),
     "a Redis for each zone": (facts(on("x", "y", "z")), HealthState.OK, ALL, ALL, []),
     "two Redis for each zone": (facts(on("u", "v", "w", "x", "y", "z")), HealthState.OK, ALL, ALL, []),
     "two zones on the main Redis": (facts(on("x", "main", "main")), HealthState.OK, ALL, ALL, []),
