@@ -1,66 +1,82 @@
-"""Counts requests and tasks, and measures their duration."""
+"""A call: one request, or one run of a task. Each recorder has its own implementation."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from contextvars import Context, ContextVar
 from functools import partial
+from typing import Any, Protocol
 
-from phlareweb.agent.delivery.profiles import LabelPairs, Samples
-from phlareweb.agent.labels import MAX_CALL_LABEL_SETS, ActiveLabels
-from phlareweb.agent.schemas import SampleKey, add_sample
-
-#: The nanoseconds that each completed operation took. ``append`` is atomic, so threads need no lock.
-Durations = list[int]
-#: ``StackSampler.enter_call`` or ``StackSampler.leave_call``.
-LabelSwitch = Callable[[ActiveLabels], object]
-#: The labels to restore, the list that receives the duration, the start time, and the function that restores labels.
-RunningCall = tuple[ActiveLabels, Durations, int, LabelSwitch]
+from phlareweb.agent.delivery.profiles import Frame, LabelPairs, Stack
+from phlareweb.agent.labels import NO_LABELS, current, with_defaults
+from phlareweb.agent.stacks import cut, frame_of
 
 #: The partial hides the clock from freezegun, which replaces it in the globals of every module.
 now_ns = partial(time.monotonic_ns)
 
 
-def end_call(call: RunningCall) -> None:
-    """Count a call that ``ProcessProfiler.begin_call`` began, and restore the labels that were active
-    before the call.
-    """
-    outer, durations, start_ns, leave_call = call
-    leave_call(outer)
-    durations.append(now_ns() - start_ns)
+class Call(Protocol):
+    """A call that ``ProcessProfiler.begin_call`` began. Any thread may use it."""
+
+    state: Any  #: free for the integration that began the call; initially None
+
+    @property
+    def pairs(self) -> LabelPairs:
+        """The call's labels. The first one names the route or task."""
+
+    @property
+    def outer_pairs(self) -> LabelPairs:
+        """The labels that the enclosing calls had when this call began."""
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether :meth:`end` was called."""
+
+    def rename(self, pairs: LabelPairs, /) -> None:
+        """Replace the labels, also for the work done so far. A call that ends without labels is not counted."""
+
+    def fail(self, cause: BaseException | str, /) -> None:
+        """Mark the call as failed. The first exception takes precedence over all other causes."""
+
+    def suspend(self) -> None:
+        """Stop charging the current context to the call. Its duration runs on."""
+
+    def resume(self) -> None:
+        """Charge the current context to the call."""
+
+    def run(self, function: Callable[..., Any], /, *arguments: Any, **keywords: Any) -> Any:
+        """Call a function as a part of this call, usually in another thread, and return its result."""
+
+    def end(self) -> None:
+        """Count the call, unless it has ended already. No context is charged to it afterwards."""
 
 
-def move_durations(durations: Durations, samples: Samples, key: SampleKey) -> None:
-    """Move the recorded durations into a sample. Durations that other threads append meanwhile stay in the list."""
-    if count := len(durations):
-        add_sample(samples, key, count, sum(durations[:count]))
-        del durations[:count]
+#: May refer to a call that has ended.
+current_call: ContextVar[Call | None] = ContextVar("phlare_call", default=None)
 
 
-class CallCounter:
-    """The completed calls of one process. A fork gets a new counter, so it never counts its parent's calls."""
+def running_call() -> Call | None:
+    """Return the innermost call of the current context, or None if there is none or it has ended."""
+    call = current_call.get()
+    return None if call is None or call.has_ended else call
 
-    def __init__(self) -> None:
-        #: By the enclosing labels and the call's own labels: all labels during the call, and its durations.
-        self.known: dict[tuple[ActiveLabels, LabelPairs], tuple[ActiveLabels, Durations]] = {}
 
-    def register(self, outer: ActiveLabels, pairs: LabelPairs) -> tuple[ActiveLabels, Durations]:
-        """Add an entry to :attr:`known` and return it. The first label in ``pairs`` names the route or task.
+def labels_in(context: Context) -> LabelPairs:
+    """Return the labels of the work in a context: those of its calls, and those of its blocks or its task."""
+    labels, call = context.get(current, NO_LABELS), context.get(current_call)
+    if call is None or call.has_ended or not (of_calls := with_defaults(call.pairs, call.outer_pairs)):
+        return labels.pairs
+    return of_calls if labels.is_task_name else with_defaults(labels.pairs, of_calls)
 
-        If there are too many label sets, the call gets no labels. Such a call is not counted either, because it would
-        appear to use no CPU time.
-        """
-        labels = outer.extended(pairs, MAX_CALL_LABEL_SETS)
-        if not set(pairs) <= set(labels.pairs):
-            return labels, []
-        return self.known.setdefault((outer, pairs), (labels, []))
 
-    def take(self) -> Samples:
-        """Return the number and total duration of the requests and tasks that completed since this method was last
-        called.
-        """
-        samples: Samples = {}
-        for (_, pairs), (_, durations) in self.known.copy().items():
-            if durations:
-                move_durations(durations, samples, (((pairs[0][1] or "[unknown]", "", 0),), pairs))
-        return samples
+def failure_stack(cause: BaseException | str) -> Stack:
+    """Return the stack of a failure: a frame with its name, followed by the frames of an exception's traceback."""
+    if isinstance(cause, str):
+        return ((str.__str__(cause), "", 0),)
+    frames: list[Frame] = []
+    traceback = cause.__traceback__
+    while traceback is not None:
+        frames.append(frame_of(traceback.tb_frame, traceback.tb_lineno))
+        traceback = traceback.tb_next
+    return cut([(type(cause).__name__, "", 0), *reversed(frames)])

@@ -38,7 +38,7 @@ def _hook_django(profiler: ProcessProfiler, signals: Any) -> None:
             return execute(sql, parameters, many, context)
         finally:
             try:
-                profiler.queries.count(now_ns() - start_ns)
+                profiler.count_query(start_ns)
             except Exception as error:
                 _report(error)
 
@@ -66,7 +66,7 @@ def _hook_asgiref(profiler: ProcessProfiler, module: Any) -> None:
     async def call_in_thread(function: Any, /, *arguments: Any, **keywords: Any) -> Any:
         outer = awaiting.get()
         try:
-            awaiting.set(profiler.queries.call_site())
+            awaiting.set(profiler.call_site())
         except Exception as error:
             _report(error)
         try:
@@ -89,8 +89,8 @@ def _hook_sqlalchemy(profiler: ProcessProfiler, sqlalchemy: Any) -> None:
             end_ns = now_ns()
             # An asynchronous query runs in a greenlet. The coroutines that await it are in the greenlet's parent.
             parent = sys.modules["greenlet"].getcurrent().parent if connection.dialect.is_async else None
-            duration_ns = end_ns - started.pop(id(connection), end_ns)
-            profiler.queries.count(duration_ns, None if parent is None else parent.gr_frame)
+            start_ns = started.pop(id(connection), end_ns)
+            profiler.count_query(start_ns, None, None if parent is None else parent.gr_frame)
         except Exception as error:
             _report(error)
 

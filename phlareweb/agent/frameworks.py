@@ -6,7 +6,7 @@ from functools import partial, wraps
 from importlib import import_module
 from typing import Any
 
-from phlareweb.agent.calls import RunningCall, end_call
+from phlareweb.agent.calls import Call, running_call
 from phlareweb.agent.profiler import ProcessProfiler
 
 MIDDLEWARE = "phlareweb.agent.middleware.AgentMiddleware"
@@ -42,25 +42,26 @@ def _hook_flask(profiler: ProcessProfiler, module: Any) -> None:
         try:
             return original(*arguments, **keywords)
         finally:
-            end_call(call)
+            call.end()
 
     module.Flask.dispatch_request = dispatch_request
 
 
-def _hook_thread_pool(profiler: ProcessProfiler, module: Any) -> None:
+def _hook_thread_pool(module: Any) -> None:
     """Measure the CPU time of synchronous endpoints, which FastAPI and Starlette run in a thread pool."""
     if (original := vars(module).get("run_in_threadpool")) is None:
         return
 
     @wraps(original)
     def run_in_threadpool(func: Any, *arguments: Any, **keywords: Any) -> Any:
-        return original(profiler.metered(partial(func, *arguments, **keywords)))
+        call = running_call()
+        return original(partial(call.run, func) if call else func, *arguments, **keywords)
 
     module.run_in_threadpool = run_in_threadpool
 
 
 def _hook_starlette(profiler: ProcessProfiler, module: Any) -> None:
-    _hook_thread_pool(profiler, module)
+    _hook_thread_pool(module)
     original = module.Route.handle
 
     @wraps(original)
@@ -69,13 +70,13 @@ def _hook_starlette(profiler: ProcessProfiler, module: Any) -> None:
         try:
             await original(route, scope, receive, send)
         finally:
-            end_call(call)
+            call.end()
 
     module.Route.handle = handle
 
 
 def _hook_fastapi(profiler: ProcessProfiler, module: Any) -> None:
-    _hook_thread_pool(profiler, module)
+    _hook_thread_pool(module)
     if (original := vars(module.APIRoute).get("handle")) is None:  # older versions inherit Starlette's
         return
 
@@ -84,7 +85,7 @@ def _hook_fastapi(profiler: ProcessProfiler, module: Any) -> None:
         try:
             await original(*arguments)
         finally:
-            end_call(call)
+            call.end()
 
     @wraps(original)
     def handle(route: Any, scope: Any, receive: Any, send: Any) -> Any:
@@ -112,7 +113,7 @@ def _hook_django(_profiler: ProcessProfiler, module: Any) -> None:
 
 
 def _hook_celery(profiler: ProcessProfiler, signals: Any) -> None:
-    running: dict[int, RunningCall] = {}  # by the address of the task's request; a retry has the same task id
+    running: dict[int, Call] = {}  # by the address of the task's request; a retry has the same task id
 
     def on_worker_start(**_keywords: Any) -> None:
         profiler.ensure_started()
@@ -125,7 +126,7 @@ def _hook_celery(profiler: ProcessProfiler, signals: Any) -> None:
 
     def on_task_end(task: Any = None, **_keywords: Any) -> None:
         if (call := running.pop(id(getattr(task, "request", None)), None)) is not None:
-            end_call(call)
+            call.end()
 
     signals.worker_process_init.connect(on_worker_start, weak=False)
     signals.task_prerun.connect(on_task_start, weak=False)
@@ -145,6 +146,6 @@ def _hook_rq(profiler: ProcessProfiler, module: Any) -> None:
         try:
             return original(job, *arguments, **keywords)
         finally:
-            end_call(call)
+            call.end()
 
     module.Job.perform = perform

@@ -6,17 +6,25 @@ import sys
 from contextlib import suppress
 from functools import wraps
 from threading import get_native_id
-from typing import Any
+from typing import Any, Protocol
 
-from phlareweb.agent.sampler import StackSampler
+
+class LoopWatcher(Protocol):
+    """Samples the stalls of event loops."""
+
+    def watch_loop(self, is_in_callback: bool, /) -> None:
+        """Watch the calling thread's loop. The caller is one of its callbacks, or else the loop is about to start."""
+
+    def unwatch_loop(self, thread: int, /) -> None:
+        """Stop watching a thread whose loop has stopped."""
 
 
 class RunningLoops:
     """Tracks which event loop runs in which thread. The sampler watches these threads for stalls."""
 
     def __init__(self) -> None:
-        self._asyncio: Any = None
-        self._sampler: StackSampler | None = None
+        self.asyncio: Any = None
+        self._sampler: LoopWatcher | None = None
         self._by_thread: dict[int, Any] = {}
         #: Whether loops can start unnoticed, because uvloop was imported first and calls the unwrapped function.
         self.need_discovery = False
@@ -37,10 +45,10 @@ class RunningLoops:
                 else:
                     self._add(loop, is_in_callback=False)
 
-        self._asyncio, self.need_discovery = asyncio, "uvloop" in sys.modules
+        self.asyncio, self.need_discovery = asyncio, "uvloop" in sys.modules
         asyncio._set_running_loop = asyncio.events._set_running_loop = _set_running_loop
 
-    def restart(self, sampler: StackSampler) -> None:
+    def restart(self, sampler: LoopWatcher) -> None:
         """Reset the tracker for the newly started ``sampler``.
 
         All known loops are forgotten, because a parent's loops do not run in a forked child.
@@ -50,7 +58,7 @@ class RunningLoops:
 
     def discover(self) -> None:
         """Add the calling thread's running loop, in case the loop started before the hook was installed."""
-        loop = self._asyncio._get_running_loop() if self._asyncio else None
+        loop = self.asyncio._get_running_loop() if self.asyncio else None
         if loop is not None and self._by_thread.get(get_native_id()) is not loop:
             self._add(loop, is_in_callback=True)
 

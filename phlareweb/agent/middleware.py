@@ -9,9 +9,7 @@ from asgiref.sync import iscoroutinefunction
 from django.http import HttpRequest
 from django.utils.decorators import sync_and_async_middleware
 
-from phlareweb.agent.calls import now_ns
 from phlareweb.agent.delivery.profiles import LabelPairs
-from phlareweb.agent.labels import current
 from phlareweb.agent.process import installed_profiler
 
 #: The attribute of a request that passes the running call from ``process_view`` to the end of the request.
@@ -23,8 +21,7 @@ def AgentMiddleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[Htt
     """Create the profiler's middleware, which ``phlareweb.agent`` inserts at the start of a project's middleware list.
 
     The middleware uses closures instead of methods, because each method call would slow a small application down by
-    about 0.3 %. It does not call ``end_call``, because ``end_call`` would restore labels that an inner middleware has
-    already removed.
+    about 0.3 %.
     """
     is_async = iscoroutinefunction(get_response)
     labels_by_route: dict[tuple[str | None, str], LabelPairs] = {}
@@ -45,28 +42,22 @@ def AgentMiddleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[Htt
         request.__dict__[_CALL] = profiler.begin_call(labels)
 
     def respond(request: Any) -> Any:
-        outer = current.get()
         try:
             return get_response(request)
         finally:
             if call := request.__dict__.pop(_CALL, None):
-                _, durations, start_ns, leave_call = call
-                leave_call(outer)
-                durations.append(now_ns() - start_ns)
+                call.end()
 
     async def process_view_async(*arguments: Any) -> None:
         """The asynchronous version of ``process_view``. Django would run the synchronous version in a thread."""
         process_view(*arguments)
 
     async def respond_async(request: Any) -> Any:
-        outer = current.get()
         try:
             return await get_response(request)
         finally:
             if call := request.__dict__.pop(_CALL, None):
-                _, durations, start_ns, leave_call = call
-                leave_call(outer)
-                durations.append(now_ns() - start_ns)
+                call.end()
 
     middleware: Any = respond_async if is_async else respond
     middleware.process_view = process_view_async if is_async else process_view

@@ -10,7 +10,7 @@ import threading
 from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
-from functools import partial, wraps
+from functools import wraps
 from typing import Any
 
 from phlareweb.agent import _native, events, schemas
@@ -22,9 +22,10 @@ from phlareweb.agent.events import EventDecoder, SamplerEvent
 from phlareweb.agent.import_hooks import ImportHooks
 from phlareweb.agent.labels import NO_LABELS, current, with_defaults
 from phlareweb.agent.layout import LAYOUTS
-from phlareweb.agent.sampler import StackSampler, stack_of
+from phlareweb.agent.sampler import StackSampler
 from phlareweb.agent.schemas import SampleKey, SamplesBySchema, add_sample
 from phlareweb.agent.spans import current_span, span_labels
+from phlareweb.agent.stacks import stack_of
 from phlareweb.agent.stalls import POLLS_PER_THRESHOLD, StallDetector
 
 #: Of the two ids of ``sys.monitoring`` that are not reserved for a kind of tool, the one that is tried last.
@@ -66,12 +67,8 @@ class NativeSampler(StackSampler):
     ensure_thread = staticmethod(_native.register_thread)
     enter_call = staticmethod(_native.enter_call)
     leave_call = staticmethod(_native.leave_call)
-    stack_fingerprint = staticmethod(_native.stack_fingerprint)
     unwatch_loop = staticmethod(_native.unwatch_loop)
     prepare_hard_exit = staticmethod(_native.set_exiting)
-
-    def metered(self, function: Callable[[], Any]) -> Callable[[], Any]:
-        return partial(_native.run_metered, current.get(), function)
 
     def watch_loop(self, is_in_callback: bool) -> None:
         self.own_threads = 1 + _native.watch_loop(self._stall_ns // POLLS_PER_THRESHOLD, is_in_callback)

@@ -15,7 +15,7 @@ import sys
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Hashable
+from collections.abc import Callable
 from contextlib import suppress
 from opcode import opmap
 from types import FrameType
@@ -24,9 +24,10 @@ from phlareweb.agent import schemas
 from phlareweb.agent.config import AgentConfig
 from phlareweb.agent.delivery.profiles import Samples
 from phlareweb.agent.labels import current, with_defaults
-from phlareweb.agent.sampler import StackSampler, fingerprint_of, stack_of, unpatched
+from phlareweb.agent.sampler import StackSampler, unpatched
 from phlareweb.agent.schemas import SampleKey, SamplesBySchema, add_sample
 from phlareweb.agent.spans import current_span, span_labels
+from phlareweb.agent.stacks import stack_of
 
 LIMITS = (
     "only the main thread has labels and precise CPU stacks; locks, exceptions, allocations, garbage "
@@ -96,9 +97,6 @@ class PythonSampler(StackSampler):
     def ensure_thread(self) -> bool:
         self._idents[threading.get_native_id()] = self._get_ident()
         return self._sampled_pid == os.getpid()
-
-    def stack_fingerprint(self) -> Hashable | None:
-        return fingerprint_of(sys._getframe(1)) if self._sampled_pid == os.getpid() else None
 
     def prepare_hard_exit(self) -> None:
         _signal.pthread_sigmask(_signal.SIG_BLOCK, [_signal.SIGTERM])

@@ -5,15 +5,13 @@ from __future__ import annotations
 import sys
 import threading
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Hashable
-from types import FrameType
+from collections.abc import Callable
 from typing import Any
 
 from phlareweb.agent.config import AgentConfig, Clock
-from phlareweb.agent.delivery.profiles import Frame, Stack
 from phlareweb.agent.heap import SampledHeap
 from phlareweb.agent.labels import ActiveLabels, current, without_numbers
-from phlareweb.agent.schemas import MAX_FRAMES, SamplesBySchema
+from phlareweb.agent.schemas import SamplesBySchema
 
 
 class StackSampler(ABC):
@@ -49,13 +47,6 @@ class StackSampler(ABC):
         Return whether this process is being sampled. A forked process is not sampled until it calls :meth:`start`.
         """
 
-    @abstractmethod
-    def stack_fingerprint(self) -> Hashable | None:
-        """Return a value that identifies the caller's stack, or None if this process is not being sampled.
-
-        The value is valid for as long as the code objects of the stack exist.
-        """
-
     def enter_call(self, labels: ActiveLabels, /) -> object:
         """Set the labels of a request or task.
 
@@ -66,10 +57,6 @@ class StackSampler(ABC):
     def leave_call(self, labels: ActiveLabels, /) -> object:
         """Restore the labels that were active before :meth:`enter_call`, and stop the measurement."""
         return current.set(labels)
-
-    def metered(self, function: Callable[[], Any]) -> Callable[[], Any]:
-        """Wrap a function that will run in another thread, so that its CPU time counts towards the current labels."""
-        return function
 
     def watch_loop(self, is_in_callback: bool) -> None:  # noqa: B027
         """Start sampling the stalls of the calling thread's event loop, if this sampler supports stalls.
@@ -98,32 +85,6 @@ class StackSampler(ABC):
         """Called when the program calls ``os._exit``. Prevents signals from killing the process before the
         last flush.
         """
-
-
-def frame_of(frame: FrameType) -> Frame:
-    """Return the function, file and line of a frame."""
-    return frame.f_code.co_qualname, frame.f_code.co_filename, frame.f_lineno or frame.f_code.co_firstlineno
-
-
-def stack_of(frame: FrameType | None) -> Stack:
-    """Return the stack from ``frame`` outwards."""
-    frames: list[Frame] = []
-    while frame is not None and len(frames) < MAX_FRAMES:
-        frames.append(frame_of(frame))
-        frame = frame.f_back
-    return tuple(frames)
-
-
-def fingerprint_of(frame: FrameType | None) -> Hashable:
-    """Return a value that identifies the stack from ``frame`` outwards.
-
-    The value is valid for as long as the code objects of the stack exist.
-    """
-    parts: list[int] = []
-    while frame is not None and len(parts) < 2 * MAX_FRAMES:
-        parts += id(frame.f_code), frame.f_lasti
-        frame = frame.f_back
-    return tuple(parts)
 
 
 def unpatched(module: str, name: str) -> Any:

@@ -9,11 +9,18 @@ SampleKey = tuple[Stack, LabelPairs]
 SamplesBySchema = dict[ProfileSchema, Samples]
 
 MAX_FRAMES = 256
+#: The outermost frames that a deeper stack retains.
+ROOT_FRAMES = 64
+#: The file of a frame whose name is an SQL statement.
+SQL_FILE = "<sql>"
 
 _NS, _COUNT, _BYTES = "nanoseconds", "count", "bytes"
 _SPACE = ("space", _BYTES)
 
 CALLS = ProfileSchema("calls", (("calls", _COUNT), ("duration", _NS)))
+CALL_DURATIONS = CALLS._replace(name="call_durations")
+CALL_FAILURES = ProfileSchema("call_failures", (("failures", _COUNT), ("duration", _NS)))
+CALL_SAMPLES = ProfileSchema("call_samples", (("wall", _NS), ("cpu", _NS), ("calls", _COUNT)))
 QUERIES = ProfileSchema("sql", (("queries", _COUNT), ("duration", _NS)))
 # The sampled schemas with two sample types have the amount first and the count second.
 CPU = ProfileSchema("process_cpu", (("cpu", _NS), ("samples", _COUNT)), ("cpu", _NS))
@@ -31,6 +38,7 @@ NATIVE_THREADS: Frame = ("[native threads]", "", 0)
 NO_PYTHON_FRAME: Frame = ("[no Python frame]", "", 0)
 NOT_SAMPLED: Frame = ("[not sampled]", "", 0)
 OTHER_RESIDENT: Frame = ("[resident memory without a stack]", "", 0)
+TRUNCATED: Frame = ("[truncated]", "", 0)
 WAITING_FOR_GIL: Frame = ("[waiting for the GIL]", "", 0)
 
 

@@ -16,6 +16,8 @@ from ingest.api.proto import profile_pb2, push_pb2
 from tests.support.cluster.cluster import ROOT, clean_environment, wait_for
 
 PROGRAMS = Path(__file__).parent / "programs"
+#: The profile that a sample type refers to by default, where several profiles have it.
+_MAIN_PROFILES = {"calls": "calls", "cpu": "process_cpu", "wall": "wall"}
 
 
 @dataclass(frozen=True)
@@ -51,6 +53,8 @@ class ProfileReceiver(ThreadingHTTPServer):
 
     def select(self, sample_type: str, function: str = "", **labels: str) -> list[ReceivedSample]:
         """Return the samples with these labels whose stack contains ``function``, without its qualifiers."""
+        if sample_type in _MAIN_PROFILES:
+            labels.setdefault("__name__", _MAIN_PROFILES[sample_type])
         return [
             one
             for one in self.samples

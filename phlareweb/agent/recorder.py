@@ -1,0 +1,63 @@
+"""The interface between the profiler's life cycle and its two implementations, with and without the C extension."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from types import FrameType
+from typing import Protocol
+
+from phlareweb.agent.calls import Call
+from phlareweb.agent.delivery.profiles import LabelPairs
+from phlareweb.agent.labels import ActiveLabels, current
+
+
+class QueryCounter(Protocol):
+    """Counts a query that began at ``start_ns`` and has just ended, for the stack that called the caller.
+
+    ``statement`` becomes the leaf frame. If the query runs in a greenlet, ``suspended`` is the innermost frame of the
+    greenlet that awaits its result.
+    """
+
+    def __call__(self, start_ns: int, statement: str | None = None, suspended: FrameType | None = None, /) -> None: ...
+
+
+class Recorder(ABC):
+    """Records one process and hands the result to the uploader. After a fork, :meth:`start` resets its state."""
+
+    #: The number of threads that it runs.
+    own_threads: int
+    # The next three are valid once `start` has returned. They run for every request or query.
+    #: Begins a call in the current context. In a fork that does not record yet, it starts the profiler first.
+    begin_call: Callable[[LabelPairs], Call]
+    count_query: QueryCounter
+    #: Returns the stack that called the caller, as a value for ``queries.awaiting``.
+    call_site: Callable[[], object]
+
+    @abstractmethod
+    def start(self) -> None:
+        """Start recording. Raises OSError."""
+
+    @abstractmethod
+    def flush(self) -> None:
+        """Make everything that was recorded so far available to the uploader."""
+
+    @abstractmethod
+    def stop(self) -> None:
+        """Flush, stop recording and end the recorder's threads."""
+
+    @abstractmethod
+    def add_thread(self, name: str) -> None:
+        """Register the calling thread, which has just started. Does nothing for a greenlet that emulates a thread."""
+
+    @abstractmethod
+    def ensure_thread(self) -> bool:
+        """Register the calling thread, however it was started. Return whether this process is being recorded."""
+
+    @abstractmethod
+    def prepare_hard_exit(self) -> None:
+        """Keep SIGTERM from ending a process that has called ``os._exit``, and would otherwise be gone already."""
+
+    def set_labels(self, labels: ActiveLabels, /) -> object:
+        """Set the labels of the current context."""
+        return current.set(labels)

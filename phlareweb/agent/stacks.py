@@ -1,0 +1,33 @@
+"""Converts Python's frame objects to stacks."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from types import FrameType
+
+from phlareweb.agent.delivery.profiles import Frame, Stack
+from phlareweb.agent.schemas import MAX_FRAMES, ROOT_FRAMES, TRUNCATED
+from phlareweb.agent.template_frames import template_frame
+
+
+def frame_of(frame: FrameType, line: int | None = None) -> Frame:
+    """Return the function, file and line of a frame. ``line`` replaces the frame's current line."""
+    code = frame.f_code
+    line = line or frame.f_lineno or code.co_firstlineno
+    return template_frame(frame, line) or (code.co_qualname, code.co_filename, line)
+
+
+def stack_of(frame: FrameType | None) -> Stack:
+    """Return the stack from ``frame`` outwards."""
+    frames: list[Frame] = []
+    while frame is not None:
+        frames.append(frame_of(frame))
+        frame = frame.f_back
+    return cut(frames)
+
+
+def cut(frames: Sequence[Frame]) -> Stack:
+    """Return at most ``MAX_FRAMES`` frames. A marker replaces the middle of a deeper stack."""
+    if len(frames) <= MAX_FRAMES:
+        return tuple(frames)
+    return (*frames[: MAX_FRAMES - ROOT_FRAMES - 1], TRUNCATED, *frames[-ROOT_FRAMES:])
