@@ -21,8 +21,8 @@ class PhlareAgentConfig(AppConfig):
     label = "phlareweb_agent"
 
     def ready(self) -> None:
-        """Install the profiler and the middleware."""
-        from phlareweb.agent import frameworks, process
+        """Install the profiler."""
+        from phlareweb.agent import process
 
         application = os.environ.get("DJANGO_SETTINGS_MODULE", "django").partition(".")[0]
         config, problems = process.configuration(application, str(getattr(settings, "BASE_DIR", "")))
@@ -36,6 +36,5 @@ class PhlareAgentConfig(AppConfig):
         if not config.url:
             return
         process.install(config)
-        frameworks.add_middleware(settings)
         if config.start is Start.AT_ONCE:
             process.start()

@@ -9,11 +9,10 @@ from importlib import import_module
 
 from phlareweb.agent import otel, spans
 from phlareweb.agent.config import AgentConfig, agent_config
-from phlareweb.agent.databases import count_queries
 from phlareweb.agent.delivery.channel import report_once
 from phlareweb.agent.delivery.program_name import program_name
 from phlareweb.agent.delivery.validation import is_server_url
-from phlareweb.agent.frameworks import label_frameworks
+from phlareweb.agent.integrations.registry import register_integrations
 from phlareweb.agent.profiler import ProcessProfiler
 from phlareweb.agent.uwsgi import defer_to_workers
 from phlareweb.config.variables import Problem, Variables
@@ -40,8 +39,7 @@ def install(config: AgentConfig) -> None:
     """
     if not _installed:
         _installed.append(profiler := ProcessProfiler(config))
-        label_frameworks(profiler)
-        count_queries(profiler)
+        register_integrations(profiler, config)
         profiler.import_hooks.register(otel.MODULE, otel.hook_opentelemetry)
         profiler.import_hooks.register(spans.MODULE, spans.follow_spans)
 

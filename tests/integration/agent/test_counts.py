@@ -25,8 +25,9 @@ def calls_by_name(receiver: ProfileReceiver) -> Counter[str]:
 
 
 def check_counts(receiver: ProfileReceiver, program: str) -> None:
-    wait_for(lambda: receiver.total("calls") >= CARTS + FAILURES, 30, "all calls arrive")
-    assert calls_by_name(receiver) == {"/cart": CARTS, "/fail": FAILURES}
+    wait_for(lambda: receiver.total("calls") > CARTS + FAILURES, 30, "all calls arrive")
+    assert calls_by_name(receiver) == {"/cart": CARTS, "/fail": FAILURES, "[no route]": 1}
+    assert receiver.total("failures") == receiver.total("failures", "OperationalError", route="/fail") == FAILURES
     assert receiver.total("calls", route="/cart") == CARTS
     assert receiver.total("queries", route="/cart") == CARTS * (1 + ITEMS)
     assert receiver.total("queries", route="/fail") == FAILURES

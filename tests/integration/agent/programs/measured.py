@@ -67,20 +67,16 @@ def django_app():
 
 def fastapi_app():
     from fastapi import FastAPI
-    from fastapi.routing import APIRoute
 
     in_pool = []
-
-    class MeasuredRoute(APIRoute):
-        """Requests are sequential, so all CPU time of the loop's thread belongs to the running request."""
-
-        async def handle(self, scope, receive, send):
-            start = time.thread_time()
-            await super().handle(scope, receive, send)
-            _append("ROUTE_COSTS", self.path[1:], time.thread_time() - start + (in_pool.pop() if in_pool else 0))
-
     app = FastAPI()
-    app.router.route_class = MeasuredRoute
+
+    async def measured_app(scope, receive, send):
+        """Requests are sequential, so all CPU time of the loop's thread belongs to the running request."""
+        start = time.thread_time()
+        await app(scope, receive, send)
+        if scope["type"] == "http":
+            _append("ROUTE_COSTS", scope["path"][1:], time.thread_time() - start + (in_pool.pop() if in_pool else 0))
 
     @app.get("/cart")
     def cart_in_pool():
@@ -93,7 +89,7 @@ def fastapi_app():
     async def search_in_loop():
         return search()
 
-    return app
+    return measured_app
 
 
 if "BROKER" in os.environ:

@@ -27,6 +27,16 @@ def flask():
     from flask import Flask
 
     app = Flask(__name__)
+    inner = app.wsgi_app
+
+    def measured_app(environ, start_response):
+        """Replace the view's measurement with that of the whole request, which runs on the same thread."""
+        before, start = measured[environ["PATH_INFO"]], time.thread_time()
+        body = inner(environ, start_response)
+        measured[environ["PATH_INFO"]] = before + time.thread_time() - start
+        return body
+
+    app.wsgi_app = measured_app
     return app, lambda paths: [app.test_client().get(path) for path in paths]
 
 

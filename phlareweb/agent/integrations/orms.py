@@ -1,4 +1,4 @@
-"""Counts the SQL queries of Django and SQLAlchemy, once the program imports them.
+"""Counts the SQL queries of Django and SQLAlchemy.
 
 The hooks use ``try`` instead of ``contextlib.suppress``, because ``try`` costs nothing unless an exception is raised.
 """
@@ -7,23 +7,15 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from functools import partial, wraps
+from functools import wraps
 from typing import Any
 
 from phlareweb.agent.calls import now_ns
 from phlareweb.agent.delivery.channel import report_once
+from phlareweb.agent.integrations.drivers import in_orm_query
+from phlareweb.agent.integrations.statements import StatementCache
 from phlareweb.agent.profiler import ProcessProfiler
 from phlareweb.agent.queries import awaiting
-
-
-def count_queries(profiler: ProcessProfiler) -> None:
-    """Register the hooks of all database libraries."""
-    for module, hook in {
-        "django.db.backends.signals": _hook_django,
-        "asgiref.sync": _hook_asgiref,
-        "sqlalchemy": _hook_sqlalchemy,
-    }.items():
-        profiler.import_hooks.register(module, partial(hook, profiler))
 
 
 def _report(error: Exception) -> None:
@@ -31,14 +23,17 @@ def _report(error: Exception) -> None:
         report_once(f"some SQL queries are not counted: {type(error).__name__}")
 
 
-def _hook_django(profiler: ProcessProfiler, signals: Any) -> None:
+def _hook_django(profiler: ProcessProfiler, statements: StatementCache | None, signals: Any) -> None:
     def count_query(execute: Callable[..., Any], sql: Any, parameters: Any, many: Any, context: Any) -> Any:
+        statement = None if statements is None else statements.get(sql, context["connection"].vendor)
+        in_orm_query.set(True)
         start_ns = now_ns()
         try:
             return execute(sql, parameters, many, context)
         finally:
+            in_orm_query.set(False)
             try:
-                profiler.count_query(start_ns)
+                profiler.count_query(start_ns, statement)
             except Exception as error:
                 _report(error)
 
@@ -55,7 +50,7 @@ def _hook_django(profiler: ProcessProfiler, signals: Any) -> None:
             on_connection(connection)
 
 
-def _hook_asgiref(profiler: ProcessProfiler, module: Any) -> None:
+def _hook_asgiref(profiler: ProcessProfiler, _statements: StatementCache | None, module: Any) -> None:
     """Hook asgiref, so that each query of Django's asynchronous ORM is attributed to the code that awaits the query.
 
     Such a query runs in another thread, whose own stack contains no application frames.
@@ -77,20 +72,25 @@ def _hook_asgiref(profiler: ProcessProfiler, module: Any) -> None:
     module.SyncToAsync.__call__ = call_in_thread
 
 
-def _hook_sqlalchemy(profiler: ProcessProfiler, sqlalchemy: Any) -> None:
-    started: dict[int, int] = {}  # by the address of the connection, which runs one statement at a time
+def _hook_sqlalchemy(profiler: ProcessProfiler, statements: StatementCache | None, sqlalchemy: Any) -> None:
+    # By the address of the connection, which runs one statement at a time.
+    started: dict[int, tuple[str | None, int]] = {}
 
     def before_query(connection: Any, _cursor: Any, statement: Any, parameters: Any, *_more: Any) -> tuple[Any, Any]:
-        started[id(connection)] = now_ns()
+        in_orm_query.set(True)
+        started[id(connection)] = (
+            None if statements is None else statements.get(statement, connection.dialect.name),
+            now_ns(),
+        )
         return statement, parameters
 
     def after_query(connection: Any, *_more: Any) -> None:
+        in_orm_query.set(False)
         try:
-            end_ns = now_ns()
             # An asynchronous query runs in a greenlet. The coroutines that await it are in the greenlet's parent.
             parent = sys.modules["greenlet"].getcurrent().parent if connection.dialect.is_async else None
-            start_ns = started.pop(id(connection), end_ns)
-            profiler.count_query(start_ns, None, None if parent is None else parent.gr_frame)
+            statement, start_ns = started.pop(id(connection), None) or (None, now_ns())
+            profiler.count_query(start_ns, statement, None if parent is None else parent.gr_frame)
         except Exception as error:
             _report(error)
 
@@ -102,3 +102,6 @@ def _hook_sqlalchemy(profiler: ProcessProfiler, sqlalchemy: Any) -> None:
     listen(engine, "after_cursor_execute", after_query)
     listen(engine, "handle_error", on_error)
     listen(engine, "before_cursor_execute", before_query, retval=True)
+
+
+HOOKS = {"asgiref.sync": _hook_asgiref, "django.db.backends.signals": _hook_django, "sqlalchemy": _hook_sqlalchemy}

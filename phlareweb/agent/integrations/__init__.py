@@ -1,0 +1,1 @@
+"""Hooks into servers, frameworks, task queues, template engines and database libraries."""

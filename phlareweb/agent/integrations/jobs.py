@@ -1,0 +1,103 @@
+"""Measures the tasks of Celery, RQ and Dramatiq."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from functools import partial, wraps
+from typing import Any
+
+from phlareweb.agent.calls import Call, running_call
+from phlareweb.agent.delivery.profiles import LabelPairs
+from phlareweb.agent.profiler import ProcessProfiler
+
+
+def job_labels(function: Any) -> LabelPairs:
+    """Return the labels of a task that has no other name than its function's."""
+    while isinstance(function, partial):
+        function = function.func
+    named = function if hasattr(function, "__qualname__") else type(function)
+    return (("task", f"{getattr(named, '__module__', None) or 'builtins'}.{named.__qualname__}"),)
+
+
+def run_job(profiler: ProcessProfiler, labels: LabelPairs, function: Callable[[], Any]) -> Any:
+    """Run a function as one call, which fails if the function raises."""
+    call = profiler.begin_call(labels)
+    try:
+        return function()
+    except BaseException as error:
+        call.fail(error)
+        raise
+    finally:
+        call.end()
+
+
+def _hook_celery(profiler: ProcessProfiler, signals: Any) -> None:
+    running: dict[int, Call] = {}  # by the address of the task's request; a retry has the same task id
+
+    def on_worker_start(**_keywords: Any) -> None:
+        profiler.ensure_started()
+
+    def on_task_start(task: Any = None, **_keywords: Any) -> None:
+        request = getattr(task, "request", None)
+        delivery = getattr(request, "delivery_info", None) or {}
+        labels = (("task", str(getattr(task, "name", ""))), ("queue", str(delivery.get("routing_key") or "")))
+        running[id(request)] = profiler.begin_call(labels)
+
+    def fail(task: Any, error: object) -> None:
+        if isinstance(error, BaseException) and (call := running.get(id(getattr(task, "request", None)))):
+            call.fail(error)
+
+    def on_failure(sender: Any = None, **_keywords: Any) -> None:
+        fail(sender, sys.exception())  # the signal's exception may be a copy without a traceback
+
+    def on_retry(sender: Any = None, reason: Any = None, **_keywords: Any) -> None:
+        fail(sender, getattr(reason, "exc", None))
+
+    def on_task_end(task: Any = None, state: Any = None, **_keywords: Any) -> None:
+        if state is None:  # an eager task propagates its exception
+            fail(task, sys.exception())
+        if (call := running.pop(id(getattr(task, "request", None)), None)) is not None:
+            call.end()
+
+    signals.worker_process_init.connect(on_worker_start, weak=False)
+    signals.task_prerun.connect(on_task_start, weak=False)
+    signals.task_failure.connect(on_failure, weak=False)
+    signals.task_retry.connect(on_retry, weak=False)
+    signals.task_postrun.connect(on_task_end, weak=False)
+
+
+def _hook_rq(profiler: ProcessProfiler, module: Any) -> None:
+    original = module.Job.perform
+
+    @wraps(original)
+    def perform(job: Any, *arguments: Any, **keywords: Any) -> Any:
+        try:
+            labels = (("task", str(job.func_name)), ("queue", str(job.origin)))
+        except Exception:  # the job cannot be deserialized, which RQ reports itself
+            labels = (("task", ""), ("queue", ""))
+        return run_job(profiler, labels, partial(original, job, *arguments, **keywords))
+
+    module.Job.perform = perform
+
+
+def _hook_dramatiq(profiler: ProcessProfiler, dramatiq: Any) -> None:
+    thread = getattr(dramatiq.worker, "WorkerThread", None) or dramatiq.worker._WorkerThread
+    process, store_exception = thread.process_message, dramatiq.MessageProxy.stuff_exception
+    control_flow = (dramatiq.Retry, dramatiq.RateLimitExceeded, dramatiq.middleware.SkipMessage)
+
+    @wraps(process)
+    def process_message(worker: Any, message: Any) -> Any:
+        labels = (("task", str(message.actor_name)), ("queue", str(message.queue_name)))
+        return run_job(profiler, labels, partial(process, worker, message))
+
+    @wraps(store_exception)
+    def stuff_exception(message: Any, exception: BaseException) -> None:
+        if not isinstance(exception, control_flow) and (call := running_call()):
+            call.fail(exception)
+        store_exception(message, exception)
+
+    thread.process_message, dramatiq.MessageProxy.stuff_exception = process_message, stuff_exception
+
+
+HOOKS = {"celery.signals": _hook_celery, "dramatiq": _hook_dramatiq, "rq.job": _hook_rq}

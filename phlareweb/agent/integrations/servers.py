@@ -1,0 +1,90 @@
+"""Puts the boundary of a request around whatever application a server runs, including its outer middleware."""
+
+from __future__ import annotations
+
+import operator
+from collections.abc import Callable
+from functools import partial, wraps
+from typing import Any
+
+from phlareweb.agent.integrations.asgi import asgi_boundary
+from phlareweb.agent.integrations.wsgi import wsgi_boundary
+from phlareweb.agent.profiler import ProcessProfiler
+
+Boundary = Callable[[ProcessProfiler, Callable[..., Any]], Callable[..., Any]]
+
+
+class _MeasuredApplication(partial):
+    """Has the attributes of the application, which a server's hooks may read."""
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.args[0], name)
+
+
+def _measured(serve: Any, application: Any) -> Any:
+    """Return the application inside the boundary ``serve``, unless its framework already provides that boundary."""
+    if not callable(application) or getattr(type(application).__call__, "__code__", None) is serve.__code__:
+        return application
+    if getattr(application, "__module__", None) == "prometheus_client.exposition":  # would make workers web services
+        return application
+    return _MeasuredApplication(serve, application)
+
+
+def _hook_argument(boundary: Boundary, path: str, profiler: ProcessProfiler, module: Any) -> None:
+    """Hook a function or a ``Class.method`` whose first argument is the application."""
+    class_name, _, name = path.rpartition(".")
+    owner, index = (getattr(module, class_name), 1) if class_name else (module, 0)
+    original, serve = getattr(owner, name), boundary(profiler, operator.call)
+
+    @wraps(original)
+    def with_measured_application(*arguments: Any, **keywords: Any) -> Any:
+        if len(arguments) > index:
+            arguments = (*arguments[:index], _measured(serve, arguments[index]), *arguments[index + 1 :])
+        return original(*arguments, **keywords)
+
+    setattr(owner, name, with_measured_application)
+
+
+def _hook_attribute(boundary: Boundary, path: str, attribute: str, profiler: ProcessProfiler, module: Any) -> None:
+    """Hook the ``Class.method`` that starts a server, which has the application in ``attribute``."""
+    class_name, name = path.split(".")
+    owner = getattr(module, class_name)
+    original, serve = getattr(owner, name), boundary(profiler, operator.call)
+
+    @wraps(original)
+    def run(server: Any, *arguments: Any, **keywords: Any) -> Any:
+        if hasattr(server, attribute):
+            setattr(server, attribute, _measured(serve, getattr(server, attribute)))
+        return original(server, *arguments, **keywords)
+
+    setattr(owner, name, run)
+
+
+def _hook_uvicorn(profiler: ProcessProfiler, module: Any) -> None:
+    original, serve = module.Config.load, asgi_boundary(profiler, operator.call)
+
+    @wraps(original)
+    def load(config: Any) -> None:
+        original(config)
+        # Inside uvicorn's own middleware, most applications need no second boundary.
+        if type(config.loaded_app).__name__ == "ProxyHeadersMiddleware":
+            config.loaded_app.app = _measured(serve, config.loaded_app.app)
+        else:
+            config.loaded_app = _measured(serve, config.loaded_app)
+
+    module.Config.load = load
+
+
+HOOKS = {
+    "daphne.server": partial(_hook_attribute, asgi_boundary, "Server.run", "application"),
+    "granian.asgi": partial(_hook_argument, asgi_boundary, "_callback_wrapper"),
+    "granian.wsgi": partial(_hook_argument, wsgi_boundary, "_callback_wrapper"),
+    "gunicorn.workers.ggevent": partial(_hook_attribute, wsgi_boundary, "GeventWorker.run", "wsgi"),
+    "gunicorn.workers.gthread": partial(_hook_attribute, wsgi_boundary, "ThreadWorker.run", "wsgi"),
+    "gunicorn.workers.sync": partial(_hook_attribute, wsgi_boundary, "SyncWorker.run", "wsgi"),
+    "hypercorn.app_wrappers": partial(_hook_argument, asgi_boundary, "ASGIWrapper.__init__"),
+    "uvicorn.config": _hook_uvicorn,
+    "waitress.server": partial(_hook_argument, wsgi_boundary, "create_server"),
+    "werkzeug.serving": partial(_hook_attribute, wsgi_boundary, "BaseWSGIServer.serve_forever", "app"),
+    "wsgiref.handlers": partial(_hook_argument, wsgi_boundary, "BaseHandler.run"),
+}

@@ -1,0 +1,87 @@
+"""Supplies the routes of Starlette and FastAPI requests, and counts their background tasks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial, wraps
+from typing import Any
+
+from phlareweb.agent.integrations.asgi import asgi_boundary
+from phlareweb.agent.integrations.jobs import job_labels
+from phlareweb.agent.integrations.requests import running_request
+from phlareweb.agent.profiler import ProcessProfiler
+
+
+def _hook_application(profiler: ProcessProfiler, module: Any) -> None:
+    module.Starlette.__call__ = asgi_boundary(profiler, module.Starlette.__call__)
+
+
+def _hook_routing(profiler: ProcessProfiler, module: Any) -> None:
+    original = module.Mount.handle
+
+    @wraps(original)
+    def handle(mount: Any, scope: Any, receive: Any, send: Any) -> Any:
+        if running := running_request():
+            running.enter_mount(getattr(mount, "path", ""))
+        return original(mount, scope, receive, send)
+
+    module.Mount.handle = handle
+    module.Route.handle = _naming(profiler, module.Route.handle)
+
+
+def _naming(profiler: ProcessProfiler, original: Callable[..., Any]) -> Callable[..., Any]:
+    @wraps(original)
+    def handle(route: Any, scope: Any, receive: Any, send: Any, has_boundary: bool = False) -> Any:
+        if running := running_request():
+            running.set_route(getattr(route, "path", ""))
+        elif not has_boundary:  # a router is used without an application
+            return serve(route, scope, receive, send)
+        return original(route, scope, receive, send)
+
+    serve = asgi_boundary(profiler, partial(handle, has_boundary=True))
+    return handle
+
+
+def _hook_fastapi(_profiler: ProcessProfiler, module: Any) -> None:
+    if (original := vars(module.APIRoute).get("handle")) is None:  # older versions inherit Starlette's
+        return
+
+    @wraps(original)
+    def handle(route: Any, scope: Any, receive: Any, send: Any) -> Any:
+        # A route of an included router has its full pattern here. The others go on to Starlette's method.
+        details = scope.get("fastapi")
+        included = details.get("effective_route_context") if type(details) is dict else None
+        if getattr(included, "original_route", None) is route and (running := running_request()):
+            running.set_route(getattr(included, "path_format", ""))
+        return original(route, scope, receive, send)
+
+    module.APIRoute.handle = handle
+
+
+def _hook_background(profiler: ProcessProfiler, module: Any) -> None:
+    original = module.BackgroundTask.__call__
+
+    @wraps(original)
+    async def run_task(task: Any) -> None:
+        if running := running_request():  # a middleware's task is still sending the response
+            running.call.suspend()
+        call = profiler.begin_call(job_labels(getattr(task, "func", task)))
+        try:
+            await original(task)
+        except Exception as error:
+            call.fail(error)
+            raise
+        finally:
+            call.end()
+            if running:
+                running.call.resume()
+
+    module.BackgroundTask.__call__ = run_task
+
+
+HOOKS = {
+    "fastapi.routing": _hook_fastapi,
+    "starlette.applications": _hook_application,
+    "starlette.background": _hook_background,
+    "starlette.routing": _hook_routing,
+}

@@ -1,0 +1,142 @@
+"""Removes literals and comments from SQL statements.
+
+Where the end of a literal depends on a server setting or an unknown dialect, the rest of the statement is dropped.
+"""
+
+from __future__ import annotations
+
+import re
+from functools import cache
+from typing import Any
+
+MAX_STATEMENT_LENGTH = 600
+#: Per process. Further statements are counted under :data:`OTHER_STATEMENTS`.
+MAX_STATEMENTS = 1000
+OTHER_STATEMENTS = "[other statements]"
+#: Only the start of a longer text is read.
+_MAX_TEXT_LENGTH = 16_384
+_MAX_CACHED_CHARACTERS = 2_000_000
+
+_WORD_START = r"(?<![\w$])"
+_PREFIX = rf"(?:{_WORD_START}(?:[bnx]|u&|_\w+))?"
+_VALUE = (
+    rf"%[sbt]\b|%\(\w+\)[sbt]|\?\d*|(?<![\w:]):[a-z_]\w*+(?!['$])|{_WORD_START}"
+    r"(?:[$.]?\d(?:e[-+]\d|[\w.])*|(?:true|false)\b)"
+)
+#: A string that ends at the same place whether or not a backslash is an escape character.
+_SINGLE_QUOTED = r"'(?:[^'\\]|''|\\[^'])*+'"
+_DOUBLE_QUOTED = _SINGLE_QUOTED.replace("'", '"')
+
+#: The tokens of each dialect, in the order in which they are tried. ``quoted`` is a name or a string, depending on its
+#: position. ``unsafe`` matches the start of a token whose end was not found.
+_TOKENS = {
+    "postgresql": {
+        "name": r'"(?:[^"]|"")*+"',
+        "literal": rf"{_WORD_START}e'(?:[^'\\]|''|\\.)*+'|{_PREFIX}{_SINGLE_QUOTED}"
+        rf"|{_WORD_START}(?P<tag>\$(?!\d)\w*\$).*?(?-i:(?P=tag))|{_VALUE}",
+        "comment": r"--[^\r\n]*|/\*(?:(?!/\*).)*?\*/",
+        "unsafe": rf"""['"]|/\*|{_WORD_START}\$|\$\w*\$""",
+    },
+    "mysql": {
+        "name": r"`[^`]*`",
+        "literal": rf"{_PREFIX}(?:{_SINGLE_QUOTED}|{_DOUBLE_QUOTED})|{_VALUE}",
+        "comment": r"(?:#|--(?![^\x00-\x20\x7f]))[^\n]*|/\*(?![!+]|m!).*?\*/",
+        "unsafe": r"""['"`]|/\*|\$\w*\$""",
+    },
+    "sqlite": {
+        "name": r"`[^`]*`|\[[^\]]*\]",
+        "quoted": r'"(?:[^"]|"")*+"',
+        "literal": rf"{_PREFIX}'(?:[^']|'')*+'|{_VALUE}",
+        "comment": r"--[^\n]*|/\*.*?\*/",
+        "unsafe": r"""['"`\[]|/\*""",
+    },
+}
+_TOKENS["mariadb"] = _TOKENS["mysql"]
+_TOKENS_OF_OTHER_DIALECTS = {"quoted": r'"\w+"(?!")', "literal": _VALUE, "unsafe": r"""['"`$#]|/[*/]|--"""}
+
+_BEFORE_NAME = r"(?i)(?:\.|\b(?:(?<!distinct )from|join|into|update|set|table|as) )\Z"
+#: Applied in this order to a statement that has no literals left.
+_SIMPLIFICATIONS = (
+    (r"(?i)\b(savepoint) \S+", r"\1 ?"),  # generated names
+    (r"([(\[,=<>] ?)[-+]\?", r"\1?"),
+    (
+        r"(?i)([(\[]) ?(?:\?(?:::[\w ]+)?|null|default)(?: ?, ?(?:\?(?:::[\w ]+)?|null|default))*+ ?(?=[)\]]|,?\Z)",
+        r"\1?",
+    ),
+    (r"\(\?\)(?: ?, ?\(\?\))++", "(?)"),
+    (r"(?i)( when [^?]{1,100}\?\)? then \?)\1++", r"\1"),  # bulk updates
+    (r"(?i)\A(select [^,()]++), [^()]{60,}? (from) ", r"\1, ... \2 "),  # an ORM's columns would hide the condition
+)
+
+
+def normalise_statement(text: str, dialect: str) -> str:
+    """Return a statement with ``?`` for each literal, parameter and list of them. ``...`` marks omitted text."""
+    is_cut, text = len(text) > _MAX_TEXT_LENGTH, text[:_MAX_TEXT_LENGTH]
+    statement, position = "", 0
+    for token in _tokenizer(dialect).finditer(text):
+        statement += text[position : token.start()]
+        kind, position = token.lastgroup, token.end()
+        if kind == "unsafe":
+            is_cut, position = True, len(text)
+            break
+        if kind == "quoted" and (text.startswith(".", position) or re.search(_BEFORE_NAME, statement[-20:])):
+            kind = "name"
+        if kind in ("comment", "space"):
+            statement += "" if statement.endswith(" ") else " "
+        else:
+            statement += token[0] if kind == "name" else "?"
+    statement = (statement + text[position:]).strip()
+    for pattern, replacement in _SIMPLIFICATIONS:
+        statement = re.sub(pattern, replacement, statement)
+    if is_cut or len(statement) > MAX_STATEMENT_LENGTH:
+        return f"{statement[: MAX_STATEMENT_LENGTH - 4]} ...".lstrip()
+    return statement
+
+
+@cache
+def _tokenizer(dialect: str) -> re.Pattern[str]:
+    tokens = {"space": r"\s+", **_TOKENS.get(dialect, _TOKENS_OF_OTHER_DIALECTS)}
+    return re.compile("|".join(f"(?P<{kind}>{pattern})" for kind, pattern in tokens.items()), re.IGNORECASE | re.DOTALL)
+
+
+class StatementCache:
+    """Normalises each text once, and bounds the number of distinct statements."""
+
+    def __init__(self) -> None:
+        self._by_text: dict[tuple[str, str], str] = {}
+        self._statements: dict[str, str] = {}
+        self._characters = 0
+
+    def get(self, query: object, dialect: str) -> str | None:
+        """Return the normalised statement, or None if the query is empty or its text cannot be read."""
+        try:
+            key = (query if type(query) is str else _text_of(query), dialect)
+            return self._by_text.get(key) or self._add(key) or None
+        except Exception:  # the driver reports an invalid query itself
+            return None
+
+    def _add(self, key: tuple[str, str]) -> str:
+        statement = normalise_statement(*key)
+        if len(self._statements) < MAX_STATEMENTS:
+            self._statements.setdefault(statement, statement)
+        statement = self._by_text[key] = self._statements.get(statement, OTHER_STATEMENTS)
+        self._characters += len(key[0])
+        if self._characters > _MAX_CACHED_CHARACTERS:
+            self._by_text, self._characters = {}, 0
+        return statement
+
+
+def _text_of(query: Any) -> str:
+    """Return the text of any query that psycopg accepts, without reading the values that are composed into it."""
+    if isinstance(query, str):
+        return str.__str__(query)
+    if isinstance(query, bytes):
+        return query.decode()
+    match type(query).__name__:
+        case "Composed":
+            return "".join(map(_text_of, query))
+        case "SQL" | "Identifier":
+            return query.as_string(None)
+        case "Template":
+            return "?".join(query.strings)
+    return "?"
