@@ -15,7 +15,7 @@ W > 0 and T >= H - W                    LATE
 everything else                         TOO_OLD
 ======================================  ==========
 
-In-order heads therefore never overlap. All times are Unix nanoseconds.
+In-order heads therefore do not overlap, unless a clock was wrong (:func:`rewound`). All times are Unix nanoseconds.
 """
 
 from __future__ import annotations
@@ -25,6 +25,8 @@ from enum import Enum, auto
 
 #: A timestamp earlier than any real timestamp. It is used until the first head is sealed.
 NOTHING_SEALED_NS = -(2**63)
+#: A timestamp that is further ahead of the ingester's clock comes from a wrong clock.
+MAX_AHEAD_NS = 60 * 10**9
 
 
 class Admission(Enum):
@@ -60,6 +62,14 @@ def admit(time_ns: int, seen: TenantTimes | None, half_range_ns: int, window_ns:
     if window_ns > 0 and time_ns >= seen.newest_ns - window_ns:
         return Admission.LATE
     return Admission.TOO_OLD
+
+
+def rewound(seen: TenantTimes, now_ns: int) -> TenantTimes:
+    """Return the tenant's times without those in the future, which would make every correct timestamp too old."""
+    latest_ns = now_ns + MAX_AHEAD_NS
+    if seen.newest_ns <= latest_ns:
+        return seen
+    return TenantTimes(now_ns, seen.sealed_until_ns if seen.sealed_until_ns <= latest_ns else NOTHING_SEALED_NS)
 
 
 def after_append(seen: TenantTimes | None, newest_ns: int) -> TenantTimes:

@@ -12,7 +12,7 @@ Invariants:
 * a record is fsynced to its WAL and readable before it is acknowledged;
 * HEAD_OPEN precedes a head's first record and HEAD_SEALED follows its last, so a replay rebuilds heads with the same
   ULIDs and content, and skips heads whose block exists;
-* a tenant's in-order heads do not overlap in time, as long as the tenant has data on this ingester;
+* a tenant's in-order heads do not overlap in time, as long as it has data here and no timestamp is in the future;
 * each row is always readable in a head or in its block, because the block replaces the head under the lock;
 * a segment is deleted only when every head with a record in it has a complete, fsynced block.
 """
@@ -24,7 +24,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from ingest.ingester.admission import Admission, TenantTimes, after_part
+from ingest.ingester.admission import MAX_AHEAD_NS, Admission, TenantTimes, after_part, rewound
 from ingest.ingester.block_work import BlockExecutor, batches, one_by_one
 from ingest.ingester.checkpoint import CheckpointPlan
 from ingest.ingester.disk import ReadOnly, probe, shortage
@@ -160,6 +160,9 @@ class IngesterStore:
             return [bytes([rejection]) * len(one.records) for one in received]
         for one in received:
             one.leave_out_late(self._oldest_sample_ms)
+        tenants, now_ns = tenants_of(received), self._now_ns()
+        for tenant in self._times.keys() & tenants:
+            self._times[tenant] = rewound(self._times[tenant], now_ns)
         times = admit_all(received, self._times, self._config.head_max_age_ns // 2, self._window_ns_of)
         met = {admission for one in received for admission in one.admissions}
         logged = {admission: self._log(admission, received) for admission in self._head_logs if admission in met}
@@ -174,7 +177,7 @@ class IngesterStore:
         if Admission.SAMPLES in met:
             self.on_samples(earliest_samples(received))
         try:
-            self._seal_large(tenants_of(received))
+            self._seal_large(tenants)
         except WalError as error:
             # The commit has succeeded. The next commit retries the sealing.
             self._read_only.note(_wal_failure(error))
@@ -187,12 +190,12 @@ class IngesterStore:
             self._seal(head_log, names, why)
 
     def seal_due(self) -> None:
-        """Seal the heads that have reached their maximum age."""
-        oldest_ns = self._now_ns() - self._config.head_max_age_ns
+        """Seal the heads that have reached their maximum age, or whose age is unknown because the clock went back."""
+        now_ns = self._now_ns()
+        oldest_ns, latest_ns = now_ns - self._config.head_max_age_ns, now_ns + MAX_AHEAD_NS
         for head_log in self._head_logs.values():
-            self._seal(
-                head_log, [head.tenant for head in head_log.open_heads() if head.created_at_ns <= oldest_ns], "age"
-            )
+            due = [head.tenant for head in head_log.open_heads() if not oldest_ns < head.created_at_ns <= latest_ns]
+            self._seal(head_log, due, "age")
 
     def seal_all(self, why: str) -> None:
         """Seal every non-empty head."""
@@ -324,11 +327,11 @@ class IngesterStore:
         """Return the oldest timestamp that is accepted for a tenant's metric samples.
 
         This is the tenant's newest timestamp minus a margin. The margin is the out-of-order window or half of a head's
-        maximum age, whichever is larger.
+        maximum age, whichever is larger. A newest timestamp in the future counts as the present.
         """
         newest_ns = max((part.max_time_ns for part in self.sample_parts(tenant)), default=None)
         reach_ns = max(self._window_ns_of(tenant), self._config.head_max_age_ns // 2)
-        return -(2**62) if newest_ns is None else (newest_ns - reach_ns) // 1_000_000
+        return -(2**62) if newest_ns is None else (min(newest_ns, self._now_ns()) - reach_ns) // 1_000_000
 
     def _recall_heads(self) -> None:
         """Measure the replayed heads, and initialise each tenant's ``TenantTimes`` from its heads and local blocks."""

@@ -147,20 +147,27 @@ def cutoff_ns(period_ns: int, now_ns: int) -> int | None:
 
 
 def plan_retention(
-    blocks: Iterable[CatalogueBlock], periods: Periods, now_ns: int, waits: StateDelays
+    blocks: Iterable[CatalogueBlock],
+    periods: Periods,
+    now_ns: int,
+    waits: StateDelays,
+    since_step_ns: int | None = None,
 ) -> list[RetentionStep]:
     """Return the steps that are due, at most one per block, in the order of ``blocks``.
 
-    A clock that jumps backwards can only delay a step.
+    If the clock was stepped ``since_step_ns`` ago, every delay began again at that time.
     """
-    planned = ((_due(block, periods, now_ns, waits), block) for block in blocks)
+    planned = ((_due(block, periods, now_ns, waits, since_step_ns), block) for block in blocks)
     return [RetentionStep(action, block) for action, block in planned if action is not None]
 
 
-def _due(block: CatalogueBlock, periods: Periods, now_ns: int, waits: StateDelays) -> RetentionAction | None:
+def _due(
+    block: CatalogueBlock, periods: Periods, now_ns: int, waits: StateDelays, since_step_ns: int | None
+) -> RetentionAction | None:
     cutoff = cutoff_ns(periods.of(block.level, block.retention_rule), now_ns)
     is_old = cutoff is not None and block.max_time_ns < cutoff
-    has_waited = now_ns - block.since_ns >= waits.of(block.state)
+    waited_ns = now_ns - block.since_ns
+    has_waited = (waited_ns if since_step_ns is None else min(waited_ns, since_step_ns)) >= waits.of(block.state)
     match block.state:
         case BlockState.KEPT:
             return RetentionAction.MARK if is_old else None

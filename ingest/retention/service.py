@@ -17,6 +17,7 @@ import structlog
 from ingest.profiles.limits import Limits
 from ingest.profiles.retention_rules import Periods, periods_of
 from ingest.profiles.tenant_limits.limit_rules import retention_contradiction
+from ingest.retention.clock_steps import ClockStepDetector
 from ingest.retention.plan import (
     BlockState,
     CatalogueBlock,
@@ -121,11 +122,12 @@ class Retention:
         wall_ns: Callable[[], int],
         grace_ns: int,
         folder_of: Callable[[str], str] = escape_component,
+        uptime_ns: Callable[[], int] | None = None,
     ) -> None:
         """Create the service. ``held_ns`` is the maximum time for which an ingester may retain a profile.
 
         For the delays, see :class:`StateDelays`. ``folder_of`` returns the bucket folder that contains a tenant's
-        blocks.
+        blocks. ``uptime_ns`` is a clock that cannot be set; without it, steps of ``wall_ns`` go unnoticed.
         """
         self._folder_of_tenant = folder_of
         self._records = records
@@ -133,6 +135,9 @@ class Retention:
         self._held_ns = held_ns
         self._waits = StateDelays(delay_ns, grace_ns, held_ns)
         self._wall_ns = wall_ns
+        self._since_step_ns: Callable[[int], int | None] = (
+            ClockStepDetector(uptime_ns).since_step_ns if uptime_ns else lambda _: None
+        )
 
     def round(self, budget_ns: int) -> RetentionResult:
         """Process each tenant that has state transitions due, until the time budget is used up.
@@ -146,6 +151,7 @@ class Retention:
                 "The clock of the database and the clock of this worker are "
                 f"{abs(began_ns - now_ns) / 1e9:.0f} s apart."
             )
+        self._since_step_ns(now_ns)  # record the reading, even if no tenant is due
         done = RetentionResult()
         tenants = self._records.due(self._valid_periods, now_ns, self._waited_since_ns(now_ns))
         # Rotate the starting tenant between runs, so that a short budget does not always starve the same tenants.
@@ -162,12 +168,13 @@ class Retention:
         Problems with this tenant's blocks are recorded and do not affect other tenants.
         """
         now_ns = self._records.now_ns()
+        since_step_ns = self._since_step_ns(now_ns)
         periods = self._periods(tenant)
         if isinstance(periods, str):
             _fail(done, tenant, periods)
             periods = Periods(0)
         blocks = self._records.candidates(tenant, periods, now_ns, self._waited_since_ns(now_ns), MAX_BLOCKS)
-        steps = plan_retention(blocks, periods, now_ns, self._waits)
+        steps = plan_retention(blocks, periods, now_ns, self._waits, since_step_ns)
         done.unmarked += self._move(steps, RetentionAction.UNMARK, now_ns)
         done.marked += self._move(steps, RetentionAction.MARK, now_ns)
         deleted: list[CatalogueBlock] = []

@@ -65,7 +65,13 @@ def _retention(records: RetentionCatalogue, folder_of: Callable[[str], str]) -> 
         wall_ns=time.time_ns,
         grace_ns=round(max(config.compaction_grace_seconds, config.longest_query_seconds) * 1e9),
         folder_of=folder_of,
+        uptime_ns=uptime_ns,
     )
+
+
+def uptime_ns() -> int:
+    """Return the time on a clock that cannot be set, and that also runs while the machine is suspended."""
+    return time.clock_gettime_ns(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 
 
 def retain() -> RetentionResult | None:

@@ -6,6 +6,7 @@ import threading
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import lru_cache
 
 import promql_parser as ast
@@ -16,6 +17,7 @@ from ingest.adapters.alerting.receiver_records import NotificationSubject, Recei
 from ingest.adapters.alerting.receivers import ReceiverEndpoint
 from ingest.adapters.alerting.webhook import DeliveryResult
 from ingest.adapters.write_path.metrics import show_rule_delay
+from ingest.administration.periodic import PeriodicRunner
 from ingest.promql.evaluate import Evaluator, Range, Value
 from ingest.promql.series import QueryError, Series, SeriesSource
 from ingest.promql.syntax import parse
@@ -50,6 +52,10 @@ delete_groups = rule_records.delete_groups
 def evaluate_due() -> float | None:
     """Evaluate the due groups and send their alerts. Return the seconds until the next group is due, or None."""
     receivers.announce()
+    with suppress(RetryLaterError):  # the worker logs an unavailable database
+        once("rule_rewinds", lambda: PeriodicRunner(settings.INGEST.tick_seconds, time.monotonic)).run(
+            rule_records.rewind
+        )
     reads = SharedReads(
         lambda tenant: get_metrics((tenant,)), METRICS, _families(int(time.monotonic()) // _LEARNT_SECONDS)
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from ingest.adapters.db.database import database
 from ingest.models import WeeklyReportRecord
 from ingest.querier.types import UnavailableError
+from ingest.time_units import MS_PER_DAY
 
 
 class OrmLedger:
@@ -14,6 +15,8 @@ class OrmLedger:
         """Claim the right to send a week's report. The conditional update succeeds for only one worker."""
         with database(UnavailableError):
             row, _ = WeeklyReportRecord.objects.get_or_create(tenant=tenant)
+            if max(row.told_until_ms, row.claimed_until_ms) > until_ms + MS_PER_DAY:  # the clock has been set back
+                WeeklyReportRecord.objects.filter(tenant=tenant).update(told_until_ms=week_end_ms, claimed_until_ms=0)
             if row.told_until_ms >= week_end_ms:  # the common case needs no write
                 return False
             free = WeeklyReportRecord.objects.filter(

@@ -18,7 +18,8 @@ from ingest.administration.types import Actor
 from ingest.models import RuleGroup
 from ingest.querier.types import UnavailableError
 from ingest.rules.alerts import AlertState
-from ingest.rules.evaluation import RetryLaterError
+from ingest.rules.clock_steps import rewound
+from ingest.rules.evaluation import RetryLaterError, last_evaluation_ms
 from ingest.rules.groups import Group
 from ingest.rules.worker import StoredRuleGroup
 from ingest.time_units import NS_PER_MS
@@ -27,6 +28,8 @@ from ingest.time_units import NS_PER_MS
 MAX_GROUPS = 500
 #: How long a worker's lease on a group lasts after its last renewal.
 _LEASE_MS = 300_000
+#: A time that is further ahead than it can be by this much was saved before the clock was set back.
+_CLOCK_STEP_MS = 60_000
 #: This substring occurs in every encoded state that has a firing alert, so states without it need not be decoded.
 _FIRING = AlertState.FIRING.encode()
 #: Raw SQL, because these statements run for every evaluation: see :func:`ingest.adapters.db.database.rows_of`.
@@ -93,6 +96,19 @@ def take(busy: Collection[str]) -> StoredRuleGroup | None:
             if _changes(_CLAIM, now_ms + _LEASE_MS, row.id, row.token, now_ms):
                 row.token += 1
                 return _stored_group(row, now_ms)
+
+
+def rewind() -> None:
+    """Make the groups due that were last run while the clock was ahead. Raises RetryLaterError."""
+    with database(RetryLaterError):
+        latest_ms = _now_ms() + _CLOCK_STEP_MS
+        for row in RuleGroup.objects.filter(due_ms__gt=latest_ms):
+            stored = _stored_group(row, _now_ms())
+            states = stored.states()
+            is_ahead = any(state.until_ms > stored.now_ms for state in states.values())
+            if is_ahead or row.due_ms > latest_ms + max(_LEASE_MS, stored.group.every_ms):
+                state = msgspec.msgpack.encode(rewound(states, last_evaluation_ms(stored.group, stored.now_ms)))
+                RuleGroup.objects.filter(id=row.id, token=row.token).update(token=row.token + 1, state=state, due_ms=0)
 
 
 def until_due_ms() -> int | None:

@@ -64,12 +64,12 @@ class OrmCompaction:
         """
         now_ms = self.now_ns() // NS_PER_MS
         with database(CompactionDatabaseError):
-            late = CompactionJob.objects.filter(until_ms__lte=now_ms)
+            late = CompactionJob.objects.filter(_is_due(now_ms))
             if not late.exclude(state=JobState.WAITING).exists():  # the common case needs no lock
                 return 0
             lost = int(late.filter(state=JobState.SENT).update(state=JobState.WAITING))
             for row in late.filter(state=JobState.RUNNING):
-                held = _of(row.id, row.token).filter(until_ms__lte=now_ms)
+                held = _of(row.id, row.token).filter(_is_due(now_ms))
                 _count_failure(held, row, now_ms, "Its worker ended.", pauses=row.failures > 0)
                 lost += 1
             late.filter(state=JobState.ASIDE).delete()
@@ -176,7 +176,7 @@ class OrmCompaction:
         now_ms = self.now_ns() // NS_PER_MS
         with database(CompactionDatabaseError):
             active = CompactionJob.objects.filter(state__in=[JobState.SENT, JobState.RUNNING]).count()
-            waiting = CompactionJob.objects.filter(state=JobState.WAITING, until_ms__lte=now_ms)
+            waiting = CompactionJob.objects.filter(_is_due(now_ms), state=JobState.WAITING)
             chosen = list(waiting.values_list("id", flat=True)[: max(0, most_at_once - active)])
             until_ms = now_ms + _MESSAGE_MS
             return [job for job in chosen if waiting.filter(id=job).update(state=JobState.SENT, until_ms=until_ms)]
@@ -413,6 +413,12 @@ def _of(job: int, token: int) -> QuerySet[CompactionJob]:
 
 def _held(claim: Claim) -> QuerySet[CompactionJob]:
     return _of(claim.job, claim.token)
+
+
+def _is_due(now_ms: int) -> Q:
+    """Select the jobs whose deadline has passed, or is so far away that the clock must have been set back since."""
+    is_too_far = Q(until_ms__gt=now_ms + MAX_FAILURES * _PAUSE_MS) & ~Q(state=JobState.ASIDE)
+    return Q(until_ms__lte=now_ms) | is_too_far
 
 
 def _count_failure(

@@ -84,10 +84,11 @@ class PeriodicWork:
 
     def away(self, snapshot: StatusSnapshot, now_ms: int) -> dict[Service, int]:
         """Return the services that are down, each with the start of its outage."""
-        if self._from_ms is None or 0 < self._latest_ms < now_ms - self._patience_ms // 2:  # Redis was down
+        # Monitoring was interrupted if Redis was down or the clock was stepped.
+        if self._from_ms is None or (self._latest_ms and abs(now_ms - self._latest_ms) > self._patience_ms // 2):
             self._from_ms = now_ms
         self._latest_ms = now_ms
-        if snapshot.tick_left_ms is None:
+        if snapshot.tick_left_ms is None or snapshot.tick_left_ms > self._ttl_ms:  # no run since the clock went back
             last_ms = self._from_ms or now_ms
         else:
             last_ms = now_ms - (self._ttl_ms - snapshot.tick_left_ms)

@@ -18,7 +18,7 @@ from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.catalogue.unreadable_blocks import unreadable
 from ingest.adapters.db.database import release_connection, renew
 from ingest.adapters.read_path.redis_sources import RedisSources
-from ingest.adapters.redis.clocks import redis_seconds, shown_difference
+from ingest.adapters.redis.clocks import MIN_SKEW_SECONDS, redis_seconds, shown_difference
 from ingest.adapters.redis.keys import BLOCKS_QUEUE, TICK_KEY
 from ingest.adapters.tenants import tenant_records
 from ingest.administration.causes import damaged_blocks_cause
@@ -123,6 +123,8 @@ def check_periodic_runs(client: redis.Redis, ttl_seconds: float, patience_second
     found, left_ms = pipeline.execute()
     if found is None:
         raise LookupError("no periodic run within the last hour")
+    if left_ms / 1000 > ttl_seconds + MIN_SKEW_SECONDS:
+        raise LookupError("no periodic run since the Redis clock was set back")
     now = redis_seconds(client)
     age_seconds = max(0.0, ttl_seconds - left_ms / 1000)
     differences = (

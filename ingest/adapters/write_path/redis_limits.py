@@ -40,7 +40,8 @@ local now = time[1] * 1000000 + time[2]
 local rate, burst, need, want = tonumber(ARGV[1]), tonumber(ARGV[2]), tonumber(ARGV[3]), tonumber(ARGV[4])
 local kept = redis.call('HMGET', KEYS[1], 'level', 'at')
 local level = burst
-if kept[1] then
+-- A bucket from the future would never refill: the clock was set back, so start a new one.
+if kept[1] and tonumber(kept[2]) < now + 1000000 then
   level = math.min(burst, tonumber(kept[1]) + math.max(0, now - tonumber(kept[2])) * rate / 1000000)
 end
 if level < need then return {0, math.floor(level)} end

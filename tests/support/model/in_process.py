@@ -222,6 +222,7 @@ def in_process(folder: Path, now_ms: int) -> Iterator[InProcessDeployment]:
         deployment = InProcessDeployment(folder, now_ms)
         network, revision = deployment.network, tenant_records.revision
         patch.setattr(time, "time_ns", deployment.now_ns)
+        patch.setattr(retention, "uptime_ns", deployment.now_ns)
         patch.setattr(tenant_records, "revision", lambda: replace(revision(), now_ms=deployment.now_ms))
         patch.setattr(processes, "RedisSources", lambda *_: network)
         patch.setattr(processes, "get_readers", lambda: network)

@@ -25,7 +25,7 @@ class Ingesters:
     def __init__(self, directory: Path, instance: str = "ingester-1") -> None:
         self.directory = directory
         self.instance = instance
-        self.now_ns = 1_000_000_000
+        self.now_ns = 2 * 10**18  # later than the timestamps that tests use
         self.window_ns = 10**9
         self.config: dict[str, int] = {}
         self.files: Files = DISK

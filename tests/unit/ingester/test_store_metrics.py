@@ -116,3 +116,10 @@ def test_heads_of_metrics_are_sealed_for_their_size(ingesters: Ingesters) -> Non
         store.commit([metrics({"up": [(NOW_MS + 1000 * number + step, 1.0) for step in range(1000)]})])
     assert store.status().sealed_heads > 0
     assert len(stored(store)["up"]) == 20_000
+
+
+def test_a_sample_from_the_future_does_not_make_the_present_too_old(ingesters: Ingesters) -> None:
+    ingesters.now_ns = NOW_MS * 10**6
+    store, present, future = ingesters.open(), (NOW_MS, 1.0), (NOW_MS + 1440 * MINUTE_MS, 2.0)
+    assert [store.commit([metrics({"up": [one]})]) for one in (future, present)] == [[STORED], [STORED]]
+    assert stored(store) == {"up": [present, future]}

@@ -31,6 +31,7 @@ from tests.support.storage.stores import (
 )
 
 MINUTE = 60 * 10**9
+DAY = 1440 * MINUTE
 NOW = 10**18
 
 
@@ -218,3 +219,23 @@ def test_in_order_blocks_never_overlap_and_contain_every_acknowledged_profile(in
     spans = sorted((one.min_time_ns, one.max_time_ns) for one in blocks if not one.meta.out_of_order)
     assert len(spans) > 5
     assert all(before[1] < after[0] for before, after in itertools.pairwise(spans))
+
+
+@pytest.mark.parametrize("is_restarted", [False, True])
+@pytest.mark.parametrize("step_ns", [DAY, -DAY, 5 * MINUTE])
+def test_profiles_are_in_order_again_after_a_wrong_clock_is_corrected(
+    ingesters: Ingesters, step_ns: int, is_restarted: bool
+) -> None:
+    ingesters.window_ns = 0
+    times = (NOW, NOW + step_ns, NOW + 2 * MINUTE)
+    store = ingesters.open()
+    for time_ns in times:
+        ingesters.now_ns = time_ns
+        if is_restarted:
+            store.close()
+            store = ingesters.open()
+        store.seal_due()
+        assert store.commit([payload(time_ns)]) == [STORED]
+    assert held(store) == once(*times)
+    assert (store.status().sealed_heads, store.status().late_heads) == (2, 0)
+    assert store.commit([payload(NOW - MINUTE)]) == [TOO_OLD]

@@ -58,3 +58,11 @@ def test_grace_period_restarts_with_the_process_and_after_a_redis_outage() -> No
 )
 def test_status_of_any_ingester_version_is_parsed(said: bytes | None, report: IngesterReport) -> None:
     assert report_from_status(parsed(said)) == report
+
+
+def test_a_heartbeat_from_before_the_clock_was_set_back_is_no_sign_of_life() -> None:
+    work = PeriodicWork(TTL_SECONDS, PATIENCE_SECONDS)
+    assert work.away(status_snapshot(0), NOW_MS + 86_400_000) == {}
+    for second in range(0, 64, 2):
+        unavailable = work.away(status_snapshot(second - 86_400), NOW_MS + 1000 * second)
+        assert bool(unavailable) == (second > PATIENCE_SECONDS)
