@@ -21,7 +21,7 @@ from typing import NoReturn
 from ingest.text.token_text import clean_token, header_problem
 from phlareweb.agent import injected
 from phlareweb.agent.delivery import protocol
-from phlareweb.agent.delivery.program_name import is_python, program_name, unwrap
+from phlareweb.agent.delivery.program_name import folder_name, isolating_flag, program_name, project_folder, unwrap
 from phlareweb.agent.delivery.validation import format_labels, is_server_url, parse_label, parse_labels
 
 SUMMARY = "Run a Python program and profile it, including its child processes: phlare run -- python app.py"
@@ -49,6 +49,7 @@ def run(arguments: Sequence[str]) -> NoReturn:
     if flag := isolating_flag(command, _shebang(executable)):
         _warn(f"not profiled: python {flag} does not load the profiler. Remove {flag}, or use phlare attach.")
     else:
+        settings[protocol.PROJECT_VARIABLE] = project_folder(command, os.path.abspath(os.curdir))
         _start_profiling(settings, service, output, is_wrapper=unwrap(command) != command)
     for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores these, and the command would inherit that
         signal.signal(number, signal.SIG_DFL)
@@ -58,33 +59,16 @@ def run(arguments: Sequence[str]) -> NoReturn:
         sys.exit(f"Error: {command[0]}: {error.strerror}")
 
 
-def isolating_flag(command: Sequence[str], shebang: Sequence[str] = ()) -> str:
-    """Return the Python option that would prevent the profiler from being injected, if there is one.
-
-    Both the command line and the script's shebang line are checked.
-    """
-    words = unwrap([*shebang, *command])
-    arguments = iter(words[1:] if is_python(words) else ())
-    for word in arguments:
-        if not word.startswith("-") or word == "-":
-            break
-        flags, option, value = (*re.split("([cmWX])", word, maxsplit=1), "", "")[:3]
-        if word.startswith("--"):
-            continue
-        if found := re.search("[IES]", flags):
-            return f"-{found[0]}"
-        if option in ("c", "m"):
-            break
-        if option and not value:
-            next(arguments, None)
-    return ""
-
-
 def _parser() -> argparse.ArgumentParser:
     usage = "phlare run [OPTIONS] [--] COMMAND..."
     parser = argparse.ArgumentParser("phlare run", usage, SUMMARY, _DETAILS, allow_abbrev=False)
     add = parser.add_argument
     add("--service", help="Service name. Default: OTEL_SERVICE_NAME, or the name of the program.")
+    add(
+        "--release",
+        help="Release of the program. Default: PHLARE_AGENT_RELEASE, OpenTelemetry's service.version, SENTRY_RELEASE, "
+        "DD_VERSION, or the git commit.",
+    )
     add(
         "-l",
         "--label",
@@ -95,6 +79,7 @@ def _parser() -> argparse.ArgumentParser:
     )
     add("--memory", action="store_true", help="Also profile allocations and memory in use.")
     add("--source", action="store_true", help="Also send the source text of hot functions to the server.")
+    add("--sql", action="store_true", help="Also send SQL statements, with all literals removed.")
     add("-o", "--output", metavar="FILE", help="Also save the profile of the whole run, as pprof.")
     add("--url", help="URL of the server (PHLARE_URL). Default: the server running on this machine.")
     add("--token", help="API token, if access control is on (PHLARE_TOKEN).")
@@ -105,8 +90,11 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _default_service(command: Sequence[str]) -> str:
-    configured = _variable("PHLARE_AGENT_APPLICATION") or _variable("OTEL_SERVICE_NAME")
-    return configured or program_name(command, os.path.abspath(os.curdir))
+    if configured := _variable("PHLARE_AGENT_APPLICATION"):
+        return configured
+    if _variable("PHLARE_AGENT_NAMING").lower() == "folder":
+        return folder_name(command, os.path.abspath(os.curdir))
+    return _variable("OTEL_SERVICE_NAME") or program_name(command, os.path.abspath(os.curdir))
 
 
 def _settings(options: argparse.Namespace, service: str) -> dict[str, str]:
@@ -120,7 +108,6 @@ def _settings(options: argparse.Namespace, service: str) -> dict[str, str]:
     tenant = (options.tenant or _variable("PHLARE_TENANT")).strip()
     if problem := header_problem(token, "token") or header_problem(tenant, "tenant id"):
         raise ValueError(problem)
-    labels = parse_labels(_variable("PHLARE_AGENT_LABELS")) | dict(map(parse_label, options.label))
     settings = {
         "PHLARE_AGENT_URL": url.rstrip("/"),
         "PHLARE_AGENT_APPLICATION": service,
@@ -128,9 +115,22 @@ def _settings(options: argparse.Namespace, service: str) -> dict[str, str]:
         "PHLARE_AGENT_TENANT": tenant,
         "PHLARE_AGENT_MEMORY": "1" if options.memory else "",
         "PHLARE_AGENT_SOURCE": "1" if options.source else "",
-        "PHLARE_AGENT_LABELS": format_labels(labels),
+        "PHLARE_AGENT_SQL": "1" if options.sql else "",
+        "PHLARE_AGENT_LABELS": format_labels(_labels(options)),
     }
     return {name: value for name, value in settings.items() if value}
+
+
+def _labels(options: argparse.Namespace) -> dict[str, str]:
+    """Return the labels from the environment and the options. Raises ValueError."""
+    labels = parse_labels(_variable("PHLARE_AGENT_LABELS"))
+    for name, value in map(parse_label, options.label):
+        labels[name] = value
+        if re.search(r",\s*[A-Za-z_][\w.]*=", value):
+            _warn(f"the label {name} has the value {value!r}. To add several labels, repeat the option: -l a=b -l c=d.")
+    if release := (options.release or "").strip():
+        labels |= {"release": release, "version": release}
+    return labels
 
 
 def _local_url() -> str:
@@ -166,7 +166,7 @@ def _shebang(path: str) -> list[str]:
 
 def _start_profiling(settings: dict[str, str], service: str, output: str, is_wrapper: bool) -> None:
     """Start the uploader and prepare the environment; if that fails, the program runs without the profiler."""
-    address = protocol.ADDRESS_PREFIX + os.urandom(8).hex()
+    address = protocol.ADDRESS_PREFIX + os.urandom(8).hex() + protocol.file_id(2)
     secret = os.urandom(protocol.SECRET_BYTES // 2).hex()
     run_options = {"pid": os.getpid(), "service": service, "start_ns": time.time_ns()}
     run_options |= {"output": output, "is_wrapper": is_wrapper}
@@ -177,7 +177,7 @@ def _start_profiling(settings: dict[str, str], service: str, output: str, is_wra
             protocol.spawn_uploader(address, json.dumps(run_options))
             os._exit(0)
         except Exception as error:
-            _warn(f"not profiled: cannot start the uploader process, which needs Linux: {error}")
+            _warn(f"not profiled: cannot start the uploader process: {error}")
         finally:
             os._exit(1)
     with suppress(ChildProcessError):  # SIGCHLD is ignored

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from typing import Any, TypeVar
 
     from phlareweb.agent.labels import ActiveLabels
+    from phlareweb.agent.profiler import ProcessProfiler
 
     Function = TypeVar("Function", bound=Callable[..., Any])
 
@@ -34,9 +35,29 @@ def start(application: str = "", url: str = "") -> bool:
     return import_module("phlareweb.agent.process").profile_program(application, url)
 
 
+def flush() -> bool:
+    """Upload the samples taken so far, and wait up to 10 seconds. Return whether the server has stored them.
+
+    Call this before the process is frozen, as at the end of a serverless invocation. Without a running profiler, the
+    result is False.
+    """
+    profiler = _profiler()
+    return profiler is not None and profiler.flush()
+
+
+def stop() -> bool:
+    """Stop profiling this process and its future forks, until :func:`start` is called again.
+
+    The last samples are uploaded as by :func:`flush`, which also describes the result.
+    """
+    profiler = _profiler()
+    return profiler is not None and profiler.stop()
+
+
 class labelled:
-    """A context manager and decorator that adds labels to the samples taken inside it. Does nothing without
-    a profiler.
+    """Adds labels to the samples taken in a ``with`` block or a decorated function. Does nothing without a profiler.
+
+    The labels of a decorated generator apply while it runs, and not while its consumer does.
     """
 
     def __init__(self, **labels: str) -> None:
@@ -44,33 +65,29 @@ class labelled:
         self._outer: list[ActiveLabels | None] = []
 
     def __enter__(self) -> None:
-        process = sys.modules.get("phlareweb.agent.process")
-        profiler = process.installed_profiler() if process else None
+        profiler = _profiler()
         pairs = tuple([(name, str(value)) for name, value in self._labels.items() if not name.startswith("__")])
         self._outer.append(profiler.enter_labels(pairs) if profiler else None)
 
     def __exit__(self, *_error: object) -> None:
-        if (outer := self._outer.pop()) is not None:
-            # Not by a token: a block may end in another context than it began in.
-            sys.modules["phlareweb.agent.labels"].current.set(outer)
+        _swap_labels(self._outer.pop())
 
     def __call__(self, function: Function) -> Function:
         """Label each call of ``function``."""
-        from functools import wraps
-        from inspect import iscoroutinefunction
+        from phlareweb.agent.scopes import scoped
 
-        if iscoroutinefunction(function):
+        return scoped(function, lambda: labelled(**self._labels))  # type: ignore[return-value]
 
-            @wraps(function)
-            async def call(*arguments: Any, **named: Any) -> Any:
-                with labelled(**self._labels):
-                    return await function(*arguments, **named)
+    def _suspend(self) -> None:
+        self._outer[-1] = _swap_labels(self._outer[-1])
 
-        else:
+    _resume = _suspend
 
-            @wraps(function)
-            def call(*arguments: Any, **named: Any) -> Any:
-                with labelled(**self._labels):
-                    return function(*arguments, **named)
 
-        return call  # type: ignore[return-value]
+def _swap_labels(labels: ActiveLabels | None) -> ActiveLabels | None:
+    return profiler.swap_labels(labels) if labels is not None and (profiler := _profiler()) else None
+
+
+def _profiler() -> ProcessProfiler | None:
+    process = sys.modules.get("phlareweb.agent.process")
+    return process.installed_profiler() if process else None

@@ -12,6 +12,8 @@ from django.conf import settings
 from django.core.checks import CheckMessage, Error, register
 
 from phlareweb.agent.config import Start
+from phlareweb.agent.delivery.channel import report_once
+from phlareweb.config.variables import ProblemId
 
 
 class PhlareAgentConfig(AppConfig):
@@ -27,14 +29,19 @@ class PhlareAgentConfig(AppConfig):
         application = os.environ.get("DJANGO_SETTINGS_MODULE", "django").partition(".")[0]
         config, problems = process.configuration(application, str(getattr(settings, "BASE_DIR", "")))
 
+        # The server's own settings report the problems of all its variables.
+        problems = [] if hasattr(settings, "PHLARE_ENVIRONMENT") else problems
+        unknown = [one for one in problems if one.id is ProblemId.UNKNOWN_VARIABLE]
+
         @register
         def agent_is_configured(**_kwargs: Any) -> list[CheckMessage]:
-            # The server's own settings report the problems of all its variables.
-            shown = [] if hasattr(settings, "PHLARE_ENVIRONMENT") else problems
+            shown = [one for one in problems if one not in unknown]
             return [Error(one.message, hint=one.hint or None, id=str(one.id)) for one in shown]
 
         if not config.url:
             return
+        for problem in unknown:
+            report_once(f"{problem.message} {problem.hint}")
         process.install(config)
         if config.start is Start.AT_ONCE:
             process.start()

@@ -29,6 +29,20 @@ class Start(StrEnum):
     AT_ONCE = "at-once"  #: when Django is set up; for scripts and custom loops
 
 
+class Naming(StrEnum):
+    """The rule for the default service name."""
+
+    PROGRAM = "program"  #: OTEL_SERVICE_NAME, or the name of the program
+    FOLDER = "folder"  #: the name of the script or the folder, as in 0.7.0
+
+
+class LockLabel(StrEnum):
+    """Which line the label ``lock`` names."""
+
+    OPERATION = "operation"  #: the line that acquires or releases the lock
+    CREATION = "creation"  #: the line that created the lock, as in 0.7.0
+
+
 @dataclass(frozen=True, slots=True)
 class AgentConfig:
     """The profiler's settings. An empty ``url`` disables profiling."""
@@ -45,6 +59,11 @@ class AgentConfig:
     start: Start = Start.FIRST_USE
     stall_ms: int = DEFAULT_STALL_MS  #: a callback that blocks its event loop this long is a stall
     source: bool = False  #: send the source text of hot functions
+    sql: bool = False  #: send SQL statements, without their literals
+    lock_label: LockLabel = LockLabel.OPERATION
+    #: Labels that the user did not configure. Each is left out of profiles whose samples have a label of that name.
+    detected_labels: tuple[tuple[str, str], ...] = ()
+    is_injected: bool = False  #: ``phlare run`` starts the profiler, as opposed to the program's own code
 
 
 def agent_config(env: Variables, application: str, folder: str = "") -> AgentConfig:
@@ -57,15 +76,16 @@ def agent_config(env: Variables, application: str, folder: str = "") -> AgentCon
         message = "PHLARE_AGENT_URL: the value is not a valid server URL."
         env.problems.append(Problem(ProblemId.NOT_A_URL, "PHLARE_AGENT_URL", message, "Write http://host:4040."))
         url = ""
-    release = env.env_text("PHLARE_AGENT_RELEASE")
+    custom = _custom_labels(env)
+    release = env.env_text("PHLARE_AGENT_RELEASE") or custom.get("release", "")
     labels = {
         "release": release,
         "version": release,  # the server splits the history of functions by this label
         "environment": env.env_text("PHLARE_AGENT_ENVIRONMENT"),
         **_source_labels(env, folder),
-        **_custom_labels(env),
+        **custom,
     }
-    otel_service = env.variables.get("OTEL_SERVICE_NAME", "").strip()
+    otel_service = env.variables.get("OTEL_SERVICE_NAME", "").strip() if naming(env) is Naming.PROGRAM else ""
     return AgentConfig(
         url=url,
         application=env.env_text("PHLARE_AGENT_APPLICATION") or otel_service or application,
@@ -75,6 +95,8 @@ def agent_config(env: Variables, application: str, folder: str = "") -> AgentCon
         clock=Clock(env.env_choice("PHLARE_AGENT_CLOCK", Clock.CPU, list(Clock))),
         memory=env.env_bool("PHLARE_AGENT_MEMORY", False),
         source=env.env_bool("PHLARE_AGENT_SOURCE", False),
+        sql=env.env_bool("PHLARE_AGENT_SQL", False),
+        lock_label=LockLabel(env.env_choice("PHLARE_AGENT_LOCK_LABEL", LockLabel.OPERATION, list(LockLabel))),
         sample_rate_hz=env.env_int(
             "PHLARE_AGENT_SAMPLE_RATE",
             DEFAULT_SAMPLE_RATE_HZ,
@@ -88,6 +110,11 @@ def agent_config(env: Variables, application: str, folder: str = "") -> AgentCon
             "PHLARE_AGENT_STALL_MS", DEFAULT_STALL_MS, unit="milliseconds", minimum=10, maximum=60_000
         ),
     )
+
+
+def naming(env: Variables) -> Naming:
+    """Read ``PHLARE_AGENT_NAMING``."""
+    return Naming(env.env_choice("PHLARE_AGENT_NAMING", Naming.PROGRAM, list(Naming)))
 
 
 def _custom_labels(env: Variables) -> dict[str, str]:

@@ -8,12 +8,14 @@ from dataclasses import replace
 from importlib import import_module
 
 from phlareweb.agent import otel, spans
-from phlareweb.agent.config import AgentConfig, agent_config
+from phlareweb.agent.config import AgentConfig, Naming, agent_config, naming
 from phlareweb.agent.delivery.channel import report_once
-from phlareweb.agent.delivery.program_name import program_name
+from phlareweb.agent.delivery.program_name import program_name, project_folder
+from phlareweb.agent.delivery.protocol import PROJECT_VARIABLE
 from phlareweb.agent.delivery.validation import is_server_url
 from phlareweb.agent.integrations.registry import register_integrations
 from phlareweb.agent.profiler import ProcessProfiler
+from phlareweb.agent.release import detect_release
 from phlareweb.agent.uwsgi import defer_to_workers
 from phlareweb.config.variables import Problem, Variables
 
@@ -26,11 +28,17 @@ def installed_profiler() -> ProcessProfiler | None:
 
 
 def configuration(application: str, folder: str = "") -> tuple[AgentConfig, list[Problem]]:
-    """Return the settings from the environment, and a list of invalid settings. ``folder`` is the source
-    code's root.
+    """Return the settings from the environment, and the invalid and unknown ones.
+
+    ``application`` is the default service name, and ``folder`` is the root of the source code.
     """
-    env = Variables(os.environ)
-    return agent_config(env, application, folder), env.problems
+    env = Variables({name: value for name, value in os.environ.items() if name.startswith(("PHLARE_AGENT_", "OTEL_"))})
+    config = agent_config(env, application, folder)
+    if "version" not in dict(config.labels):
+        folder = folder or os.environ.get(PROJECT_VARIABLE) or project_folder(sys.orig_argv, os.getcwd())
+        if release := detect_release(os.environ, folder):
+            config = replace(config, detected_labels=(("release", release), ("version", release)))
+    return config, [*env.problems, *env.unknown_variables()]
 
 
 def install(config: AgentConfig) -> None:
@@ -51,13 +59,14 @@ def start() -> bool:
     """
     if (profiler := installed_profiler()) is None:
         return False
+    profiler.is_enabled = True
     if not profiler.is_running and defer_to_workers(profiler):
         return True
     profiler.ensure_started()
     return profiler.is_running
 
 
-def profile_program(application: str = "", url: str = "") -> bool:
+def profile_program(application: str = "", url: str = "", is_injected: bool = False) -> bool:
     """Install and start the profiler, and return whether it is running.
 
     Errors are reported on stderr and never raised.
@@ -65,17 +74,23 @@ def profile_program(application: str = "", url: str = "") -> bool:
     try:
         if sys.platform != "linux":
             raise OSError("the profiler needs Linux")
-        config, problems = configuration(application or program_name(sys.orig_argv or sys.argv, os.getcwd()))
+        config, problems = configuration(application or _default_service())
         for problem in problems:
             report_once(f"{problem.message} {problem.hint}")
         url = url or config.url or ("" if os.environ.get("PHLARE_AGENT_URL") else _local_server())
         if not is_server_url(url):
             raise ValueError("the server's URL is invalid; write http://host:4040")
-        install(replace(config, url=url, application=application or config.application))
+        install(replace(config, url=url, application=application or config.application, is_injected=is_injected))
         return start()
     except Exception as error:
         report_once(f"not profiled: {type(error).__name__}: {error}")
         return False
+
+
+def _default_service() -> str:
+    if naming(Variables(os.environ)) is Naming.FOLDER:
+        return os.path.splitext(os.path.basename(sys.argv[0] if sys.argv else ""))[0] or "python"
+    return program_name(sys.orig_argv or sys.argv, os.getcwd())
 
 
 def _local_server() -> str:

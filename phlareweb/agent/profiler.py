@@ -49,7 +49,8 @@ class ProcessProfiler:
         self._locks: dict[int, Any] = {}
         self._attempted_pid = 0  #: the process in which a start was last attempted
         self._has_started = False
-        atexit.register(self.stop)  # early, so that it runs last
+        self.is_enabled = True  #: False after :meth:`stop`, so that no request or fork starts the profiler again
+        atexit.register(self._exit)  # early, so that it runs last
         self.import_hooks.register("asyncio", self._hook_asyncio)
         self.import_hooks.register("gevent", self._tasks.hook_gevent)
 
@@ -69,7 +70,7 @@ class ProcessProfiler:
 
     def ensure_started(self) -> None:
         """Start profiling this process and its future forks. Each process attempts to start only once."""
-        if (pid := os.getpid()) == self._attempted_pid:
+        if (pid := os.getpid()) == self._attempted_pid or not self.is_enabled:
             return
         with self._lock:
             if pid == self._attempted_pid:
@@ -84,17 +85,32 @@ class ProcessProfiler:
         """Add labels to the current context, starting the profiler if necessary. Return the labels to restore."""
         if self._recorder is None or not self._recorder.ensure_thread():
             self.ensure_started()
-        outer = current.get()
+        return self.swap_labels(current.get().extended(pairs))
+
+    def swap_labels(self, labels: ActiveLabels) -> ActiveLabels:
+        """Set the labels of the current context, and return the previous ones.
+
+        No token is used, because a block may end in another context than it began in.
+        """
+        previous = current.get()
         if self._recorder is not None:
-            self._recorder.set_labels(outer.extended(pairs))
-        return outer
+            self._recorder.set_labels(labels)
+        return previous
 
-    def flush(self) -> None:
-        """Hand the samples so far to the uploader."""
-        if self._recorder is not None and self.is_running:
-            self._recorder.flush()
+    def flush(self) -> bool:
+        """Upload the samples so far. Return whether the server has stored them."""
+        if self._recorder is None or not self.is_running:
+            return False
+        self._recorder.flush()
+        return self._channel.flush()
 
-    def stop(self) -> None:
+    def stop(self) -> bool:
+        """Stop profiling, and upload the last samples. Return whether the server has stored them."""
+        was_running, self.is_enabled = self.is_running, False
+        self.pause()
+        return was_running and self._channel.flush(is_stopped=True)
+
+    def _exit(self) -> None:
         """Send the last samples to the uploader.
 
         A master process that was never sampled still waits for the upload of its workers' samples.
@@ -148,7 +164,7 @@ class ProcessProfiler:
             try:
                 if self.is_running and isinstance(status, int):
                     recorder.prepare_hard_exit()
-                    self.stop()
+                    self._exit()
             finally:
                 exit_now(status)
 
@@ -178,6 +194,8 @@ def _best_sampler(config: AgentConfig, import_hooks: ImportHooks) -> StackSample
     ``ctypes``.
     """
     try:
+        if "t" in sys.abiflags:  # the import alone would crash
+            raise OSError("free-threaded Python has another ABI")
         return import_module("phlareweb.agent.native_sampler").NativeSampler(config, import_hooks)
     except ImportError:
         cause = "the profiler's compiled part is missing (reinstall phlareweb with a C compiler and Python's headers)"

@@ -4,18 +4,16 @@ from __future__ import annotations
 
 import _signal  # type: ignore[import-not-found]
 import os
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from time import monotonic  # bound early, so that the flush thread does not call the program's mock
 from typing import Any
 
 from phlareweb.agent import schemas
-from phlareweb.agent.calls import Call
+from phlareweb.agent.calls import Call, now_ns
 from phlareweb.agent.config import AgentConfig, Clock
 from phlareweb.agent.delivery.channel import Channel, report_once
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile
-from phlareweb.agent.heap import read_resident_memory
 from phlareweb.agent.loops import RunningLoops
 from phlareweb.agent.python_calls import CallCounter, PythonCall
 from phlareweb.agent.recorder import Recorder
@@ -58,7 +56,7 @@ class PythonRecorder(Recorder):
         self._calls = CallCounter(self._sampler.enter_call, self._sampler.leave_call)
         self.count_query, self.call_site = self._calls.count_query, self._calls.call_site
         self._lock = _new_lock()
-        self._started_ns = self._flushed_ns = _unix_time_ns()
+        self._started_ns = self._flushed_ns = now_ns()
         self._gauges_ns = 0
         self._run = object()
         self._tasks.reset()
@@ -139,7 +137,7 @@ class PythonRecorder(Recorder):
 
     def _profiles(self, sampler: StackSampler, is_last: bool) -> list[ProcessProfile]:
         collected = sampler.collect(is_last)
-        start_ns, end_ns = self._flushed_ns, max(_unix_time_ns(), self._flushed_ns)
+        start_ns, end_ns = self._flushed_ns, now_ns()
         self._flushed_ns = end_ns
         collected.update(self._calls.take(is_last))
         wall = collected.setdefault(schemas.WALL, {})
@@ -155,7 +153,7 @@ class PythonRecorder(Recorder):
         return [
             ProcessProfile(self._cpu_schema if schema is schemas.CPU else schema, start_ns, end_ns, found)
             for schema, found in collected.items()
-            if found
+            if found or schema.is_gauge
         ]
 
 
@@ -164,16 +162,11 @@ def _memory_gauges(sampler: StackSampler, is_short_program: bool) -> SamplesBySc
 
     A short-lived program has already freed its data when it exits, so its peak is also reported as memory in use.
     """
-    resident = read_resident_memory()
-    peak = sampler.heap.peak(resident.peak)
+    peak = sampler.heap.peak(0)
     return {
-        schemas.IN_USE: peak if is_short_program else sampler.heap.in_use(resident.current),
+        schemas.IN_USE: peak if is_short_program else sampler.heap.in_use(0),
         schemas.PEAK: {key: values[:1] for key, values in peak.items()},
     }
-
-
-def _unix_time_ns() -> int:
-    return time.clock_gettime_ns(time.CLOCK_REALTIME)  # test suites often freeze `time.time`
 
 
 def _new_lock() -> Any:

@@ -5,115 +5,192 @@ from __future__ import annotations
 import _socket
 import errno
 import os
-import sys
+import struct
 import time
-from collections.abc import Iterable
-from contextlib import suppress
+from collections.abc import Iterable, Mapping
+from contextlib import ExitStack, closing, suppress
+from functools import cache
 
 from phlareweb.agent.config import AgentConfig, Clock
 from phlareweb.agent.delivery import protocol
 from phlareweb.agent.delivery.procfs import program_start_ns
 from phlareweb.agent.delivery.profiles import ProcessProfile
-from phlareweb.agent.delivery.protocol import Destination, ProcessMessage
+from phlareweb.agent.delivery.protocol import Destination, ProcessMessage, Request
 
 #: A message that exceeds the socket's buffer waits at most this long for the uploader to read it.
 _SEND_SECONDS = 1.0
-#: Added to the exit wait, for the uploader to start and to write its report.
+#: Added to each wait for a response, for the uploader to start and to write its report.
 _REPORT_SECONDS = 1.0
 #: Minimum interval between two attempts to start an uploader.
 _RESPAWN_SECONDS = 5.0
+
+# Bound early, so that the program's mocks are not called.
+_open, _close, _getpid = os.open, os.close, os.getpid
+_geteuid = getattr(os, "geteuid", int)  # on Windows, the module must still report that Linux is needed
 
 _reported: set[str] = set()
 
 
 def report_once(text: str) -> None:
-    """Write a line to stderr, unless this process has already written it or its parent wrote it before the fork.
+    """Have the uploader print a notice, which it does once for all processes. Never raises.
 
-    Never raises.
+    If there is no uploader, the notice is printed directly, unless stderr is not that of ``phlare run``: a parent may
+    be parsing this process's output.
     """
-    if text not in _reported:
-        _reported.add(text)
-        with suppress(OSError):
-            os.write(2, f"phlare: {text}\n".encode(errors="replace"))
+    if text in _reported:
+        return
+    _reported.add(text)
+    uploader = _uploader()
+    try:
+        with closing(uploader.connect()) as connection:
+            connection.sendall(protocol.encode_message(text, uploader.secret), _socket.MSG_NOSIGNAL)
+    except Exception:
+        if not uploader.is_launched or uploader.address.endswith(protocol.file_id(2)):
+            with suppress(OSError):
+                os.write(2, f"phlare: {text}\n".encode(errors="replace"))
+
+
+class _UploaderAddress:
+    """Where the uploader of this program listens.
+
+    Without ``phlare run``, processes share an uploader if they have the same user, PID namespace and stderr, like the
+    workers of one server. The uploader therefore writes its messages to the same stderr as the processes.
+    """
+
+    def __init__(self) -> None:
+        address, _, secret = os.environ.get(protocol.UPLOADER_VARIABLE, "").partition(" ")
+        self.is_launched = address.startswith(protocol.ADDRESS_PREFIX)
+        if not self.is_launched:
+            files = protocol.file_id("/proc/self/ns/pid") + protocol.file_id(2)
+            address, secret = f"{protocol.ADDRESS_PREFIX}{_geteuid():x}{files}", ""
+        self.address, self.secret = address, os.fsencode(secret) or os.urandom(protocol.SECRET_BYTES)
+        self._first_uid = _geteuid()
+
+    def connect(self) -> _socket.socket:
+        """Raises ConnectionRefusedError if no uploader is running, and OSError for other failures."""
+        connection = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
+        try:
+            connection.settimeout(_SEND_SECONDS)
+            connection.connect(f"\0{self.address}")
+            # Messages contain the token.
+            if (uid := protocol.peer_uid(connection)) not in (0, self._first_uid, _geteuid()):
+                raise PermissionError(f"the uploader's socket address is in use by user {uid}")
+        except BaseException:
+            connection.close()
+            raise
+        return connection
+
+
+_uploader = cache(_UploaderAddress)
 
 
 class Channel:
     """Sends profiles to the uploader process, and starts an uploader if none is running.
 
-    The methods never raise. They are safe in any thread, in signal handlers and after a fork.
+    Only :meth:`open` raises. The methods are safe in any thread, in signal handlers and after a fork.
     """
 
     def __init__(self, config: AgentConfig) -> None:
         self._config = config
         self._origin_pid = os.getpid()
-        self._trusted_uids = {0, os.geteuid()}
+        self._uploader = _uploader()
         self._next_spawn = 0.0
         self._source_loaded_ns = program_start_ns(self._origin_pid) if config.source else 0
-        address, _, secret = os.environ.get(protocol.UPLOADER_VARIABLE, "").partition(" ")
-        if not address.startswith(protocol.ADDRESS_PREFIX):
-            address, secret = _shared_address(), ""
-        self._address = address
-        self._secret = os.fsencode(secret) or os.urandom(protocol.SECRET_BYTES)
 
-    def open(self) -> None:
-        """Register this process with the uploader, which then accepts profiles from the process and from its forks."""
-        self._send([], is_last=False)
+    def open(self, descriptors: Mapping[str, int] | None = None) -> None:
+        """Register this process with the uploader, and pass it ``descriptors``. Raises OSError.
+
+        The uploader then accepts profiles from the process and from its forks. A program that starts the profiler
+        itself waits until the uploader has responded, so that it learns whether profiling works.
+        """
+        with closing(self._send([], Request.NOTHING, descriptors or {}, may_spawn=True)) as connection:
+            if not self._config.is_injected and _getpid() == self._origin_pid:
+                with suppress(TimeoutError):  # the uploader is slow, but it runs
+                    if not _is_acknowledged(connection, protocol.EXIT_WAIT_SECONDS):
+                        raise OSError("the uploader process has exited")
 
     def submit(self, profiles: Iterable[ProcessProfile]) -> None:
         """Send profiles to the uploader process, without waiting for the upload."""
-        self._send(list(profiles), is_last=False)
+        self._request(list(profiles), Request.NOTHING, 0)
+
+    def flush(self, is_stopped: bool = False) -> bool:
+        """Upload what the uploader has, and return whether the server stored it within ``FLUSH_WAIT_SECONDS``.
+
+        ``is_stopped`` says that this process is no longer profiled.
+        """
+        return self._request([], Request.STOP if is_stopped else Request.FLUSH, protocol.FLUSH_WAIT_SECONDS)
 
     def close(self, profiles: Iterable[ProcessProfile] = ()) -> None:
         """Send the last profiles of an exiting process to the uploader.
 
         A forked process never waits for the upload. The last process of a program waits for up to
-        ``EXIT_WAIT_SECONDS``, because a container stops when that process exits.
+        ``EXIT_WAIT_SECONDS``, because a container stops when that process exits. Ctrl-C ends the wait.
         """
-        self._send(list(profiles), is_last=True)
+        seconds = protocol.EXIT_WAIT_SECONDS if _getpid() == self._origin_pid else 0
+        with suppress(KeyboardInterrupt):
+            self._request(list(profiles), Request.EXIT, seconds)
 
-    def _send(self, profiles: list[ProcessProfile], is_last: bool) -> None:
-        config, pid = self._config, os.getpid()
-        destination = Destination(config.url, config.token, config.tenant, config.upload_seconds)
-        labels = (*config.labels, ("__clock__", "wall")) if config.clock is Clock.WALL else config.labels
-        message = ProcessMessage(
-            pid, self._origin_pid, destination, config.application, labels, profiles, is_last, self._source_loaded_ns
-        )
+    def _request(self, profiles: list[ProcessProfile], request: Request, wait_seconds: float) -> bool:
+        """Send a message, and return whether the uploader acknowledged it within ``wait_seconds``."""
+        may_spawn = bool(profiles) or request is not Request.EXIT
         try:
-            data = protocol.encode_message(message, self._secret)
-            connection = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
-            try:
-                connection.settimeout(_SEND_SECONDS)
-                if self._connect(connection, may_spawn=bool(profiles) or not is_last):
-                    connection.sendall(data, _socket.MSG_NOSIGNAL)
-                    if is_last and pid == self._origin_pid:
-                        _wait_for_release(connection)
-            finally:
-                connection.close()
+            with closing(self._send(profiles, request, {}, may_spawn)) as connection, suppress(OSError):
+                return wait_seconds > 0 and _is_acknowledged(connection, wait_seconds)
         except Exception as error:
-            report_once(f"profiles are being dropped: cannot pass them to the uploader process: {error}")
+            if may_spawn:
+                report_once(f"profiles are being dropped: cannot pass them to the uploader process: {error}")
+        return False
 
-    def _connect(self, connection: _socket.socket, may_spawn: bool) -> bool:
-        """Return whether ``connection`` is connected to an uploader. Raises OSError."""
-        if sys.platform != "linux":
-            raise OSError("profiling needs Linux")
+    def _send(
+        self, profiles: list[ProcessProfile], request: Request, descriptors: Mapping[str, int], may_spawn: bool
+    ) -> _socket.socket:
+        """Send a message and return its connection. Raises OSError."""
         try:
-            connection.connect(f"\0{self._address}")
+            connection = self._uploader.connect()
         except ConnectionRefusedError:
-            if not may_spawn:
-                return False
-            self._spawn()
-            connection.connect(f"\0{self._address}")
-        # The message contains the token.
-        if (uid := protocol.peer_uid(connection)) not in self._trusted_uids and uid != os.geteuid():
-            raise PermissionError(f"the uploader's socket address is in use by user {uid}")
-        return True
+            if may_spawn:
+                self._spawn()
+            connection = self._uploader.connect()
+        with ExitStack() as on_error, ExitStack() as afterwards:
+            on_error.callback(connection.close)
+            with suppress(OSError):
+                descriptors = {**descriptors, protocol.ROLLUP: _open("/proc/self/smaps_rollup", os.O_RDONLY)}
+                afterwards.callback(_close, descriptors[protocol.ROLLUP])
+            data = protocol.encode_message(self._message(profiles, request, tuple(descriptors)), self._uploader.secret)
+            rights = (
+                _socket.SOL_SOCKET,
+                _socket.SCM_RIGHTS,
+                struct.pack(f"{len(descriptors)}i", *descriptors.values()),
+            )
+            if rest := data[connection.sendmsg([data], [rights], _socket.MSG_NOSIGNAL) :]:
+                connection.sendall(rest, _socket.MSG_NOSIGNAL)
+            on_error.pop_all()
+        return connection
+
+    def _message(
+        self, profiles: list[ProcessProfile], request: Request, descriptors: tuple[str, ...]
+    ) -> ProcessMessage:
+        config = self._config
+        return ProcessMessage(
+            _getpid(),
+            self._origin_pid,
+            Destination(config.url, config.token, config.tenant, config.upload_seconds),
+            config.application,
+            (*config.labels, ("__clock__", "wall")) if config.clock is Clock.WALL else config.labels,
+            profiles,
+            request,
+            self._source_loaded_ns,
+            config.detected_labels,
+            config.is_injected,
+            descriptors,
+        )
 
     def _spawn(self) -> None:
         if time.monotonic() < self._next_spawn:
             return
         self._next_spawn = time.monotonic() + _RESPAWN_SECONDS
         try:
-            child = protocol.spawn_uploader(self._address)
+            child = protocol.spawn_uploader(self._uploader.address)
         except OSError as error:
             if error.errno != errno.EADDRINUSE:
                 raise
@@ -123,22 +200,7 @@ class Channel:
             os.waitpid(child, 0)
 
 
-def _wait_for_release(connection: _socket.socket) -> None:
-    """Wait until the uploader closes the connection. Ctrl-C ends the wait without a traceback."""
-    connection.settimeout(protocol.EXIT_WAIT_SECONDS + _REPORT_SECONDS)
-    with suppress(OSError, KeyboardInterrupt):
-        connection.recv(1)
-
-
-def _shared_address() -> str:
-    """Return the uploader's socket address for a program that was not started by ``phlare run``.
-
-    Processes share an uploader if they have the same user, PID namespace and stderr, like the workers of one server.
-    The uploader therefore writes its messages to the same stderr as the processes.
-    """
-    parts = [os.geteuid()]
-    for path in ("/proc/self/ns/pid", 2):
-        with suppress(OSError):
-            status = os.stat(path)
-            parts += [status.st_dev, status.st_ino]
-    return protocol.ADDRESS_PREFIX + "-".join(f"{part:x}" for part in parts)
+def _is_acknowledged(connection: _socket.socket, seconds: float) -> bool:
+    """Wait for the uploader's response. Raises OSError, which includes TimeoutError."""
+    connection.settimeout(seconds + _REPORT_SECONDS)
+    return connection.recv(1) == protocol.ACK

@@ -7,12 +7,22 @@ import selectors
 import socket
 from collections.abc import Iterator
 from contextlib import suppress
+from typing import NamedTuple
 
 from phlareweb.agent.delivery.protocol import HEADER, ProcessMessage, decode_message, peer_uid
 
 #: Each program that shares an uploader registers one secret. The least recently used are evicted.
 _MAX_SECRETS = 10_000
 _READ_BYTES = 1 << 20
+_MAX_DESCRIPTORS = 4
+
+
+class Envelope(NamedTuple):
+    """A message as it was received. The caller closes the connection and the descriptors."""
+
+    message: ProcessMessage | str
+    connection: socket.socket
+    descriptors: list[int]
 
 
 class MessageListener:
@@ -23,7 +33,7 @@ class MessageListener:
     def __init__(self, listener: socket.socket, secret: bytes = b"") -> None:
         self._listener = listener
         self._secrets = dict.fromkeys([secret] if secret else [])
-        self._buffers: dict[socket.socket, bytearray] = {}
+        self._buffers: dict[socket.socket, tuple[bytearray, list[int]]] = {}  #: bytes and descriptors so far
         self._selector = selectors.DefaultSelector()
         listener.setblocking(False)
         self._selector.register(listener, selectors.EVENT_READ)
@@ -33,9 +43,8 @@ class MessageListener:
         with suppress(OSError, AttributeError):
             self._selector.register(os.pidfd_open(pid), selectors.EVENT_READ, pid)
 
-    def receive(self, timeout: float) -> Iterator[tuple[ProcessMessage, socket.socket]]:
-        """Wait up to ``timeout`` seconds, then yield each message with its connection. The caller closes the
-        connection.
+    def receive(self, timeout: float) -> Iterator[Envelope]:
+        """Wait up to ``timeout`` seconds, then yield each message.
 
         Messages are yielded in connection order, so the messages of one process stay in the order in which they were
         sent.
@@ -52,17 +61,17 @@ class MessageListener:
             except OSError:
                 return
             connection.setblocking(False)
-            self._buffers[connection] = bytearray()
+            self._buffers[connection] = bytearray(), []
             self._selector.register(connection, selectors.EVENT_READ)
             yield from self._read(connection)
 
-    def drain_and_close(self) -> Iterator[tuple[ProcessMessage, socket.socket]]:
+    def drain_and_close(self) -> Iterator[Envelope]:
         """Reject new connections, yield the messages that have arrived, and free the address for another uploader."""
         self._listener.shutdown(socket.SHUT_RD)
         yield from self.receive(0)
         self._listener.close()
 
-    def _read(self, connection: socket.socket) -> Iterator[tuple[ProcessMessage, socket.socket]]:
+    def _read(self, connection: socket.socket) -> Iterator[Envelope]:
         try:
             body = self._read_body(connection)
         except BlockingIOError:
@@ -70,20 +79,23 @@ class MessageListener:
         except OSError:
             body = None
         self._selector.unregister(connection)
-        del self._buffers[connection]
+        _, descriptors = self._buffers.pop(connection)
         if body is None:
             connection.close()
+            for descriptor in descriptors:
+                os.close(descriptor)
         else:
-            yield decode_message(body), connection
+            yield Envelope(decode_message(body), connection, descriptors)
 
     def _read_body(self, connection: socket.socket) -> bytes | None:
         """Return the message body, or None if it is truncated or not authenticated.
 
         Raises BlockingIOError if the rest of the body has not arrived yet.
         """
-        buffer = self._buffers[connection]
-        while data := connection.recv(_READ_BYTES):
-            buffer += data
+        buffer, descriptors = self._buffers[connection]
+        while (received := socket.recv_fds(connection, _READ_BYTES, _MAX_DESCRIPTORS))[0]:
+            buffer += received[0]
+            descriptors += received[1]
             if len(buffer) >= HEADER.size:
                 secret, size = HEADER.unpack_from(buffer)
                 if not self._authenticate(connection, secret):

@@ -9,6 +9,20 @@ import time
 _FORKED_WITHOUT_EXEC = 0x40
 
 
+def read_file(pid: int, name: str) -> bytes:
+    """Return the content of ``/proc/<pid>/<name>``. It is empty if the process has exited or access is denied."""
+    try:
+        with open(f"/proc/{pid}/{name}", "rb") as file:
+            return file.read()
+    except (FileNotFoundError, ProcessLookupError, PermissionError):
+        return b""
+
+
+def cpu_seconds(pid: int) -> float:
+    """Return the CPU time of a process; 0 if it has ended."""
+    return sum(map(int, _stat(pid)[11:13])) / os.sysconf("SC_CLK_TCK")
+
+
 def start_time(pid: int) -> int | None:
     """Return the start time of a process, or None if it has exited. The start time reveals when a pid has
     been reused.
@@ -51,8 +65,4 @@ def _stat(pid: int) -> list[bytes]:
     """Return the fields of ``/proc/<pid>/stat`` that follow the process name. The name may contain spaces and
     parentheses.
     """
-    try:
-        with open(f"/proc/{pid}/stat", "rb") as file:
-            return file.read().rpartition(b")")[2].split()
-    except (FileNotFoundError, ProcessLookupError):
-        return []
+    return read_file(pid, "stat").rpartition(b")")[2].split()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from typing import NamedTuple, TypeAlias
 
 # These are sent with `marshal`, which accepts exact built-in types only: no subclasses of tuple, dict, str or int.
@@ -27,9 +28,22 @@ class ProfileSchema(NamedTuple):
 
 
 class ProcessProfile(NamedTuple):
-    """The samples of one process between two Unix timestamps."""
+    """The samples of one process between two readings of ``CLOCK_MONOTONIC``.
+
+    The times become Unix times only when the profile is encoded, so a step of the wall clock has no lasting effect.
+    """
 
     schema: ProfileSchema
     start_ns: int
     end_ns: int
     samples: Samples
+
+    def shifted(self, offset_ns: int) -> ProcessProfile:
+        """Return the profile with ``offset_ns`` added to both times."""
+        return self._replace(start_ns=self.start_ns + offset_ns, end_ns=self.end_ns + offset_ns)
+
+
+def unix_offset_ns() -> int:
+    """Return the current difference between Unix time and ``CLOCK_MONOTONIC``."""
+    # Preemption between the two readings can only make a difference too small.
+    return max(time.time_ns() - time.monotonic_ns() for _ in range(3))

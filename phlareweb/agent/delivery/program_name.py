@@ -1,4 +1,4 @@
-"""Derives the default service name from a command line."""
+"""Reads a command line: the default service name, the project's folder and the interpreter's options."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ _GENERIC_NAMES = frozenset(
     {"", "-", "__main__", "api", "app", "application", "asgi", "bash", "config", "main", "manage", "run", "server"}
     | {"sh", "src", "wsgi"}
 )
+_GENERIC_SCRIPTS = frozenset({"__main__", "app", "asgi", "main", "manage", "run", "server", "wsgi"})
 #: Servers that take the application as an argument.
 _SERVERS = frozenset({"daphne", "granian", "gunicorn", "hypercorn", "uvicorn", "waitress-serve"})
 _CELERY = frozenset({"celery", "celeryd"})
@@ -45,9 +46,48 @@ def program_name(command: Sequence[str], folder: str | os.PathLike[str]) -> str:
     return os.path.basename(os.path.normpath(folder)) or "python" if found in _GENERIC_NAMES else found
 
 
+def folder_name(command: Sequence[str], folder: str) -> str:
+    """Return the name under ``PHLARE_AGENT_NAMING=folder``: that of a Python script, or else that of the folder."""
+    scripts = [word for word in command[1:] if word.endswith(".py")]
+    if scripts and os.path.basename(command[0]).startswith("python"):
+        folder, script = os.path.split(os.path.normpath(os.path.join(folder, scripts[0])))
+        if (name := script.removesuffix(".py")) not in _GENERIC_SCRIPTS:
+            return name
+    return os.path.basename(folder) or "python"
+
+
+def project_folder(command: Sequence[str], folder: str) -> str:
+    """Return the folder of the Python script that ``command`` runs, or else the working directory ``folder``."""
+    words = unwrap(command)
+    script = _script(words[1:] if is_python(words) else words)
+    return os.path.dirname(os.path.join(folder, script)) if script.endswith(".py") else folder
+
+
 def is_python(command: Sequence[str]) -> bool:
     """Return whether the first word is a Python interpreter."""
     return bool(command) and re.fullmatch(_PYTHON, os.path.basename(command[0])) is not None
+
+
+def isolating_flag(command: Sequence[str], shebang: Sequence[str] = ()) -> str:
+    """Return the Python option that would prevent the profiler from being injected, if there is one.
+
+    Both the command line and the script's shebang line are checked.
+    """
+    words = unwrap([*shebang, *command])
+    arguments = iter(words[1:] if is_python(words) else ())
+    for word in arguments:
+        if not word.startswith("-") or word == "-":
+            break
+        flags, option, value = (*re.split("([cmWX])", word, maxsplit=1), "", "")[:3]
+        if word.startswith("--"):
+            continue
+        if found := re.search("[IES]", flags):
+            return f"-{found[0]}"
+        if option in ("c", "m"):
+            break
+        if option and not value:
+            next(arguments, None)
+    return ""
 
 
 def unwrap(command: Sequence[str]) -> list[str]:

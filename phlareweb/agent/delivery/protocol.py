@@ -5,32 +5,55 @@ user can connect to such an address. The uploader therefore decodes a message on
 trusted if it runs as root or as the uploader's user, or if it knows the secret of a trusted sender. The secret lets a
 forked process send profiles after it has dropped its privileges.
 
+The body of a message is a marshalled :class:`ProcessMessage`, or a string: a notice for the uploader to print.
+
 This module uses ``_socket``, because gevent and test plugins do not patch that module and it has no imports.
 """
 
 from __future__ import annotations
 
+import _signal  # type: ignore[import-not-found]
 import _socket
 import marshal
 import os
 import struct
 import sys
+from enum import IntEnum
 from typing import NamedTuple
 
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, ProfileSchema
 
 #: Part of every address, so that processes of incompatible releases never share an uploader.
-ADDRESS_PREFIX = "phlare-uploader-2-"
+ADDRESS_PREFIX = "phlare-uploader-3-"
 #: ``phlare run`` passes the address and the secret of its uploader in this variable, separated by a space.
 UPLOADER_VARIABLE = "_PHLARE_UPLOADER"
+#: ``phlare run`` passes the project's folder in this variable, so that all processes find the same git commit.
+PROJECT_VARIABLE = "_PHLARE_PROJECT"
+#: How long ``agent.flush`` and ``agent.stop`` wait for the server.
+FLUSH_WAIT_SECONDS = 10.0
+#: The uploader sends this before it closes a connection, unless the request has failed.
+ACK = b"+"
 #: How long the last process of a program waits at exit for the server.
 EXIT_WAIT_SECONDS = 2.0
 
+#: The name under which a process passes the descriptor of its ``smaps_rollup``.
+ROLLUP = "rollup"
+
 SECRET_BYTES = 16
 HEADER = struct.Struct(f"!{SECRET_BYTES}sI")  #: the secret and the size of the body
+_BLOCKED_SIGNALS = (_signal.SIGINT, _signal.SIGTERM)
 _PEER_CREDENTIALS = struct.Struct("iII")
 #: All supported Python versions read and write this version of the format.
 _MARSHAL_VERSION = 4
+
+
+class Request(IntEnum):
+    """What the sender of a message wants, besides the delivery of its profiles."""
+
+    NOTHING = 0
+    FLUSH = 1  #: upload now, and acknowledge once the server has stored everything
+    STOP = 2  #: as FLUSH; the process runs on without the profiler
+    EXIT = 3  #: the process is exiting
 
 
 class Destination(NamedTuple):
@@ -51,25 +74,43 @@ class ProcessMessage(NamedTuple):
     service: str
     labels: LabelPairs
     profiles: list[ProcessProfile]
-    is_last: bool  #: the process is exiting
+    request: Request
     #: The Unix time after which the process loaded its code, if source text is to be sent. Otherwise 0.
     source_loaded_ns: int = 0
+    detected_labels: LabelPairs = ()  #: see ``AgentConfig.detected_labels``
+    is_injected: bool = False
+    #: The names of the file descriptors that are passed with the message, in order.
+    descriptors: tuple[str, ...] = ()
 
 
-def encode_message(message: ProcessMessage, secret: bytes) -> bytes:
+def encode_message(message: ProcessMessage | str, secret: bytes) -> bytes:
     """Return header and body. Raises ValueError if a profile contains anything but built-in types."""
-    profiles = [(tuple(schema), *rest) for schema, *rest in message.profiles]
-    fields = {**message._asdict(), "destination": tuple(message.destination), "profiles": profiles}
-    body = marshal.dumps(fields, _MARSHAL_VERSION)
+    if isinstance(message, str):
+        body = marshal.dumps(message, _MARSHAL_VERSION)
+    else:
+        fields = message._asdict()
+        fields["profiles"] = [(tuple(schema), *rest) for schema, *rest in message.profiles]
+        fields["destination"], fields["request"] = tuple(message.destination), int(message.request)
+        body = marshal.dumps(fields, _MARSHAL_VERSION)
     return HEADER.pack(secret, len(body)) + body
 
 
-def decode_message(body: bytes) -> ProcessMessage:
+def decode_message(body: bytes) -> ProcessMessage | str:
     """Decode the body of an authenticated message."""
-    fields = marshal.loads(body)
-    fields["destination"] = Destination(*fields["destination"])
+    if isinstance(fields := marshal.loads(body), str):
+        return fields
+    fields["destination"], fields["request"] = Destination(*fields["destination"]), Request(fields["request"])
     fields["profiles"] = [ProcessProfile(ProfileSchema(*schema), *rest) for schema, *rest in fields["profiles"]]
     return ProcessMessage(**fields)
+
+
+def file_id(file: int | str) -> str:
+    """Return the part of an address that identifies a file. Every address ends with that of the uploader's stderr."""
+    try:
+        status = os.stat(file)
+    except OSError:
+        return "-none"
+    return f"-{status.st_dev:x}-{status.st_ino:x}"
 
 
 def peer_uid(connection: _socket.socket) -> int:
@@ -91,6 +132,8 @@ def spawn_uploader(address: str, *arguments: str) -> int:
     when this function returns. Raises OSError; the error is EADDRINUSE if another process has already started an
     uploader at that address.
     """
+    if sys.platform != "linux":
+        raise OSError("the profiler needs Linux")
     listener = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
     try:
         listener.bind(f"\0{address}")
@@ -101,7 +144,8 @@ def spawn_uploader(address: str, *arguments: str) -> int:
         python = _interpreter()
         actions = [(os.POSIX_SPAWN_DUP2, listener.fileno(), 0), (os.POSIX_SPAWN_OPEN, 1, os.devnull, os.O_WRONLY, 0)]
         command = [python, *options, script, *arguments]
-        return os.posix_spawn(python, command, os.environ, file_actions=actions, setsid=True)
+        # Until the uploader has its own session, it would also receive the program's Ctrl-C.
+        return os.posix_spawn(python, command, os.environ, file_actions=actions, setsigmask=_BLOCKED_SIGNALS)
     finally:
         listener.close()
 

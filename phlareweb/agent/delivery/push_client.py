@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import json
 import ssl
+from contextlib import suppress
 from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
 from urllib.parse import unquote, unquote_to_bytes, urlsplit
 
@@ -14,10 +15,18 @@ TIMEOUT_SECONDS = 10.0
 _PATH = "/push.v1.PusherService/Push"
 _MAX_RESPONSE_BYTES = 1 << 16
 _MAX_REASON_LENGTH = 300
+#: These reasons have the status 429, but the same request would be rejected again.
+_FINAL_REASONS = ("series_limit", "body_too_large")
+_STARTING = "The server is starting"
 
 
 class PushError(Exception):
     """A push failed. The message states the cause and contains no credentials."""
+
+    def __init__(self, message: str, reason: str = "") -> None:
+        super().__init__(message)
+        #: Equal for all failures of one kind, whatever the details in their messages.
+        self.kind = reason or message.partition(":")[0]
 
 
 class PushRejectedError(PushError):
@@ -26,6 +35,10 @@ class PushRejectedError(PushError):
 
 class ServerBusyError(PushError):
     """The server or a proxy returned a retryable status."""
+
+
+class ServerStartingError(PushError):
+    """The server is starting, and will accept the push afterwards."""
 
 
 def public_url(url: str) -> str:
@@ -63,12 +76,22 @@ class PushClient:
         except TimeoutError as error:
             raise PushError(f"no response within {TIMEOUT_SECONDS:g} s") from error
         except OSError as error:
+            if isinstance(error, ConnectionError) and self._is_local_server_running():
+                raise ServerStartingError(_STARTING) from error
             raise PushError(error.strerror or str(error)) from error
         except HTTPException as error:
             raise PushError(f"invalid HTTP exchange ({type(error).__name__})") from error
         except ValueError as error:  # its message would repeat the header
             raise PushRejectedError("the URL or the tenant contains characters that HTTP does not allow") from error
         self._check(response, content)
+
+    def _is_local_server_running(self) -> bool:
+        """Return whether this user has started ``phlareweb up`` for the URL. It is registered before it listens."""
+        from phlareweb.host import local_servers  # slow to import
+
+        with suppress(OSError, RuntimeError):  # the user has no readable home folder
+            return local_servers.at(self._url.geturl(), local_servers.running()) is not None
+        return False
 
     def _post(self, body: bytes) -> tuple[HTTPResponse, bytes]:
         host, port = self._url.hostname or "", self._url.port
@@ -98,11 +121,15 @@ class PushClient:
                 f"HTTP {status} redirect to {self._redact(target)}, which is not followed: configure the final URL"
             )
         try:
-            reason = str(json.loads(content)["message"])
+            text = str(json.loads(content)["message"])
         except (ValueError, KeyError, TypeError):
-            reason = response.reason
-        error_type = ServerBusyError if status in (408, 429) or status >= 500 else PushRejectedError
-        raise error_type(f"HTTP {status}: {self._redact(reason).rstrip('.')}")
+            text = response.reason
+        if status == 503 and text.startswith(_STARTING):
+            raise ServerStartingError(_STARTING)
+        reason = response.getheader("Phlare-Reason", "")
+        can_succeed = (status in (408, 429) or status >= 500) and status != 501 and reason not in _FINAL_REASONS
+        error_type = ServerBusyError if can_succeed else PushRejectedError
+        raise error_type(f"HTTP {status}: {self._redact(text).rstrip('.')}", reason)
 
     def _redact(self, text: str) -> str:
         for secret in filter(None, self._secrets):

@@ -17,10 +17,17 @@ from pathlib import Path
 from urllib.parse import urlencode
 
 from phlareweb.agent.delivery.profiles import ProcessProfile
-from phlareweb.agent.delivery.push_client import PushError, public_url
+from phlareweb.agent.delivery.push_client import (
+    PushError,
+    PushRejectedError,
+    ServerBusyError,
+    ServerStartingError,
+    public_url,
+)
 from phlareweb.agent.delivery.run_profile import RunProfile, cache_path, prune_cache, top_functions
 
 _MS_NS = 1_000_000
+_MAX_NOTICES = 100
 _NOT_LOADED = (
     "not profiled: no Python process loaded the profiler. The program must use Python 3.11 or later, must "
     "not use the options -I, -E or -S, and must not override the PYTHONPATH that phlare run sets."
@@ -46,12 +53,19 @@ def say(*lines: str) -> None:
 
 
 class Reporter:
-    """A reporter that prints only upload failures. Each distinct cause is reported once."""
+    """A reporter that prints only notices and upload failures. Each distinct cause is reported once."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._causes: set[tuple[str, str]] = set()
-        self._is_failing = False
+        self._notices: set[str] = set()
+        self._error: PushError | None = None  #: of the latest attempt
+
+    def notice(self, text: str) -> None:
+        """Print ``text``, unless it has been printed for any process."""
+        if text not in self._notices and len(self._notices) < _MAX_NOTICES:
+            self._notices.add(text)
+            say(f"phlare: {text}")
 
     def record(self, labels: Mapping[str, str], profiles: Iterable[ProcessProfile]) -> None:
         """Called for each message from a profiled process."""
@@ -59,11 +73,15 @@ class Reporter:
     def upload_ended(self, url: str, error: PushError | None) -> None:
         """Called after each upload attempt, from any thread."""
         with self._lock:
-            was_failing, self._is_failing = self._is_failing, error is not None
+            # One outage has many symptoms, but each kind of rejection loses data.
+            is_news = type(self._error) not in (PushError, ServerBusyError) or isinstance(error, PushRejectedError)
+            self._error = error
             if error is None:
                 self._on_success(public_url(url))
-            elif not was_failing and (cause := (url, str(error).partition(":")[0])) not in self._causes:
-                self._causes.add(cause)
+            elif isinstance(error, ServerStartingError):
+                self.notice(f"{public_url(url)} is starting. Profiles are sent when it is ready, even after exit.")
+            elif is_news and (url, error.kind) not in self._causes:
+                self._causes.add((url, error.kind))
                 say(f"phlare: cannot upload profiles to {public_url(url)}: {error}.{self._fallback()}")
 
     def checkpoint(self) -> None:
@@ -71,6 +89,9 @@ class Reporter:
 
     def finish(self, is_complete: bool) -> None:
         """Called when the program has exited. ``is_complete`` is true if the server stored all its profiles."""
+
+    def delivered(self) -> None:
+        """Called after :meth:`finish`, once the server has stored all profiles."""
 
     def _on_success(self, url: str) -> None:
         """Called when the server at ``url`` has stored a profile."""
@@ -90,6 +111,7 @@ class RunReporter(Reporter):
         self._series: dict[str, set[str]] = {}  #: values by label, for the selector of this run
         self._url = ""  #: of the server, once it has stored a profile
         self._has_ended = False
+        self._backups: list[Path] = []  #: saved in case a server that is starting never gets ready
 
     def record(self, labels: Mapping[str, str], profiles: Iterable[ProcessProfile]) -> None:
         """Merge the profiles into the profile of the whole run."""
@@ -109,11 +131,19 @@ class RunReporter(Reporter):
         with self._lock:
             self._has_ended = True
             if not self._series:
-                say(f"phlare: {_NOT_LOADED}")
+                if not self._notices:
+                    self.notice(_NOT_LOADED)
                 return
             paths = self._save() if self.options.output or not self._url else []
+            if isinstance(self._error, ServerStartingError) and not self.options.output:
+                self._backups = paths
             if os.isatty(2):
                 say(*self._summary(paths, is_complete))
+
+    def delivered(self) -> None:
+        """Delete the backup, because pushing it would count the run twice."""
+        for path in self._backups:
+            path.unlink(missing_ok=True)
 
     def _on_success(self, url: str) -> None:
         if not self._url and not self._has_ended:
@@ -146,13 +176,13 @@ class RunReporter(Reporter):
         lines = top_functions(self.options.service, profile)
         if self._url:
             missing = "" if is_complete else " (the server did not receive the whole profile)"
-            lines.append(f"This run{missing}: {self._run_link(profile)}")
-        lines += [f"Saved: {path}" for path in paths]
-        if paths and not self._url:
+            lines.append(f"This run{missing}: {self._run_link()}")
+        lines += [f"{'Saved until the server is ready' if self._backups else 'Saved'}: {path}" for path in paths]
+        if paths and not self._url and not isinstance(self._error, ServerStartingError):
             lines.append(f"Open it on the Upload page of a server (phlareweb up), or push it: {self._push_command()}")
         return lines
 
-    def _run_link(self, profile: ProcessProfile) -> str:
+    def _run_link(self) -> str:
         """Return a link to this run's profile.
 
         The link selects the run by its host, process numbers and time range. This selection is unambiguous, because
@@ -161,7 +191,7 @@ class RunReporter(Reporter):
         parameters = {
             "query": _selector(self._series),
             "from": self.options.start_ns // _MS_NS,
-            "until": max(profile.end_ns, time.time_ns()) // _MS_NS + 1,
+            "until": time.time_ns() // _MS_NS + 1,
         }
         return f"{self._url}/explore?{urlencode(parameters)}"
 

@@ -11,7 +11,8 @@ from pathlib import Path
 
 from phlareweb.agent.delivery.accumulator import ProfileAccumulator, add_samples
 from phlareweb.agent.delivery.pprof import encode_pprof
-from phlareweb.agent.delivery.profiles import SPAN_ID, TRACE_ID, ProcessProfile, ProfileSchema, Samples
+from phlareweb.agent.delivery.profiles import SPAN_ID, TRACE_ID, ProcessProfile, ProfileSchema, Samples, unix_offset_ns
+from phlareweb.agent.delivery.resident_memory import RESIDENT
 from phlareweb.host.user_folders import user_cache_folder
 
 #: Distinct samples per saved profile, which bounds the uploader's memory and the file, however long the program runs.
@@ -29,13 +30,15 @@ class RunProfile:
 
     def __init__(self) -> None:
         self._sums: dict[ProfileSchema, ProfileAccumulator] = {}
-        self._snapshots: dict[str, ProcessProfile] = {}  #: the latest memory in use, by process number
+        self._snapshots: dict[tuple[str, ProfileSchema], ProcessProfile] = {}  #: the latest heap, by process number
 
     def add(self, process: str, profile: ProcessProfile) -> None:
         """Add a profile of the process with the number ``process``."""
         schema = profile.schema._replace(period=0)
+        if schema == RESIDENT:
+            return
         if schema.name == _MEMORY and schema.is_gauge:
-            self._snapshots[process] = profile
+            self._snapshots[process, schema] = profile
         elif schema.name in (_CPU, _MEMORY) or (schema.name == _WALL and not self._has(_CPU)):
             self._sums.setdefault(schema, ProfileAccumulator(profile.schema, MAX_SAMPLES)).add(_without_spans(profile))
 
@@ -53,7 +56,7 @@ class RunProfile:
             suffix = _SUFFIX if path.name.endswith(_SUFFIX) else path.suffix
             files[path.with_name(f"{path.name.removesuffix(suffix)}.memory{suffix}")] = memory
         for target, profile in files.items():
-            target.write_bytes(encode_pprof(profile))
+            target.write_bytes(encode_pprof(profile.shifted(unix_offset_ns()) if profile.end_ns else profile))
         return list(files)
 
     def _has(self, name: str) -> bool:

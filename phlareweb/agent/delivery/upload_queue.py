@@ -6,8 +6,9 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable
+from dataclasses import dataclass
 
-from phlareweb.agent.delivery.push_client import PushError, PushRejectedError, ServerBusyError
+from phlareweb.agent.delivery.push_client import PushError, PushRejectedError, ServerBusyError, ServerStartingError
 
 #: While the server is unavailable, the oldest requests beyond either limit are dropped.
 MAX_REQUESTS = 60
@@ -17,8 +18,17 @@ _FIRST_BACKOFF_SECONDS, _MAX_BACKOFF_SECONDS = 0.25, 10.0
 _QUIET_ATTEMPTS = 5
 
 
+@dataclass(slots=True, eq=False)
+class _Request:
+    body: bytes
+    failures: int = 0  #: error responses to this request
+
+
 class UploadQueue:
-    """Sends requests in order. A retry is safe because the server identifies a profile by its content."""
+    """Sends requests in order. A retry is safe because the server identifies a profile by its content.
+
+    Later requests overtake one that keeps getting error responses, in case its content is the cause.
+    """
 
     def __init__(self, push: Callable[[bytes], None], on_result: Callable[[PushError | None], None]) -> None:
         """Create the queue.
@@ -27,34 +37,33 @@ class UploadQueue:
         is worth reporting.
         """
         self._push, self._on_result = push, on_result
-        self._requests: deque[bytes] = deque()
+        self._requests: deque[_Request] = deque()
         self._changed = threading.Condition()
         self._attempt_start: float | None = None  #: monotonic time; None between attempts
         self._error: PushError | None = None  #: of the latest attempt
-        self._dropped = 0
+        self.dropped = 0  #: requests that were rejected or evicted
         threading.Thread(target=self._run, daemon=True).start()
 
     def put(self, body: bytes) -> None:
         """Queue a request. If the sender thread is waiting to retry, wake it up."""
         with self._changed:
-            self._requests.append(body)
-            while len(self._requests) > MAX_REQUESTS or sum(map(len, self._requests)) > MAX_BYTES:
+            self._requests.append(_Request(body))
+            while len(self._requests) > MAX_REQUESTS or sum(len(one.body) for one in self._requests) > MAX_BYTES:
                 self._requests.popleft()
-                self._dropped += 1
+                self.dropped += 1
             self._changed.notify_all()
 
     @property
     def is_complete(self) -> bool:
         """Whether the server has stored every request so far."""
         with self._changed:
-            return not self._requests and not self._dropped
+            return not self._requests and not self.dropped
 
     def flush(self, seconds: float) -> PushError | None:
         """Retry immediately, and wait up to ``seconds`` for the queue to empty. If requests remain, return the reason.
 
-        The wait ends early if the server is unreachable. The timeout is measured from the start of the current attempt.
-        This method therefore returns immediately if the server has already been unresponsive for longer than the
-        timeout.
+        The wait ends early if the server is unreachable or starting. The timeout is measured from the start of the
+        current attempt, so there is no wait if the server has already been unresponsive for that long.
         """
         with self._changed:
             if not self._requests:
@@ -66,7 +75,7 @@ class UploadQueue:
             return (self._error or PushError(f"no response within {seconds:g} s")) if self._requests else None
 
     def _is_settled(self) -> bool:
-        is_unreachable = self._attempt_start is None and type(self._error) is PushError
+        is_unreachable = self._attempt_start is None and type(self._error) in (PushError, ServerStartingError)
         return not self._requests or is_unreachable
 
     def _run(self) -> None:
@@ -74,8 +83,10 @@ class UploadQueue:
         while True:
             with self._changed:
                 self._changed.wait_for(lambda: self._requests)
-                body, self._attempt_start = self._requests[0], time.monotonic()
-            error = self._attempt(body)
+                request = min(self._requests, key=lambda one: max(one.failures, _QUIET_ATTEMPTS - 1))
+                self._attempt_start = time.monotonic()
+            error = self._attempt(request.body)
+            request.failures += isinstance(error, ServerBusyError)
             is_final = error is None or isinstance(error, PushRejectedError)
             failures = 0 if is_final else failures + 1
             if not isinstance(error, ServerBusyError) or failures >= _QUIET_ATTEMPTS:
@@ -85,9 +96,9 @@ class UploadQueue:
                 self._changed.notify_all()
                 if not is_final:
                     self._changed.wait(min(_FIRST_BACKOFF_SECONDS * 2 ** min(failures - 1, 8), _MAX_BACKOFF_SECONDS))
-                elif self._requests and self._requests[0] is body:
-                    self._requests.popleft()
-                    self._dropped += error is not None
+                elif request in self._requests:
+                    self._requests.remove(request)
+                    self.dropped += error is not None
 
     def _attempt(self, body: bytes) -> PushError | None:
         try:

@@ -16,6 +16,7 @@ _START_SECONDS = 0.25
 
 def main() -> None:
     """Detach from the profiled program, then upload its profiles until the program exits."""
+    os.setsid()  # not by `posix_spawn`, which lacks this option in conda's and uv's builds
     # The program must not see a child that it did not start, so this happens before any slow import.
     if os.fork():
         os._exit(0)

@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 _HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path[:] = [folder for folder in sys.path if os.path.abspath(folder or ".") != _HERE]
 
+_PROTOCOL = "phlareweb.agent.delivery.protocol"
+_ADDRESS, _, _SECRET = os.environ.get("_PHLARE_UPLOADER", "").partition(" ")
 #: The interpreter looks for ``threading`` at exit to join threads, whoever imported it.
 _NEVER_HIDDEN = ("phlareweb", "threading", *sys.builtin_module_names)
 
@@ -81,10 +83,38 @@ class _PackageLender:
         return finder.find_spec(name, [os.path.dirname(os.path.dirname(os.path.dirname(_HERE)))])
 
 
+def _report(text: str) -> None:
+    """Send a notice to the uploader. This is ``channel.report_once`` for interpreters that cannot import it."""
+    import _socket
+    import marshal
+
+    body, connection = marshal.dumps(text, 2), _socket.socket(_socket.AF_UNIX)
+    try:
+        connection.settimeout(1)
+        connection.connect("\0" + _ADDRESS)
+        connection.sendall(_SECRET.encode() + len(body).to_bytes(4, "big") + body)
+    except OSError:
+        pass  # `phlare run` has ended, and a parent may be parsing this process's stderr
+    finally:
+        connection.close()
+
+
+def _is_subinterpreter() -> bool:
+    """Return whether this is not the main interpreter. Python 3.11 has no function for this."""
+    signal = __import__("_signal")
+    try:
+        signal.signal(signal.SIGKILL, signal.SIG_DFL)  # always fails, but only the main interpreter asks the kernel
+    except OSError:
+        return False
+    except ValueError:
+        pass
+    return True
+
+
 def _start_profiler() -> None:
     if sys.version_info < (3, 11):  # noqa: UP036
-        raise RuntimeError("Python 3.11 or later is needed")
-    if any("multiprocessing.resource_tracker" in argument for argument in sys.orig_argv):
+        raise RuntimeError("a process uses Python " + sys.version.split()[0] + ", but 3.11 or later is needed")
+    if _is_subinterpreter() or any("multiprocessing.resource_tracker" in argument for argument in sys.orig_argv):
         return
     path, loaded = sys.path[:], {name.partition(".")[0] for name in sys.modules}
     # The standard library comes first, so that the profiler does not import the project's modules either.
@@ -92,7 +122,12 @@ def _start_profiler() -> None:
     sys.path[:] = sorted(path, key=lambda folder: folder != library and os.path.basename(folder) != "lib-dynload")
     sys.meta_path.append(_PackageLender)
     try:
-        __import__("phlareweb.agent.process", fromlist=["profile_program"]).profile_program()
+        process = __import__("phlareweb.agent.process", fromlist=["profile_program"])
+        if _ADDRESS and not _ADDRESS.startswith(getattr(sys.modules.get(_PROTOCOL), "ADDRESS_PREFIX", " ")):
+            _report("the program has its own, different version of phlareweb, so -o and the summary miss its samples")
+            process.profile_program()
+        else:
+            process.profile_program(is_injected=True)
     finally:
         sys.path[:] = path
         visible = loaded.union(_NEVER_HIDDEN)
@@ -114,5 +149,5 @@ def _run_next_sitecustomize() -> None:
 try:
     _start_profiler()
 except Exception as error:  # the profiler must never stop a program
-    sys.stderr.write("phlare: not profiled: " + type(error).__name__ + ": " + str(error) + "\n")
+    _report("not profiled: " + type(error).__name__ + ": " + str(error))
 _run_next_sitecustomize()

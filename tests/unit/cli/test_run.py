@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from ingest.cli.run import isolating_flag, run
+from ingest.cli.run import run
+from phlareweb.agent.delivery.program_name import isolating_flag
 
 
 @pytest.mark.parametrize(
