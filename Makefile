@@ -14,7 +14,7 @@ OXLINT := oxlint@1.99.0
 AS_ROOT ?=
 
 .DEFAULT_GOAL := help
-.PHONY: help up shell fix test test-all test-external test-alone check lint kernels pictures integration profilecli clients chaos chaos-hosts collector containers bench bench-ui soak model replay fuzz browser clean distclean
+.PHONY: help up shell fix test test-all test-external test-alone check lint docs reference kernels pictures integration profilecli clients chaos chaos-hosts collector containers bench bench-ui soak model replay fuzz browser clean distclean
 .DELETE_ON_ERROR:
 
 help:  ## List the targets
@@ -68,6 +68,13 @@ lint: $(VENV)/dev.stamp  ## Run the checks that need no tests: format, lint, typ
 	$(BIN)/mypy
 	$(BIN)/python manage.py check
 	$(BIN)/python manage.py makemigrations --check --dry-run
+
+docs: reference $(VENV)/docs.stamp  ## Build the manual into build/docs; a broken link fails the build
+	$(BIN)/python -m sphinx --quiet --fail-on-warning --nitpicky --fresh-env --conf-dir docs --doctree-dir build/doctrees . build/docs
+	@echo "Open $(CURDIR)/build/docs/index.html"
+
+reference: $(VENV)/dev.stamp  ## Write the reference pages of settings, limits and commands from the code
+	$(BIN)/python -m docs.generate
 
 # Compile the kernels once; otherwise every parallel test worker would compile them.
 kernels: $(VENV)/dev.stamp
@@ -172,6 +179,10 @@ $(VENV)/dev.stamp: requirements-dev.txt $(VENV)/runtime.stamp | $(VENV)/native.s
 		$(INSTALL) -r requirements-dev.txt; }
 	@$(BIN)/python -W ignore -m compileall -qq -j 0 -x '$(UNUSED)' $(VENV)/lib || true
 	@cat requirements.txt requirements-dev.txt > $@
+
+$(VENV)/docs.stamp: docs/requirements.txt | $(VENV)/dev.stamp
+	@cmp -s $< $@ || { $(INSTALL) -r $<; }
+	@cp $< $@
 
 # Install pip without bytecode: venv would compile all of it, which takes longer than installing all other packages.
 PIP_WHEEL := import ensurepip, glob, sysconfig; \

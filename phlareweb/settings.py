@@ -1,4 +1,4 @@
-"""Settings for all processes, read once from ``PHLARE_*`` variables. docs/reference/configuration.md lists them.
+"""Settings for all processes, read once from ``PHLARE_*`` variables. docs/reference/settings.md lists them.
 
 This module must import quickly, because the supervisor, the scheduler and every command load it. A test checks that it
 does not import numpy, numba or pyarrow. Invalid values never raise; see :mod:`phlareweb.config.env`.

@@ -175,7 +175,7 @@ class Variables:
         for name in sorted(self.variables):
             if name.startswith(PREFIX) and name not in self.declared:
                 near = difflib.get_close_matches(name, self.declared, n=1)
-                hint = f"Did you mean {near[0]}?" if near else "docs/reference/configuration.md lists every variable."
+                hint = f"Did you mean {near[0]}?" if near else "docs/reference/settings.md lists every variable."
                 yield Problem(ProblemId.UNKNOWN_VARIABLE, name, f"{name} is not a setting and has no effect.", hint)
 
     def _whole_number(self, text: str) -> int | str:

@@ -1,4 +1,4 @@
-"""The commands of docs/how-to/operations.md back up a running database and restore it elsewhere.
+"""The commands of docs/how-to/backup.md back up a running database and restore it elsewhere.
 
 The restored database has every profile exactly once.
 """
@@ -45,7 +45,7 @@ def running(data_dir: Path) -> Iterator[Cluster]:
 
 def commands() -> list[str]:
     """Return the page's two scripts: backup and restore."""
-    page = (ROOT / "docs" / "how-to" / "operations.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs" / "how-to" / "backup.md").read_text(encoding="utf-8")
     return re.findall(r"```sh\n(.*?)```", page.partition("\n## Backup\n")[2], re.DOTALL)[:2]
 
 

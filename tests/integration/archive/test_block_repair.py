@@ -1,4 +1,4 @@
-"""The rows of the failure table in docs/how-to/operations.md, in sequence on one cluster.
+"""The rows of the failure table in docs/how-to/backup.md, in sequence on one cluster.
 
 A damaged database and damaged blocks with replicas are tested in separate files in this folder.
 """

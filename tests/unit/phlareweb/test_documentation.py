@@ -1,23 +1,14 @@
-"""docs/reference/configuration.md and the code say the same."""
+"""Every setting is described, and has an effect."""
 
 import re
+import tomllib
 from dataclasses import fields
 from pathlib import Path
 
 from ingest.config import IngestConfig
-from phlareweb.config.env import DeclaredVariable
 from phlareweb.settings import PHLARE_ENVIRONMENT
 
 ROOT = Path(__file__).resolve().parents[3]
-ROW = re.compile(r"^\| `(PHLARE_\w+)` \| (.*?) ?\| (.+?) \| (.+) \|$", re.MULTILINE)
-
-
-def documented() -> dict[str, DeclaredVariable]:
-    """Return the rows of all tables."""
-    text = (ROOT / "docs" / "reference" / "configuration.md").read_text(encoding="utf-8")
-    rows = [DeclaredVariable(name, default, unit) for name, default, unit, _ in ROW.findall(text)]
-    assert len(rows) == len({row.name for row in rows}), "a variable is documented twice"
-    return {row.name: row for row in rows}
 
 
 def words_of_code(pattern: str, *folders: str) -> set[str]:
@@ -26,8 +17,10 @@ def words_of_code(pattern: str, *folders: str) -> set[str]:
     return {word for path in files for word in re.findall(pattern, path.read_text(encoding="utf-8"))}
 
 
-def test_every_variable_is_documented_with_its_default_and_unit_and_no_other_is():
-    assert documented() == PHLARE_ENVIRONMENT.declared
+def test_every_variable_is_described_once_and_no_other_is():
+    sections = tomllib.loads((ROOT / "phlareweb" / "config" / "descriptions.toml").read_text(encoding="utf-8"))
+    declared = {name.removesuffix("_FILE") for name in PHLARE_ENVIRONMENT.declared if "PHLARE_LIMIT_" not in name}
+    assert sorted(name for section in sections.values() for name in section) == sorted(declared)
 
 
 def test_every_field_of_the_configuration_has_an_effect():
