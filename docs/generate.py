@@ -44,7 +44,7 @@ def settings_page() -> Iterator[str]:
 
 def limits_page() -> Iterator[str]:
     yield "# Limits of a tenant"
-    yield "The variable sets the default. [`phlareweb tenant set TENANT NAME VALUE`](../how-to/tenants.md) overrides it."
+    yield "A variable sets the default. [`phlareweb tenant set TENANT NAME VALUE`](../how-to/tenants.md) overrides it."
     for group in dict.fromkeys(info.group for info in LIMIT_TABLE):
         rows = []
         for info in LIMIT_TABLE:
