@@ -6,6 +6,8 @@
 >>> agent.start("checkout")
 >>> with agent.labelled(step="import"):  # or @agent.labelled(step="import")
 ...     ...
+>>> with agent.call("import"):  # or @agent.call("import")
+...     ...
 
 Django projects list ``"phlareweb.agent"`` in INSTALLED_APPS instead of calling :func:`start`.
 """
@@ -21,6 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any, TypeVar
 
+    from phlareweb.agent.calls import Call
     from phlareweb.agent.labels import ActiveLabels
     from phlareweb.agent.profiler import ProcessProfiler
 
@@ -76,12 +79,49 @@ class labelled:
         """Label each call of ``function``."""
         from phlareweb.agent.scopes import scoped
 
-        return scoped(function, lambda: labelled(**self._labels))  # type: ignore[return-value]
+        return scoped(function, lambda *_: labelled(**self._labels))  # type: ignore[return-value]
 
     def _suspend(self) -> None:
         self._outer[-1] = _swap_labels(self._outer[-1])
 
     _resume = _suspend
+
+
+class call:
+    """Counts and times a ``with`` block or a decorated function as the task ``name``. Does nothing without a profiler.
+
+    The call fails if an ``Exception`` leaves it. The name becomes a label value, so it must not contain ids.
+    """
+
+    def __init__(self, name: str) -> None:
+        if not isinstance(name, str):
+            raise TypeError(f'agent.call needs a name, as in @agent.call("import"), but got {name!r}')
+        self._name = str.__str__(name)
+        self._calls: list[Call | None] = []
+
+    def __enter__(self) -> None:
+        profiler = _profiler()
+        self._calls.append(profiler.begin_call((("task", self._name),)) if profiler else None)
+
+    def __exit__(self, *error: object) -> None:
+        if running := self._calls.pop():
+            if isinstance(error[1], Exception):
+                running.fail(error[1])
+            running.end()
+
+    def __call__(self, function: Function) -> Function:
+        """Count each call of ``function``."""
+        from phlareweb.agent.scopes import scoped
+
+        return scoped(function, lambda *_: call(self._name))  # type: ignore[return-value]
+
+    def _suspend(self) -> None:
+        if running := self._calls[-1]:
+            running.suspend()
+
+    def _resume(self) -> None:
+        if running := self._calls[-1]:
+            running.resume()
 
 
 def _swap_labels(labels: ActiveLabels | None) -> ActiveLabels | None:

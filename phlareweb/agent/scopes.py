@@ -22,19 +22,22 @@ class Scope(Protocol):
     def _resume(self) -> None: ...
 
 
-def scoped(function: Callable[..., Any], new_scope: Callable[[], Scope]) -> Callable[..., Any]:
-    """Return a function of the same kind that runs each call of ``function`` in a new scope."""
+def scoped(function: Callable[..., Any], new_scope: Callable[..., Scope]) -> Callable[..., Any]:
+    """Return a function of the same kind that runs each call of ``function`` in a new scope.
+
+    ``new_scope`` receives the positional arguments of the call.
+    """
 
     def call(*arguments: Any, **keywords: Any) -> Any:
-        with new_scope():
+        with new_scope(*arguments):
             return function(*arguments, **keywords)
 
     async def call_async(*arguments: Any, **keywords: Any) -> Any:
-        with new_scope():
+        with new_scope(*arguments):
             return await function(*arguments, **keywords)
 
     def generate(*arguments: Any, **keywords: Any) -> Generator[Any, Any, Any]:
-        with (scope := new_scope()):
+        with (scope := new_scope(*arguments)):
             generator = function(*arguments, **keywords)
             step, argument = generator.send, None
             while True:
@@ -52,7 +55,7 @@ def scoped(function: Callable[..., Any], new_scope: Callable[[], Scope]) -> Call
                 scope._resume()
 
     async def generate_async(*arguments: Any, **keywords: Any) -> AsyncGenerator[Any, Any]:
-        with (scope := new_scope()):
+        with (scope := new_scope(*arguments)):
             generator = function(*arguments, **keywords)
             step = _first_step(generator)
             while True:

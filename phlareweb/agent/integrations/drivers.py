@@ -16,7 +16,7 @@ from phlareweb.agent.profiler import ProcessProfiler
 in_orm_query: ContextVar[bool] = ContextVar("phlare_in_orm_query", default=False)
 
 #: What else these modules send is housekeeping: setting up, testing and resetting connections, BEGIN and COMMIT.
-_INTERNAL_CALLERS = ("django.db.", "sqlalchemy.", "asyncpg.connection", "asyncpg.transaction")
+_INTERNAL_CALLERS = ("django.db.", "sqlalchemy.", "psycopg._typeinfo", "asyncpg.connection", "asyncpg.transaction")
 _ASYNCPG_METHODS = ("execute", "executemany", "fetch", "fetchmany", "fetchrow", "fetchval")
 
 #: Finds the query among the positional and keyword arguments of a method.

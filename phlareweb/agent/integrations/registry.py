@@ -11,6 +11,7 @@ from phlareweb.agent.integrations import (
     drivers,
     executors,
     flask,
+    grpc,
     jobs,
     orms,
     servers,
@@ -23,10 +24,10 @@ from phlareweb.agent.profiler import ProcessProfiler
 
 def register_integrations(profiler: ProcessProfiler, config: AgentConfig) -> None:
     """Run each hook once the program has imported its module."""
-    for integration in (servers, django, flask, starlette, aiohttp, jobs, executors, templates):
+    for integration in (servers, django, flask, starlette, aiohttp, grpc, jobs, executors, templates):
         for module, hook in integration.HOOKS.items():
             profiler.import_hooks.register(module, partial(hook, profiler))
-    statements = StatementCache() if getattr(config, "sql", False) else None
+    statements = StatementCache() if config.sql else None
     for integration in (orms, drivers):
         for module, hook in integration.HOOKS.items():
             profiler.import_hooks.register(module, partial(hook, profiler, statements))

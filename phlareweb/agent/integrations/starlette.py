@@ -8,7 +8,7 @@ from typing import Any
 
 from phlareweb.agent.integrations.asgi import asgi_boundary
 from phlareweb.agent.integrations.jobs import job_labels
-from phlareweb.agent.integrations.requests import running_request
+from phlareweb.agent.integrations.requests import note_handled_error, running_request
 from phlareweb.agent.profiler import ProcessProfiler
 
 
@@ -58,6 +58,18 @@ def _hook_fastapi(_profiler: ProcessProfiler, module: Any) -> None:
     module.APIRoute.handle = handle
 
 
+def _hook_exception_handler(_profiler: ProcessProfiler, module: Any) -> None:
+    """Note each exception of an endpoint, because a middleware may send the error response from another task."""
+    original = module._lookup_exception_handler
+
+    @wraps(original)
+    def look_up(*arguments: Any) -> Any:
+        note_handled_error()
+        return original(*arguments)
+
+    module._lookup_exception_handler = look_up
+
+
 def _hook_background(profiler: ProcessProfiler, module: Any) -> None:
     original = module.BackgroundTask.__call__
 
@@ -81,6 +93,7 @@ def _hook_background(profiler: ProcessProfiler, module: Any) -> None:
 
 HOOKS = {
     "fastapi.routing": _hook_fastapi,
+    "starlette._exception_handler": _hook_exception_handler,
     "starlette.applications": _hook_application,
     "starlette.background": _hook_background,
     "starlette.routing": _hook_routing,

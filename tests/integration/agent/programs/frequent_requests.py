@@ -11,18 +11,25 @@ app, measured = Flask(__name__), []
 
 def compute(seconds):
     start = time.thread_time()
-    while (used := time.thread_time() - start) < seconds:
+    while time.thread_time() - start < seconds:
         sorted(range(100))
-    return used
 
 
 @app.get("/frequent")
 def frequent():
-    measured.append(compute(0.0008))
+    compute(0.0008)
     return ""
 
 
+def measured_app(environ, start_response):
+    start = time.thread_time()
+    body = Flask.wsgi_app(app, environ, start_response)
+    measured.append(time.thread_time() - start)
+    return body
+
+
 if __name__ == "__main__":
+    app.wsgi_app = measured_app
     client = app.test_client()
     for _ in range(REQUESTS):
         client.get("/frequent")
