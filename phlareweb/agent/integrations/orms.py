@@ -89,7 +89,7 @@ def _hook_sqlalchemy(profiler: ProcessProfiler, statements: StatementCache | Non
         try:
             # An asynchronous query runs in a greenlet. The coroutines that await it are in the greenlet's parent.
             parent = sys.modules["greenlet"].getcurrent().parent if connection.dialect.is_async else None
-            statement, start_ns = started.pop(id(connection), None) or (None, now_ns())
+            statement, start_ns = started.pop(id(connection), (None, now_ns()))
             profiler.count_query(start_ns, statement, None if parent is None else parent.gr_frame)
         except Exception as error:
             _report(error)
