@@ -19,15 +19,15 @@ from phlareweb.agent.calls import Call
 from phlareweb.agent.config import AgentConfig
 from phlareweb.agent.delivery.channel import Channel, report_once
 from phlareweb.agent.delivery.profiles import LabelPairs
+from phlareweb.agent.fallback.calls import CallCounter, PythonCall
 from phlareweb.agent.fork_warning import add_fork_filter, remove_fork_filter
 from phlareweb.agent.import_hooks import ImportHooks
 from phlareweb.agent.labels import ActiveLabels, current
 from phlareweb.agent.loops import RunningLoops
-from phlareweb.agent.python_calls import CallCounter, PythonCall
 from phlareweb.agent.python_recorder import PythonRecorder
 from phlareweb.agent.recorder import QueryCounter, Recorder
-from phlareweb.agent.sampler import StackSampler, unpatched
 from phlareweb.agent.tasks import TaskNames
+from phlareweb.agent.unpatched import unpatched
 
 
 class ProcessProfiler:
@@ -139,15 +139,34 @@ class ProcessProfiler:
 
     def _start(self) -> None:
         if (recorder := self._recorder) is None:
-            self._channel.open()
-            sampler = _best_sampler(self._config, self.import_hooks)
-            recorder = self._recorder = PythonRecorder(
-                self._config, self._channel, sampler, self._loops, self._tasks, self.ensure_started
-            )
+            recorder = self._recorder = self._start_best_recorder()
             self._install_hooks(recorder)
-        recorder.start()
+        else:
+            recorder.start()
         self.begin_call, self.count_query = recorder.begin_call, recorder.count_query
         self.call_site, self._has_started = recorder.call_site, True
+
+    def _start_best_recorder(self) -> Recorder:
+        """Start the native recorder, or else the fallback. Each is imported only if it is needed."""
+        try:
+            if "t" in sys.abiflags:  # the import alone would crash
+                raise OSError("free-threaded Python has another ABI")
+            (recorder := self._native_recorder()).start()
+            return recorder
+        except ImportError:
+            cause = "is missing (install a wheel of phlareweb, or reinstall it with a C compiler and Python's headers)"
+        except OSError as error:
+            cause = f"cannot be used ({error})"
+        from phlareweb.agent.fallback.recorder import LIMITS, FallbackRecorder
+
+        recorder = FallbackRecorder(self._config, self._channel, self._loops, self._tasks, self.ensure_started)
+        recorder.start()
+        report_once(f"the profiler's compiled part {cause}: {LIMITS}")
+        return recorder
+
+    def _native_recorder(self) -> Recorder:
+        sampler = import_module("phlareweb.agent.native_sampler").NativeSampler(self._config, self.import_hooks)
+        return PythonRecorder(self._config, self._channel, sampler, self._loops, self._tasks, self.ensure_started)
 
     def _install_hooks(self, recorder: Recorder) -> None:
         os.register_at_fork(after_in_child=self._after_fork)
@@ -185,22 +204,3 @@ class ProcessProfiler:
         caller = sys._getframe().f_back
         if self._has_started and (caller is None or caller.f_globals.get("__name__") != "subprocess"):
             self.ensure_started()
-
-
-def _best_sampler(config: AgentConfig, import_hooks: ImportHooks) -> StackSampler:
-    """Return the best available sampler.
-
-    Samplers are imported lazily, because the native sampler needs the C extension and the Python sampler needs
-    ``ctypes``.
-    """
-    try:
-        if "t" in sys.abiflags:  # the import alone would crash
-            raise OSError("free-threaded Python has another ABI")
-        return import_module("phlareweb.agent.native_sampler").NativeSampler(config, import_hooks)
-    except ImportError:
-        cause = "the profiler's compiled part is missing (reinstall phlareweb with a C compiler and Python's headers)"
-    except OSError as error:
-        cause = f"the profiler's compiled part cannot be used ({error})"
-    fallback = import_module("phlareweb.agent.python_sampler")
-    report_once(f"{cause}: {fallback.LIMITS}")
-    return fallback.PythonSampler(config)

@@ -17,10 +17,11 @@ from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile
 from phlareweb.agent.loops import RunningLoops
 from phlareweb.agent.python_calls import CallCounter, PythonCall
 from phlareweb.agent.recorder import Recorder
-from phlareweb.agent.sampler import StackSampler, unpatched
+from phlareweb.agent.sampler import StackSampler
 from phlareweb.agent.schemas import SamplesBySchema, add_sample
 from phlareweb.agent.suspended_tasks import SuspendedTasks
 from phlareweb.agent.tasks import TaskNames
+from phlareweb.agent.unpatched import unpatched
 
 #: Samples are handed to the uploader this often, which bounds what SIGKILL or exec loses.
 _FLUSH_SECONDS = 1.0
@@ -53,6 +54,7 @@ class PythonRecorder(Recorder):
         return 1 + self._sampler.own_threads
 
     def start(self) -> None:
+        self._channel.open()
         self._calls = CallCounter(self._sampler.enter_call, self._sampler.leave_call)
         self.count_query, self.call_site = self._calls.count_query, self._calls.call_site
         self._lock = _new_lock()

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import sys
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from typing import Any
 
 from phlareweb.agent.config import AgentConfig, Clock
 from phlareweb.agent.heap import SampledHeap
@@ -85,12 +83,3 @@ class StackSampler(ABC):
         """Called when the program calls ``os._exit``. Prevents signals from killing the process before the
         last flush.
         """
-
-
-def unpatched(module: str, name: str) -> Any:
-    """Return the original version of a module's function, even if gevent or eventlet has monkey-patched it."""
-    if (monkey := sys.modules.get("gevent.monkey")) is not None:
-        return monkey.get_original(module, name)
-    if (patcher := sys.modules.get("eventlet.patcher")) is not None:
-        return getattr(patcher.original(module), name)
-    return getattr(sys.modules[module], name)

@@ -104,11 +104,9 @@ def _is_subinterpreter() -> bool:
     signal = __import__("_signal")
     try:
         signal.signal(signal.SIGKILL, signal.SIG_DFL)  # always fails, but only the main interpreter asks the kernel
-    except OSError:
-        return False
-    except ValueError:
-        pass
-    return True
+    except (OSError, ValueError) as error:
+        return isinstance(error, ValueError)
+    return False
 
 
 def _start_profiler() -> None:

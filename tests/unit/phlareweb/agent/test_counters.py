@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from phlareweb.agent import schemas
 from phlareweb.agent.calls import now_ns
-from phlareweb.agent.python_calls import MAX_CACHED_STACKS, CallCounter
+from phlareweb.agent.fallback.calls import MAX_CACHED_STACKS, CallCounter
 
 
 def test_queries_of_generated_code_keep_their_own_stack_while_the_cache_is_evicted() -> None:

@@ -1,0 +1,112 @@
+"""Measures the wall time of suspended asyncio tasks and greenlets, which are in no thread's stack."""
+
+from __future__ import annotations
+
+import gc
+from _thread import get_native_id
+from collections import Counter, deque
+from collections.abc import Iterator
+from contextlib import suppress
+from contextvars import Context
+from types import AsyncGeneratorType, CoroutineType, FrameType
+from typing import Any
+
+from phlareweb.agent.delivery.profiles import Samples, Stack
+from phlareweb.agent.fallback.calls import WorkLabels, work_labels
+from phlareweb.agent.fallback.frames import IS_FREE_THREADED
+from phlareweb.agent.labels import without_numbers
+from phlareweb.agent.loops import RunningLoops
+from phlareweb.agent.schemas import add_sample
+from phlareweb.agent.stacks import cut, frame_of, stack_of
+from phlareweb.agent.tasks import TaskNames
+
+#: One sample walks at most about this many tasks, and these represent the others.
+_MAX_TASKS = 50
+
+
+class TaskSampler:
+    """The tasks of one process. Implements :class:`phlareweb.agent.loops.LoopWatcher`."""
+
+    def __init__(self, loops: RunningLoops, names: TaskNames) -> None:
+        self._loops, self._greenlets = loops, names.greenlets
+        self._by_thread: dict[int, Any] = {}  #: the running loops
+        self._requested: set[int] = set()  #: the threads whose loop has yet to take its sample
+        self._samples: deque[tuple[Stack, WorkLabels, int, int]] = deque()
+        self._rounds = 0
+
+    def watch_loop(self, _is_in_callback: bool, /) -> None:
+        self._by_thread[get_native_id()] = self._loops.asyncio._get_running_loop()
+
+    def unwatch_loop(self, thread: int, /) -> None:
+        self._by_thread.pop(thread, None)
+        self._requested.discard(thread)
+
+    def running_labels(self, thread: int, unlabelled: WorkLabels) -> WorkLabels | None:
+        """Return the labels of the task that a thread is running, or None if the thread does not switch tasks."""
+        if (loop := self._by_thread.get(thread)) is None:
+            return unlabelled if self._greenlets else None  # the context of a running greenlet cannot be read
+        task = self._loops.asyncio.tasks.current_task(loop)
+        return unlabelled if task is None else work_labels(_context_of(task), unlabelled.defaults)
+
+    def sample(self, elapsed_ns: int) -> None:
+        """Sample the greenlets, and have each loop sample its own tasks."""
+        self._rounds += 1
+        for thread, loop in self._by_thread.copy().items():
+            if thread not in self._requested:
+                self._requested.add(thread)
+                with suppress(RuntimeError):  # the loop is closed
+                    loop.call_soon_threadsafe(self._sample_loop, elapsed_ns, context=Context())
+        with suppress(RuntimeError, ValueError):  # the program has spawned or resumed a greenlet meanwhile
+            greenlets, step = self._subset([] if IS_FREE_THREADED else list(self._greenlets))
+            for greenlet in greenlets:
+                if stack := stack_of(greenlet.gr_frame):
+                    self._samples.append(
+                        (stack, work_labels(greenlet.gr_context or Context()), elapsed_ns * step, step)
+                    )
+
+    def take(self) -> Samples:
+        """Return the wall-time samples since the last call."""
+        samples: Samples = {}
+        for _ in range(len(self._samples)):
+            stack, labels, wall_ns, count = self._samples.popleft()
+            add_sample(samples, (stack, labels.pairs), wall_ns, count)
+        return samples
+
+    def _sample_loop(self, elapsed_ns: int) -> None:
+        self._requested.discard(get_native_id())
+        with suppress(Exception):  # the loop would log it; other libraries register their own kinds of tasks
+            tasks, step = self._subset(list(self._loops.asyncio.tasks.all_tasks()))
+            found = [(task, work_labels(_context_of(task))) for task in tasks]
+            # A call counts once: for its worker thread if it has one, or else in equal parts for its tasks.
+            per_call = Counter(labels.call for _, labels in found if labels.call)
+            for task, labels in found:
+                stack = cut([frame_of(frame) for frame in _awaiting_frames(task.get_coro())][::-1])
+                if not labels.call and (labels.block.is_task_name or not labels.block.pairs):
+                    labels = WorkLabels((("task", without_numbers(task.get_name())),), span=labels.span)
+                if stack and not (labels.call and labels.call.workers):
+                    shares = per_call[labels.call] if labels.call else 1
+                    self._samples.append((stack, labels, elapsed_ns * step // shares, step))
+
+    def _subset(self, tasks: list[Any]) -> tuple[list[Any], int]:
+        step = len(tasks) // _MAX_TASKS + 1
+        return tasks[self._rounds % step :: step], step
+
+
+def _context_of(task: Any) -> Context:
+    # Python 3.11 has no Task.get_context.
+    return next((one for one in gc.get_referents(task) if type(one) is Context), None) or Context()
+
+
+def _awaiting_frames(awaited: Any) -> Iterator[FrameType]:
+    """Yield the frames of a suspended chain of coroutines and asynchronous generators, the outermost first."""
+    while True:
+        if type(awaited).__name__ in ("async_generator_asend", "async_generator_athrow", "anext_awaitable"):
+            awaited = gc.get_referents(awaited)[0]
+        elif type(awaited) is CoroutineType and awaited.cr_frame:
+            yield awaited.cr_frame
+            awaited = awaited.cr_await
+        elif type(awaited) is AsyncGeneratorType and awaited.ag_frame:
+            yield awaited.ag_frame
+            awaited = awaited.ag_await
+        else:
+            return
