@@ -1,4 +1,4 @@
-"""Divides measured CPU time among the stacks that a thread with the GIL has seen.
+"""Divides measured CPU time among the stacks that the sampler thread has seen.
 
 The sampler thread gets the GIL either because its holder was preempted after the switch interval, or because the holder
 blocked. Only the first case shows where the CPU time went. Taking the second for a sample would blame each wait for the
@@ -19,6 +19,10 @@ _MAX_EXTRAPOLATION = 2
 _MAX_LINES = 20_000
 
 
+#: The kernel's id of a thread, and the labels for which its CPU time was measured.
+Account = tuple[int, WorkLabels]
+
+
 class Evidence(IntEnum):
     """What a thread seemed to be doing at a line. One observation can mislead, so they are added up per line."""
 
@@ -28,18 +32,18 @@ class Evidence(IntEnum):
 
 
 class CpuLedger:
-    """The CPU time and the samples since the last :meth:`take`. An *account* is a thread's name and its labels."""
+    """The CPU time and the samples since the last :meth:`take`."""
 
     def __init__(self) -> None:
-        self._times: list[tuple[WorkLabels, int]] = []
-        self._samples: list[tuple[WorkLabels, WorkLabels, Stack, int, bool]] = []
+        self._times: list[tuple[Account, int]] = []
+        self._samples: list[tuple[Account, WorkLabels, Stack, int, bool]] = []
         self._blocking: Counter[Frame] = Counter()  #: the sum of the evidence per line
 
-    def add_time(self, account: WorkLabels, cpu_ns: int) -> None:
+    def add_time(self, account: Account, cpu_ns: int) -> None:
         """Add time that the kernel has counted."""
         self._times.append((account, cpu_ns))
 
-    def add_sample(self, account: WorkLabels, labels: WorkLabels, stack: Stack, weight_ns: int, is_sure: bool) -> None:
+    def add_sample(self, account: Account, labels: WorkLabels, stack: Stack, weight_ns: int, is_sure: bool) -> None:
         """Add a sample. Unless the thread was surely at work, it counts only if its line does not usually block."""
         self._samples.append((account, labels, stack, weight_ns, is_sure))
 
@@ -49,23 +53,23 @@ class CpuLedger:
 
     def take(self) -> Samples:
         """Return the CPU time and the number of samples per stack. The times add up to those of :meth:`add_time`."""
-        times: Counter[LabelPairs] = Counter()
-        weights: defaultdict[LabelPairs, Samples] = defaultdict(dict)
-        for account, cpu_ns in self._times:
-            times[account.pairs] += cpu_ns
-        for account, labels, stack, weight_ns, is_sure in self._samples:
+        times: Counter[tuple[int, LabelPairs]] = Counter()
+        weights: defaultdict[tuple[int, LabelPairs], Samples] = defaultdict(dict)
+        for (thread, measured), cpu_ns in self._times:
+            times[thread, measured.pairs] += cpu_ns
+        for (thread, measured), labels, stack, weight_ns, is_sure in self._samples:
             if is_sure or self._blocking[stack[0]] < 0:
-                add_sample(weights[account.pairs], (stack, labels.pairs), weight_ns, 1)
+                add_sample(weights[thread, measured.pairs], (stack, labels.pairs), weight_ns, 1)
         self._times, self._samples = [], []
         if len(self._blocking) > _MAX_LINES:
             self._blocking.clear()
         result: Samples = {}
-        for pairs, cpu_ns in times.items():
-            total_weight = sum(weight for weight, _ in weights[pairs].values())
+        for (thread, pairs), cpu_ns in times.items():
+            total_weight = sum(weight for weight, _ in weights[thread, pairs].values())
             explained_ns = min(cpu_ns, _MAX_EXTRAPOLATION * total_weight)
             if cpu_ns > explained_ns:
                 add_sample(result, ((NOT_SAMPLED,), pairs), cpu_ns - explained_ns, 0)
-            for key, (weight, count) in weights[pairs].items():
+            for key, (weight, count) in weights[thread, pairs].items():
                 add_sample(result, key, share_ns := explained_ns * weight // total_weight, count)
                 explained_ns, total_weight = explained_ns - share_ns, total_weight - weight
         return result

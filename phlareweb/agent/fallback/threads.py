@@ -16,7 +16,7 @@ from phlareweb.agent import schemas
 from phlareweb.agent.calls import now_ns
 from phlareweb.agent.delivery.profiles import Frame, Samples, Stack
 from phlareweb.agent.fallback.calls import WorkLabels, work_labels
-from phlareweb.agent.fallback.cpu_ledger import CpuLedger, Evidence
+from phlareweb.agent.fallback.cpu_ledger import Account, CpuLedger, Evidence
 from phlareweb.agent.fallback.frames import IS_FREE_THREADED, StackReader
 from phlareweb.agent.fallback.tasks import TaskSampler
 from phlareweb.agent.labels import without_numbers
@@ -35,7 +35,8 @@ clock_ns = partial(time.clock_gettime_ns)
 
 @dataclass(slots=True)
 class _Thread:
-    ident: int
+    native_id: int  #: the kernel's id
+    ident: int  #: Python's id
     unlabelled: WorkLabels  #: has only the thread's name
     labels: WorkLabels
     booked_ns: int  #: its CPU time so far that is in the ledger
@@ -86,7 +87,7 @@ class ThreadSampler:
         on_core = {native_id for native_id, _, cpu_ns in moved if _cpu_time(native_id) != cpu_ns}
         positions, has_worked = self._reader.read([thread.ident for _, thread, _ in moved]), False
         for native_id, thread, cpu_ns in moved:
-            account, labels = self._book(native_id, thread, cpu_ns, is_timed=native_id == timed_thread)
+            account, labels = self._book(thread, cpu_ns, is_timed=native_id == timed_thread)
             used_ns, position = cpu_ns - thread.seen_ns, positions.get(thread.ident)
             thread.seen_ns, thread.wall = cpu_ns, [elapsed_ns, 1]
             self._wall.append((position.stack if position else (schemas.NO_PYTHON_FRAME,), labels, thread.wall))
@@ -108,7 +109,7 @@ class ThreadSampler:
         process_ns, pending_ns = clock_ns(time.CLOCK_PROCESS_CPUTIME_ID), 0
         for native_id, thread in self._threads.copy().items():
             if is_last:
-                self._book(native_id, thread, _cpu_time(native_id) or 0, is_timed=False)
+                self._book(thread, _cpu_time(native_id) or 0, is_timed=False)
             pending_ns += (_cpu_time(native_id) or thread.booked_ns) - thread.booked_ns
             self._end_visit(thread)
             thread.wall = None
@@ -125,14 +126,14 @@ class ThreadSampler:
 
     def _add(self, native_id: int, ident: int, name: str) -> _Thread:
         labels, cpu_ns = WorkLabels((("thread", without_numbers(name)),)), _cpu_time(native_id) or 0
-        return self._threads.setdefault(native_id, _Thread(ident, labels, labels, cpu_ns, cpu_ns))
+        return self._threads.setdefault(native_id, _Thread(native_id, ident, labels, labels, cpu_ns, cpu_ns))
 
     def _moved_threads(self, elapsed_ns: int) -> list[tuple[int, _Thread, int]]:
         """Return the threads whose stack must be read, with their CPU clocks. Account for all others."""
         moved = []
         for native_id, thread in self._threads.copy().items():
             if (cpu_ns := _cpu_time(native_id)) is None:
-                self._book(native_id, thread, 0, is_timed=False)
+                self._book(thread, 0, is_timed=False)
                 self._end_visit(thread)
                 del self._threads[native_id]
             elif cpu_ns == thread.seen_ns and thread.wall is not None:
@@ -143,23 +144,23 @@ class ThreadSampler:
                 moved.append((native_id, thread, cpu_ns))
         return moved
 
-    def _book(self, native_id: int, thread: _Thread, cpu_ns: int, is_timed: bool) -> tuple[WorkLabels, WorkLabels]:
+    def _book(self, thread: _Thread, cpu_ns: int, is_timed: bool) -> tuple[Account, WorkLabels]:
         """Move a thread's events and CPU time to the ledger. Return its current account and its current labels.
 
         An event loop changes labels without an event, so all its time goes to one account and is divided by samples.
         """
-        of_task = self._tasks.running_labels(native_id, thread.unlabelled)
+        of_task = self._tasks.running_labels(thread.native_id, thread.unlabelled)
         for _ in range(len(thread.events)):
             event_ns, labels, stack = thread.events.popleft()
             if stack and (used_ns := self._charge(thread, thread.unlabelled, event_ns)):
-                self._cpu.add_sample(thread.unlabelled, labels, stack, used_ns, is_sure=True)
+                self._cpu.add_sample((thread.native_id, thread.unlabelled), labels, stack, used_ns, is_sure=True)
             elif not (is_timed or of_task):
                 self._charge(thread, thread.labels, event_ns)
             thread.labels = labels
         account = thread.unlabelled if of_task else thread.labels
         if not is_timed:
             self._charge(thread, account, cpu_ns)
-        return account, of_task or thread.labels
+        return (thread.native_id, account), of_task or thread.labels
 
     def _end_visit(self, thread: _Thread) -> None:
         if thread.visited is not None:
@@ -169,7 +170,7 @@ class ThreadSampler:
     def _charge(self, thread: _Thread, account: WorkLabels, cpu_ns: int) -> int:
         if (used_ns := cpu_ns - thread.booked_ns) <= 0:
             return 0
-        self._cpu.add_time(account, used_ns)
+        self._cpu.add_time((thread.native_id, account), used_ns)
         self._explained_ns += used_ns
         thread.booked_ns = cpu_ns
         return used_ns
