@@ -14,6 +14,7 @@ from unfold.forms import AdminPasswordChangeForm, UserChangeForm, UserCreationFo
 from unfold.widgets import UnfoldAdminCheckboxSelectMultipleWidget
 
 from ingest.access.types import AccessAction
+from ingest.adapters.catalogue.revocations import write_revocations_on_commit
 from ingest.adapters.db.orm_audit import record_access
 from ingest.adapters.tenants.membership_records import delete_membership, save_membership
 from ingest.admin_pages.base import EditableAdmin, actor_of
@@ -132,6 +133,12 @@ class OperatorUserAdmin(NewTenantConfirmationAdmin, UserAdmin, EditableAdmin):
         if not _is_superuser(request):
             queryset = queryset.filter(is_staff=False, is_superuser=False)
         super().delete_queryset(request, queryset)
+        write_revocations_on_commit()
+
+    def delete_model(self, request: HttpRequest, obj: Any) -> None:
+        """Delete the user."""
+        super().delete_model(request, obj)
+        write_revocations_on_commit()
 
     def log_addition(self, request: HttpRequest, obj: Any, message: Any) -> Any:
         """Record a new user in the audit log and in Django's admin log."""
@@ -141,6 +148,7 @@ class OperatorUserAdmin(NewTenantConfirmationAdmin, UserAdmin, EditableAdmin):
     def log_change(self, request: HttpRequest, obj: Any, message: Any) -> Any:
         """Record a change, including a password change, in the audit log and in Django's admin log."""
         _log(request, AccessAction.CHANGE_USER, f"{obj}: {_privileges(obj)}{_fields(message)}")
+        write_revocations_on_commit()
         return super().log_change(request, obj, message)
 
     def log_deletions(self, request: HttpRequest, queryset: QuerySet) -> Any:
@@ -209,15 +217,18 @@ class MembershipAdmin(NewTenantConfirmationAdmin, EditableAdmin):
         """Save the role with an audit log entry."""
         self.check_tenants(request, [obj.tenant])
         save_membership(obj, actor_of(request))
+        write_revocations_on_commit()
 
     def delete_model(self, request: HttpRequest, obj: Membership) -> None:
         """Remove the role."""
         delete_membership(obj, actor_of(request))
+        write_revocations_on_commit()
 
     def delete_queryset(self, request: HttpRequest, queryset: QuerySet[Membership]) -> None:
         """Remove the selected roles."""
         for membership in queryset:
             delete_membership(membership, actor_of(request))
+        write_revocations_on_commit()
 
 
 def _useful(db_field: Any) -> dict[str, Any]:

@@ -19,6 +19,7 @@ from typing import Final
 METADATA_FOLDER: Final = "installation.meta"
 IDENTITY_KEY: Final = f"{METADATA_FOLDER}/identity.json"
 RETENTION_SETTINGS_KEY: Final = f"{METADATA_FOLDER}/retention.json"
+GRANTS_KEY: Final = f"{METADATA_FOLDER}/grants.json"
 DELETIONS_FOLDER: Final = f"{METADATA_FOLDER}/deletions"
 #: A marker file in the data directory during an incomplete restore. It blocks the server and backups.
 RESTORE_MARK: Final = "restoring"

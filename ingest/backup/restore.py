@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Protocol
 
-from ingest.administration.identity import DELETIONS_FOLDER, METADATA_FOLDER, RESTORE_MARK, BucketIdentity
+from ingest.administration.identity import DELETIONS_FOLDER, GRANTS_KEY, METADATA_FOLDER, RESTORE_MARK, BucketIdentity
 from ingest.backup.checksums import matches
 from ingest.backup.errors import BackupError
 from ingest.backup.folder import DATABASE_FILES, KEY_FILES, BackupContents, locked, read_contents
@@ -92,6 +92,8 @@ def restore(
             mark.write_text(_BUCKET_WAS_EMPTY)
         mark.touch()
         done = present if mark.read_text() == _BUCKET_WAS_EMPTY else set()
+        if target.bucket.exists(GRANTS_KEY):  # the bucket survived, and may know of later revocations
+            done.add(GRANTS_KEY)
         upload_objects({key: path for key, path in files.items() if key not in done}, target.bucket, progress)
         _replace_database(chosen, target)
     return RestoreResult(chosen.manifest, chosen.files, tuple(damaged))
@@ -180,9 +182,9 @@ def _locate_objects(
     if generation is None:
         index = store.index_mirror(progress)
         return {key: store.mirror / key for key in index.checksums}, sorted(index.problems)
-    # Profiles that were deleted since an earlier generation stay deleted.
+    # Profiles that were deleted since an earlier generation stay deleted, and revoked access stays revoked.
     last = contents.generations[-1].objects
-    deletions = {key: value for key, value in last.items() if key.startswith(f"{DELETIONS_FOLDER}/")}
+    deletions = {key: value for key, value in last.items() if key.startswith((f"{DELETIONS_FOLDER}/", GRANTS_KEY))}
     located = store.locate(generation.objects | deletions, progress)
     # The other metadata is written again from the database.
     lost = [key for key, path in located.items() if path is None]

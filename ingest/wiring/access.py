@@ -15,6 +15,7 @@ from ingest.access.new_tenants import NewTenant, find_new
 from ingest.access.tokens import RANDOM_BYTES, KnownToken, is_prefix, new_token
 from ingest.access.types import AccessAction, Scope
 from ingest.adapters import login_backend, sso_backend
+from ingest.adapters.catalogue.revocations import write_revocations_on_commit
 from ingest.adapters.redis.redis_copy import RedisCopy
 from ingest.adapters.tenants import membership_records, token_records
 from ingest.adapters.tenants.tenant_names import known_tenants
@@ -88,12 +89,14 @@ def change_token(token: ApiToken, actor: Actor) -> None:
     """Save changes to a token's name, scopes and expiry. Raises django.db.DatabaseError."""
     token_records.save_changed_token(token, actor)
     _renew_copy()
+    write_revocations_on_commit()
 
 
 def revoke_token(token: ApiToken, actor: Actor) -> bool:
     """Revoke a token permanently. Return False if it was already revoked. Raises django.db.DatabaseError."""
     was_live = token_records.revoke_token(token, actor)
     _renew_copy()
+    write_revocations_on_commit()
     return was_live
 
 

@@ -12,7 +12,7 @@ import structlog
 from django.conf import settings
 
 from ingest.access.types import AccessAction
-from ingest.adapters.catalogue import bucket_metadata
+from ingest.adapters.catalogue import bucket_metadata, revocations
 from ingest.adapters.catalogue.catalogue_rebuild import (
     RebuildResult,
     discard_interrupted_compactions,
@@ -89,7 +89,7 @@ def synchronize() -> Pairing:
     """Make all repairs that need no operator, and return the resulting identities of the database and the bucket.
 
     The repairs are: updating an outdated database, ending an incident whose cause is gone, pairing a new database with
-    its bucket, and copying new deletions and retention settings to the bucket.
+    its bucket, and copying new deletions, revocations and retention settings to the bucket.
     """
     bucket = blocks_bucket()
     pairing = recover_if_behind()
@@ -103,6 +103,7 @@ def synchronize() -> Pairing:
         bucket_metadata.write_retention_settings(bucket)
     if pairing.is_own_bucket:
         bucket_metadata.write_deletions(bucket)
+    revocations.write_revocations(bucket, pairing)
     return pairing
 
 
@@ -120,9 +121,11 @@ def recover_if_behind() -> Pairing:
 
 
 def recover_database() -> RebuildResult:
-    """Rebuild the catalogue of a new or restored database. Its compaction jobs are discarded, since none can be
-    running.
+    """Apply the recorded revocations to a new or restored database, and rebuild its catalogue.
+
+    Its compaction jobs are discarded, since none can be running.
     """
+    revocations.recover_revocations(blocks_bucket())
     discard_interrupted_compactions(blocks_bucket())
     return rebuild_from_bucket(blocks_bucket())
 

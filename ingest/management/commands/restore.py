@@ -71,6 +71,9 @@ class Command(BaseCommand):
                     self.stderr.write(f"skipped, because it is damaged: {printable(path)}")
                 restored = f"The backup of {result.manifest.began_at} is restored"
                 restored += f", without {counted(len(result.skipped), 'damaged folder')}." if result.skipped else "."
+                restored += (
+                    " Check the tokens and users: access that was revoked after the last backup may be valid again."
+                )
         except (BackupError, StorageError, OSError, DatabaseError) as error:
             raise CommandError(printable(str(error))) from error
         self.stdout.write(

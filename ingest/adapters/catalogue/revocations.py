@@ -1,0 +1,163 @@
+"""Records revoked access in the bucket, so that an older copy of the database does not grant it again.
+
+A grant is one scope of a token, one scope of a user in a tenant, or one flag of a user. A grant that the bucket lists
+and the database no longer has was revoked, by whatever code. The bucket gets no secrets and no user names.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import msgspec
+import structlog
+from django.contrib.auth import get_user_model
+from django.db import DatabaseError, transaction
+
+from ingest.access.types import SCOPES_OF_ROLE, AccessAction, Role, Scope
+from ingest.adapters.catalogue.identity_records import advance_sequence, read_pairing
+from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.adapters.db.orm_audit import record_access
+from ingest.adapters.tenants import membership_records, token_records
+from ingest.administration.identity import GRANTS_KEY, Incident, Pairing
+from ingest.administration.types import Actor
+from ingest.models import ApiToken, Membership
+from ingest.storage.files.bucket import Bucket
+from ingest.storage.files.errors import BucketError, ObjectNotFoundError, StorageError
+
+log = structlog.get_logger(__name__)
+
+_RECOVERY: Final = Actor("recovery", "bucket")
+_USER_FLAGS: Final = ("is_active", "is_staff", "is_superuser")
+
+
+class _Grants(msgspec.Struct, frozen=True):
+    granted: frozenset[str] = frozenset()
+    revoked: frozenset[str] = frozenset()
+
+
+_DECODER: Final = msgspec.json.Decoder(_Grants)  # at import time: building a decoder is not thread-safe
+
+
+def write_revocations(bucket: Bucket, pairing: Pairing) -> None:
+    """Update the bucket's record, if this is the bucket's current database.
+
+    Raises BucketError and django.db.DatabaseError.
+    """
+    if pairing.bucket is None or pairing.is_behind or pairing.incident not in (None, Incident.STALE_RETENTION):
+        return
+    recorded = _recorded(bucket)  # first, so that a concurrent new grant is not mistaken for a revoked one
+    current = _current()
+    revoked = (recorded.granted | recorded.revoked | current.revoked) - current.granted
+    if revoked - recorded.revoked:
+        advance_sequence(bucket)  # so that an older copy of the database is recovered at startup
+    _replace(bucket, recorded, _Grants(current.granted, revoked))
+
+
+def write_revocations_on_commit() -> None:
+    """Update the bucket's record after the current transaction. If that fails, a worker retries later."""
+
+    def write() -> None:
+        bucket = blocks_bucket()
+        try:
+            write_revocations(bucket, read_pairing(bucket))
+        except (StorageError, DatabaseError) as error:
+            log.warning("revocation_not_in_bucket", error=str(error))
+
+    transaction.on_commit(write)
+
+
+def recover_revocations(bucket: Bucket) -> None:
+    """Remove the revoked grants from a restored database, and record each change in the audit log.
+
+    Raises BucketError and django.db.DatabaseError.
+    """
+    recorded = _recorded(bucket)
+    if revived := recorded.revoked & _current().granted:
+        with transaction.atomic():
+            _restrict_tokens(revived)
+            _restrict_memberships(revived)
+            _restrict_users(revived)
+        log.warning("access_revoked_again", grants=len(revived), hint="The audit log lists the tokens and users.")
+    try:
+        # Grants that are newer than this database were not revoked: a later backup may still be restored.
+        _replace(bucket, recorded, _Grants(_current().granted, recorded.revoked))
+    except BucketError as error:
+        log.warning("bucket_metadata_not_written", error=str(error))
+
+
+def _restrict_tokens(revoked: frozenset[str]) -> None:
+    for token in ApiToken.objects.filter(revoked_at=None):
+        scopes = token_records.scopes_of(token)
+        left = {scope for scope in scopes if _token_grant(token, scope) not in revoked}
+        if not left:
+            token_records.revoke_token(token, _RECOVERY)
+        elif left != scopes:
+            token_records.set_scopes(token, left)
+            token_records.save_changed_token(token, _RECOVERY)
+
+
+def _restrict_memberships(revoked: frozenset[str]) -> None:
+    for membership in Membership.objects.select_related("user"):
+        grants = _membership_grants(membership)
+        if revoked.isdisjoint(grants):
+            continue
+        left = {scope for grant, scope in grants.items() if grant not in revoked}
+        role = next((role for role, scopes in SCOPES_OF_ROLE.items() if scopes == left), None)
+        if role is None:
+            membership_records.delete_membership(membership, _RECOVERY)
+        else:
+            membership.role = role.value
+            membership_records.save_membership(membership, _RECOVERY)
+
+
+def _restrict_users(revoked: frozenset[str]) -> None:
+    """Clear the revoked flags. A user who was deleted becomes inactive."""
+    users = get_user_model().objects
+    for user in users.all():
+        if flags := [flag for flag in _USER_FLAGS if _user_grant(user, flag) in revoked]:
+            users.filter(pk=user.pk).update(**dict.fromkeys(flags, False))
+            record_access(_RECOVERY, AccessAction.CHANGE_USER, "", f"{user}: cleared {', '.join(flags)}")
+
+
+def _current() -> _Grants:
+    granted: set[str] = set()
+    revoked: set[str] = set()
+    for token in ApiToken.objects.all():
+        if token.revoked_at is None:
+            granted.update(_token_grant(token, scope) for scope in token_records.scopes_of(token))
+        else:
+            revoked.update(_token_grant(token, scope) for scope in Scope)
+    for membership in Membership.objects.select_related("user"):
+        granted.update(_membership_grants(membership))
+    for user in get_user_model().objects.all():
+        granted.update(_user_grant(user, flag) for flag in _USER_FLAGS if getattr(user, flag))
+    return _Grants(frozenset(granted), frozenset(revoked))
+
+
+def _token_grant(token: ApiToken, scope: Scope) -> str:
+    return f"token/{token.prefix}/{scope}"
+
+
+def _membership_grants(membership: Membership) -> dict[str, Scope]:
+    scopes = SCOPES_OF_ROLE[Role(membership.role)] if membership.role in set(Role) else ()
+    return {_user_grant(membership.user, f"{membership.tenant}/{scope}"): scope for scope in scopes}
+
+
+def _user_grant(user: Any, right: str) -> str:
+    """Name a user's grant. The id alone is ambiguous, because a restored database assigns later ids again."""
+    return f"user/{user.pk}@{user.date_joined.timestamp():.6f}/{right}"
+
+
+def _recorded(bucket: Bucket) -> _Grants:
+    try:
+        return _DECODER.decode(bucket.get(GRANTS_KEY))
+    except ObjectNotFoundError:
+        return _Grants()
+    except (msgspec.DecodeError, UnicodeDecodeError):
+        log.error("revocations_unreadable", key=GRANTS_KEY, advice="after a restore, check the tokens and users")
+        return _Grants()
+
+
+def _replace(bucket: Bucket, recorded: _Grants, grants: _Grants) -> None:
+    if grants != recorded:
+        bucket.put(GRANTS_KEY, msgspec.json.encode(grants, order="deterministic"))
